@@ -4,6 +4,7 @@
 The build links it as bin/bench_jobs, next to peerd and serve_echo. The submitted program is `date`, which prints the time at which it
 runs. Its baseline is `peerd run date`, and that of the stopped app is the running one. The image is built from a
 Containerfile with this machine's `date`, and pulled from a registry on loopback; that needs buildah, skopeo and docker-registry.
+An array of 10,000 commands is compared with xargs.
 """
 
 import argparse

@@ -13,7 +13,7 @@ target_compile_options(rights_probe PRIVATE -O0)  # most of its time would go in
 add_custom_target(test_access)
 add_dependencies(test_access peerd rights_probe durable_job hello)
 add_dependencies(covey_tests test_access)
-covey_add_peerd_script(setup access/setup.py test_access manual invitations removal rotation)
+covey_add_peerd_script(setup access/setup.py test_access manual invitations removal restart rotation)
 set_tests_properties(setup.manual PROPERTIES LABELS "hosts;test_access")
 covey_add_peerd_script(owners access/owners.py test_access names sharing isolation without_root image unable_host quotas wrong_secrets_key)
 covey_add_peerd_script(rights access/rights.py test_access commands functions routes)

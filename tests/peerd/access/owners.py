@@ -83,6 +83,16 @@ def sharing():
     bob(*change)
     assert alice("volume", "get", "data", "more", "-") == "more\n"
     assert "not allowed" in bob("volume", "remove", "alice~data", code=1)
+    bob("volume", "put", "alice~data", "file", "copy")
+    assert " bob " in alice("volume", "history", "data")
+    assert "nobody has logged in as bbo" in alice.result("volume", "share", "data", "bbo").stderr
+    assert "nobody has logged in as bbo" in admin.result("quota", "set", "bbo", "--cpus", "1").stderr
+    assert admin.result("quota", "set", "bob", "--cpus", "2").stderr == ""
+    bob("schedule", "add", "--name", "reader", "--cron", "@yearly", *read[1:])
+    assert "another person's schedule" in alice("volume", "remove", "data", code=1)
+    alice("volume", "share", "data", "everyone")
+    assert "still shared with everyone" in alice("volume", "unshare", "data", "bob", code=1)
+    alice("volume", "unshare", "data", "everyone")
     # A schedule loses a share too.
     bob("submit", "--id", "first", "true")
     bob("schedule", "add", "--name", "later", "--cron", "@yearly", *reveal[1:])
@@ -102,6 +112,7 @@ def sharing():
         assert entry in seen, seen
     assert all(who == "alice" or what == "data" for who, _, what in seen), seen
     assert ("bob", "job submit", "bob~first") in [(each["who"], each["action"], each["object"]) for each in admin.json("audit")]
+    assert [each["job"] for each in admin.json("ps", "--all", "--owner", "bob", "fir*")] == ["bob~first"]
     assert "value" not in Path("one/audit.log").read_text()
 
 

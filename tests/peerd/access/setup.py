@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from apps.hosts import enter_network_namespace, ip
-from harness import PEERD, Process, peerd, run_case, until
+from harness import PEERD, Process, need_state_directories, peerd, run_case, until
 from shared_cluster import Cluster, Person
 
 MANUAL = Path(__file__).parents[3] / "docs/shared-cluster.md"
@@ -85,7 +85,7 @@ def invitations():
     assert re.fullmatch(r"carol@\w{8} \(current\)\n", carol("login"))
     time.sleep(1)
     assert "has expired" in carol("login", short, code=1)
-    assert "has the role user" in admin("invite", "--admin", "carol", code=1)
+    assert "is a user" in admin("invite", "--admin", "carol", code=1)
     assert "reserved" in admin("invite", "everyone", code=2)
     for folder in (carol.login_folder(), Path("two/cluster")):
         assert all(each.stat().st_mode & 0o77 == 0 for each in (folder, *folder.iterdir()))
@@ -119,6 +119,8 @@ def removal():
     assert_refused()
     assert "void" in Person("thief")("login", unused, code=1)
     cluster.daemons["two"].kill()
+    until(lambda: [each["name"] for each in admin.json("members") if each["state"] in ("alive", "suspect")], lambda names: "two" not in names)
+    assert "1 of 3 voters are down" in admin("audit", code=1)
     cluster.start("two", "up")
     assert_refused()
     # She keeps her things on a new laptop, and the old certificate stays refused.
@@ -135,6 +137,7 @@ def removal():
     assert cluster.daemons["three"].child.wait(240) == 0
     assert "was removed" in cluster.daemons.pop("three").output()
     assert "no majority" in admin("remove", "two", code=1)
+    assert "was removed" in admin("up", "--state-dir", "three", code=1)
     # It stays out even if it forgets that it was removed.
     Path("three/removed.json").unlink()
     stubborn = Process(*admin.prefix, PEERD, "up", "--state-dir", "three")
@@ -144,6 +147,20 @@ def removal():
     actions = [(each["who"], each["action"], each["object"]) for each in json.loads(admin("audit", "--json"))]
     assert ("admin", "account remove", "alice") in actions
     assert ("three", "join", "three") in actions
+
+
+def restart():
+    """The daemon's state is in its usual place."""
+    need_state_directories()
+    admin = Person("admin")
+    first = admin.start("init", "--bind", "127.0.0.1:0", "--machines", "0")
+    address = first.expect(r"up at (\S+),")
+    assert first.stop() == 0
+    other = admin.start("up", "--bind", "127.0.0.1:0")
+    other.expect("(without a key)")
+    assert "not the one that `peerd init`" in other.output()
+    admin.start("up", "--bind", address).expect("(accepts jobs)")
+    assert admin("submit", "echo", "ran") == "ran\n"
 
 
 def rotation():
@@ -169,4 +186,4 @@ def rotation():
 if __name__ == "__main__":
     if sys.argv[1] == "manual":
         enter_network_namespace()
-    run_case({"manual": manual, "invitations": invitations, "removal": removal, "rotation": rotation}[sys.argv[1]])
+    run_case({"manual": manual, "invitations": invitations, "removal": removal, "restart": restart, "rotation": rotation}[sys.argv[1]])

@@ -101,6 +101,7 @@ def order():
     assert [job(each)["state"] for each in ("second", "broken")] == ["succeeded", "failed"]
     assert not Path("never").exists()
     peerd("submit", "--after", "second", "true")
+    assert sorted(peerd("submit", "--array", "0-1", "echo", "out").splitlines()) == ["[0] out", "[1] out"]
     assert "itself" in peerd("submit", "--id", "broken", "--resume", "--after", "broken", "true", code=1)
 
     resumed = subprocess.run([PEERD, "submit", "--id", "unknown", "--resume", "true"], capture_output=True, text=True, check=True)

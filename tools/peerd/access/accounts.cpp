@@ -34,6 +34,7 @@ covey::task<void> refresh_accounts(covey::context& ctx) { return for_daemon<acco
 
 namespace {
 
+constexpr const char* removal_notice = "this machine was removed from its cluster; to join again, empty its state directory";
 using namespace std::chrono_literals;
 
 constexpr std::string_view account_format = "covey-account 1\n";
@@ -138,6 +139,8 @@ void account_service::attach(covey::service_host& services) {
     } catch (const nlohmann::json::exception&) {
         throw std::runtime_error(m_file + " is damaged; remove it");
     }
+    if (const auto own = records.find(accounts_prefix + m_own); own != records.end() && decode_account(own->second.value).is_removed())
+        throw std::runtime_error(removal_notice);
     apply(records);
 }
 
@@ -164,7 +167,7 @@ void account_service::apply(const record_map& records) {
     covey::util::replacement(m_file, {.single_writer = true}).write(text).commit();
     m_applied = text;
     if (!is_removed) return;
-    std::fputs("peerd: this machine was removed from its cluster; to join again, empty its state directory\n", stderr);
+    std::fprintf(stderr, "peerd: %s\n", removal_notice);
     kill(getpid(), SIGTERM);
 }
 
@@ -204,6 +207,14 @@ covey::task<account_table> list_accounts(covey::context& ctx) {
     const std::string prefix = accounts_prefix;
     const record_map records = co_await for_deployer<record_store>(ctx).list(prefix);
     co_return decode_accounts(records);
+}
+
+covey::task<bool> lacks_account(covey::context& ctx, std::string name) {
+    require_submitter(ctx);
+    const std::string prefix = accounts_prefix;
+    const record_map records = co_await state_service<record_store>().list(prefix);
+    const auto found = records.find(prefix + name);
+    co_return found == records.end() ? !records.empty() : decode_account(found->second.value).is_removed();
 }
 
 covey::task<std::vector<std::string>> remove_account(covey::context& ctx, std::string name, bool may_be_unknown) {
@@ -254,4 +265,5 @@ covey::task<std::vector<std::string>> remove_account(covey::context& ctx, std::s
 
 template struct covey::expose<peerd::refresh_accounts>;
 template struct covey::expose<peerd::list_accounts>;
+template struct covey::expose<peerd::lacks_account>;
 template struct covey::expose<peerd::remove_account>;

@@ -60,6 +60,8 @@ covey::task<std::vector<std::string>> refresh_all_accounts(record_store& records
 // ---- Remote functions. They need the deploy role.
 
 covey::task<account_table> list_accounts(covey::context& ctx);
+/// For users too. Returns false in a cluster without any account.
+covey::task<bool> lacks_account(covey::context& ctx, std::string name);
 /// Refuses all certificates with that name from now on, and ends a user's jobs, schedules and apps. `may_be_unknown`: it need have no
 /// account. Returns lines for the administrator.
 covey::task<std::vector<std::string>> remove_account(covey::context& ctx, std::string name, bool may_be_unknown);

@@ -60,8 +60,10 @@ void check_new_holder(const record& stored, const std::string& name, invited wha
     if (known.is_removed()) return;
     if (what == invited::machine)
         throw std::runtime_error("the name " + name + " is in use; choose another with --name, or have it removed first");
-    if (known.role != role_for(what))
-        throw std::runtime_error(name + " has the role " + known.role + "; to change that, remove the account first");
+    if (known.role == role_for(what)) return;
+    throw std::runtime_error(name + (known.role == "peer"     ? " is a machine; choose another name"
+                                     : known.role == "deploy" ? " is an administrator; add --admin, or remove the account first"
+                                                              : " is a user; leave out --admin, or remove the account first"));
 }
 
 /// Returns the request that uses up the invitation, gives its holder an account, and forgets expired invitations.

@@ -22,8 +22,8 @@ constexpr std::string_view functions_for_users[] = {
     "peerd::tell_host_fault", "peerd::tell_host_limits", "peerd::tell_job_storage", "peerd::tell_store",
     // Jobs
     "peerd::bundle_format", "peerd::failed_calls_of_job", "peerd::find_job", "peerd::has_program", "peerd::inspect_job", "peerd::list_jobs",
-    "peerd::list_quotas", "peerd::spans_of_job", "peerd::stop_job", "peerd::submit_job", "peerd::take_program", "peerd::takes_ranks",
-    "peerd::takes_ranks_per_host", "peerd::tell_job_log", "peerd::tell_jobs", "peerd::tell_kept_logs",
+    "peerd::list_quotas", "peerd::lacks_account", "peerd::spans_of_job", "peerd::stop_job", "peerd::submit_job", "peerd::take_program",
+    "peerd::takes_ranks", "peerd::takes_ranks_per_host", "peerd::tell_job_log", "peerd::tell_jobs", "peerd::tell_kept_logs",
     // Apps, schedules and secrets
     "peerd::add_schedule", "peerd::check_app_gateway", "peerd::list_app_definitions", "peerd::list_schedules", "peerd::list_secret_users",
     "peerd::list_secrets", "peerd::remove_app", "peerd::remove_schedule", "peerd::remove_secret", "peerd::roll_app", "peerd::run_schedule",

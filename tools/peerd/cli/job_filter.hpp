@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/cli/command_line.hpp>
+#include <peerd/common/owners.hpp>
 
 #include <algorithm>
 
@@ -21,7 +22,8 @@ struct job_filter {
             return patterns.empty() ||
                    std::ranges::any_of(patterns, [&text](const std::string& each) { return fnmatch(each.c_str(), text.c_str(), 0) == 0; });
         };
-        return has(ids, id) && has(states, state) && (has(owners, owner) || has(owners, owner.substr(0, owner.find('@'))));
+        return (has(ids, id) || (!owners.empty() && has(ids, without_owner(id)))) && has(states, state) &&
+               (has(owners, owner) || has(owners, owner.substr(0, owner.find('@'))));
     }
     bool is_empty() const noexcept { return ids.empty() && states.empty() && owners.empty(); }
 };

@@ -142,6 +142,11 @@ void use_login(mesh_options& options, bool has_address, bool has_cluster) {
     options.address_book = folder + "addresses";
 }
 
+bool is_machine_without_login() {
+    std::error_code missing;
+    return current_login().empty() && fs::exists(default_state_directory() + machine_folder, missing);
+}
+
 void require_unused_state(const std::string& directory) {
     if (directory.empty()) throw std::runtime_error("there is no place for the daemon's state; set HOME, or give --state-dir");
     make_state_directory(directory);
@@ -166,18 +171,13 @@ std::vector<std::string> with_remembered_options(std::vector<std::string> given)
     const auto find = [&given](const std::string& name) {
         return std::ranges::find_if(given, [&name](const std::string& each) { return name_of_option(each) == name; });
     };
-    std::string directory = default_state_directory();
-    if (const auto at = find("--state-dir"); at != given.end()) {
-        directory = *at != "--state-dir" ? at->substr(at->find('=') + 1) : at + 1 != given.end() ? at[1] : "";
-    } else {
-        // It describes another daemon.
-        for (const char* const each : {"--bind", "--join", "--key-file", "--certificate", "--help", "-h"}) {
-            if (find(each) != given.end()) return given;
-        }
-        for (const char* const each : {"COVEY_BIND", "COVEY_JOIN", "COVEY_KEY_FILE", "COVEY_CERTIFICATE_FILE"}) {
-            if (std::getenv(each) != nullptr) return given;
-        }
-    }
+    const auto value_of = [&](const std::string& name) -> std::optional<std::string> {
+        const auto at = find(name);
+        if (at == given.end()) return std::nullopt;
+        return *at != name ? at->substr(at->find('=') + 1) : at + 1 != given.end() ? at[1] : "";
+    };
+    if (find("--help") != given.end() || find("-h") != given.end()) return given;
+    const std::string directory = value_of("--state-dir").value_or(default_state_directory());
     std::ifstream file(directory + machine_folder + "/options.json");
     if (directory.empty() || !file) return given;
     const std::string folder = fs::absolute(directory + machine_folder + "/");
@@ -188,6 +188,21 @@ std::vector<std::string> with_remembered_options(std::vector<std::string> given)
         stored.at("options").get_to(all);
     } catch (const nlohmann::json::exception& e) {
         throw std::runtime_error("cannot read " + folder + "options.json: " + e.what());
+    }
+    if (find("--state-dir") == given.end()) {
+        const std::optional<std::string> address = value_of("--bind");
+        bool is_another = address && std::ranges::count(all, "--bind=" + *address) == 0;
+        for (const char* const each : {"--join", "--key-file", "--certificate"}) is_another |= find(each) != given.end();
+        for (const char* const each : {"COVEY_BIND", "COVEY_JOIN", "COVEY_KEY_FILE", "COVEY_CERTIFICATE_FILE"})
+            is_another |= std::getenv(each) != nullptr;
+        if (is_another) {
+            std::fprintf(
+                stderr,
+                "peerd: warning: with its own address, seed or key, this daemon is not the one that `peerd init` or `join` set up; "
+                "for that one, add --state-dir %s\n",
+                directory.c_str());
+            return given;
+        }
     }
     all.insert(all.end(), {"--state-dir=" + directory, "--trust-daemon=*", "--key-file=" + folder + "cluster.key",
                            "--authority=" + folder + "authority.crt", "--certificate=" + folder + "machine.crt",

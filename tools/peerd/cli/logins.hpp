@@ -21,6 +21,7 @@ void choose_login(const std::string& name);
 /// Fills in the current login, unless the options have a key or a certificate, or `has_address` and that is another cluster's.
 void use_login(mesh_options& options, bool has_address, bool has_cluster);
 
+bool is_machine_without_login();
 /// Throws std::runtime_error if the state directory already belongs to a cluster.
 void require_unused_state(const std::string& directory);
 /// Keeps a machine's credentials, further files and its options of `peerd up`, all or none of them.

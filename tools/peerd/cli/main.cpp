@@ -137,6 +137,8 @@ int main(int argc, char** argv) {
     } catch (const covey::error& e) {
         std::fprintf(stderr, "peerd: %s%s\n", e.what(), option_for(e.code()));
         if (e.code() == covey::errc::unreachable) code = peerd::no_answer;
+        if (code == peerd::no_answer && peerd::is_machine_without_login())
+            std::fputs("peerd: this machine has joined a cluster, but you have no login for it; ask for `peerd invite NAME`\n", stderr);
     } catch (const peerd::start_failure& failure) {
         std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
         code = failure.exit_code;

@@ -10,6 +10,7 @@
 #include <peerd/storage/volume_catalog.hpp>
 
 #include <algorithm>
+#include <set>
 
 namespace peerd {
 
@@ -31,6 +32,12 @@ struct records_client {
     template <class... Args>
     auto ask(Args&&... args) {
         return ask_daemon(looking, daemon, std::chrono::minutes(1), std::forward<Args>(args)...);
+    }
+
+    /// The person may be invited later.
+    void warn_if_unknown(const std::string& name) {
+        if (name != all_users && ask(lacks_account, name))
+            std::fprintf(stderr, "peerd: warning: nobody has logged in as %s\n", printable(name).c_str());
     }
 
     observer looking;
@@ -67,7 +74,9 @@ int run_remove_account(const sharing_options& options) {
 int run_quota_set(const sharing_options& options) {
     if (options.limits.is_unlimited())
         throw start_failure{"give --cpus, --gpus or --memory-mib; `peerd quota remove` lifts a quota", misused};
-    records_client(options.mesh).ask(set_quota, options.name, options.limits);
+    records_client client(options.mesh);
+    client.ask(set_quota, options.name, options.limits);
+    client.warn_if_unknown(options.name);
     return worked;
 }
 
@@ -96,10 +105,12 @@ int run_quota_list(const sharing_options& options) {
 
 int run_audit(const sharing_options& options) {
     observer looking(options.mesh, "peerd-audit");
-    find_state_daemon(looking);
+    const std::vector<daemon_id> voters = ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(1), tell_store).voters;
+    std::set<daemon_id> absent(voters.begin(), voters.end());
     std::multimap<std::int64_t, std::pair<std::string, audit_entry>> entries;
     int code = worked;
     for (const covey::member& daemon : state_daemons(looking)) {
+        absent.erase(daemon_id_of(daemon));
         try {
             for (audit_entry& each : ask_daemon(looking, daemon.id(), std::chrono::minutes(1), tell_audit_log, options.count))
                 entries.emplace(each.time_ms, std::pair(daemon.name(), each));
@@ -107,6 +118,11 @@ int run_audit(const sharing_options& options) {
             std::fprintf(stderr, "peerd: the entries of %s are missing: %s\n", printable(daemon.name()).c_str(), words_of(e).c_str());
             code = failed;
         }
+    }
+    if (!absent.empty()) {
+        std::fprintf(stderr, "peerd: entries are missing, because %zu of %zu voters are down; see peerd state\n", absent.size(),
+                     voters.size());
+        code = failed;
     }
     while (entries.size() > options.count) entries.erase(entries.begin());
     result_table all({"TIME", "WHO", "ACTION", "OBJECT", "DETAIL", "DAEMON"});
@@ -147,18 +163,23 @@ int run_share(const sharing_options& options, shared_kind kind) {
             throw std::runtime_error(std::string("there is no ") + (kind == shared_kind::volume ? "volume " : "secret ") +
                                      printable(options.name));
     }
-    for (const std::string& each : options.users)
+    for (const std::string& each : options.users) {
         client.ask(set_share, kind, options.name, each, options.allows_writes ? share_access::write : share_access::read);
+        client.warn_if_unknown(each);
+    }
     print_shares(client, kind, options);
     return worked;
 }
 
 int run_unshare(const sharing_options& options, shared_kind kind) {
     records_client client(options.mesh);
+    std::vector<std::string> unchanged;
     for (const std::string& each : options.users) {
-        if (!client.ask(set_share, kind, options.name, each, share_access::none))
-            throw std::runtime_error(printable(options.name) + " is not shared with " + printable(each));
+        if (!client.ask(set_share, kind, options.name, each, share_access::none)) unchanged.push_back(each);
     }
+    if (client.ask(list_shares, kind)[options.name].contains(all_users))
+        throw std::runtime_error(printable(options.name) + " is still shared with everyone; unshare that, and share it with single users");
+    if (!unchanged.empty()) throw std::runtime_error(printable(options.name) + " is not shared with " + printable(unchanged[0]));
     return worked;
 }
 

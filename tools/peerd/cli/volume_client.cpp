@@ -11,7 +11,9 @@
 namespace peerd {
 
 volumes::volume_store read_volume(observer& looking, const storage_site& site, const std::string& name) {
-    volumes::volume_store volume(covey::storage::store(reach_storage(looking, site)).sub(volume_folder(name)), {.by = own_name()});
+    const covey::net::certificate_files& files = looking.options().certificates;
+    const std::string by = files.empty() ? own_name() : covey::net::certificate::load(files)->name().name;
+    volumes::volume_store volume(covey::storage::store(reach_storage(looking, site)).sub(volume_folder(name)), {.by = by});
     volume.prefer_first_format(find_daemon_of_first_format(looking.view().members).has_value());
     looking.self().run(volume.refresh());
     return volume;

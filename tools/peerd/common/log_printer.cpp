@@ -31,7 +31,7 @@ void log_printer::preview(std::uint32_t peer, bool is_error, const std::string& 
 }
 
 line_prefixer& log_printer::lines_of(const source& from) {
-    const std::string prefix = from.first == 0 ? "" : "[" + std::to_string(from.first) + "] ";
+    const std::string prefix = from.first == 0 && !m_numbers_all ? "" : "[" + std::to_string(from.first) + "] ";
     return m_lines.try_emplace(from, prefix, from.second ? m_err : m_out, line_prefixer::max_own_line_bytes).first->second;
 }
 

@@ -17,6 +17,8 @@ class log_printer {
 public:
     explicit log_printer(bool json) : m_json(json) {}
 
+    /// Gives the lines of number 0 a prefix too, as tasks need.
+    void number_all() noexcept { m_numbers_all = true; }
     void print(std::uint32_t peer, bool is_error, const std::string& text);
     /// Prints the start of a line that `print` will get as a whole, if it is a progress bar. `is_alone`: the job has one process, so any
     /// line counts that was already unfinished at the last call.
@@ -33,6 +35,7 @@ private:
     void print_rest(const source& from, std::string_view text);
 
     const bool m_json;
+    bool m_numbers_all = false;
     sink m_out{STDOUT_FILENO};
     sink m_err{STDERR_FILENO};
     std::map<source, line_prefixer> m_lines;

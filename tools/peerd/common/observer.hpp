@@ -31,6 +31,7 @@ public:
     ~observer();
 
     covey::peer& self() noexcept;
+    const mesh_options& options() const noexcept { return m_options; }
     /// Calls a remote function, and waits for its result.
     template <class... Args>
     auto call(Args&&... args) {

@@ -33,6 +33,7 @@ public:
     /// Prints what is new, ordered by time. A daemon that does not answer is reported once, and asked again later or at the last poll.
     void poll(observer& looking, const job_record& job, const std::vector<covey::member>& daemons, bool is_last) {
         m_id = job.spec.id;
+        if (task_set::parse(job.spec.settings.array.tasks.value_or("")).take(1).text() == "0") m_printer.number_all();
         m_min_segment = job.spec.settings.history.first_log_segment();
         for (const covey::member& m : daemons) poll_own(looking, m, is_last);
         for (const covey::member& m : daemons) poll_kept(looking, m);

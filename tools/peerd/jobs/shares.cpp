@@ -96,7 +96,9 @@ covey::task<bool> set_share(covey::context& ctx, shared_kind kind, std::string n
         const record& stored = all[key];
         share_grants grants = decode_share(stored.value);
         if (std::exchange(grants[user], access) == access) {
-            if (has_written) audit(who, word_for(kind) + (access == share_access::none ? " unshare" : " share"), name, user);
+            if (has_written)
+                audit(who, word_for(kind) + (access == share_access::none ? " unshare" : " share"), name,
+                      user + (access == share_access::write ? ", for writing" : ""));
             co_return has_written;
         }
         if (access == share_access::none) grants.erase(user);

@@ -130,7 +130,8 @@ bool names_volume(const job_settings& settings, const std::string& name) {
     const std::size_t space = user.find(' ');
     const std::string kind = user.substr(0, space), rest = user.substr(space + 1);
     throw std::runtime_error("the volume " + who.shown(name) + " is used by " +
-                             (who.owns(rest) ? kind + " " + who.shown(rest) : "another person's " + kind) + "; stop or remove that first");
+                             (who.owns(rest) ? kind + " " + who.shown(rest) + "; stop or remove that first"
+                                             : "another person's " + kind + "; unshare the volume, and wait for running programs to end"));
 }
 
 struct volume_user {
@@ -255,9 +256,15 @@ covey::task<void> require_unused_volume(covey::context& ctx, std::string name, s
     name = who.own(name);
     const std::vector<volume_user> users = co_await read_volume_users(state_service<record_store>());
     for (const volume_user& each : users) {
-        if (each.is_current &&
-            (names_volume(each.settings, name) || std::count(mounted_by.begin(), mounted_by.end(), each.unique_name) != 0))
-            refuse_deletion(who, name, each.description);
+        if (!each.is_current) continue;
+        if (std::count(mounted_by.begin(), mounted_by.end(), each.unique_name) != 0) refuse_deletion(who, name, each.description);
+        if (!names_volume(each.settings, name)) continue;
+        // What has lost its share cannot start any more.
+        const std::string user = owner_in(each.description.substr(each.description.find(' ') + 1));
+        std::vector<std::string> shared{name};
+        if (!user.empty() && user != owner_in(name))
+            shared = co_await shared_with(state_service<record_store>(), user, shared_kind::volume);
+        if (std::count(shared.begin(), shared.end(), name) != 0) refuse_deletion(who, name, each.description);
     }
     // Processes may outlast their job's record.
     const std::vector<storage_site> sites = co_await ask_all_sites(name);
