@@ -200,6 +200,28 @@ TEST_CASE("a file that changes after it is listed is an error, even when skippin
     CHECK_THROWS_WITH(inspect_files(from, files, 100, nullptr), Contains("removed"));
 }
 
+TEST_CASE("Snappy pages of both versions are read, with and without dictionaries", "[data][io]") {
+    const temporary_directory folder;
+    std::string text = "[[null, null, null]";
+    for (int i = 0; i < 3000; ++i)
+        text += ",[" + (i % 9 == 0 ? "null" : std::to_string(i / 4)) + ",\"row " + std::to_string(i % 70) + "\",null]";
+    const batch rows =
+        make_batch({arrow::field("a", arrow::int64()), arrow::field("b", arrow::utf8()), arrow::field("c", arrow::int32())}, text + "]");
+    for (const auto version : {parquet::ParquetDataPageVersion::V1, parquet::ParquetDataPageVersion::V2}) {
+        for (const bool has_dictionary : {false, true}) {
+            parquet::WriterProperties::Builder how;
+            how.compression(parquet::Compression::SNAPPY)->data_page_version(version)->data_pagesize(512)->write_batch_size(200);
+            if (!has_dictionary) how.disable_dictionary();
+            const std::string path = folder.file("a.parquet");
+            const auto file = value_of(arrow::io::FileOutputStream::Open(path));
+            check(parquet::arrow::WriteTable(*value_of(arrow::Table::FromRecordBatches({rows})), arrow::default_memory_pool(), file, 2000,
+                                             how.build()));
+            check(file->Close());
+            CHECK(scan(at(path)).whole()->Equals(*rows));
+        }
+    }
+}
+
 TEST_CASE("Arrow IPC files and streams are read", "[data][io]") {
     const temporary_directory folder;
     const batch rows = make_batch({arrow::field("a", arrow::int8()), arrow::field("b", arrow::dictionary(arrow::int8(), arrow::utf8()))},

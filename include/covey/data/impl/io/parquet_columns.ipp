@@ -3,7 +3,6 @@
 #pragma once
 
 #include <covey/data/detail/types.hpp>
-#include <covey/data/impl/io/parquet_pages.ipp>
 
 #include <arrow/buffer_builder.h>
 #include <parquet/arrow/schema.h>
@@ -38,13 +37,13 @@ public:
     }
 
     /// The file must outlive it.
-    flat_column(parquet_source& file, const parquet::arrow::SchemaField& column, int first_group)
+    flat_column(parquet::ParquetFileReader& file, const parquet::arrow::SchemaField& column, int first_group)
         : m_file(&file), m_type(column.field->type()), m_leaf(column.column_index), m_next_group(first_group) {}
 
     /// Returns the next rows, or only those of them at the ascending positions `selected`. Throws if the data is damaged, or ends early.
     array_ptr read(std::int64_t count, const std::vector<std::uint32_t>* selected) {
         const wanted_rows rows{count, selected != nullptr ? std::ssize(*selected) : count, selected};
-        const parquet::ColumnDescriptor& stored = *m_file->reader->metadata()->schema()->Column(m_leaf);
+        const parquet::ColumnDescriptor& stored = *m_file->metadata()->schema()->Column(m_leaf);
         const bool is_decimal = m_type->id() == arrow::Type::DECIMAL128;
         switch (stored.physical_type()) {
             case parquet::Type::INT32:
@@ -82,8 +81,8 @@ private:
         std::shared_ptr<arrow::Buffer> validity;
         for (std::int64_t done = 0, taken = 0; done < rows.read;) {
             while (m_rows_left <= 0) {
-                m_group = m_file->reader->RowGroup(m_next_group++);
-                m_reader = m_file->open_column(*m_group, m_leaf);
+                m_group = m_file->RowGroup(m_next_group++);
+                m_reader = m_group->Column(m_leaf);
                 m_rows_left = m_group->metadata()->num_rows();
             }
             std::int64_t present = 0;
@@ -143,7 +142,7 @@ private:
         return arrow::MakeArray(arrow::ArrayData::Make(m_type, rows.kept, {validity, offsets, value_of(bytes.Finish(shrinks))}));
     }
 
-    parquet_source* m_file;
+    parquet::ParquetFileReader* m_file;
     type_ptr m_type;
     int m_leaf;
     int m_next_group;

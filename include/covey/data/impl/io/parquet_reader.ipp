@@ -47,10 +47,9 @@ private:
     std::deque<std::pair<input_file, std::shared_ptr<parquet::FileMetaData>>> m_entries;
 };
 
-/// Opens a file that reads `buffer_bytes` of a column at a time. Parses the footer unless it is given. Fills `source` if there is one.
+/// Opens a file that reads `buffer_bytes` of a column at a time. Parses the footer unless it is given.
 inline std::unique_ptr<parquet::arrow::FileReader> open_parquet_file(const input_file& file, std::int64_t buffer_bytes = 64 << 10,
-                                                                     std::shared_ptr<parquet::FileMetaData> footer = nullptr,
-                                                                     parquet_source* source = nullptr) {
+                                                                     std::shared_ptr<parquet::FileMetaData> footer = nullptr) {
     parquet::ReaderProperties properties;
     properties.enable_buffered_stream();
     properties.set_buffer_size(buffer_bytes);
@@ -61,12 +60,10 @@ inline std::unique_ptr<parquet::arrow::FileReader> open_parquet_file(const input
     // Nanoseconds would overflow silently for dates such as 9999-12-31.
     arrow_properties.set_coerce_int96_timestamp_unit(arrow::TimeUnit::MICRO);
     parquet::arrow::FileReaderBuilder builder;
-    const std::shared_ptr<arrow::io::RandomAccessFile> bytes = open_file(file);
-    const arrow::Status opened = builder.Open(bytes, properties, std::move(footer));
+    const arrow::Status opened = builder.Open(open_file(file), properties, std::move(footer));
     if (!opened.ok()) {
         fail(file.path, "cannot read the file as Parquet (" + opened.message() + "); replace it, or select the files with a glob");
     }
-    if (source != nullptr) *source = {builder.raw_reader(), bytes, properties};
     return value_of(builder.properties(arrow_properties)->Build(), "cannot read the Parquet schema");
 }
 
@@ -135,7 +132,7 @@ public:
         const bool is_remote = location_of(part.file).is_remote();
         const std::int64_t buffer = is_remote ? std::clamp<std::int64_t>(m_request.batch_bytes / columns, 256 << 10, 8 << 20) : 64 << 10;
         const std::shared_ptr<parquet::FileMetaData> cached = footer_cache::instance().find(part.file);
-        m_file = open_parquet_file(part.file, buffer, cached, &m_source);
+        m_file = open_parquet_file(part.file, buffer, cached);
         m_footer = m_file->parquet_reader()->metadata();
         if (cached == nullptr) footer_cache::instance().add(part.file, m_footer);
         arrow::FieldVector fields;
@@ -256,7 +253,7 @@ private:
         constexpr double flat_bytes_max = 1 << 30;  // only Arrow's reader divides a batch whose text exceeds 32-bit offsets
         const auto is_flat = [this](const auto* column) { return flat_column::suits(*column, *m_footer->schema()); };
         if (row_bytes * static_cast<double>(m_run_end - m_next_row) < flat_bytes_max && std::ranges::all_of(m_columns, is_flat)) {
-            for (const auto* column : m_columns) m_flat.emplace_back(m_source, *column, groups.front());
+            for (const auto* column : m_columns) m_flat.emplace_back(*m_file->parquet_reader(), *column, groups.front());
         } else {
             m_batches = value_of(m_file->GetRecordBatchReader(groups, m_leaves));
         }
@@ -274,7 +271,6 @@ private:
     split m_part;
     file_request m_request;
     std::unique_ptr<parquet::arrow::FileReader> m_file;
-    parquet_source m_source;
     std::shared_ptr<parquet::FileMetaData> m_footer;
     std::unique_ptr<arrow::RecordBatchReader> m_batches;
     std::vector<int> m_leaves;
