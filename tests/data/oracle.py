@@ -26,6 +26,8 @@ import pyarrow.parquet
 from PIL import Image, ImageFilter
 
 SQL = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
+for type_name in ("arrow.json", "test.point"):
+    polars.register_extension_type(type_name, polars.Extension)  # Polars 2 treats every unknown one so
 KEYS = [
     [0, 7, -3, 2**40],
     ["a", "b c", "é/=%", "007", "x+y"],
@@ -184,6 +186,30 @@ def check_delta(rng, folder, drivers, remote):
     query = deltalake.QueryBuilder().register("t", deltalake.DeltaTable(table, storage_options=options))
     same(rows_of(pyarrow.table(query.execute("SELECT * FROM t").read_all())), expected)
     same(describe(), before)
+
+
+def check_extensions(rng, folder, drivers, _):
+    """Polars still reads a Delta table whose columns have extension types, after covey has written to it."""
+    text = pyarrow.array(["[1]"], pyarrow.json_())
+    point = pyarrow.field("point", pyarrow.binary(), metadata={"ARROW:extension:name": "test.point", "ARROW:extension:metadata": "xy"})
+    columns = {"text": text, "member": pyarrow.StructArray.from_arrays([text], ["text"])}
+    rows = pyarrow.table({"id": [0], "k": [7], **columns}).append_column(point, [[b"p"]])
+    table = folder / "table"
+    deltalake.write_deltalake(table, rows, partition_by=rng.choice([None, ["k"]]))
+    before = polars.read_delta(str(table))
+    assert isinstance(before.schema["text"], polars.BaseExtension), before.schema
+    mode = rng.choice(["append", "overwrite"])
+    drivers[0].write(save(rows, folder / "in.parquet"), table, mode=mode, **{"as": "delta"})
+    expected = rows.to_pylist() * (2 if mode == "append" else 1)
+    after = polars.read_delta(str(table))
+    same((after.schema, after.to_dicts()), (before.schema, expected))
+    same(drivers[0].read(table, folder)[0].to_pylist(), expected)
+
+    # This label does not suit the column's type in Delta Lake.
+    field = pyarrow.field("u", pyarrow.binary(), metadata={"ARROW:extension:name": "arrow.uuid"})
+    deltalake.DeltaTable.create(folder / "ids", pyarrow.schema([field]))
+    drivers[0].write(save(pyarrow.table({"u": [b"u" * 16]}), folder / "in.parquet"), folder / "ids", mode="append", **{"as": "delta"})
+    same(drivers[0].read(folder / "ids", folder)[0].to_pylist(), [{"u": b"u" * 16}])
 
 
 def check_functions(rng, folder, drivers, _):

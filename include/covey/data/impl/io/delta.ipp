@@ -110,9 +110,9 @@ public:
         return mode;
     }
 
-    schema_ptr columns(bool marks_required) const {
+    schema_ptr columns(bool for_writing) const {
         const nlohmann::json all = nlohmann::json::parse(m_metadata.at("schemaString").get<std::string>());
-        return arrow::schema(delta_type(all, m_table, {column_mapping(), marks_required})->fields());
+        return arrow::schema(delta_type(all, m_table, {column_mapping(), for_writing})->fields());
     }
 
     std::vector<std::string> partition_columns() const {

@@ -4,6 +4,7 @@
 #include <covey/data/impl/io/delta_types.ipp>
 
 #include <arrow/array/util.h>
+#include <arrow/extension_type.h>
 
 namespace covey::data::detail::io {
 
@@ -17,11 +18,32 @@ inline type_ptr without_requirements(const type_ptr& type) try { return nearest_
     return type;
 }
 
+/// Labels the fields of a file with the extension types that the table declares, at any depth. Polars refuses a file without them.
+inline arrow::FieldVector with_extensions(arrow::FieldVector fields, const arrow::FieldVector& declared) {
+    for (std::size_t i = 0; i < fields.size(); ++i) {
+        type_ptr type = fields[i]->type();
+        const arrow::FieldVector members = with_extensions(type->fields(), declared.at(i)->type()->fields());
+        if (type->id() == arrow::Type::STRUCT) type = arrow::struct_(members);
+        if (type->id() == arrow::Type::LIST) type = arrow::list(members.at(0));
+        if (type->id() == arrow::Type::MAP) type = value_of(arrow::MapType::Make(members.at(0)));
+        fields[i] = fields[i]->WithType(type);
+
+        const std::string name = metadata_of(*declared[i], declared_name_key);
+        const std::string details = metadata_of(*declared[i], declared_details_key);
+        const std::shared_ptr<arrow::ExtensionType> known = arrow::GetExtensionType(name);
+        // Arrow cannot read a file whose label does not suit the stored type, such as a UUID in a column of binary values.
+        if (name.empty() || (known != nullptr && !known->Deserialize(type, details).ok())) continue;
+        fields[i] = fields[i]->WithMetadata(arrow::key_value_metadata({extension_name_key, extension_details_key}, {name, details}));
+    }
+    return fields;
+}
+
 class delta_converter {
 public:
     /// Throws if the rows do not fit the table's columns.
     delta_converter(const arrow::Schema& given, const output_format& how) : m_table(columns_after(given, how)) {
         m_schema = nearest_delta_schema(*m_table);
+        m_labelled = arrow::schema(with_extensions(m_schema->fields(), m_table->fields()));
         m_sources.assign(m_table->fields().size(), -1);
         for (int i = 0; i < given.num_fields(); ++i) {
             const int index = find_column(*m_table, given.field(i)->name());
@@ -45,7 +67,7 @@ public:
                                                : cast_exactly(rows.column(m_sources[i]), field.type(), field.name()));
             check_required(*columns.back(), *m_table->fields()[i], 0, field.name());
         }
-        return arrow::RecordBatch::Make(m_schema, rows.num_rows(), std::move(columns));
+        return arrow::RecordBatch::Make(m_labelled, rows.num_rows(), std::move(columns));
     }
 
 private:
@@ -107,6 +129,7 @@ private:
 
     schema_ptr m_table;          // with the fields that are required
     schema_ptr m_schema;         // of the files
+    schema_ptr m_labelled;       // the same, as the files store it
     std::vector<int> m_sources;  // the given column for each of the table's, or -1
 };
 

@@ -39,10 +39,18 @@ inline const std::map<std::string, type_ptr>& delta_primitives() {
     return types;
 }
 
+/// The keys by which a field's metadata declares an Arrow extension type, such as JSON.
+constexpr const char* extension_name_key = "ARROW:extension:name";
+constexpr const char* extension_details_key = "ARROW:extension:metadata";
+
+/// Hold those values in a writer's view of a table. Under its own keys, Arrow would change the field's type when it loads the schema.
+constexpr const char* declared_name_key = "covey:extension:name";
+constexpr const char* declared_details_key = "covey:extension:metadata";
+
 /// How to convert a schema.
 struct delta_schema_options {
     std::string mapping = "none";  ///< or "name" or "id"
-    bool marks_required = false;   ///< otherwise every field is nullable
+    bool for_writing = false;      ///< keeps which fields are required, and their extension types
 };
 
 /// Converts a type of Delta's schema serialization.
@@ -55,7 +63,7 @@ inline type_ptr delta_type(const nlohmann::json& type, const location& table, co
         refuse_delta(table, "the type " + name);
     }
     const auto member = [&](const std::string& name, const nlohmann::json& in, const char* type_key, const char* null_key) {
-        return arrow::field(name, delta_type(in.at(type_key), table, how), !how.marks_required || json_member(in, null_key) != false);
+        return arrow::field(name, delta_type(in.at(type_key), table, how), !how.for_writing || json_member(in, null_key) != false);
     };
     const std::string kind = type.at("type").get<std::string>();
     if (kind == "array") return arrow::list(member("item", type, "elementType", "containsNull"));
@@ -65,6 +73,13 @@ inline type_ptr delta_type(const nlohmann::json& type, const location& table, co
     arrow::FieldVector fields;
     for (const nlohmann::json& field : type.at("fields")) {
         fields.push_back(member(field.at("name").get<std::string>(), field, "type", "nullable"));
+        if (const nlohmann::json& name = json_member(json_member(field, "metadata"), extension_name_key);
+            how.for_writing && name.is_string()) {
+            const nlohmann::json& details = json_member(field.at("metadata"), extension_details_key);
+            fields.back() = fields.back()->WithMetadata(
+                arrow::key_value_metadata({declared_name_key, declared_details_key},
+                                          {name.get<std::string>(), details.is_string() ? details.get<std::string>() : ""}));
+        }
         if (how.mapping == "none") continue;
         const nlohmann::json& given = field.at("metadata");
         const auto metadata = arrow::key_value_metadata({physical_name_key}, {given.at(physical_name_key).get<std::string>()});
