@@ -31,7 +31,7 @@ TEST_CASE("text and time functions give a value, or name the mistake", "[data]")
     CHECK(value(data::call("utf8_lpad", cp::PadOptions(3, "0"), col("value").cast("string"))) == "000");
     CHECK(value(data::call("is_in", cp::SetLookupOptions(io::ids({0})->column(0)), col("value"))) == "true");
     CHECK_THROWS_WITH(value(col("text").extract("a)(b")), Contains("regular expression"));
-    CHECK_THROWS_WITH(value(col("text").extract("(a)", 2)), Contains("lacks the group"));
+    CHECK_THROWS_WITH(value(col("text").extract("(a)", 2)), Contains("lacks the group 2;"));
     CHECK_THROWS_WITH(value(col("text").split("")), Contains("separator"));
     CHECK_THROWS_WITH(value(col("text").element(1)), Contains("needs a list"));
     CHECK_THROWS_WITH(value(col("at").format_time("%Z")), Contains("\"%Z\""));

@@ -188,6 +188,9 @@ TEST_CASE("an overwrite keeps a Delta table's partitioning, and a condition repl
     const auto one = keyed(1).with_column("value", 9).with_column("k", 1);
     CHECK_THAT(failure_of(peers[0], one.replace_delta_partitions(out, col("k") == 2)), Contains("new rows for k=1"));
     CHECK_THAT(failure_of(peers[0], one.replace_delta_partitions(out, col("value") == 9)), Contains("partition columns are k"));
+    CHECK_THAT(failure_of(peers[0], one.replace_delta_partitions(folder.file("new"), col("k") == 1)), Contains("no Delta table"));
+    peers[0].run(one.replace_delta_partitions(folder.file("new"), col("k") == 1, {.partition_by = "k"}));
+    CHECK(io::rows_at(folder.file("new")) == strings{"9|1"});
     peers[0].run(one.replace_delta_partitions(out, col("k") >= 1));
     CHECK(sorted(io::rows_at(out)) == strings{"0|0", "9|1"});
 

@@ -18,10 +18,14 @@ inline formula text_extracted(operands all) {
     const auto search = std::make_shared<cp::MatchSubstringOptions>(text_constant(all[1]));
     const auto rewrite = std::make_shared<cp::ReplaceSubstringOptions>(R"(\A(?s:.*?)()" + search->pattern + R"()(?s:.*)\z)",
                                                                        "\\" + std::to_string(group + 1));
-    const auto extract = [search, rewrite](const arrow::ArrayVector& in) {
+    const auto extract = [search, rewrite, group](const arrow::ArrayVector& in) {
         const arrow::Datum matches = value_of(cp::CallFunction("match_substring_regex", {in[0]}, search.get()));
         const arrow::Datum matching = value_of(cp::IfElse(matches, in[0], arrow::MakeNullScalar(in[0]->type())));
-        return value_of(cp::CallFunction("replace_substring_regex", {matching}, rewrite.get()), "the pattern lacks the group").make_array();
+        arrow::Result<arrow::Datum> found = cp::CallFunction("replace_substring_regex", {matching}, rewrite.get());
+        // Arrow's message counts the group that is added above.
+        if (found.status().message().starts_with("Invalid replacement string"))
+            throw data_error("the pattern lacks the group " + std::to_string(group) + "; groups count from 1, and 0 is the whole match");
+        return value_of(std::move(found)).make_array();
     };
     extract({repeat(arrow::StringScalar(""), 1)});  // throws for an invalid pattern
     return own_call(extract, list_of(as_text(std::move(all[0]))), false);

@@ -93,6 +93,10 @@ public:
             m_first_replaced = replaced_files(table);
             return;
         }
+        if (m_replaces && !m_replaces->columns().empty() && format().partition_by.empty()) {
+            fail(target().path,
+                 "cannot replace partitions, because there is no Delta table; check the path, or set `partition_by` to create one");
+        }
         for (const auto& [name, entry] : entries(true)) {
             if (!entry.IsFile() || name.ends_with(file_ending)) continue;  // a first commit that failed may have left those
             if (name.starts_with(delta_log_name) || base_name(name).starts_with(".covey-tmp-")) continue;  // another writer's first
