@@ -62,8 +62,8 @@ class Browser:
         """Returns the text of an element, or nothing if it is missing or hidden."""
         return self.evaluate(f"(e => e?.checkVisibility() ? e.innerText : '')(document.querySelector({json.dumps(selector)}))") or ""
 
-    def screenshot(self, path):
-        self.resize(1360, self.evaluate("document.querySelector('main').offsetHeight"))
+    def screenshot(self, path, width=1360):
+        self.resize(width, self.evaluate("document.querySelector('main').offsetHeight"))
         path.write_bytes(base64.b64decode(self.call("Page.captureScreenshot")["data"]))
 
     def close(self):

@@ -2,6 +2,7 @@
 
 import sys
 
+import cluster_views
 import footprint
 import views
 from harness import run_case
@@ -14,6 +15,12 @@ CASES = {
     "tokens": (views.tokens, "[waits]"),
     "roles": (views.roles, "[waits]"),
     "browser": (views.browser, "[busy]"),
+    "plain": (cluster_views.plain, "[waits]"),
+    "array": (cluster_views.array, "[waits]"),
+    "steps": (cluster_views.steps, "[waits]"),
+    "access": (cluster_views.access, "[waits]"),
+    "faults": (cluster_views.faults, "[busy]"),
+    "pages": (cluster_views.pages, "[busy]"),
     "size": (footprint.size, "[waits]"),
     "memory": (footprint.memory, "[waits]"),
     "libraries": (footprint.libraries, "[waits]"),

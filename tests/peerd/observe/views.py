@@ -1,6 +1,6 @@
 """Looks at real jobs through peerd's views.
 
-With COVEY_TEST_SCREENSHOT=FILE, the case `browser` saves the picture for docs/observability.md.
+With COVEY_TEST_SCREENSHOT=FILE, the case `browser` saves a picture of its job.
 """
 
 import contextlib
@@ -38,12 +38,16 @@ class Dashboard(Process):
     def __init__(self, *arguments, listen="127.0.0.1:0"):
         super().__init__(PEERD, "dashboard", "--listen", listen, *arguments)
         self.url = "http://127.0.0.1:" + self.expect(r"dashboard at http://[\d.]+:(\d+)/")
+        self.token = self.expect(r"dashboard at http://[\d.:]+/(?:#token=)?(\w*),")
 
     def get(self, path):
-        return fetch(self.url + path)
+        return fetch(urllib.request.Request(self.url + path, headers={"Authorization": "Bearer " + self.token} if self.token else {}))
+
+    def json(self, path):
+        return json.loads(self.get(path))
 
     def state(self):
-        return json.loads(self.get("/state.json"))
+        return self.json("/state.json")
 
     def job(self, job, holds):
         return until(lambda: {each["id"]: each for each in self.state()["jobs"]}.get(job), holds)
@@ -285,8 +289,8 @@ def tokens():
         page = Browser(program, os.path.abspath("profile"))
         cleanup.callback(page.close)
         page.open(dashboard.url)
-        until(lambda: page.text("#jobs"), lambda text: "app:chat" in text)
-        page.evaluate("document.querySelector('#jobs tr:last-child').click()")
+        until(lambda: page.text("#apps"), lambda text: "chat" in text)
+        page.evaluate("location.hash = '#cluster'")
         until(lambda: page.text("#language-models"), lambda text: "first token after" in text and "tokens/s per stream" in text)
     peerd("app", "remove", *mesh, "chat")
     until(lambda: dashboard.get("/metrics"), lambda text: "covey_app_" not in text)
@@ -314,7 +318,7 @@ def browser():
     if SCREENSHOT:
         time.sleep(45)  # for the curves
         page.screenshot(SCREENSHOT)
-    page.evaluate("document.querySelector('#jobs tr:last-child').click()")
+    page.evaluate("document.querySelector('nav [data-view=machines]').click()")
     until(lambda: page.text("#members"), lambda shown: "node-a" in shown and "observe_job" not in shown)
     assert page.text("#log") == ""
     assert all(re.search("AbortError|Failed to fetch", str(error)) for error in page.errors), page.errors  # a request may time out

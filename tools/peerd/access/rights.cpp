@@ -19,15 +19,16 @@ constexpr std::string_view functions_for_users[] = {
     // Machines
     "covey::detail::tell_call_statistics", "covey::detail::tell_names", "covey::detail::tell_rdma_statistics",
     "covey::detail::tell_running", "covey::detail::tell_waiting", "peerd::describe_host", "peerd::tell_audit_log", "peerd::tell_capacity",
-    "peerd::tell_host_fault", "peerd::tell_host_limits", "peerd::tell_job_storage", "peerd::tell_store",
+    "peerd::tell_host_fault", "peerd::tell_host_limits", "peerd::tell_job_storage", "peerd::tell_reservations", "peerd::tell_store",
     // Jobs
     "peerd::bundle_format", "peerd::failed_calls_of_job", "peerd::find_job", "peerd::has_program", "peerd::inspect_job", "peerd::list_jobs",
     "peerd::list_quotas", "peerd::lacks_account", "peerd::spans_of_job", "peerd::stop_job", "peerd::submit_job", "peerd::take_program",
-    "peerd::takes_ranks", "peerd::takes_ranks_per_host", "peerd::tell_job_log", "peerd::tell_jobs", "peerd::tell_kept_logs",
+    "peerd::takes_ranks", "peerd::takes_ranks_per_host", "peerd::tell_job_log", "peerd::tell_job_log_end", "peerd::tell_jobs",
+    "peerd::tell_kept_logs",
     // Apps, schedules and secrets
     "peerd::add_schedule", "peerd::check_app_gateway", "peerd::list_app_definitions", "peerd::list_schedules", "peerd::list_secret_users",
     "peerd::list_secrets", "peerd::remove_app", "peerd::remove_schedule", "peerd::remove_secret", "peerd::roll_app", "peerd::run_schedule",
-    "peerd::scale_app", "peerd::set_secret", "peerd::tell_app_details", "peerd::tell_replica_logs",
+    "peerd::scale_app", "peerd::set_secret", "peerd::tell_app_details", "peerd::tell_app_metrics", "peerd::tell_replica_logs",
     // Storage
     "peerd::find_volume", "peerd::find_volume_pins", "peerd::forget_volume", "peerd::list_shares", "peerd::require_unused_volume",
     "peerd::set_share", "peerd::survey_storage", "peerd::use_storage"};

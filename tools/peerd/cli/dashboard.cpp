@@ -1,24 +1,29 @@
 // `peerd dashboard`: a mesh for people, as a page, and for Prometheus.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/embedded_files.hpp>
+#include <peerd/cli/logins.hpp>
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/watch.hpp>
 
 #include <covey/core/endpoint.hpp>
 #include <covey/core/error.hpp>
+#include <covey/util/hex.hpp>
 
 #include <httplib.h>
 
 #include <atomic>
 #include <cerrno>
+#include <charconv>
 #include <chrono>
 #include <condition_variable>
 #include <csignal>
 #include <cstddef>
 #include <cstdio>
 #include <cstring>
+#include <fstream>
 #include <functional>
 #include <mutex>
+#include <random>
 #include <string_view>
 #include <thread>
 #include <utility>
@@ -73,7 +78,51 @@ bool is_named_by_us(const std::string& host) {
            inet_pton(AF_INET6, host.c_str(), &unused) == 1;
 }
 
-void set_up(httplib::Server& server, const watch& mesh, bool is_local) {
+/// Its time does not depend on how much of the token is right.
+bool has_token(const httplib::Request& request, const std::string& token) {
+    const std::string given = request.get_header_value("Authorization"), expected = "Bearer " + token;
+    unsigned difference = given.size() == expected.size() ? 0 : 1;
+    for (std::size_t i = 0; i < std::min(given.size(), expected.size()); ++i)
+        difference |= static_cast<unsigned char>(given[i] ^ expected[i]);
+    return difference == 0;
+}
+
+std::string whole_page() {
+    std::string page = dashboard_page;
+    page.insert(page.find("</script>"), dashboard_script);
+    return page.insert(page.find("</style>"), dashboard_style);
+}
+
+void add_routes(httplib::Server& server, watch& mesh) {
+    static constexpr const char* json_type = "application/json";
+    server.Get("/", [page = whole_page()](const httplib::Request&, httplib::Response& response) {
+        response.set_content(page, "text/html; charset=utf-8");
+    });
+    server.Get("/state.json",
+               [&mesh](const httplib::Request&, httplib::Response& response) { response.set_content(*mesh.state(), json_type); });
+    server.Get("/jobs.json", [&mesh](const httplib::Request& request, httplib::Response& response) {
+        constexpr std::size_t max_search_bytes = 200;
+        job_query query{request.get_param_value("q"), request.get_param_value("state"), request.get_param_value("owner")};
+        const std::string offset = request.get_param_value("offset");
+        const auto [end, error] = std::from_chars(offset.data(), offset.data() + offset.size(), query.offset);
+        if (query.text.size() > max_search_bytes || (!offset.empty() && (error != std::errc() || end != offset.data() + offset.size()))) {
+            response.status = 400;
+            return response.set_content("A search has at most 200 bytes, and an offset is a number\n", "text/plain");
+        }
+        response.set_content(mesh.jobs(query), json_type);
+    });
+    server.Get("/job.json", [&mesh](const httplib::Request& request, httplib::Response& response) {
+        response.set_content(mesh.open_job(request.get_param_value("id")), json_type);
+    });
+    server.Get("/volumes.json",
+               [&mesh](const httplib::Request&, httplib::Response& response) { response.set_content(*mesh.open_volumes(), json_type); });
+    server.Get("/metrics", [&mesh](const httplib::Request&, httplib::Response& response) {
+        response.set_content(*mesh.metrics(), "text/plain; version=0.0.4; charset=utf-8");
+    });
+}
+
+/// `token`: every route needs it but the page itself, which has no data. Empty: none does.
+void set_up(httplib::Server& server, bool is_local, const std::string& token) {
     server.new_task_queue = [] { return new few_threads; };
     // A connection that stays open would keep a thread.
     server.set_keep_alive_max_count(1);
@@ -93,21 +142,19 @@ void set_up(httplib::Server& server, const watch& mesh, bool is_local) {
          {"Content-Security-Policy",
           "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; "
           "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"}});
-    if (is_local) {
-        server.set_pre_routing_handler([](const httplib::Request& request, httplib::Response& response) {
-            if (is_named_by_us(host_of(request.get_header_value("Host")))) return httplib::Server::HandlerResponse::Unhandled;
+    server.set_pre_routing_handler([is_local, token](const httplib::Request& request, httplib::Response& response) {
+        if (is_local && !is_named_by_us(host_of(request.get_header_value("Host")))) {
             response.status = 403;
             response.set_content("Use localhost or a numeric address, such as http://127.0.0.1\n", "text/plain");
-            return httplib::Server::HandlerResponse::Handled;
-        });
-    }
-    server.Get("/", [](const httplib::Request&, httplib::Response& response) {
-        response.set_content(dashboard_page, "text/html; charset=utf-8");
-    });
-    server.Get("/state.json",
-               [&mesh](const httplib::Request&, httplib::Response& response) { response.set_content(*mesh.state(), "application/json"); });
-    server.Get("/metrics", [&mesh](const httplib::Request&, httplib::Response& response) {
-        response.set_content(*mesh.metrics(), "text/plain; version=0.0.4; charset=utf-8");
+        } else if (!token.empty() && request.path != "/" && !has_token(request, token)) {
+            response.status = 401;
+            response.set_header("WWW-Authenticate", "Bearer");
+            response.set_content("Send the token that peerd dashboard has printed or read, as the header Authorization: Bearer TOKEN\n",
+                                 "text/plain");
+        } else {
+            return httplib::Server::HandlerResponse::Unhandled;
+        }
+        return httplib::Server::HandlerResponse::Handled;
     });
 }
 
@@ -115,20 +162,48 @@ struct dashboard_options {
     view_options view;
     std::string listen = "127.0.0.1:7480";
     bool publishes_logs = false;
+    std::string token_file;
+    bool has_no_token = false;
 };
+
+std::string read_token_file(const std::string& path) {
+    constexpr std::size_t min_bytes = 16, max_bytes = 256;
+    std::ifstream file(path);
+    if (!file) throw std::runtime_error("cannot read --token-file " + path + "; `peerd keygen FILE` makes one");
+    std::string token;
+    file.width(max_bytes + 1);
+    file >> token;
+    if (token.size() < min_bytes || token.size() > max_bytes || std::ranges::any_of(token, [](char c) { return c < '!' || c > '~'; }))
+        throw std::runtime_error("--token-file " + path + " must begin with 16 to 256 ASCII characters without white space");
+    return token;
+}
+
+/// A login or a user's certificate stands for one person, whose view is not for the host's other users.
+std::string token_of(const dashboard_options& options) {
+    if (!options.token_file.empty()) return read_token_file(options.token_file);
+    const std::string& certificate = options.view.mesh.certificates.certificate;
+    const bool is_login = !certificate.empty() && certificate.ends_with("/" + current_login() + "/person.crt");
+    if (options.has_no_token || (!is_login && !viewer_of(options.view.mesh).is_user)) return {};
+    std::random_device random;
+    std::string token;
+    for (int i = 0; i < 4; ++i) token += covey::util::to_hex(random(), 8);
+    return token;
+}
 
 /// Serves until SIGINT or SIGTERM. Throws covey::error for a bad listen address; a mesh that does not answer is no error.
 int run_dashboard(const dashboard_options& options) {
     const std::string& listen = options.listen;
     covey::endpoint at = covey::endpoint::parse(listen);
+    const std::string token = token_of(options);
     block_stop_signals();
     std::setvbuf(stdout, nullptr, _IOLBF, 0);
 
     httplib::Server server;
     const bool shows_logs = at.is_loopback() || options.publishes_logs;
-    watch mesh(options.view, shows_logs ? "" : "this dashboard is open to the network, so it shows logs only with --publish-logs",
+    watch mesh(options.view, shows_logs ? "" : "this dashboard is open to the network, so it shows this only with --publish-logs",
                shows_logs);
-    set_up(server, mesh, at.is_loopback());
+    set_up(server, at.is_loopback(), token);
+    add_routes(server, mesh);
     const std::string host = host_of(to_string(at));
     errno = 0;
     const int port = at.port == 0 ? server.bind_to_any_port(host) : server.bind_to_port(host, at.port) ? at.port : -1;
@@ -147,8 +222,12 @@ int run_dashboard(const dashboard_options& options) {
     });
     // Before that it cannot be stopped.
     while (!server.is_running() && !has_ended) std::this_thread::sleep_for(std::chrono::milliseconds(1));
-    std::printf("dashboard at http://%s/, metrics at http://%s/metrics\n", to_string(at).c_str(), to_string(at).c_str());
-    if (!at.is_loopback()) {
+    const std::string fragment = token.empty() || !options.token_file.empty() ? "" : "#token=" + token;
+    std::printf("dashboard at http://%s/%s, metrics at http://%s/metrics\n", to_string(at).c_str(), fragment.c_str(),
+                to_string(at).c_str());
+    if (!at.is_loopback() && !token.empty()) {
+        std::fputs("peerd: warning: the dashboard does not encrypt its token and data; use ssh -L on an untrusted network\n", stderr);
+    } else if (!at.is_loopback()) {
         std::fprintf(stderr,
                      "peerd: warning: the dashboard has no password: anyone who reaches %s can see the mesh's machines, jobs and functions "
                      "(read-only)\n",
@@ -169,11 +248,15 @@ void add_dashboard(command_line& line) {
         line.add<dashboard_options>("dashboard", "Serve a web dashboard and Prometheus metrics until Ctrl-C", run_dashboard);
     command.footer(
         "Routes: / (page), /metrics (Prometheus), /state.json (page data). If the member at --address fails, others are used.\n"
-        "The page is read-only and has no password. For remote access: ssh -L 7480:127.0.0.1:7480 THIS-MACHINE");
+        "The page is read-only. With a login it needs the token in the printed address; otherwise every user of this host can read it.\n"
+        "For remote access: ssh -L 7480:127.0.0.1:7480 THIS-MACHINE");
     add_value(command, "--listen", "ADDRESS:PORT", options.listen, "HTTP listen address; port 0 picks a free port")
         ->transform(as_address(7480))
         ->capture_default_str();
     command.add_flag("--publish-logs", options.publishes_logs, "Show the logs of jobs even if --listen is not a loopback address");
+    CLI::Option* const token_file = add_value(command, "--token-file", "FILE", options.token_file,
+                                              "Require this token, as for Prometheus (default: a new one for a login)");
+    command.add_flag("--no-token", options.has_no_token, "Require no token, even with a login")->excludes(token_file);
     add_view_options(command, options.view);
 }
 

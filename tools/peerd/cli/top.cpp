@@ -32,7 +32,10 @@ struct top_options {
 json state_of(const watch& mesh) { return json::parse(*mesh.state()); }
 
 bool has_all_rates(const json& state) {
-    const auto has_rates = [](const json& job) { return job.at("state") != "running" || job.at("mesh").at("is_measured").get<bool>(); };
+    const auto has_rates = [](const json& job) {
+        if (job.at("state") != "running") return true;
+        return job.at("has_mesh").get<bool>() ? job.at("mesh").at("is_measured").get<bool>() : !job.at("cpu_cores").is_null();
+    };
     const json& jobs = state.at("jobs");
     return (state.at("has_mesh").get<bool>() ? state.at("is_measured").get<bool>() : !jobs.empty()) &&
            std::all_of(jobs.begin(), jobs.end(), has_rates);

@@ -8,14 +8,16 @@
 
 namespace peerd {
 
-namespace {
-
-std::string label(const covey::metrics::sample& series, const char* name) {
+std::string label_in(const covey::metrics::sample& series, const char* name) {
     const auto at = std::find_if(series.labels.begin(), series.labels.end(), [name](const auto& each) { return each.first == name; });
     return at != series.labels.end() ? at->second : std::string();
 }
 
-/// Returns the upper bound of the bucket that has the quantile, or 0 without observations.
+void add_buckets(std::map<double, double>& to, const covey::metrics::family& family, const covey::metrics::sample& series) {
+    for (std::size_t i = 0; i < series.buckets.size() && !family.bounds.empty(); ++i)
+        to[family.bounds[std::min(i, family.bounds.size() - 1)]] += static_cast<double>(series.buckets[i]);
+}
+
 double quantile_ns(const std::map<double, double>& buckets, double quantile) {
     double left = 0;
     for (const auto& [bound, count] : buckets) left += quantile * count;
@@ -26,25 +28,22 @@ double quantile_ns(const std::map<double, double>& buckets, double quantile) {
     return 0;
 }
 
-}  // namespace
-
 deployments::by_name deployments::totals_of(const covey::metrics::snapshot& process) {
     by_name all;
     for (const covey::metrics::family& family : process.families) {
         if (!family.name.starts_with("covey_serve_")) continue;
         for (const covey::metrics::sample& series : family.samples) {
-            summary& sum = all[label(series, "deployment")];
+            summary& sum = all[label_in(series, "deployment")];
             if (family.name == "covey_serve_instances") {
                 sum.instances = series.value;
             } else if (family.name == "covey_serve_requests_total") {
                 sum.requests += series.value;
-                if (label(series, "outcome") != "ok") sum.errors += series.value;
+                if (label_in(series, "outcome") != "ok") sum.errors += series.value;
             } else if (family.name == "covey_serve_batch_size") {
                 sum.batched_requests = series.value;
                 sum.batches = static_cast<double>(std::reduce(series.buckets.begin(), series.buckets.end()));
-            } else if (family.name == "covey_serve_request_seconds" && !family.bounds.empty()) {
-                for (std::size_t i = 0; i < series.buckets.size(); ++i)
-                    sum.latencies[family.bounds[std::min(i, family.bounds.size() - 1)]] += static_cast<double>(series.buckets[i]);
+            } else if (family.name == "covey_serve_request_seconds") {
+                add_buckets(sum.latencies, family, series);
             }
         }
     }

@@ -12,6 +12,13 @@
 
 namespace peerd {
 
+/// Returns an empty text if the series lacks that label.
+std::string label_in(const covey::metrics::sample& series, const char* name);
+/// Adds the counts of a histogram, by upper bound. Those above all bounds count for the highest.
+void add_buckets(std::map<double, double>& to, const covey::metrics::family& family, const covey::metrics::sample& series);
+/// Returns the upper bound of the bucket that has the quantile, or 0 without observations.
+double quantile_ns(const std::map<double, double>& buckets, double quantile);
+
 class deployments {
 public:
     /// Takes the metrics of the live members. Rates and latencies cover the `seconds` since the last call.

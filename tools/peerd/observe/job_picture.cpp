@@ -45,36 +45,94 @@ std::optional<double> cpu_meters::update(const std::string& process, const proce
     return m.cores;
 }
 
+std::optional<double> cpu_meters::update(const job_report& job, const peer_report& process) {
+    constexpr std::int64_t min_age_ns = 200'000'000;
+    const std::string key = job.source + "/" + std::to_string(process.pid);
+    if (!is_batch_id(job.job)) return update(key, process.usage);
+    m_meters.try_emplace(key);
+    if (const std::optional<double> cores = update(key, process.usage)) return cores;
+    if (process.usage.measured_ns < min_age_ns) return std::nullopt;
+    return static_cast<double>(process.usage.cpu_ns) / static_cast<double>(process.usage.measured_ns);
+}
+
 void cpu_meters::forget_unused() {
     std::erase_if(m_meters, [](const auto& each) { return !each.second.is_used; });
     for (auto& [process, m] : m_meters) m.is_used = false;
 }
 
-void job_picture::see_processes(job_parts parts, time_point now) {
+void job_picture::see_processes(job_parts parts, bool has_mesh, time_point now) {
     m_parts = std::move(parts);
     m_use.clear();
+    m_processes.clear();
+    m_is_array = false;
+    m_tasks.reset();
     for (const auto& [source, report] : m_parts) {
-        if (report.failure_count != 0) m_failure_counts[source] = report.failure_count;
+        m_is_array = m_is_array || is_batch_id(report.job);
+        if (report.failure_count != 0 && !is_batch_id(report.job)) m_failure_counts[source] = report.failure_count;
         for (const peer_report& each : report.peers) {
-            const std::optional<double> cores = m_meters.update(source + "/" + std::to_string(each.pid), each.usage);
-            m_use[each.name] = {report.host, each.pid, cores, each.usage};
+            m_processes.emplace_back(each.name, measured_use{report.host, each.pid, m_meters.update(report, each), each.usage});
+            m_use[each.name] = m_processes.back().second;
         }
     }
     m_meters.forget_unused();
     m_state = "running";
-    if (has_ended(m_parts)) see_no_processes(true, now);
+    if (has_ended(m_parts)) return see_no_processes(true, now);
+    m_has_mesh = has_mesh;
+    if (!has_mesh) m_mesh.see_nothing({}, now);
     m_mesh.set_use_by_name(m_use);
+    if (m_is_array) measure_array(now);
+}
+
+/// A batch that is too young to be measured counts like the others.
+void job_picture::measure_array(time_point now) {
+    constexpr std::size_t max_samples = 5;
+    double cores = 0, measured = 0;
+    total_use use;
+    for (const auto& [name, each] : m_processes) {
+        cores += each.cores.value_or(0);
+        if (each.cores) ++measured;
+        use.resident_bytes += each.usage.resident_bytes;
+        use.object_bytes += each.usage.object_bytes;
+    }
+    if (measured != 0) m_task_cores = cores / measured;
+    use.cores = m_task_cores * static_cast<double>(m_processes.size());
+    if (!m_array_use.empty()) m_array_cpu_seconds += *use.cores * std::chrono::duration<double>(now - m_array_measured).count();
+    m_array_measured = now;
+    m_array_use.push_back(use);
+    if (m_array_use.size() > max_samples) m_array_use.pop_front();
+}
+
+/// An array has the mean of its last CPU samples, and the peak of their memory.
+job_picture::total_use job_picture::total() const {
+    total_use sum;
+    if (m_is_array) {
+        for (const total_use& each : m_array_use) {
+            sum.cores = sum.cores.value_or(0) + each.cores.value_or(0) / static_cast<double>(m_array_use.size());
+            sum.resident_bytes = std::max(sum.resident_bytes, each.resident_bytes);
+            sum.object_bytes = std::max(sum.object_bytes, each.object_bytes);
+        }
+        return sum;
+    }
+    for (const auto& [name, use] : m_processes) {
+        if (use.cores) sum.cores = sum.cores.value_or(0) + *use.cores;
+        sum.resident_bytes += use.usage.resident_bytes;
+        sum.object_bytes += use.usage.object_bytes;
+    }
+    return sum;
 }
 
 void job_picture::see_no_processes(bool has_exited, time_point now) {
     if (m_state != "ended") m_state = has_exited ? "ended" : "unknown";
     m_use.clear();
+    m_processes.clear();
+    m_array_use.clear();
     m_mesh.set_use_by_name(m_use);
     m_mesh.see_nothing(m_state == "ended" ? "the job has ended" : "no daemon reports on the job", now);
 }
 
-void job_picture::see_queued(const std::string& why, const covey::demand& peers, time_point now) {
-    m_queued_demand.families = {covey::detail::demand_family({&peers, 1}, "job")};
+void job_picture::see_queued(const std::string& why, const std::optional<covey::demand>& peers, time_point now) {
+    m_queued_demand.families.clear();
+    if (peers) m_queued_demand.families.push_back(covey::detail::demand_family({&*peers, 1}, "job"));
     m_state = "queued";
     m_mesh.see_nothing(why.empty() ? "it is about to start" : why, now);
 }
@@ -101,6 +159,12 @@ const job_report& job_picture::first_part() const {
     return m_parts.empty() ? none : std::min_element(m_parts.begin(), m_parts.end(), is_earlier)->second;
 }
 
+std::int64_t job_picture::ended_ms() const {
+    std::int64_t latest = 0;
+    for (const auto& [source, report] : m_parts) latest = std::max(latest, report.ended_ms);
+    return latest;
+}
+
 std::uint64_t job_picture::failure_count() const {
     std::uint64_t sum = 0;
     for (const auto& [source, count] : m_failure_counts) sum += count;
@@ -122,26 +186,39 @@ nlohmann::json job_picture::log_json() const {
     return all;
 }
 
-nlohmann::json job_picture::state(time_point now, std::int64_t wall_ms, const std::string& log_refusal) const {
-    nlohmann::json cores;
-    std::uint64_t resident_bytes = 0, object_bytes = 0;
-    for (const auto& [name, use] : m_use) {
-        if (use.cores) cores = (cores.is_null() ? 0.0 : cores.get<double>()) + *use.cores;
-        resident_bytes += use.usage.resident_bytes;
-        object_bytes += use.usage.object_bytes;
+nlohmann::json job_picture::processes_json() const {
+    nlohmann::json all = nlohmann::json::array();
+    for (const auto& [name, use] : m_processes) {
+        if (all.size() == picture::members_max) break;
+        all.push_back({{"name", name},
+                       {"host", use.host},
+                       {"pid", use.pid},
+                       {"cpu_cores", use.cores ? nlohmann::json(*use.cores) : nlohmann::json()},
+                       {"resident_bytes", use.usage.resident_bytes}});
     }
+    return all;
+}
+
+nlohmann::json job_picture::state(time_point now, std::int64_t wall_ms, const std::string& log_refusal) const {
+    const total_use use = total();
+    nlohmann::json tasks;
+    if (m_tasks)
+        tasks = {{"total", m_tasks->total}, {"succeeded", m_tasks->succeeded}, {"failed", m_tasks->failed}, {"running", m_tasks->running}};
     const bool has_log =
         m_parts.empty() || std::any_of(m_parts.begin(), m_parts.end(), [](const auto& each) { return each.second.has_log; });
-    const std::string refusal = has_log ? log_refusal : "reading logs needs a certificate for the role deploy";
+    const std::string refusal = has_log ? log_refusal : role_refusal;
     const job_report& first = first_part();
     return {{"id", m_id},
             {"program", first.program},
             {"by", first.by},
             {"age_ms", m_parts.empty() ? 0 : std::max<std::int64_t>(wall_ms - first.since_ms, 0)},
             {"state", m_state},
-            {"cpu_cores", std::move(cores)},
-            {"resident_bytes", resident_bytes},
-            {"object_bytes", object_bytes},
+            {"has_mesh", m_has_mesh},
+            {"tasks", std::move(tasks)},
+            {"processes", processes_json()},
+            {"cpu_cores", use.cores ? nlohmann::json(*use.cores) : nlohmann::json()},
+            {"resident_bytes", use.resident_bytes},
+            {"object_bytes", use.object_bytes},
             {"node_seconds", m_usage ? nlohmann::json(m_usage->node_seconds) : nlohmann::json()},
             {"cost", m_usage ? nlohmann::json(m_usage->cost) : nlohmann::json()},
             {"failure_count", failure_count()},

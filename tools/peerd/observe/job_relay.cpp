@@ -2,6 +2,7 @@
 
 #include <peerd/common/callers.hpp>
 #include <peerd/common/services.hpp>
+#include <peerd/jobs/job_record.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/launch/process_table.hpp>
 
@@ -50,13 +51,21 @@ job_relay& relay_here() {
 }
 
 daemon_report describe_jobs(launcher_reports& offers, const caller& who, bool with_logs) {
+    const std::int64_t now_ms = wall_clock_ms();
     const process_table processes;
     daemon_report host{processes.of_process(getpid()), usable_cpus(), {}};
-    const std::int64_t oldest_end = wall_clock_ms() - std::chrono::milliseconds(ended_job_shown_for).count();
+    if (who.is_user) {
+        host.daemon = processes.of_tree(getpid());
+        host.daemon.object_bytes = 0;
+    }
+    const std::int64_t oldest_end = now_ms - std::chrono::milliseconds(ended_job_shown_for).count();
     for (const auto& monitor : job_monitor::hosted()) {
         if (!who.owns(monitor->job())) continue;
         job_report report = monitor->report(processes);
         if (report.ended_ms != 0 && report.ended_ms < oldest_end) continue;
+        for (peer_report& each : report.peers) {
+            if (is_batch_id(report.job)) each.usage.measured_ns = (now_ms - report.since_ms) * 1'000'000;
+        }
         if (std::optional<job_report> offered = offers.read(report)) host.jobs.push_back(std::move(*offered));
         host.jobs.push_back(std::move(report));
     }

@@ -38,7 +38,9 @@ private:
 
 // ---- Remote functions. They throw std::runtime_error.
 
-/// Open to every role, but logs are included only for callers that may deploy. A user gets its own jobs, with their logs.
+/// Open to every role, but logs are included only for callers that may deploy. A user gets its own jobs, with their logs,
+/// and the daemon's usage together with that of all its jobs. The `measured_ns` of a batch counts from its start, because it may not
+/// live to be measured twice.
 covey::task<daemon_report> describe_host(covey::context& ctx);
 /// Both make the daemon join the job's mesh as an observer, until nobody has asked for some seconds.
 covey::task<mesh_sample> inspect_job(covey::context& ctx, std::string job);

@@ -58,8 +58,8 @@ void add_hosted_jobs(job_census& census, observer& client, const covey::mesh::vi
         }
         daemon_report& host = census.daemons[daemons[i].id()] = std::move(*answers[i]);
         for (job_report report : host.jobs) {
-            found_job& job = census.jobs[report.job];
-            if (report.can_inspect) job.relays.push_back(daemons[i].id());
+            found_job& job = census.jobs[array_of_batch(report.job)];
+            if (report.can_inspect && !is_batch_id(report.job)) job.relays.push_back(daemons[i].id());
             if (report.host.empty()) report.host = daemons[i].name();
             job.parts[report.source] = report;
         }
@@ -77,23 +77,39 @@ covey::demand demand_of_queued(const job_spec& spec) {
     return peers;
 }
 
+/// A job without processes gets a report in their place. So does an array, which outlives its batches.
+void add_record(job_census& census, const job_record& record) {
+    const bool is_queued = record.phase == job_phase::queued;
+    if (!is_queued && !is_array(record.spec) && !census.jobs.contains(record.spec.id)) return;
+    found_job& job = census.jobs[record.spec.id];
+    job.usage = usage_of(record, wall_clock_ms());
+    if (is_queued) {
+        job.queued_for = record.reason;
+        job.queued_peers = demand_of_queued(record.spec);
+        job.is_held = kind_of_reason(record) == reason_kind::held;
+    }
+    if (is_array(record.spec)) {
+        const array_settings& counts = record.spec.settings.array;
+        job.tasks = {counts.total.value_or(0), counts.succeeded.value_or(0), counts.failed.value_or(0), counts.running.value_or(0)};
+    } else if (!job.parts.empty()) {
+        return;
+    }
+    job_report report;
+    report.program = record.spec.argv[0].substr(record.spec.argv[0].rfind('/') + 1);
+    report.by = record.spec.by;
+    report.since_ms = record.submitted_ms;
+    report.ended_ms = is_queued ? record.submitted_ms : 0;
+    report.has_log = job.parts.empty();
+    job.parts["record"] = std::move(report);
+}
+
 void add_queued_jobs(job_census& census, observer& client, const covey::mesh::view& seen) {
     const auto keeps_jobs = [&census](const covey::member& m) { return m.label(state_label) && census.daemons.contains(m.id()); };
     const auto daemon = std::find_if(seen.members.begin(), seen.members.end(), keeps_jobs);
     if (daemon == seen.members.end()) return;
     try {
         for (const job_record& each : client.call(covey::on(daemon->id(), {.deadline = 1s}), list_jobs, false)) {
-            if (census.jobs.contains(each.spec.id)) census.jobs[each.spec.id].usage = usage_of(each, wall_clock_ms());
-            if (each.phase != job_phase::queued || each.spec.argv.empty()) continue;
-            found_job& job = census.jobs[each.spec.id];
-            job.queued_for = each.reason;
-            job.queued_peers = demand_of_queued(each.spec);
-            if (!job.parts.empty()) continue;  // of an earlier attempt
-            job_report& report = job.parts["record"];
-            report.program = each.spec.argv[0].substr(each.spec.argv[0].rfind('/') + 1);
-            report.by = each.spec.by;
-            report.since_ms = report.ended_ms = each.submitted_ms;
-            report.has_log = true;
+            if (!is_batch_id(each.spec.id) && !each.spec.argv.empty()) add_record(census, each);
         }
     } catch (const std::exception&) {
         // The records have no quorum. Running jobs are still shown.
@@ -117,8 +133,19 @@ void add_local_jobs(job_census& census, const view_options& options, const covey
 
 }  // namespace
 
+caller viewer_of(const mesh_options& options) {
+    try {
+        if (options.certificates.empty()) return {};
+        const auto own = covey::net::certificate::load(options.certificates);
+        return {own->name().name, has_user_role(own->name())};
+    } catch (const covey::error&) {
+        return {};  // joining the mesh reports it
+    }
+}
+
 bool needs_mesh(const view_options& options, bool has_local_jobs) {
-    return options.has_address || !has_local_jobs || accepts_connections(covey::endpoint::parse(options.mesh.address));
+    return options.has_address || !options.mesh.address_book.empty() || !has_local_jobs ||
+           accepts_connections(covey::endpoint::parse(options.mesh.address));
 }
 
 job_census find_jobs(const view_options& options, observer* client, const covey::mesh::view& seen) {
@@ -205,7 +232,7 @@ void one_look::for_each_member(const std::function<void(covey::peer&, const cove
 void one_look::for_each_job(const std::function<void(const std::string&, job_reader&, const mesh_sample&)>& f) {
     for (const std::string& name : m_census.silent_daemons) std::fprintf(stderr, "peerd: %s does not report its jobs\n", name.c_str());
     for (const auto& [id, job] : m_census.jobs) {
-        if (has_ended(job.parts)) continue;
+        if (has_ended(job.parts) || job.tasks) continue;
         try {
             job_reader reader(id, job);
             f(id, reader, reader.sample(client(), job.relays));

@@ -1,6 +1,7 @@
 // Finds the jobs on a mesh's daemons and on this host, and reads their meshes.
 #pragma once
 
+#include <peerd/common/callers.hpp>
 #include <peerd/observe/job_picture.hpp>
 #include <peerd/observe/mesh_reader.hpp>
 
@@ -21,7 +22,9 @@ struct view_options {
     std::string job;           ///< empty: all
 };
 
-/// Returns false if no address was given, there are local jobs, and nothing listens at the default address.
+/// Returns who the daemons take the caller with these options for. A certificate that cannot be read is nobody's.
+caller viewer_of(const mesh_options& options);
+/// Returns false if there is neither an address nor a login, there are local jobs, and nothing listens at the default address.
 bool needs_mesh(const view_options& options, bool has_local_jobs);
 
 struct found_job {
@@ -31,6 +34,10 @@ struct found_job {
     std::vector<covey::peer_id> relays;     ///< the daemons that can inspect it
     std::optional<mesh_options> local;      ///< how to join it directly
     std::optional<job_usage> usage;         ///< of a submitted job
+    std::optional<task_counts> tasks;       ///< of an array that has not ended, whose `parts` are its batches
+    bool is_held = false;                   ///< it waits for a quota or another job, and not for capacity
+
+    bool has_mesh() const noexcept { return local.has_value() || !relays.empty(); }
 };
 
 struct job_census {

@@ -1,5 +1,8 @@
 #include <peerd/observe/mesh_reader.hpp>
 
+#include <peerd/observe/view_service.hpp>
+
+#include <covey/call/remote.hpp>
 #include <covey/task/timeout.hpp>
 
 #include <algorithm>
@@ -22,16 +25,17 @@ constexpr std::size_t tries = 3;
 constexpr std::size_t addresses_max = 64;
 constexpr unsigned max_rounds_with_unknown = 10;
 
-covey::task<member_news> ask_for_all(covey::peer& self, covey::peer_id who, bool has_actors, bool has_metrics) {
+covey::task<member_news> ask_for_all(covey::peer& self, covey::peer_id who, bool has_actors, bool has_metrics, bool is_user) {
     member_news news;
     news.from = who;
     news.calls = co_await self.call_statistics_of(who);
     news.waiting = co_await self.why_at(who);
     try {
         if (has_metrics) news.rdma = co_await self.rdma_statistics_of(who);
-        if (has_metrics) news.registered = co_await self.metrics_of(who);
+        if (has_metrics && is_user) news.registered = co_await covey::remote(covey::on(who), tell_app_metrics);
+        if (has_metrics && !is_user) news.registered = co_await self.metrics_of(who);
     } catch (const covey::error& e) {
-        if (e.code() != covey::errc::unknown_function && e.code() != covey::errc::auth_failed) throw;  // a daemon's name everybody's apps
+        if (e.code() != covey::errc::unknown_function && e.code() != covey::errc::auth_failed) throw;
     }
     news.has_actors = has_actors;
     if (!has_actors) co_return news;
@@ -45,10 +49,10 @@ covey::task<member_news> ask_for_all(covey::peer& self, covey::peer_id who, bool
 }
 
 /// Nothing: it did not answer.
-covey::task<std::optional<member_news>> ask(covey::peer& self, covey::peer_id who, bool has_actors, bool has_metrics) {
+covey::task<std::optional<member_news>> ask(covey::peer& self, covey::peer_id who, bool has_actors, bool has_metrics, bool is_user) {
     std::optional<member_news> news;
     try {
-        news = co_await covey::timeout(ask_for_all(self, who, has_actors, has_metrics), news_limit);
+        news = co_await covey::timeout(ask_for_all(self, who, has_actors, has_metrics, is_user), news_limit);
     } catch (const std::exception&) {
         // It goes, or is busy: then its last answer stands.
     }
@@ -161,7 +165,7 @@ std::vector<member_news> mesh_reader::ask_all(const covey::mesh::view& seen) {
     for (std::size_t i = 0; i < whom.size(); i += asked_at_once) {
         std::vector<covey::task<std::optional<member_news>>> some;
         for (const covey::peer_id who : std::span(whom).subspan(i, std::min(asked_at_once, whom.size() - i)))
-            some.push_back(ask(self, who, !m_without_actors.contains(who), !m_without_metrics.contains(who)));
+            some.push_back(ask(self, who, !m_without_actors.contains(who), !m_without_metrics.contains(who), m_is_user));
         for (std::optional<member_news>& news : run_all(self, std::move(some))) {
             if (!news) continue;
             if (!news->has_actors) m_without_actors.insert(news->from);

@@ -51,7 +51,8 @@ covey::mesh::view view_of(const mesh_sample& sample);
 /// For one thread at a time, except `stop`. Its functions block for some seconds at most.
 class mesh_reader {
 public:
-    explicit mesh_reader(mesh_options options) : m_options(std::move(options)) {}
+    /// `is_user`: the mesh is a cluster, whose daemons give this caller only the metrics of its own apps.
+    explicit mesh_reader(mesh_options options, bool is_user = false) : m_options(std::move(options)), m_is_user(is_user) {}
 
     /// Connects if necessary. Throws std::exception if no member answers, and covey::stopped after `stop`.
     covey::mesh::view view();
@@ -76,6 +77,7 @@ private:
     void note_gone(const covey::mesh::view& seen);
 
     const mesh_options m_options;
+    const bool m_is_user;
     std::vector<covey::endpoint> m_members;      // the one that answered last comes first
     std::set<covey::peer_id> m_without_actors;   // they are not asked again, because they count that as a refused call
     std::set<covey::peer_id> m_without_metrics;  // likewise

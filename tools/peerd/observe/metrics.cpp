@@ -118,6 +118,16 @@ void add_latency(exposition& out, const std::string& function, const covey::late
     out.add({{"function", function}}, so_far, "_count");
 }
 
+void add_usage(exposition& out, const std::string& peer, const std::string& name, const process_usage& use) {
+    const exposition::labels with{{"peer", peer}, {"name", name}};
+    out.begin("covey_process_cpu_seconds_total", "counter", "CPU time of a daemon, or of a job's peer and its children.");
+    out.add(with, static_cast<double>(use.cpu_ns) / 1e9);
+    out.begin("covey_process_resident_memory_bytes", "gauge", "Resident memory of a daemon, or of a job's peer and its children.");
+    out.add(with, use.resident_bytes);
+    out.begin("covey_object_store_bytes", "gauge", "Memory allocated for a process's objects.");
+    out.add(with, use.object_bytes);
+}
+
 /// The shortest text that reads back as the same number.
 std::string exact_number(double x) {
     if (std::isnan(x)) return "NaN";
@@ -235,8 +245,32 @@ void job_picture::add_metrics(exposition& out) const {
     out.add({{"program", clean(first_part().program)}, {"by", clean(first_part().by)}, {"state", m_state}}, std::uint64_t{1});
     out.begin("covey_job_failures_total", "counter", "Processes of a job that crashed, failed or could not start.");
     out.add({}, failure_count());
-    m_mesh.add_metrics(out);
+    if (m_has_mesh || m_state == "queued") m_mesh.add_metrics(out);
+    add_process_metrics(out);
+    if (m_tasks) {
+        out.begin("covey_job_tasks", "gauge", "Tasks of an array, by state.");
+        const std::uint64_t begun = m_tasks->succeeded + m_tasks->failed + m_tasks->running;
+        out.add({{"state", "waiting"}}, m_tasks->total - std::min(begun, m_tasks->total));
+        out.add({{"state", "running"}}, m_tasks->running);
+        out.add({{"state", "succeeded"}}, m_tasks->succeeded);
+        out.add({{"state", "failed"}}, m_tasks->failed);
+    }
     if (m_state == "queued") out.registered.push_back({out.job, {}, &m_queued_demand, true});
+}
+
+/// Adds the processes that are no members of a mesh. Those of an array are one series.
+void job_picture::add_process_metrics(exposition& out) const {
+    if (m_is_array) {
+        const total_use use = total();
+        const process_usage sum{0, static_cast<std::int64_t>(m_array_cpu_seconds * 1e9), use.resident_bytes, use.object_bytes};
+        if (is_running()) add_usage(out, "tasks", clean(first_part().program), sum);
+        return;
+    }
+    std::set<std::string> added;
+    for (const auto& [name, use] : m_processes) {
+        const std::string peer = clean(use.host) + ":" + std::to_string(use.pid);
+        if (!m_mesh.has_member_for(use) && added.insert(peer).second) add_usage(out, peer, clean(name), use.usage);
+    }
 }
 
 void picture::add_metrics(exposition& out) const {
@@ -296,19 +330,9 @@ void picture::add_metrics(exposition& out) const {
                 [](const one_member& m) { return std::uint64_t{m.what.memory_mib()} << 20; });
     each_number("covey_actors", "Named actors on a member.", [](const one_member& m) { return m.actors.size(); });
 
-    const auto each_measured = [&](const char* name, const char* type, const char* help, auto number_of) {
-        for (const auto& [id, m] : m_members) {
-            if (!m.use || m.is != fate::here) continue;
-            out.begin(name, type, help);
-            out.add({{"peer", to_string(id)}, {"name", clean(m.what.name())}}, number_of(m.use->usage));
-        }
-    };
-    each_measured("covey_process_cpu_seconds_total", "counter", "CPU time of a daemon, or of a job's peer and its children.",
-                  [](const process_usage& use) { return static_cast<double>(use.cpu_ns) / 1e9; });
-    each_measured("covey_process_resident_memory_bytes", "gauge", "Resident memory of a daemon, or of a job's peer and its children.",
-                  [](const process_usage& use) { return use.resident_bytes; });
-    each_measured("covey_object_store_bytes", "gauge", "Memory allocated for a process's objects.",
-                  [](const process_usage& use) { return use.object_bytes; });
+    for (const auto& [id, m] : m_members) {
+        if (m.use && m.is == fate::here) add_usage(out, to_string(id), clean(m.what.name()), m.use->usage);
+    }
 
     out.begin("covey_rdma_reads_total", "counter", "Objects that a member fetched over RDMA.");
     for (const auto& [id, m] : m_members) out.add({{"peer", to_string(id)}}, m.rdma.reads);

@@ -293,6 +293,13 @@ void picture::set_use_by_name(const std::map<std::string, measured_use>& all) {
     }
 }
 
+bool picture::has_member_for(const measured_use& process) const {
+    return std::any_of(m_members.begin(), m_members.end(), [&process](const auto& each) {
+        const one_member& m = each.second;
+        return m.is == fate::here && m.use && m.use->pid == process.pid && m.use->host == process.host;
+    });
+}
+
 /// A daemon gossips the number of its open calls, which mostly wait. Its load is the measured share of its host's CPUs instead.
 covey::mesh::load picture::load_of(const one_member& m) {
     covey::mesh::load load = m.what.load();
@@ -318,6 +325,7 @@ void picture::take_samples(time_point now) {
         }
         m_deployments.sample(live, seconds);
         m_language_models.sample(live, seconds);
+        m_traffic.sample(m_why_nobody ? decltype(live)() : live, seconds);
     }
     // Half of it was there before, so that numbers can be read.
     const auto take = [&](rate& r) {

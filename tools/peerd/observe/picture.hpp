@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/launch/job_report.hpp>
+#include <peerd/observe/app_traffic.hpp>
 #include <peerd/observe/deployments.hpp>
 #include <peerd/observe/language_models.hpp>
 
@@ -106,6 +107,10 @@ public:
     void set_use(const std::map<covey::peer_id, measured_use>& all);
     void set_use_by_name(const std::map<std::string, measured_use>& all);
 
+    /// Returns true if a live member has the measurements of that process.
+    bool has_member_for(const measured_use& process) const;
+    const app_traffic& traffic() const noexcept { return m_traffic; }
+
     /// For the page. `wall_ms`: the time of day that is `now`, since 1970.
     nlohmann::json state(time_point now, std::int64_t wall_ms) const;
     /// Adds the built-in series for Prometheus, and queues those that the members have registered.
@@ -171,6 +176,7 @@ private:
     std::deque<event> m_events;
     deployments m_deployments;
     language_models m_language_models;
+    app_traffic m_traffic;
     time_point m_next_sample, m_rates_since;
     bool m_has_news = false;  // since then
     unsigned m_measured = 0;  // how often, 3 at most: the first time counts from an unknown moment

@@ -1,26 +1,21 @@
 #include <peerd/observe/records_reader.hpp>
 
 #include <peerd/apps/schedules.hpp>
-#include <peerd/jobs/job_agent.hpp>
+#include <peerd/observe/durable_steps.hpp>
+#include <peerd/observe/job_picture.hpp>
+#include <peerd/observe/mesh_reader.hpp>
+#include <peerd/observe/view_service.hpp>
 #include <peerd/storage/journals.hpp>
 #include <peerd/storage/storage_access.hpp>
 
-#include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
 
 namespace peerd {
 
-/// Returns what this daemon offers to submitted jobs. Open to every role.
-job_resources tell_capacity(covey::context&) {
-    host_report report = state_service<job_agent>().runner.report();
-    report.capacity.gpus = static_cast<std::uint32_t>(report.gpus.size());
-    return report.capacity;
-}
-
 namespace {
 
 constexpr covey::duration reader_deadline = std::chrono::seconds(3);
-constexpr std::size_t max_ended_shown = 50, max_steps_shown = 200, max_detail_bytes = 1000;
+constexpr std::size_t max_ended_shown = 50;
 
 nlohmann::json outcome_json(const job_record& job) {
     return {{"outcome", phase_name(job.phase)}, {"exit_code", job.exit_code}, {"reason", job.reason}};
@@ -63,37 +58,39 @@ nlohmann::json resources_json(const job_resources& amounts) {
     return {{"cpus", amounts.cpus}, {"gpus", amounts.gpus}, {"memory_mib", amounts.memory_mib}, {"resources", amounts.custom}};
 }
 
-/// Failed and unfinished steps come first.
-nlohmann::json steps_json(const covey::durable::detail::table& contents) {
-    const std::vector<recorded_step> steps = steps_in(contents);
-    nlohmann::json all = nlohmann::json::array();
-    for (const std::string_view state : {"failed", "sleeping", "recorded", "done"}) {
-        for (const recorded_step& each : steps) {
-            if (all.size() == max_steps_shown) break;
-            const step_summary summary = summarize(each);
-            if (summary.state == state)
-                all.push_back({{"name", std::string(each.name)},
-                               {"kind", summary.kind},
-                               {"state", summary.state},
-                               {"detail", summary.detail.substr(0, max_detail_bytes)}});
-        }
+struct log_answer {
+    replica_logs logs;
+    std::string failure;
+};
+
+covey::task<log_answer> ask_for_log_end(covey::peer_id daemon, std::string id, std::uint64_t min_segment) {
+    log_answer answer;
+    try {
+        answer.logs = co_await covey::remote(covey::on(daemon, {.deadline = reader_deadline}), tell_job_log_end, id, min_segment);
+    } catch (const std::exception& e) {
+        answer.failure = words_of(e);
     }
-    return {{"steps", std::move(all)}, {"step_count", steps.size()}};
+    co_return answer;
+}
+
+nlohmann::json last_lines_json(const replica_logs& logs) {
+    std::multimap<std::int64_t, const log_piece*> by_time;
+    for (const auto& [daemon, lines] : logs) {
+        for (const log_piece& each : lines) by_time.emplace(each.time_ms, &each);
+    }
+    while (by_time.size() > job_picture::max_log_lines) by_time.erase(by_time.begin());
+    nlohmann::json all = nlohmann::json::array();
+    for (const auto& [at_ms, each] : by_time)
+        all.push_back({{"at_ms", at_ms}, {"peer", each->peer}, {"is_error", each->is_error}, {"text", each->text}});
+    return all;
 }
 
 }  // namespace
 
 nlohmann::json records_reader::capacity(observer& client, const std::vector<covey::member>& daemons, const std::vector<job_record>& jobs) {
-    std::map<daemon_id, job_resources> reserved;
-    for (const job_record& job : jobs) {
-        if (job.phase != job_phase::running) continue;
-        for (const job_share& share : job.shares) {
-            job_resources& sum = reserved[share.daemon];
-            for (const auto amount : {&job_resources::cpus, &job_resources::gpus, &job_resources::memory_mib})
-                sum.*amount += job.spec.needs.*amount * share.count;
-            for (const auto& [name, count] : job.spec.needs.custom) sum.custom[name] += count * share.count;
-        }
-    }
+    // A user's list lacks the jobs of others.
+    reservations reserved =
+        m_is_user ? client.call(covey::on(daemons.at(0).id(), {.deadline = reader_deadline}), tell_reservations) : reservations_of(jobs);
     std::map<covey::peer_id, job_resources> known = std::exchange(m_offered, {});
     nlohmann::json all = nlohmann::json::array();
     for (const covey::member& m : daemons) {
@@ -134,10 +131,44 @@ const nlohmann::json& records_reader::steps(covey::peer& self, const job_record&
     return view.fields;
 }
 
-nlohmann::json records_reader::read(observer& client, const std::vector<covey::member>& daemons, const std::set<std::string>& shown) {
+/// The log of an ended job is read once, unless a daemon does not answer.
+const nlohmann::json& records_reader::stored_log(covey::peer& self, const std::vector<covey::member>& daemons, const job_record& job) {
+    constexpr std::size_t max_asked = 32;
+    log_view& view = m_logs[job.spec.id];
+    if (view.ended_ms != job.ended_ms) view = {job.ended_ms, {}};
+    if (std::chrono::steady_clock::now() < view.next_look) return view.fields;
+    // Its own daemons have the log, and those that are no workers may have copies.
+    std::multimap<int, const covey::member*> ranked;
+    for (const covey::member& m : daemons) {
+        const bool has_share = std::ranges::count(job.shares, daemon_id_of(m), &job_share::daemon) != 0;
+        ranked.emplace(has_share ? 0 : m.label(worker_label) ? 2 : 1, &m);
+    }
+    std::vector<covey::task<log_answer>> questions;
+    for (const auto& [rank, m] : ranked) {
+        if (questions.size() < max_asked)
+            questions.push_back(ask_for_log_end(m->id(), job.spec.id, job.spec.settings.history.first_log_segment()));
+    }
+    replica_logs logs;
+    std::string note;
+    for (log_answer& each : run_all(self, std::move(questions))) {
+        merge_logs(logs, std::move(each.logs));
+        if (!each.failure.empty()) note = "a daemon has not sent its part: " + each.failure;
+    }
+    view.next_look =
+        note.empty() ? std::chrono::steady_clock::time_point::max() : std::chrono::steady_clock::now() + std::chrono::seconds(10);
+    if (note.empty() && daemons.size() > max_asked) note = "only 32 daemons were asked, and `peerd logs` asks all";
+    if (note.empty() && logs.empty() && usage_of(job, job.ended_ms))
+        note = "no running daemon has it, as each keeps the logs of only its last 256 jobs";
+    view.fields = {{"log", last_lines_json(logs)}, {"log_note", note}};
+    return view.fields;
+}
+
+recorded_jobs records_reader::read(observer& client, const std::vector<covey::member>& daemons, std::set<std::string> shown,
+                                   const std::set<std::string>& opened) {
     const covey::peer_id asked = daemons.at(0).id();
-    const std::vector<job_record> jobs = client.call(covey::on(asked, {.deadline = reader_deadline}), list_jobs, true);
+    std::vector<job_record> jobs = client.call(covey::on(asked, {.deadline = reader_deadline}), list_jobs, true);
     nlohmann::json all{{"ended_jobs", ended_json(jobs)}, {"capacity", capacity(client, daemons, jobs)}};
+    std::erase_if(jobs, [](const job_record& job) { return is_batch_id(job.spec.id) || is_replica_id(job.spec.id); });
     bool has_details = m_has_details;
     try {
         if (has_details)
@@ -145,15 +176,22 @@ nlohmann::json records_reader::read(observer& client, const std::vector<covey::m
     } catch (const covey::remote_error&) {
         has_details = false;  // it lacks the deploy role
     }
+    shown.insert(opened.begin(), opened.end());
     std::erase_if(m_journals, [&shown](const auto& each) { return !shown.contains(each.first); });
+    std::erase_if(m_logs, [&opened](const auto& each) { return !opened.contains(each.first); });
+    std::vector<job_row> rows;
+    const std::int64_t wall_ms = wall_clock_ms();
     for (const job_record& job : jobs) {
+        rows.push_back(row_of(job, wall_ms));
         if (!shown.contains(job.spec.id)) continue;
         nlohmann::json& fields = all["jobs"][job.spec.id] = job.has_ended() ? outcome_json(job) : nlohmann::json::object();
+        if (is_array(job.spec) && job.has_ended()) fields["tasks"] = rows.back().tasks;
         if (has_details) fields.update(steps(client.self(), job));
+        if (!job.has_ended() || !opened.contains(job.spec.id)) continue;
+        all["logs"][job.spec.id] =
+            has_details ? stored_log(client.self(), daemons, job) : nlohmann::json{{"log_note", job_picture::role_refusal}};
     }
-    return all;
+    return {std::move(all), std::make_shared<const std::vector<job_row>>(std::move(rows))};
 }
 
 }  // namespace peerd
-
-template struct covey::expose<peerd::tell_capacity>;

@@ -1,8 +1,8 @@
-// What the daemons' records and storage add to a view: how jobs have ended, their steps, schedules and reserved capacity.
+// What the daemons' records and storage add to a view: all submitted jobs, their steps and logs, schedules and reserved capacity.
 #pragma once
 
 #include <peerd/common/observer.hpp>
-#include <peerd/jobs/job_record.hpp>
+#include <peerd/observe/job_table.hpp>
 
 #include <nlohmann/json.hpp>
 
@@ -12,15 +12,22 @@
 
 namespace peerd {
 
+struct recorded_jobs {
+    /// Has "ended_jobs", "schedules" and "capacity", in "jobs" the further fields of the shown jobs, and in "logs" those of opened ones.
+    nlohmann::json fields = nlohmann::json::object();
+    std::shared_ptr<const std::vector<job_row>> rows = std::make_shared<std::vector<job_row>>();
+};
+
 /// For one thread at a time.
 class records_reader {
 public:
-    /// Without `with_details` it reads neither steps nor schedules, which need the deploy role.
-    explicit records_reader(bool with_details) : m_has_details(with_details) {}
+    /// Without `with_details` it reads neither steps, logs nor schedules, which the role `call` may not see.
+    records_reader(bool with_details, bool is_user) : m_has_details(with_details), m_is_user(is_user) {}
 
-    /// Returns "ended_jobs", "schedules" and "capacity", and in "jobs" the further fields of those that are `shown`. Blocks. Throws
-    /// std::exception if the records cannot be read.
-    nlohmann::json read(observer& client, const std::vector<covey::member>& daemons, const std::set<std::string>& shown);
+    /// `opened`: the jobs whose logs are read from disk if they have ended. They count as `shown`. Blocks. Throws std::exception if the
+    /// records cannot be read.
+    recorded_jobs read(observer& client, const std::vector<covey::member>& daemons, std::set<std::string> shown,
+                       const std::set<std::string>& opened);
 
 private:
     struct journal_view {
@@ -29,13 +36,20 @@ private:
         std::chrono::steady_clock::time_point next_look{};
         nlohmann::json fields = nlohmann::json::object();
     };
+    struct log_view {
+        std::int64_t ended_ms = 0;
+        std::chrono::steady_clock::time_point next_look{};
+        nlohmann::json fields = nlohmann::json::object();
+    };
 
     nlohmann::json capacity(observer& client, const std::vector<covey::member>& daemons, const std::vector<job_record>& jobs);
     const nlohmann::json& steps(covey::peer& self, const job_record& job);
+    const nlohmann::json& stored_log(covey::peer& self, const std::vector<covey::member>& daemons, const job_record& job);
 
-    const bool m_has_details;
+    const bool m_has_details, m_is_user;
     std::map<covey::peer_id, job_resources> m_offered;
     std::map<std::string, journal_view> m_journals;
+    std::map<std::string, log_view> m_logs;
 };
 
 }  // namespace peerd

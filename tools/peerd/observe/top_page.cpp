@@ -153,7 +153,7 @@ part members_of(const json& mesh, const std::string& sort) {
     return all;
 }
 
-part peers_of(const by_job& meshes, const std::string& sort) {
+part peers_of(const by_job& jobs, const by_job& meshes, const std::string& sort) {
     part all{{{"JOB", "PEER", "HOST", "CPU", "RESIDENT", "OBJECTS", "CALLS/S", "STATE"}}, {}};
     for (const auto& [job, m] : sorted_members(meshes, sort)) {
         if (job.empty()) continue;
@@ -165,7 +165,22 @@ part peers_of(const by_job& meshes, const std::string& sort) {
         cells.push_back(rate_text(m->at("calls_per_second").get<double>()));
         add_member_row(all, job, *m, std::move(cells));
     }
+    for (const auto& [id, job] : jobs) {
+        if (job->at("has_mesh").get<bool>() || !job->at("tasks").is_null()) continue;
+        for (const json& each : job->at("processes")) {
+            all.add({id, text_of(each.at("name")), text_of(each.at("host")), cpu_text(each.at("cpu_cores")),
+                     size_text(each.at("resident_bytes")), "-", "-", "alive"});
+        }
+    }
     return all;
+}
+
+std::string tasks_text(const json& tasks) {
+    std::string text = " (" + count_text(tasks.at("succeeded")) + " of " + count_text(tasks.at("total")) + " tasks done";
+    for (const char* const state : {"failed", "running"}) {
+        if (tasks.at(state) != 0) text += ", " + count_text(tasks.at(state)) + " " + state;
+    }
+    return text + ")";
 }
 
 part jobs_of(const by_job& jobs) {
@@ -176,11 +191,18 @@ part jobs_of(const by_job& jobs) {
         std::string how = text_of(job->at("state"));
         if (how == "ended" && job->contains("outcome") && job->at("outcome").is_string()) how = text_of(job->at("outcome"));
         const bool is_running = how == "running";
-        if (is_running || how == "queued") how += is_reached ? " for " + ago(job->at("age_ms")) : ": " + text_of(mesh.at("why_not"));
-        all.add({id, text_of(job->at("program")), is_reached ? std::to_string(live_members(mesh)) : "-", cpu_text(job->at("cpu_cores")),
+        const bool is_silent = is_running && !is_reached && job->at("has_mesh").get<bool>();
+        if (is_silent || how == "queued") {
+            how += ": " + text_of(mesh.at("why_not"));
+        } else if (is_running) {
+            how += " for " + ago(job->at("age_ms"));
+        }
+        if (!job->at("tasks").is_null()) how += tasks_text(job->at("tasks"));
+        const std::size_t peers = is_reached ? live_members(mesh) : job->at("processes").size();
+        all.add({id, text_of(job->at("program")), peers != 0 || is_reached ? std::to_string(peers) : "-", cpu_text(job->at("cpu_cores")),
                  size_text(job->at("resident_bytes")), is_reached ? rate_text(mesh.at("calls_per_second").get<double>()) : "-",
                  count_text(job->at("failure_count")), how},
-                job->at("failure_count") != 0 || (is_running && !is_reached) ? colour::warning : colour::none);
+                job->at("failure_count") != 0 || is_silent ? colour::warning : colour::none);
     }
     return all;
 }
@@ -282,7 +304,7 @@ std::vector<part> parts_of(const json& state, const top_layout& layout) {
     }
     const auto table = [&jobs](part p) { return with_job_column(std::move(p), jobs.size() > 1); };
     std::vector<part> all{jobs_of(jobs),
-                          table(peers_of(meshes, layout.sort)),
+                          table(peers_of(jobs, meshes, layout.sort)),
                           table(calls_of(meshes)),
                           table(waits_of(meshes)),
                           table(failures_of(jobs)),

@@ -2,7 +2,10 @@
 #pragma once
 
 #include <peerd/observe/job_sources.hpp>
+#include <peerd/observe/periodic_read.hpp>
 #include <peerd/observe/records_reader.hpp>
+#include <peerd/observe/service_reader.hpp>
+#include <peerd/observe/volume_reader.hpp>
 
 #include <chrono>
 #include <future>
@@ -14,13 +17,13 @@
 
 namespace peerd {
 
-/// Thread-safe. Reading it adds no load to the mesh. When nobody answers, the state says why, and it keeps trying.
+/// Thread-safe. More readers add no load to the mesh. When nobody answers, the state says why, and it keeps trying.
 class watch {
 public:
-    static constexpr std::size_t max_jobs = 100;
+    static constexpr std::size_t max_jobs = 100, max_opened_jobs = 8;
 
     /// Throws nothing for a mesh that is not there. `log_refusal`: see job_picture::state.
-    /// `with_details`: it also reads steps, schedules and the messages of failed calls.
+    /// `with_details`: it also reads steps, schedules, apps, faults and the messages of failed calls, and on request volumes and stored logs.
     explicit watch(const view_options& options, std::string log_refusal = {}, bool with_details = false);
     ~watch();
     watch(const watch&) = delete;
@@ -30,6 +33,12 @@ public:
     /// Returns picture::state as JSON, with each job_picture::state in "jobs".
     text state() const;
     text metrics() const;
+    /// Returns job_table::select as JSON.
+    std::string jobs(const job_query& query) const;
+    /// These two return what is known as JSON, and keep it up to date for some seconds. @{
+    std::string open_job(const std::string& id);
+    text open_volumes();
+    /// @}
 
 private:
     using time_point = picture::time_point;
@@ -56,13 +65,18 @@ private:
     void measure_daemons(const job_census& census);
     void follow(job_census census);
     void collect_samples();
-    void read_records(std::vector<covey::member> daemons);
+    void start_reads(const std::vector<covey::member>& daemons);
+    std::set<std::string> opened_jobs();
     nlohmann::json state_of(const followed_job& job, time_point now, std::int64_t wall_ms) const;
+    void add_services(nlohmann::json& state) const;
+    nlohmann::json volumes_json() const;
+    job_table table() const;
     void publish();
 
     const view_options m_options;
     const std::string m_log_refusal;
     const bool m_has_details;
+    const caller m_viewer;
     picture m_picture;
     mesh_reader m_reader;
     bool m_has_mesh = true;  // false: only local jobs are shown
@@ -71,12 +85,20 @@ private:
     std::map<std::string, followed_job> m_jobs;
     std::size_t m_jobs_left_out = 0;
     call_failures m_failures;
-    records_reader m_records_reader{m_has_details};
-    nlohmann::json m_records = nlohmann::json::object();
-    std::future<nlohmann::json> m_pending_records;
+    bool m_has_records = false;  // a daemon that keeps them answers
+    records_reader m_records_reader{m_has_details, m_viewer.is_user};
+    service_reader m_service_reader;
+    volume_reader m_volume_reader;
+    periodic_read<recorded_jobs> m_records{{}, std::chrono::milliseconds(500)};
+    periodic_read<nlohmann::json> m_services{nlohmann::json::object(), std::chrono::milliseconds(1500)};
+    periodic_read<nlohmann::json> m_volumes{nlohmann::json::object(), std::chrono::seconds(3)};
 
-    mutable std::mutex m_mutex;  // guards the texts
-    text m_state, m_metrics;
+    mutable std::mutex m_mutex;  // guards what follows, up to m_end
+    text m_state, m_metrics, m_volumes_text;
+    std::shared_ptr<const job_table> m_table;
+    nlohmann::json m_stored_jobs;                // the steps and logs of opened jobs
+    std::map<std::string, time_point> m_opened;  // until when
+    time_point m_volumes_opened_until{};
     std::promise<void> m_end;
     std::thread m_thread;
 };
