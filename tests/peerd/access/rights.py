@@ -1,12 +1,14 @@
 """Tries every command, remote function and route as three people, against rights.txt: rights.py commands|functions|routes"""
 
 import collections
+import contextlib
 import itertools
 import re
 import shlex
 import shutil
 import subprocess
 import sys
+import time
 import urllib.request
 from pathlib import Path
 
@@ -38,7 +40,7 @@ class Scene:
         alice("deploy", "--name", "mine", "--min", "1", *SERVER)
         alice("submit", "--id", "mine-done", DURABLE_JOB, "/dev/null")
         alice("submit", "--id", "mine-failed", "false", code=1)
-        alice.start("submit", "--id", "mine", "sh", "-c", "echo up; sleep 600").expect("(up)\n")
+        alice.start("submit", "--id", "mine", "sh", "-c", "echo job is up; sleep 600").expect("(is up)\n")
         # It has the owner's name.
         self.nobody = Person("nobody")
         shutil.copytree(alice.home / ".config", self.nobody.home / ".config")
@@ -58,29 +60,28 @@ def all_commands(*path):
     return [each for name in names for each in all_commands(*path, name)] if names else [" ".join(path)]
 
 
-def fetch_page(person, route):
-    """Waits until the dashboard has looked at the cluster a few times."""
+@contextlib.contextmanager
+def open_dashboard(person):
+    """Yields a function that gets a route, once the dashboard has looked at the cluster."""
     dashboard = person.start("dashboard", "--listen", "127.0.0.1:0")
-    top, token = re.match(r"(http://[^/]+)/(\S*)", dashboard.expect(r"dashboard at (\S+),")).groups()
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
+    top, token = re.match(r"(http://[^/]+)/#token=(\S+)", dashboard.expect(r"dashboard at (\S+),")).groups()
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
     def get(path):
-        with opener.open(top + path, timeout=120) as response:
+        with opener.open(urllib.request.Request(top + path, headers={"Authorization": f"Bearer {token}"}), timeout=120) as response:
             return response.read().decode()
 
-    get("/" + token)
     until(lambda: get("/state.json"), lambda text: re.search('"schedules"|authentication failed', text))
     if person.name == "alice":
         until(lambda: get("/metrics"), lambda text: "mine" in text)
-    try:
-        return get(route), get("/state.json")
-    finally:
-        dashboard.kill()
+    yield get
+    dashboard.kill()
 
 
 def outcome_of_command(person, words, is_listing):
     if words[0] == "dashboard":
-        state = fetch_page(person, "/")[1]
+        with open_dashboard(person) as get:
+            state = get("/state.json")
         return "refused" if "authentication failed" in state else "shown" if "mine" in state else "hidden"
     if words[0] == "autoscale":  # it keeps trying
         scaler = person.start(*words)
@@ -158,12 +159,23 @@ def routes():
     source = "".join(each.read_text() for each in (HERE.parents[2] / "tools/peerd/cli").glob("dashboard*.cpp"))
     served = set(re.findall(r'\.(?:Get|Post|Put|Delete)\(\s*"([^"]+)"', source))
     assert len(served) == len(re.findall(r"\.(?:Get|Post|Put|Delete)\(", source)), "a route is not a literal"
-    assert served == table.keys(), f"rights.txt and the dashboard differ in {sorted(served ^ table.keys())}"
+    listed = {route.partition("?")[0] for route in table}
+    assert served == listed, f"rights.txt and the dashboard differ in {sorted(served ^ listed)}"
     scene = Scene()
-    for route, expected in table.items():
-        for person, wanted in zip(scene.people, expected, strict=True):
-            page = fetch_page(person, route)[0]
-            assert wanted == ("allowed" if "shown" not in expected else "shown" if "mine" in page else "hidden"), (route, person.name)
+    with contextlib.ExitStack() as running:
+        getters = [running.enter_context(open_dashboard(person)) for person in scene.people]
+
+        def outcomes(route):
+            """Some routes are filled only after a first request. A page may repeat the id that it was asked for."""
+            pages = [get(route.format(mine="alice~mine" if person is scene.other else "mine")) for person, get in zip(scene.people, getters, strict=True)]
+            if "shown" not in table[route]:
+                return ("allowed",) * 3
+            return tuple("shown" if ("job is up" if "{mine}" in route else "mine") in page else "hidden" for page in pages)
+
+        for route in table:
+            until(lambda route=route: outcomes(route), lambda found, route=route: found[0] == table[route][0])
+        time.sleep(3)  # for the other dashboards to read what they were asked for
+        assert {route: outcomes(route) for route in table} == table
 
 
 if __name__ == "__main__":

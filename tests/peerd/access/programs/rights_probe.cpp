@@ -11,6 +11,7 @@
 #include <peerd/jobs/kept_logs.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/observe/job_relay.hpp>
+#include <peerd/observe/view_service.hpp>
 #include <peerd/storage/storage_access.hpp>
 #include <peerd/storage/volume_catalog.hpp>
 
@@ -101,6 +102,7 @@ struct probe {
         list("peerd::list_schedules", list_schedules);
         list("peerd::list_secrets", list_secrets);
         list("peerd::list_shares", list_shares, shared_kind::volume);
+        list("peerd::tell_app_metrics", tell_app_metrics);
         list("peerd::tell_audit_log", tell_audit_log, 1000U);
         list("peerd::tell_jobs", tell_jobs);
         use("peerd::failed_calls_of_job", failed_calls_of_job, mine);
@@ -113,6 +115,7 @@ struct probe {
         use("peerd::spans_of_job", spans_of_job, mine, covey::peer_id());
         use("peerd::tell_app_details", tell_app_details, mine);
         use("peerd::tell_job_log", tell_job_log, mine, log_cursor());
+        use("peerd::tell_job_log_end", tell_job_log_end, mine, std::uint64_t{0});
         use("peerd::tell_kept_logs", tell_kept_logs, mine, std::map<daemon_id, log_cursor>());
         use("peerd::tell_replica_logs", tell_replica_logs, mine);
         for (const std::string& folder : {"volumes/" + mine, "jobs/" + mine}) {
