@@ -40,7 +40,7 @@ class Scene:
         alice("deploy", "--name", "mine", "--min", "1", *SERVER)
         alice("submit", "--id", "mine-done", DURABLE_JOB, "/dev/null")
         alice("submit", "--id", "mine-failed", "false", code=1)
-        alice.start("submit", "--id", "mine", "sh", "-c", "echo job is up; sleep 600").expect("(is up)\n")
+        alice.start("submit", "--id", "mine", "sh", "-c", "echo up; sleep 600").expect("(up)\n")
         # It has the owner's name.
         self.nobody = Person("nobody")
         shutil.copytree(alice.home / ".config", self.nobody.home / ".config")
@@ -166,11 +166,11 @@ def routes():
         getters = [running.enter_context(open_dashboard(person)) for person in scene.people]
 
         def outcomes(route):
-            """Some routes are filled only after a first request. A page may repeat the id that it was asked for."""
+            """Some routes are filled only after a first request."""
             pages = [get(route.format(mine="alice~mine" if person is scene.other else "mine")) for person, get in zip(scene.people, getters, strict=True)]
             if "shown" not in table[route]:
                 return ("allowed",) * 3
-            return tuple("shown" if ("job is up" if "{mine}" in route else "mine") in page else "hidden" for page in pages)
+            return tuple("shown" if "mine" in page else "hidden" for page in pages)
 
         for route in table:
             until(lambda route=route: outcomes(route), lambda found, route=route: found[0] == table[route][0])

@@ -120,7 +120,7 @@ def removal():
     assert "void" in Person("thief")("login", unused, code=1)
     cluster.daemons["two"].kill()
     until(lambda: [each["name"] for each in admin.json("members") if each["state"] in ("alive", "suspect")], lambda names: "two" not in names)
-    assert "1 of 3 voters are down" in admin("audit", code=1)
+    assert "1 of 3 voters are missing" in admin.result("audit").stderr
     cluster.start("two", "up")
     assert_refused()
     # She keeps her things on a new laptop, and the old certificate stays refused.

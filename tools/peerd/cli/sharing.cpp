@@ -119,11 +119,9 @@ int run_audit(const sharing_options& options) {
             code = failed;
         }
     }
-    if (!absent.empty()) {
-        std::fprintf(stderr, "peerd: entries are missing, because %zu of %zu voters are down; see peerd state\n", absent.size(),
+    if (!absent.empty())
+        std::fprintf(stderr, "peerd: warning: the entries of %zu of %zu voters are missing, which are down or removed\n", absent.size(),
                      voters.size());
-        code = failed;
-    }
     while (entries.size() > options.count) entries.erase(entries.begin());
     result_table all({"TIME", "WHO", "ACTION", "OBJECT", "DETAIL", "DAEMON"});
     for (const auto& [time_ms, found] : entries) {
