@@ -63,6 +63,7 @@ SETUPS = [
     Setup("volumes", "a tenth of the files", "1 process and 1 daemon each"),
     Setup("volumes", "the model", "4 replicas on 1 daemon"),
     Setup("jobs", "running app", "1 process and 1 daemon each, TCP"),
+    Setup("jobs", "xargs -P 2", "2 processes each, plus covey's daemon", shown_as="`xargs -P 2`"),
     Setup("mesh_real", "Serf", "Equally many processes, UDP and TCP"),
     Setup("models", "least loaded", "2 replicas with 1 thread each"),
     Setup("models", "llama-server", "The same process with 2 threads, without peerd", shown_as="llama.cpp"),

@@ -30,7 +30,7 @@ TEST_CASE("a job record of format 1 is read and written") {
     CHECK(peerd::encode_job(job) == value);
 
     CHECK_THROWS(peerd::decode_job(value.substr(0, value.size() - 1)));
-    value[0] = 3;
+    value[0] = 4;
     CHECK_THROWS_WITH(peerd::decode_job(value), Contains("newer peerd"));
 }
 
