@@ -40,7 +40,8 @@ COVEY_INLINE reach_service::reach_service(environment& env, net::link_table& lin
 // ---- at the peer that wants a link
 
 COVEY_INLINE bool reach_service::on_dial_unanswered(const net::unanswered_dial& dial) {
-    constexpr unsigned rounds_before_relay = 3;  // the other side's dial gets its chance first
+    constexpr unsigned rounds_before_relay = 3;                   // the other side's dial gets its chance first
+    if (dial.to.is_loopback() && !dial.has_failed) return false;  // the target is busy, and other ways would make it busier
     const std::shared_ptr<const mesh::view> view = m_membership.members();
     if (view->members.front().role() == member_role::observer) return false;  // nobody knows its address
     const auto target =

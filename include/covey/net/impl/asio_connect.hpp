@@ -151,6 +151,10 @@ private:
             const std::lock_guard guard(self->m_mutex);
             if (self->m_decided) return;
             if (self->m_pool.now() < deadline) return self->wait_until(deadline);
+            // After a long wait for a CPU, the timer may be reported before a connection that was made in time.
+            std::error_code is_unconnected;
+            static_cast<void>(self->m_socket.remote_endpoint(is_unconnected));
+            if (!is_unconnected) return;
             self->m_timed_out = true;
             std::error_code ignored;
             static_cast<void>(self->m_socket.close(ignored));  // fails the connect, which reports

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/net/detail/overload.hpp>
 #include <covey/net/detail/tunnel_message.hpp>
 #include <covey/net/link.hpp>
 
@@ -434,6 +435,9 @@ COVEY_INLINE void link::on_timer() noexcept {
         const time_point heard{duration(m_last_heard.load(std::memory_order_relaxed))};
         const state s = m_state.load(std::memory_order_relaxed);
         if (now < next_deadline()) {
+            arm_timer();
+        } else if (s == state::handshaking && now - heard < detail::max_overload_wait && detail::is_overloaded(m_env)) {
+            m_handshake_deadline = after(now, detail::overload_check_interval);
             arm_timer();
         } else if (s == state::handshaking) {
             lost = errc::unreachable;

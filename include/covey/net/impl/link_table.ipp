@@ -239,8 +239,11 @@ COVEY_INLINE void link_table::core::on_link_failed(const std::shared_ptr<link>& 
         if (m_closed) return;
         std::erase(m_greeting, l);
         const auto d = dial_of(l);
-        if (d != m_dials.end()) dialled = d->first;
-        if (dialled) ++m_rejections[code];
+        if (d != m_dials.end()) {
+            dialled = d->first;
+            d->second.was_slow = m_env.now() >= d->second.handshake_until;
+            ++m_rejections[code];
+        }
     }
     if (dialled) return fail_dial(*dialled, code, text);  // its callers are told, so there is no need for a line in the log
     reject(code, l->address(), text);

@@ -81,7 +81,9 @@ private:
         unsigned reports = 0;
         time_point next_report = never;
         bool is_bypassed = false;  // its callers got a link that came up another way
-        errc why{};                // set: it has failed, and ends at `next_report` unless that happens
+        time_point handshake_until = never;
+        bool was_slow = false;  // it timed out for a reason that is no firewall
+        errc why{};             // set: it has failed, and ends at `next_report` unless that happens
         std::string text;
     };
     struct failure {

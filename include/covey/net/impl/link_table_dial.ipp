@@ -5,6 +5,7 @@
 #include <covey/net/link_table.hpp>
 
 #include <covey/core/random.hpp>
+#include <covey/net/detail/overload.hpp>
 #include <covey/net/impl/link.ipp>
 #include <covey/net/impl/link_table_core.ipp>
 #include <covey/util/backoff.hpp>
@@ -161,6 +162,15 @@ COVEY_INLINE void link_table::core::on_connected(const target& to, duration time
                 to, errc::unreachable,
                 covey::detail::concat({"connection refused: nothing listens on ", where, "; is the peer running, and is that its port?"}));
         }
+        if (detail::means(problem, std::errc::timed_out) && (to.first.is_loopback() || detail::is_overloaded(m_env))) {
+            {
+                const std::lock_guard lock(m_mutex);
+                if (const auto d = m_dials.find(to); d != m_dials.end()) d->second.was_slow = true;
+            }
+            return fail_dial(to, errc::unreachable,
+                             covey::detail::concat({"no answer from ", where, " within ", detail::milliseconds(timeout),
+                                                    "; is that process stopped, or this host overloaded?"}));
+        }
         if (detail::means(problem, std::errc::timed_out)) {
             return fail_dial(to, errc::unreachable,
                              covey::detail::concat({"no answer from ", where, " within ", detail::milliseconds(timeout),
@@ -179,7 +189,9 @@ COVEY_INLINE void link_table::core::on_connected(const target& to, duration time
         if (m_report_after != duration{} && d->second.waiters.empty() && direct(to.first) != nullptr)
             return static_cast<void>(take_waiters(d));
         const duration left = std::max<duration>(d->second.until - m_env.now(), std::chrono::milliseconds(1));
-        fresh = make_link(std::move(socket), true, std::min(left, m_config.handshake_timeout), to.second);
+        const duration limit = std::min(left, m_config.handshake_timeout);
+        fresh = make_link(std::move(socket), true, limit, to.second);
+        d->second.handshake_until = after(m_env.now(), limit);
         d->second.made = fresh;
     }
     fresh->start();
@@ -215,7 +227,7 @@ COVEY_INLINE void link_table::core::fail_dial(const target& to, errc why, const 
             d->second.next_report = never;
             report = {to.first, d->second.reports + 1, true, !d->second.waiters.empty()};
         } else {
-            if (d->second.is_bypassed) bypass = usable(to, {});
+            if (d->second.is_bypassed && !d->second.was_slow) bypass = usable(to, {});
             waiters = take_waiters(d);
             remember_failure(to.first, why, text);
         }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/environment.hpp>
+#include <covey/net/detail/overload.hpp>
 #include <covey/net/impl/asio_connect.hpp>
 #include <covey/net/impl/near.hpp>
 #include <covey/net/impl/near_stream.hpp>
@@ -132,16 +133,24 @@ private:
     void wait(duration limit) {
         m_pool.add_io();
         const std::lock_guard lock(m_mutex);
+        give_up_after(limit);
+        m_socket.async_wait(asio::socket_base::wait_read, [self = shared_from_this()](const std::error_code& why) {
+            self->m_pool.on_event();
+            self->greeted(!why);
+        });
+    }
+
+    /// With the mutex held. On an overloaded host, a second connection would only add to the load.
+    void give_up_after(duration limit) {
         m_limit.expires_after(limit);
         m_limit.async_wait([self = shared_from_this()](const std::error_code& why) {
             self->m_pool.on_event();
             const std::lock_guard guard(self->m_mutex);
+            if (why || self->m_decided) return;
+            if (self->m_pool.now() < self->m_until && is_host_overloaded())
+                return self->give_up_after(net::detail::overload_check_interval);
             std::error_code ignored;
-            if (!why && !self->m_decided) static_cast<void>(self->m_socket.cancel(ignored));
-        });
-        m_socket.async_wait(asio::socket_base::wait_read, [self = shared_from_this()](const std::error_code& why) {
-            self->m_pool.on_event();
-            self->greeted(!why);
+            static_cast<void>(self->m_socket.cancel(ignored));
         });
     }
 

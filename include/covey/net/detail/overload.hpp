@@ -1,0 +1,21 @@
+// Tells the silence of an overloaded host from that of a network.
+#pragma once
+
+#include <covey/net/asio_environment.hpp>
+#include <covey/sched/detail/host_load.hpp>
+
+#include <chrono>
+
+namespace covey::net::detail {
+
+/// How long a connection waits for the other side while the host is overloaded, and how often it checks that again. @{
+inline constexpr duration max_overload_wait = std::chrono::seconds(30);
+inline constexpr duration overload_check_interval = std::chrono::milliseconds(500);
+/// @}
+
+/// A simulated host is never overloaded.
+inline bool is_overloaded(const environment& env) noexcept {
+    return dynamic_cast<const asio_environment*>(&env) != nullptr && covey::detail::is_host_overloaded();
+}
+
+}  // namespace covey::net::detail
