@@ -123,6 +123,14 @@ public:
     void report_exit(time_point now, peer_id id);
     /// The caller's own work was late by so much: then answers are late for the same reason, and everybody gets more time.
     void on_lag(time_point now, duration lag);
+    /// Returns whether an answer is overdue. The caller should then check for overload before it calls `on_time`.
+    bool misses_answer(time_point now) const noexcept { return m_prober.next() <= now || m_suspicions.next() <= now; }
+    /// This host has far more runnable threads than CPUs. For a moment, a silent member at this peer's IP address is taken to be slow.
+    void on_overload(time_point now) noexcept { m_overloaded_until = after(now, 3 * m_config.probe_give_up); }
+    /// However long the overload lasts, such a member is suspected after the first of these times, and dead after both. @{
+    static constexpr duration max_slow_probe = std::chrono::seconds(20);
+    static constexpr duration max_slow_suspicion = std::chrono::seconds(40);
+    /// @}
     /// Does everything that is due. Early, late and repeated calls are harmless; after a late one every deadline is put off
     /// by as much, because a peer that did not run cannot know who was silent.
     void on_time(time_point now);
@@ -258,17 +266,22 @@ private:
     void stir(time_point now);
     duration pace_of_probes(time_point now) const;
     void run_probe(time_point now);
+    bool may_be_slow(time_point now, peer_id id) const;
     void run_pings(time_point now);
     void ask_helpers(open_ping& p);
     void end_ping(time_point now, const open_ping& p);
     void fail_probe(time_point now, const open_ping& p);
     void run_suspicions(time_point now);
     void ask_about(time_point now, const member& subject, peer_id accuser);
+    duration pace_of_gossip() const;
+    /// Returns a seed at this peer's IP address that is a live member, or null.
+    const endpoint* seed_on_this_host() const;
     void run_gossip(time_point now);
     void run_push_pull(time_point now);
     void run_dead_retry(time_point now);
     void run_leaving(time_point now);
     bool is_observer() const noexcept { return m_self.role == member_role::observer; }
+    bool is_on_this_host(const endpoint& other) const noexcept { return other.address == m_self.address.address; }
     bool has_news() const noexcept { return !m_broadcasts.empty() || !m_tell.empty(); }
     duration jittered(duration d) {
         return d / 2 + duration(static_cast<std::int64_t>(m_random.below(static_cast<std::uint64_t>(d.count()))));
@@ -310,6 +323,7 @@ private:
     peer_id m_answering;          // whose answer to our ping is being read
     bool m_has_gone = false;      // of whom is said that he is there, the packet says next that he has left
     time_point m_lag_noted{};
+    time_point m_overloaded_until = time_point::min();
     time_point m_leave_by = never;
     time_point m_next_probe = never;
     time_point m_quiet_from{};
@@ -351,6 +365,7 @@ private:
     };
     allowance m_reply;            // for answers to members
     allowance m_onlookers_reply;  // and to those that only look
+    bool m_answers_onlooker = false;
 };
 
 }  // namespace covey::mesh

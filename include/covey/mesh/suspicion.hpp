@@ -1,6 +1,7 @@
 // How long each suspect still has.
 #pragma once
 
+#include <covey/core/function.hpp>
 #include <covey/core/id.hpp>
 #include <covey/core/time.hpp>
 
@@ -61,6 +62,9 @@ public:
     std::optional<verdict> take_due(time_point now);
     /// All of them get `by` more: we were not running, so silence meant nothing.
     void shift(duration by);
+    /// Starts the questions again for each suspect whose final verdict is due and for which `may_be_slow` is true, unless it was hurried
+    /// or has been silent for `limit`.
+    void postpone(time_point now, duration limit, function_ref<bool(peer_id)> may_be_slow);
 
 private:
     struct entry {
@@ -69,6 +73,7 @@ private:
         time_point deadline{};
         time_point due{};  // as in m_deadlines
         unsigned questions_left = 0;
+        bool is_hurried = false;
         std::vector<peer_id> accusers;  // at most K + 1
     };
     void set_deadline(peer_id subject, entry& e, time_point deadline);

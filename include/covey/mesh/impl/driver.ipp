@@ -5,6 +5,7 @@
 #include <covey/mesh/detail/change_log.hpp>
 #include <covey/mesh/driver.hpp>
 #include <covey/mesh/seeds.hpp>
+#include <covey/net/detail/overload.hpp>
 #include <covey/task/detail/subscription.hpp>
 
 #include <algorithm>
@@ -219,6 +220,8 @@ private:
         const time_point now = self.m_env.now();
         // What keeps the timer waiting (busy workers, a busy machine) keeps the answers to our pings waiting as well.
         if (now > self.m_due) self.m_machine.on_lag(now, now - self.m_due);
+        if (self.m_machine.live_count() > large_mesh) covey::detail::is_in_large_mesh.store(true, std::memory_order_relaxed);
+        if (self.m_machine.misses_answer(now) && net::detail::is_overloaded(self.m_env)) self.m_machine.on_overload(now);
         if (self.m_callbacks.current_load) self.m_machine.set_load(self.m_callbacks.current_load());
         self.m_machine.on_time(now);
         self.arm();
@@ -352,6 +355,7 @@ private:
     }
 
     static constexpr duration log_interval = std::chrono::minutes(1);
+    static constexpr std::size_t large_mesh = 32;
     static constexpr unsigned look_ups_at_once = 4;
     static constexpr std::size_t side_queue_max = 256;
     struct rejected {

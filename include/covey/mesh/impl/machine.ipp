@@ -217,6 +217,8 @@ COVEY_INLINE bool machine::send_ping(time_point now, open_ping::purpose why, con
 }
 
 COVEY_INLINE void machine::broadcast(peer_id subject, peer_id accuser) {
+    // When a whole job leaves, the others' goodbyes would keep each peer's own waiting. Those that stay pass them on.
+    if (m_leaving && subject != m_self.id) return;
     if (!is_observer()) m_broadcasts.push(subject, accuser);
 }
 

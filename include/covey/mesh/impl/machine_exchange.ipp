@@ -35,7 +35,9 @@ COVEY_INLINE void machine::compare_views(time_point now, peer_id with, std::uint
     const duration least = is_far ? m_config.probe_interval : 4 * m_config.probe_interval;
     m_sync_pause = std::clamp(m_sync_pause * 2, least, 8 * m_config.probe_interval);
     m_sync_after = after(now, jittered(m_sync_pause));
-    open_exchange(other->address());
+    // While a job starts, its seed hears of everybody first, and the link to it exists. Others are asked if that has not helped.
+    const endpoint* const seed = m_sync_pause < 8 * m_config.probe_interval ? seed_on_this_host() : nullptr;
+    open_exchange(seed != nullptr ? *seed : other->address());
 }
 
 COVEY_INLINE std::vector<std::uint32_t> machine::bucket_hashes(const gaps::window& part) const {
@@ -97,6 +99,9 @@ COVEY_INLINE bool machine::is_forming() const noexcept { return 8 * live_count()
 /// How long an answer may be. While the mesh forms: half of what is left of this second, so that all of a crowd get something.
 /// Later what is left, which may be nothing; and no more to somebody for whom the mesh has settled: then it is we who have just come.
 COVEY_INLINE std::size_t machine::reply_allowance(time_point now, const exchange& asked) {
+    // No network carries it, and collecting the rest from others would take a link to each.
+    const table::row* const asker = m_table.find(asked.header.sender);
+    if (asker != nullptr && asker->is_live() && is_on_this_host(asker->address()) && !m_answers_onlooker) return m_config.exchange_bytes;
     const bool forms = is_forming() && asked.forms;
     const std::size_t most = forms ? m_config.exchange_bytes_per_second : m_config.settled_bytes;
     const std::size_t per_second = forms ? most : most / 3;
@@ -161,7 +166,9 @@ COVEY_INLINE byte_buffer machine::answer_onlooker(time_point now, bytes_view byt
     }
     exchange reply = begin_reply(decoded.value);
     std::swap(m_reply, m_onlookers_reply);
+    m_answers_onlooker = true;
     complete_reply(now, decoded.value, reply);
+    m_answers_onlooker = false;
     std::swap(m_reply, m_onlookers_reply);
     encode(answer, reply);
     return answer;

@@ -117,9 +117,19 @@ COVEY_INLINE void machine::run_probe(time_point now) {
     if (target != nullptr && target->is_live() && !m_prober.asks(id)) send_ping(now, open_ping::purpose::probe, *target);
 }
 
+COVEY_INLINE bool machine::may_be_slow(time_point now, peer_id id) const {
+    const table::row* const other = now < m_overloaded_until ? m_table.find(id) : nullptr;
+    return other != nullptr && other->is_live() && is_on_this_host(other->address());
+}
+
 COVEY_INLINE void machine::run_pings(time_point now) {
     while (open_ping* p = m_prober.due(now)) {
-        if (p->why == open_ping::purpose::probe && !p->asked_helpers && now < p->give_up) {
+        const bool accuses = p->why == open_ping::purpose::probe || p->why == open_ping::purpose::confirm;
+        if (accuses && now - p->sent < max_slow_probe && may_be_slow(now, p->target)) {
+            // Helpers, streams and suspicions would only add to the load.
+            p->due = after(now, m_config.probe_give_up);
+            p->give_up = after(p->due, m_config.probe_give_up);
+        } else if (p->why == open_ping::purpose::probe && !p->asked_helpers && now < p->give_up) {
             ask_helpers(*p);
         } else {
             const std::optional<open_ping> silent = m_prober.take(p->sequence);
@@ -187,10 +197,13 @@ COVEY_INLINE void machine::fail_probe(time_point now, const open_ping& p) {
         m_probe_again = p.target;
         return;
     }
-    suspect(now, std::min(p.sent, now), p.target, m_self.id, m->incarnation(), true);
+    // Silence during an overload is not held against it.
+    const bool was_postponed = p.give_up - p.sent > (m_config.health_max + 1) * m_config.probe_give_up;
+    suspect(now, was_postponed ? now : std::min(p.sent, now), p.target, m_self.id, m->incarnation(), true);
 }
 
 COVEY_INLINE void machine::run_suspicions(time_point now) {
+    if (now < m_overloaded_until) m_suspicions.postpone(now, max_slow_suspicion, [&](peer_id id) { return may_be_slow(now, id); });
     while (const std::optional<suspicions::verdict> v = m_suspicions.take_due(now)) {
         const table::row* m = m_table.find(v->subject);
         if (m == nullptr || m->state() != member_state::suspect || m_leaving) continue;
@@ -214,10 +227,24 @@ COVEY_INLINE void machine::ask_about(time_point now, const member& subject, peer
     }
 }
 
+/// Peers that start together on one host share its CPUs, so the start lasts longer the more they are, and each has news all that time.
+/// Fewer and fuller packets keep their total from growing with the square of that number.
+COVEY_INLINE duration machine::pace_of_gossip() const {
+    constexpr std::size_t members_per_step = 24, max_steps = 8;
+    if (!is_forming() || m_suspicions.size() != 0 || m_leaving || seed_on_this_host() == nullptr) return m_config.gossip_interval;
+    return m_config.gossip_interval * static_cast<int>(std::clamp<std::size_t>(live_count() / members_per_step, 1, max_steps));
+}
+
+COVEY_INLINE const endpoint* machine::seed_on_this_host() const {
+    const auto is_near_member = [this](const endpoint& seed) { return is_on_this_host(seed) && m_table.at_address(seed); };
+    const auto seed = std::find_if(m_seeds.begin(), m_seeds.end(), is_near_member);
+    return seed != m_seeds.end() ? &*seed : nullptr;
+}
+
 COVEY_INLINE void machine::run_gossip(time_point now) {
     if (now < m_next_gossip || !has_news() || live_count() < 2) return;
     if (now - m_next_gossip >= m_config.gossip_interval) m_table.tell_anew(m_random);  // there was no news before this
-    m_next_gossip = after(now, m_config.gossip_interval);
+    m_next_gossip = after(now, pace_of_gossip());
     const control nothing;
     for (const peer_id id : m_table.next_to_tell(m_config.gossip_fanout)) {
         if (m_broadcasts.empty()) break;

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/mesh/suspicion.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
 #include <cmath>
@@ -48,8 +49,10 @@ COVEY_INLINE bool suspicions::confirm(peer_id subject, peer_id accuser) {
 
 COVEY_INLINE void suspicions::hurry(time_point now, peer_id subject, time_point deadline) {
     const auto it = m_open.find(subject);
-    if (it == m_open.end() || deadline >= it->second.deadline) return;
+    if (it == m_open.end()) return;
     entry& e = it->second;
+    e.is_hurried = true;
+    if (deadline >= e.deadline) return;
     if (e.how.last_word != duration{}) {
         // The questions fill all the time that is left.
         e.how.last_word = std::max(deadline - now, duration{});
@@ -89,6 +92,15 @@ COVEY_INLINE void suspicions::shift(duration by) {
         e.due = after(e.due, by);
         m_deadlines.insert({e.due, subject});
     }
+}
+
+COVEY_INLINE void suspicions::postpone(time_point now, duration limit, function_ref<bool(peer_id)> may_be_slow) {
+    for (auto& [subject, e] : m_open) {
+        if (e.due > now || e.questions_left != 0 || e.is_hurried || now - e.start >= limit || !may_be_slow(subject)) continue;
+        e.questions_left = e.how.last_word == duration{} ? 0 : questions;
+        set_deadline(subject, e, after(now, e.how.shortest / 2));
+    }
+    COVEY_ASSERT(m_deadlines.size() == m_open.size());
 }
 
 }  // namespace covey::mesh
