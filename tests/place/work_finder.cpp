@@ -1,4 +1,5 @@
 // Who looks for work, and who has some: the protocol by itself.
+#include <covey/core/hash.hpp>
 #include <covey/place/work_finder.hpp>
 
 #include <catch2/catch.hpp>
@@ -231,6 +232,19 @@ TEST_CASE("those who are gone are forgotten, and lines are bounded", "[place]") 
     CHECK_FALSE(w.has_listeners());
     CHECK(w.on_backlog(10).empty());
     CHECK(search_in_vain(w).empty());
+}
+
+TEST_CASE("in a large mesh, any number of searches asks only a few members", "[place]") {
+    constexpr std::uint64_t n = 1000;
+    work_finder w(id_of(1, n), 1);
+    w.set_others(others_of(1, n));
+    std::set<peer_id> asked;
+    for (std::uint64_t search = 0; search < 500; ++search) {
+        w.begin_search(1s);
+        while (const auto whom = w.next(mix64(search))) asked.insert(*whom);
+    }
+    CHECK(asked.size() > w.lifelines().size() + work_finder::chances);
+    CHECK(asked.size() <= w.lifelines().size() + work_finder::chance_points);
 }
 
 }  // namespace covey_test_work_finder

@@ -34,6 +34,9 @@ public:
     static constexpr std::size_t standing_max = 256;
     /// Members asked by chance in each search.
     static constexpr unsigned chances = 2;
+    /// With more than `many` others, those are the members at so many fixed points of the ring, because each one needs a link. @{
+    static constexpr std::size_t many = 32, chance_points = 8;
+    /// @}
     /// Those that it remembers because they are said to have work of one job, and of all. That is soon over, and each costs a question. @{
     static constexpr std::size_t leads_max = 2, all_leads_max = 8;
     /// @}

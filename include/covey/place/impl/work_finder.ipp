@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/core/hash.hpp>
 #include <covey/place/work_finder.hpp>
 
 #include <algorithm>
@@ -106,7 +107,13 @@ COVEY_INLINE std::optional<peer_id> work_finder::next(std::uint64_t random) {
     while (m_chances > 0 && !m_others.empty()) {
         // The first time one that is near, if there is any.
         const bool near = m_chances-- == chances;
-        const std::size_t n = m_others.size(), start = random % n;
+        const std::size_t n = m_others.size();
+        std::size_t start = random % n;
+        if (n > many) {
+            const peer_id point{hash_combine(m_self.value, (random ^ (random >> 32)) % chance_points)};
+            const auto is_before = [point](const other& each) { return each.id < point; };
+            start = static_cast<std::size_t>(std::partition_point(m_others.begin(), m_others.end(), is_before) - m_others.begin());
+        }
         std::size_t i = 0;
         while (near && i < n && !m_others[(start + i) % n].is_near) ++i;
         const peer_id who = m_others[(start + i) % n].id;

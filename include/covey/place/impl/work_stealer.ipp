@@ -17,6 +17,14 @@ COVEY_INLINE work_stealer::work_stealer(call_service& calls, pending_queue& queu
 
 // ---- as the peer with calls
 
+/// Returns how many members one sweep notifies. Each needs a link, so in a large mesh a few calls rely on the lifelines, and reach other
+/// members slowly. Otherwise every peer with a share of a map would connect to every other.
+inline std::size_t sweep_size(std::size_t others, std::size_t calls, duration longest_wait) noexcept {
+    constexpr std::size_t max_size = 16;
+    if (others <= place::work_finder::many || calls >= others) return std::min(max_size, others);
+    return longest_wait >= std::chrono::seconds(1) ? 1 : 0;
+}
+
 COVEY_INLINE place::answer work_stealer::serve(peer_id thief, steal_request request) {
     // Any authenticated peer may ask, but only an eligible member gets the arguments of calls.
     place::answer reply;
@@ -52,14 +60,16 @@ COVEY_INLINE place::answer work_stealer::serve(peer_id thief, steal_request requ
 }
 
 COVEY_INLINE void work_stealer::announce(bool sweeps) noexcept {
-    constexpr std::size_t sweep_size = 16;
     try {
         std::array<std::pair<std::uint64_t, std::size_t>, job_shares::jobs_max> counts;
-        std::size_t jobs = 0;
+        std::size_t jobs = 0, queued = 0;
+        time_point oldest = never;
         const std::uint64_t only_job = m_queue.inspect([&](const fair_queue& calls, const group_queue&) {
             calls.for_each_list([&](std::uint64_t job, const call_list& list) {
                 if (jobs == 0 || counts[jobs - 1].first != job) counts[jobs++].first = job;
                 counts[jobs - 1].second += list.size;
+                queued += list.size;
+                if (list.oldest != nullptr) oldest = std::min(oldest, list.oldest->queued_at);
             });
             return calls.only_job();
         });
@@ -71,7 +81,8 @@ COVEY_INLINE void work_stealer::announce(bool sweeps) noexcept {
             has_listeners = has_listeners || m_finder.has_listeners(job);
         }
         if (has_listeners) m_queue.await_backlog();
-        for (std::size_t i = 0; sweeps && jobs != 0 && i < std::min(sweep_size, m_finder.other_count()); ++i) {
+        const std::size_t swept = sweeps && queued != 0 ? sweep_size(m_finder.other_count(), queued, m_calls.env().now() - oldest) : 0;
+        for (std::size_t i = 0; i < swept; ++i) {
             const peer_id to = *m_finder.next_in_turn();
             if (std::find(m_announcing.begin(), m_announcing.end(), to) != m_announcing.end()) continue;
             send_all({{to, {m_calls.self(), 1, counts[m_calls.env().random() % jobs].first}}});
@@ -226,6 +237,7 @@ COVEY_INLINE void work_stealer::begin() {
 }
 
 COVEY_INLINE void work_stealer::maintain() {
+    constexpr std::size_t max_searched_at_start = 16;
     const std::lock_guard lock(m_mutex);
     const time_point now = m_calls.env().now();
     if (m_current != 0 && m_asked_at + place::placement::patience <= now) {
@@ -238,9 +250,18 @@ COVEY_INLINE void work_stealer::maintain() {
     }
     if (m_next_check <= now) {
         const std::shared_ptr<const mesh::view> view = m_calls.members();
-        const bool is_any_busy =
-            std::any_of(view->members.begin() + 1, view->members.end(), [](const member& m) { return m.load().cores != 0; });
-        if (is_any_busy) m_queue.await_free_worker();
+        const auto busy = std::find_if(view->members.begin() + 1, view->members.end(), [](const member& m) { return m.load().cores != 0; });
+        const bool is_any_busy = busy != view->members.end();
+        if (is_any_busy && view->members.size() <= max_searched_at_start) {
+            m_queue.await_free_worker();
+        } else if (is_any_busy && !m_is_leaving) {
+            // One request instead of a search, which would open a link to every lifeline. Other peers with calls announce them.
+            const auto is_main = [](const member& m) { return m.role() == member_role::main && call_service::is_in_reach(m, {}); };
+            const auto main = std::find_if(view->members.begin() + 1, view->members.end(), is_main);
+            const member& victim = main != view->members.end() ? *main : *busy;
+            if (call_service::is_in_reach(victim, {}))
+                m_calls.services().spawn_control(ask(victim.id(), fair_queue::any_job, ++m_last_number, false));
+        }
         m_next_check = is_any_busy || --m_startup_checks == 0 ? never : now + place::placement::look_interval;
     }
     if (m_current != 0) m_timer.schedule(m_asked_at + place::placement::patience - now);
