@@ -117,7 +117,7 @@ result simulate(const std::vector<call>& calls, const topology& hosts) {
 TEST_CASE("ranks that agree all finish, and of ranks that disagree none does", "[group][plan]") {
     random_source random(1);
     for (int round = 0; round < 1500; ++round) {
-        const std::size_t n = 2 + random.below(round % 50 == 0 ? 70 : 11);
+        const std::size_t n = 2 + random.below(round % 10 == 0 ? 70 : 11);
         std::vector<std::uint64_t> host_by_rank(n);
         const std::uint64_t host_count = random.chance(0.3) ? UINT64_MAX : 1 + random.below(3);
         for (std::uint64_t& each : host_by_rank) each = random.below(host_count);

@@ -16,6 +16,8 @@ class topology {
 public:
     /// More ranks than this on a host count as several hosts, because a segment has a ring for each pair.
     static constexpr std::size_t max_host_ranks = 32;
+    /// With more ranks than this on a host, its first rank reaches the others through a tree, and needs no link to each.
+    static constexpr std::size_t max_direct_ranks = 8;
 
     /// Every rank is on a host of its own.
     explicit topology(std::uint32_t ranks);

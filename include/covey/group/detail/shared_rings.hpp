@@ -19,6 +19,7 @@ namespace covey::detail::group_ops {
 struct segment_address {
     std::int64_t descriptor = -1;  ///< negative: there is no segment
     std::uint64_t inode = 0;
+    std::int64_t process = 0;  ///< as it knows itself
 };
 
 /// One member's view of the segment. Members are numbered from 0. The memory is an anonymous file that only its user may open, and

@@ -25,7 +25,10 @@ class carrier;
 
 namespace covey::detail {
 class group_state;
-}
+
+/// Waits until this peer has the group with that token, and returns false if it has none within a second.
+task<bool> await_group(std::uint64_t token);
+}  // namespace covey::detail
 
 namespace covey::detail::group_ops {
 

@@ -4,10 +4,12 @@
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/detail/plan.hpp>
+#include <covey/group/detail/shortcut.hpp>
 #include <covey/group/detail/transport.hpp>
 #include <covey/sched/detail/processor.hpp>
 #include <covey/task/local_queue.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
 #include <chrono>
@@ -52,6 +54,15 @@ public:
         if (m_loans == nullptr) return;
         m_loans->recall.request_stop();
         while (m_loans->count != 0) std::this_thread::yield();
+    }
+
+    /// Before the first `advance`: the shortcut has done so many transfers.
+    void skip(std::size_t transfers) noexcept {
+        COVEY_ASSERT(transfers == 0 || (m_plan.chosen == algorithm::recursive_doubling && transfers < m_plan.transfers.size()));
+        for (; m_first < transfers; ++m_first) {
+            const std::size_t bytes = m_plan.transfers[m_first].bytes;
+            state_of(m_first) = {.done = bytes, .issued = bytes, .is_issued = true, .is_done = true};
+        }
     }
 
     /// Moves each transfer of the current phase by at most one fragment, so that data is passed on while it is in the cache.
@@ -488,8 +499,14 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
     if (context.stop.stop_requested()) throw stopped{};
     group.check_intact();
     group_ops::transport& links = group.links();
-    group_ops::execution run(group, place.number, request);
     spin_wait spin(links);
+    const group_ops::shortcut_result shortcut = group_ops::try_shortcut(group, place.number, request);
+    if (shortcut.is_finished) {
+        if (spin.has_held_worker()) co_await schedule();
+        co_return;
+    }
+    group_ops::execution run(group, place.number, request);
+    run.skip(shortcut.transfers);
     for (state now = run.advance(); now != state::finished;) {
         if (context.stop.stop_requested()) throw stopped{};
         spin_wait::next then = spin_wait::next::poll;

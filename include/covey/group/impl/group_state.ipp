@@ -6,10 +6,15 @@
 #include <covey/core/hash.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
+#include <covey/group/detail/overlay.hpp>
 #include <covey/group/detail/transport.hpp>
+#include <covey/group/impl/bulletin.hpp>
+#include <covey/mesh/view.hpp>
+#include <covey/net/certificate.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_any.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
 #include <deque>
@@ -32,6 +37,22 @@ struct groups {
     struct forming {
         formation who;
         std::map<peer_id, waiting*> calls;
+        std::uint64_t view = 0;  // the number of the members with which `complete` ran last
+        std::size_t most = 0;    // candidates that have waited at the same time
+
+        /// Gives the roster to the waiting calls if all ranks are there.
+        void complete(call_service& service, std::uint64_t view_number) {
+            view = view_number;
+            const std::vector<peer_id> members = service.in_reach();
+            const auto is_member = [&members](peer_id id) { return std::find(members.begin(), members.end(), id) != members.end(); };
+            const std::optional<roster> formed = who.complete(service.env().random(), is_member);
+            if (!formed) return;
+            COVEY_ASSERT(formed->members.size() == calls.size());
+            for (const auto& [id, call] : std::exchange(calls, {})) {
+                call->result = formed;
+                call->is_formed.set();
+            }
+        }
     };
 
     explicit groups(call_service& service) noexcept : calls(&service) {}
@@ -49,6 +70,12 @@ struct groups {
         const std::lock_guard lock(mutex);
         std::erase_if(all, [](const auto& each) { return each.second.expired(); });
         all[group->who().token] = group;
+        std::exchange(added, std::make_shared<event>())->set();
+    }
+    /// Returns an event that the next `add` sets.
+    std::shared_ptr<event> next_addition() {
+        const std::lock_guard lock(mutex);
+        return added;
     }
     /// Keeps the cause for ranks that ask after the group's state is gone.
     void remember(std::uint64_t token, group_state::failure cause) {
@@ -69,6 +96,7 @@ struct groups {
     std::mutex mutex;
     std::deque<std::pair<std::uint64_t, group_state::failure>> failures;
     std::map<std::uint64_t, std::weak_ptr<group_state>> all;  // by token
+    std::shared_ptr<event> added = std::make_shared<event>();
     std::set<std::string, std::less<>> being_joined;
     std::map<std::string, forming, std::less<>> candidates;  // bounded by the calls that wait
 };
@@ -77,19 +105,35 @@ struct groups {
 /// it takes the longer it waits, or with many ranks far apart there would always be one that is just asking again.
 inline constexpr duration group_asks_for = std::chrono::milliseconds(200), group_asks_for_at_most = std::chrono::seconds(3);
 
+/// Returns the size of the group that a candidate expects.
+inline std::uint32_t expected_ranks(const candidate& c) noexcept {
+    return std::max(c.ranks, static_cast<std::uint32_t>(c.previous.size()));
+}
+
+/// All candidates must be waiting at the same moment, so those of a large group wait longer.
+inline duration enlisting_time(const candidate& c, duration wanted) noexcept {
+    const std::uint32_t ranks = std::min<std::uint32_t>(expected_ranks(c), 1024);
+    return std::clamp<duration>(wanted, group_asks_for * (1 + ranks / 8), group_asks_for_at_most * (1 + ranks / 32));
+}
+
 // ---- what ranks call
 
 struct enlisted {
     std::optional<roster> who;  ///< none: not yet
-    std::uint32_t here = 0;     ///< so many wait
+    std::uint32_t here = 0;     ///< so many have waited together
     std::string refusal;
 };
 
 inline task<void> wait_for(event& e) { co_await e.wait(); }
 
 /// Gives the epoch once all are there.
-inline task<enlisted> group_enlist(context& ctx, std::string name, candidate c, duration wait) {
-    call_service& service = calls_of(co_await get_context());
+inline task<enlisted> enlist_here(std::string name, candidate c, duration wait) {
+    const task_context& caller = co_await get_context();
+    call_service& service = calls_of(caller);
+    // The answer says how many are waiting, so it must arrive before the deadline.
+    const time_point begin = service.env().now();
+    const time_point last = caller.deadline == never ? never : caller.deadline - (caller.deadline - begin) / 8;
+    const time_point end = std::min(after(begin, enlisting_time(c, wait)), last);
     groups& mine = service.part<groups>();
     struct place : groups::waiting {
         place(groups& g, const std::string& n, peer_id w) noexcept : in(g), name(n), who(w) {}
@@ -101,7 +145,7 @@ inline task<enlisted> group_enlist(context& ctx, std::string name, candidate c, 
             const auto at = in.candidates.find(name);
             if (at == in.candidates.end()) return 0;
             groups::forming& all = at->second;
-            const auto others = static_cast<std::uint32_t>(all.who.size());
+            const auto others = static_cast<std::uint32_t>(all.most);
             if (const auto call = all.calls.find(who); call != all.calls.end() && call->second == this) {
                 all.calls.erase(call);
                 all.who.remove(who);
@@ -113,9 +157,7 @@ inline task<enlisted> group_enlist(context& ctx, std::string name, candidate c, 
         const std::string& name;
         const peer_id who;
     };
-    c.who = ctx.caller();
     place me(mine, name, c.who);
-    const std::vector<peer_id> members = service.in_reach();
     {
         const std::lock_guard lock(mine.mutex);
         groups::forming& all = mine.candidates[name];
@@ -125,21 +167,69 @@ inline task<enlisted> group_enlist(context& ctx, std::string name, candidate c, 
             co_return {.who = {}, .here = 0, .refusal = e.what()};
         }
         all.calls[me.who] = &me;
-        const auto is_member = [&members](peer_id id) { return std::find(members.begin(), members.end(), id) != members.end(); };
-        if (const std::optional<roster> complete = all.who.complete(service.env().random(), is_member)) {
-            for (const auto& [id, call] : std::exchange(all.calls, {})) {
-                call->result = complete;
-                call->is_formed.set();
-            }
-        }
+        all.most = std::max(all.most, all.who.size());
+        all.complete(service, service.members()->number);
     }
-    try {
-        co_await timeout(wait_for(me.is_formed), std::clamp(wait, group_asks_for, group_asks_for_at_most));
-    } catch (const error&) {
-        // Then it asks again.
+    for (std::uint64_t seen = 0; !me.is_formed.is_set() && service.env().now() < end;) {
+        try {
+            co_await timeout(wait_for(me.is_formed), std::min(group_asks_for, end - service.env().now()));
+            break;
+        } catch (const error& e) {
+            if (e.code() != errc::timed_out) break;
+        }
+        // A new member may be the coordinator now, and one that was waited for may have died.
+        const std::uint64_t view = service.members()->number;
+        if (std::exchange(seen, view) == view) continue;
+        if (coordinator_of(name, service.in_reach()) != service.self()) break;
+        const std::lock_guard lock(mine.mutex);
+        const auto all = mine.candidates.find(name);
+        if (all != mine.candidates.end() && all->second.view != view) all->second.complete(service, view);
     }
     const std::uint32_t here = me.leave();
     co_return {.who = std::move(me.result), .here = here, .refusal = {}};
+}
+
+inline task<enlisted> group_enlist(context& ctx, std::string name, candidate c, duration wait) {
+    c.who = ctx.caller();
+    return enlist_here(std::move(name), std::move(c), wait);
+}
+
+struct relayed_enlistment {
+    enlisted answer;
+    std::string trouble;  ///< the coordinator did not answer; no exception, which would say so of the relay
+};
+
+inline task<relayed_enlistment> group_relay_enlistment(context& ctx, peer_id coordinator, std::string name, candidate c, duration wait);
+
+/// Takes a candidate of a large group to the coordinator through other members, so that no peer needs a link to every rank.
+inline task<relayed_enlistment> relay_enlistment(peer_id coordinator, std::string name, candidate c, duration wait) {
+    call_service& service = calls_of(co_await get_context());
+    relayed_enlistment result;
+    if (coordinator == service.self()) {
+        result.answer = co_await enlist_here(name, c, wait);
+        co_return result;
+    }
+    for (peer_id hop = overlay::next_hop(service.in_reach(), service.self(), coordinator);; hop = coordinator) {
+        try {
+            co_return co_await remote(on(hop), control_fn<group_relay_enlistment>(), coordinator, name, c, wait);
+        } catch (const error& e) {
+            result.trouble = e.what();
+            if (hop == coordinator || e.code() == errc::timed_out) co_return result;
+        }
+    }
+}
+
+inline task<relayed_enlistment> group_relay_enlistment(context& ctx, peer_id coordinator, std::string name, candidate c, duration wait) {
+    if (ctx.caller_role() != net::link_role::peer) throw error(errc::auth_failed, "only a member may relay the ranks of a group");
+    return relay_enlistment(coordinator, std::move(name), std::move(c), wait);
+}
+
+inline task<enlisted> enlist_at(peer_id coordinator, std::string name, candidate c, duration wait, duration limit) {
+    if (expected_ranks(c) <= overlay::max_direct_ranks)
+        co_return co_await remote(on(coordinator, {.deadline = limit}), control_fn<group_enlist>(), name, c, wait);
+    relayed_enlistment result = co_await timeout(relay_enlistment(coordinator, name, c, wait), limit);
+    if (!result.trouble.empty()) throw error(errc::unreachable, result.trouble, coordinator);
+    co_return std::move(result.answer);
 }
 
 /// Ends when the other side does not use the group any more, and says what had broken it there, if anything has.
@@ -195,6 +285,20 @@ inline task<void> ask_why_absent(std::shared_ptr<group_state> group, std::uint32
 
 COVEY_INLINE std::shared_ptr<group_state> find_group(call_service& service, std::uint64_t token) {
     return service.part<groups>().find(token);
+}
+
+COVEY_INLINE task<bool> await_group(std::uint64_t token) {
+    call_service& service = calls_of(co_await get_context());
+    groups& mine = service.part<groups>();
+    for (const time_point end = after(service.env().now(), std::chrono::seconds(1));;) {
+        const std::shared_ptr<event> added = mine.next_addition();
+        if (mine.find(token) != nullptr) co_return true;
+        try {
+            co_await timeout(wait_for(*added), end - service.env().now());
+        } catch (const error&) {
+            co_return false;
+        }
+    }
 }
 
 inline std::vector<std::pair<peer_id, std::uint32_t>> sorted_ranks(const std::vector<peer_id>& members) {
@@ -320,7 +424,9 @@ COVEY_INLINE std::vector<peer_id> group_state::still_in_it() const {
 }
 
 COVEY_INLINE void group_state::break_up(call_service& service, const std::string& why, peer_id who) {
-    if (fail(why, who) && !service.is_closed()) service.services().spawn_control(tell_ranks(shared_from_this(), std::nullopt));
+    if (!fail(why, who) || service.is_closed()) return;
+    const bool is_large = ranks() > overlay::max_direct_ranks;
+    service.services().spawn_control(is_large ? tell_tree(shared_from_this(), {}) : tell_ranks(shared_from_this(), std::nullopt));
 }
 
 COVEY_INLINE void group_state::break_up_here(const std::string& why) {
@@ -357,13 +463,18 @@ COVEY_INLINE void group_state::has_formed(call_service& service) {
 
 /// Each rank watches the next one that is there, and the one after that when it has gone. So one that dies is noticed though nobody is sending to it.
 COVEY_INLINE task<void> group_state::watch(std::shared_ptr<group_state> group, call_service& service) {
+    const bool is_large = group->ranks() > overlay::max_direct_ranks;
+    const duration delay = overlay::departure_delay(group->ranks());
+    const std::shared_ptr<departure_batch> departures = is_large ? std::make_shared<departure_batch>() : nullptr;
+    time_point next_delay = time_point::min();
     for (std::uint32_t next = (group->m_rank + 1) % group->ranks(); next != group->m_rank; next = (next + 1) % group->ranks()) {
         const peer_id there = group->m_who.members[next];
         std::string why = concat({group->describe(next), " has left it"});
         std::optional<failure> broken;
         try {
             // A link that is replaced says nothing about the rank.
-            broken = co_await remote(on(there, {.idempotent = true}), control_fn<group_watch>(), group->m_who.token);
+            if (!is_large || !group->has_left(next))
+                broken = co_await remote(on(there, {.idempotent = true}), control_fn<group_watch>(), group->m_who.token);
         } catch (const stopped&) {
             co_return;
         } catch (const std::exception& e) {
@@ -376,7 +487,20 @@ COVEY_INLINE task<void> group_state::watch(std::shared_ptr<group_state> group, c
         }
         if (broken) group->break_up(service, broken->why, broken->who);
         group->lose(next, why);
-        service.services().spawn_control(tell_ranks(group, failure{why, there}));
+        if (!is_large) {
+            service.services().spawn_control(tell_ranks(group, failure{why, there}));
+            continue;
+        }
+        // If this rank leaves meanwhile, the one that watches it finds the same departures.
+        if (service.env().now() >= next_delay) {
+            try {
+                co_await schedule_after(delay);
+            } catch (const stopped&) {
+                co_return;
+            }
+            next_delay = after(service.env().now(), delay);
+        }
+        if (departures->add({why, there})) service.services().spawn_control(departure_batch::tell(departures, group));
     }
 }
 
@@ -445,13 +569,13 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
             const peer_id asked = coordinator_of(name, service.in_reach());
             if (before != nullptr) me.previous = before->still_in_it();
             const duration wait = std::min(left, (service.env().now() - begin) / 4);
-            answer = co_await remote(on(asked, {.deadline = left}), control_fn<group_enlist>(), name, me, wait);
+            answer = co_await enlist_at(asked, name, me, wait, left);
         } catch (const error& e) {
             trouble = e.what();
             has_failed = true;
         }
         if (!answer.refusal.empty()) throw error(errc::bad_argument, concat({"group \"", name, "\": ", answer.refusal}));
-        if (answer.here != 0) here = answer.here;
+        here = std::max(here, answer.here);
         if (answer.who) {
             const auto group = std::make_shared<group_state>(name, std::move(*answer.who), service);
             mine.add(group);

@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/error.hpp>
+#include <covey/group/detail/doubling.hpp>
 #include <covey/group/detail/plan.hpp>
 
 #include <algorithm>
@@ -57,7 +58,8 @@ struct circle {
 
 /// Two rules hold for every collective, so that ranks which disagree about an operation find out and neither hang nor succeed.
 /// A rank's plan ends only after it has heard, directly or not, from all ranks. And each plan begins with an ungated send to the next
-/// rank of a cycle, except for recursive doubling and the hierarchy, whose first steps are the same for all sizes.
+/// rank of a cycle, except for recursive doubling and the hierarchy. Within a host, the hierarchy's first steps are the same for all sizes,
+/// or else all but the tree begin with such a send.
 class planner {
 public:
     planner(const group_request& request, const topology& hosts, std::uint32_t rank)
@@ -123,7 +125,7 @@ private:
     /// Small data is sent whole in log n rounds. Larger data is worth the n steps of an algorithm that sends each byte once or twice.
     /// The bound stays below the window of a transfer, because these algorithms receive into what they have just sent.
     bool is_small(std::size_t size, const circle& c) const noexcept {
-        if (m_hosts.is_one_segment) return size <= 8 * kib;
+        if (m_hosts.is_one_segment) return size <= max_doubling_bytes_in_segment;
         return size < std::clamp(8 * kib * c.size, 64 * kib, 512 * kib);
     }
 
@@ -190,25 +192,37 @@ private:
         }
     }
 
-    /// Both ranks of a pair compute the same expression, with the lower one's operand first. Ranks beyond a power of two give their
-    /// data to a partner and get the result from it.
+    /// A binomial tree without the empty messages of a barrier, so a rank talks only to its parent and its children. @{
+    void reduce_to_first(const circle& c, bytes data) {
+        std::uint32_t received = no_gate;
+        std::size_t d = 1;
+        for (; d < c.size && c.me % (2 * d) == 0; d *= 2) {
+            if (c.me + d < c.size) received = receive(c.ahead(d), data, action::combine, received);
+        }
+        if (c.me != 0) send(c.behind(d), data, received);
+    }
+    void broadcast_from_first(const circle& c, bytes data) {
+        const std::size_t to_parent = c.me == 0 ? std::bit_ceil(c.size) : c.me & (0 - c.me);
+        const std::uint32_t received = c.me == 0 ? no_gate : receive(c.behind(to_parent), data);
+        for (std::size_t d = to_parent / 2; d != 0; d /= 2) {
+            if (c.me + d < c.size) send(c.ahead(d), data, received);
+        }
+    }
+    /// @}
+
+    /// A receive overwrites what the send before it reads, so that is its gate.
     void recursive_doubling(const circle& c, bytes data) {
-        const std::size_t paired = std::bit_floor(c.size);
-        if (c.me >= paired) {
-            const std::uint32_t sent = send(c.ranks[c.me - paired], data);
-            receive(c.ranks[c.me - paired], data, action::copy, sent);
-            return;
-        }
-        const bool has_extra = c.me + paired < c.size;
-        if (has_extra) receive(c.ranks[c.me + paired], data, action::combine);
-        for (std::size_t d = 1; d < paired; d *= 2) {
+        std::uint32_t sent = no_gate;
+        const auto send_to = [&](std::size_t position) {
             next_phase();
-            const std::size_t other = c.me ^ d;
-            const std::uint32_t sent = send(c.ranks[other], data);
-            receive(c.ranks[other], data, c.me < other ? action::combine : action::combine_reversed, sent);
-        }
-        next_phase();
-        if (has_extra) send(c.ranks[c.me + paired], data);
+            sent = send(c.ranks[position], data);
+            return true;
+        };
+        const auto receive_from = [&](std::size_t position, action how) {
+            receive(c.ranks[position], data, how, sent);
+            return true;
+        };
+        for_each_doubling_step(c.size, c.me, send_to, receive_from);
     }
 
     /// Part i belongs to the rank at position i, or with `by_rank` to rank i.
@@ -366,7 +380,17 @@ private:
         for (std::size_t i = 0; i < m_hosts.hosts(); ++i) owners = std::min(owners, m_hosts.host(i).size());
         const circle host(m_hosts.neighbours(m_rank), m_rank);
         const division parts{data, even_parts(data.size(), owners)};
-        direct_reduce(host, parts);
+        const bool is_crowded = host.size > topology::max_direct_ranks;
+        const bool is_tree = is_crowded && is_small(data.size(), m_all);
+        if (is_tree) {
+            reduce_to_first(host, data);
+        } else {
+            if (is_crowded) {  // for ranks that disagree about the size, and are in the tree
+                send(host.ahead(1), {});
+                receive(host.behind(1), {});
+            }
+            direct_reduce(host, parts);
+        }
         next_phase();
         if (host.me < owners) {
             std::vector<std::uint32_t> counterparts(m_hosts.hosts());
@@ -374,6 +398,7 @@ private:
             flat_all_reduce(circle(counterparts, m_rank), parts.of(host, host.me));
             next_phase();
         }
+        if (is_tree) return broadcast_from_first(host, data);
         direct_gather(host, parts, no_gate);
     }
 

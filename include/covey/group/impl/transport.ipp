@@ -17,6 +17,8 @@
 #include <covey/task/schedule.hpp>
 #include <covey/util/backoff.hpp>
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <array>
 #include <bit>
@@ -81,11 +83,11 @@ inline task<void> serve_parcel(served_call& call) {
     call.reply(nullptr);
 }
 
-/// The function table's entry for serve_parcel. The schema is the version of the parcel format.
+/// The function table's entry for serve_parcel. The schema is the version of the parcel format and of the algorithms.
 struct deliver_parcel {
     static const char* type_name() noexcept { return typeid(deliver_parcel).name(); }
 
-    static inline const function_entry entry{type_name(), 1, 0, true, nullptr, &serve_parcel};
+    static inline const function_entry entry{type_name(), 2, 0, true, nullptr, &serve_parcel};
     static inline const function_registration registration{entry};
     static inline const bool is_control = (function_table::instance().add_control(entry), true);
 
@@ -96,7 +98,7 @@ struct deliver_parcel {
     }
 };
 
-inline task<bool> knows_group(std::uint64_t token) { co_return find_group(calls_of(co_await get_context()), token) != nullptr; }
+inline task<bool> knows_group(std::uint64_t token) { return await_group(token); }
 
 inline task<void> wake_group(std::uint64_t token) {
     if (const auto group = find_group(calls_of(co_await get_context()), token)) group->links().box().ring_doorbell();
@@ -340,8 +342,12 @@ COVEY_INLINE task<void> transport::map_segment() {
     const std::uint32_t rank = m_group.rank();
     const std::span<const std::uint32_t> neighbours = m_hosts.neighbours(rank);
     const auto self = static_cast<std::size_t>(std::find(neighbours.begin(), neighbours.end(), rank) - neighbours.begin());
+    // On a crowded host a rank checks only the one before it. If all of them see that one's process under the number that it has for
+    // itself, they all see the first one's.
+    const bool is_chained = neighbours.size() > topology::max_direct_ranks;
+    const std::uint32_t checked = neighbours[self == 0 ? 1 % neighbours.size() : is_chained ? self - 1 : 0];
     std::int32_t process = 0;
-    if (neighbours.size() > 1) process = co_await process_of(neighbours[self == 0 ? 1 : 0]);
+    if (neighbours.size() > 1) process = co_await process_of(checked);
     std::unique_ptr<shared_rings> rings;
     const auto attempt = [&](const auto& make) {
         try {
@@ -355,10 +361,12 @@ COVEY_INLINE task<void> transport::map_segment() {
     std::vector<segment_address> addresses(m_group.ranks());
     if (self == 0 && process != 0) attempt([&] { return shared_rings::create(neighbours.size()); });
     if (rings != nullptr) addresses[rank] = rings->address();
+    addresses[rank].process = ::getpid();
     co_await share_with_all(addresses);
     if (std::all_of(addresses.begin(), addresses.end(), [](const segment_address& each) { return each.descriptor < 0; })) co_return;
 
     const segment_address address = addresses[neighbours[0]];
+    if (is_chained) process = process == addresses[checked].process ? static_cast<std::int32_t>(address.process) : 0;
     if (self != 0 && process != 0 && address.descriptor >= 0)
         attempt([&] { return shared_rings::open(process, address, neighbours.size(), self); });
     std::vector<std::uint8_t> has_mapped(m_group.ranks(), rings != nullptr ? 1 : 0);
@@ -465,7 +473,6 @@ COVEY_INLINE task<void> transport::reach(std::uint32_t rank) {
         const bool is_known = co_await remote(options, control_fn<knows_group>(), m_group.who().token);
         m_group.check_intact();
         m_routes[rank].knows_group = is_known;
-        if (!is_known) co_await schedule_after(std::chrono::milliseconds(2));
     }
     co_await m_calls.connect(there, never, deliver_parcel::get());
 }
