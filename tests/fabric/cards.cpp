@@ -1,6 +1,7 @@
 // Ports and objects on providers that behave as RDMA hardware does.
 #include "fake_cards.hpp"
 
+#include <covey/fabric/detail/card_choice.hpp>
 #include <covey/fabric/port.hpp>
 #include <covey/object/object.hpp>
 #include <covey/sched/default_pool.hpp>
@@ -12,7 +13,9 @@
 
 #include <sys/stat.h>
 
+#include <deque>
 #include <future>
+#include <set>
 
 namespace covey_test_fabric_cards {
 
@@ -50,6 +53,19 @@ TEST_CASE("a port takes the named card, or the best one that opens", "[fabric]")
     CHECK_THAT(on("mlx5_1"), Contains("mlx5_1"));
     CHECK_THROWS_WITH(on("cxi0"), Contains("No such device"));
     CHECK_THROWS_WITH(on("mlx5_9"), Contains("on mlx5_9"));
+}
+
+TEST_CASE("the peers of a host take the cards of one network in turn", "[fabric][serial]") {
+    const fake_cards::host host({verbs, {"verbs;ofi_rxm", "mlx5_1"}, {"verbs;ofi_rxm", "storage", "another fabric"}, {"opx", "hfi1_0"}});
+    const fabric::port_options automatic{.provider = {}, .address = {}, .device = {}, .hardware_only = true};
+    std::deque<port> ports;
+    std::multiset<std::string> taken;
+    for (int i = 0; i < 4; ++i) taken.insert(ports.emplace_back(automatic).description());
+    CHECK(taken.count("verbs;ofi_rxm on mlx5_0, 127.0.0.1") == 2);
+    CHECK(taken.count("verbs;ofi_rxm on mlx5_1, 127.0.0.1") == 2);
+    CHECK(detail::share_subnet("127.0.0.1", "127.0.9.9"));
+    CHECK_FALSE(detail::share_subnet("127.0.0.1", "128.0.0.1"));
+    CHECK_FALSE(detail::share_subnet("127.0.0.1", ""));
 }
 
 TEST_CASE("two ports share a cxi card, which refuses immediates by name", "[fabric]") {

@@ -46,9 +46,29 @@ inline std::vector<const fi_info*> candidates_of(const fi_info* all, const port_
                                 options.address, refused, "; see `peerd fabric`"}));
 }
 
+/// Moves this peer's card to the front. It chooses only among cards on the network of the best one, because others may not reach that.
+inline void take_turns(std::vector<const fi_info*>& candidates, detail::card_ticket& ticket) {
+    const auto fabric_of = [](const fi_info* info) { return info->fabric_attr->name != nullptr ? info->fabric_attr->name : ""; };
+    const provider best = describe(*candidates.front());
+    std::vector<std::string> cards{best.device};
+    std::vector<const fi_info*> entries{candidates.front()};
+    for (const fi_info* each : candidates) {
+        const provider p = describe(*each);
+        if (p.name != best.name || std::find(cards.begin(), cards.end(), p.device) != cards.end()) continue;
+        if (std::string_view(fabric_of(each)) != fabric_of(entries.front()) || !detail::share_subnet(best.address, p.address)) continue;
+        cards.push_back(p.device);
+        entries.push_back(each);
+    }
+    if (entries.size() < 2) return;
+    const auto chosen = std::find(candidates.begin(), candidates.end(), entries[ticket.take() % entries.size()]);
+    std::rotate(candidates.begin(), chosen, chosen + 1);
+}
+
 COVEY_INLINE void port::state::open(const port_options& options) {
     infos = find_infos(options.provider, options.address);
-    for (const fi_info* each : candidates_of(infos.get(), options)) {
+    std::vector<const fi_info*> candidates = candidates_of(infos.get(), options);
+    if (options.hardware_only && options.device.empty()) take_turns(candidates, ticket);
+    for (const fi_info* each : candidates) {
         const auto p = describe(*each);
         info = each;
         provider_name = p.name;

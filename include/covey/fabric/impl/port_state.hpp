@@ -4,6 +4,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/core/error.hpp>
+#include <covey/fabric/detail/card_choice.hpp>
 #include <covey/fabric/detail/libfabric.hpp>
 #include <covey/fabric/impl/port_endpoint.hpp>
 #include <covey/fabric/impl/provider.ipp>
@@ -147,6 +148,7 @@ struct port::state {
     static constexpr std::size_t given_up_max = 4096;
     std::set<std::vector<std::byte>> given_up;
     std::deque<std::vector<std::byte>> given_up_order;
+    detail::card_ticket ticket;
     std::thread thread;
 
     explicit state(const port_options& options) { open(options); }
