@@ -137,6 +137,12 @@ foreach(room IN LISTS covey_rooms)
   endforeach()
 endforeach()
 add_dependencies(test_hosts cluster_agent)
+if(TARGET peerd-run)
+  # The suite `crowd` runs the same with 200 peers.
+  add_dependencies(cluster_crowd peerd-run)
+  add_test(NAME cluster.crowd COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/cluster/crowd.sh $<TARGET_FILE_DIR:cluster_crowd> 36 1 3)
+  set_tests_properties(cluster.crowd PROPERTIES LABELS "cluster;test_cluster" TIMEOUT 400 RUN_SERIAL ON)
+endif()
 # cluster_surroundings links to a library, of which bin/stale has another build.
 add_library(cluster_price SHARED cluster/libraries/price.cpp)
 add_library(cluster_stale_price SHARED cluster/libraries/price.cpp)
