@@ -107,6 +107,10 @@ foreach(source IN LISTS sources)
   covey_own_target(${name})
 endforeach()
 
+if(TARGET peerd-run)
+  add_dependencies(bench_growth peerd-run)
+endif()
+
 # jobs.py drives peerd and an example. Like the other programs, it names the compiler in its figures.
 if(TARGET peerd AND TARGET serve_echo)
   string(REGEX MATCH "^[0-9]+\\.[0-9]+" version ${CMAKE_CXX_COMPILER_VERSION})

@@ -20,7 +20,7 @@ import page
 
 # One entry per command. Other programs run once, without arguments.
 ARGUMENTS = {
-    "call": ["--outstanding 1,256", "--outstanding 1,256 --links memory"],
+    "call": ["--outstanding 1,256 --grpc 1", "--outstanding 1,256 --links memory"],
     "efficiency": ["--repeat 3"],
     "group_all_reduce": ["--links network"],  # its baseline uses TCP
     "mesh_real": ["--rounds 1"],
@@ -44,7 +44,9 @@ SHORT_ARGUMENTS = {
     ],
     "fabric": ["--mib 64 --repeat 5"],
     "flow": ["--runs 50 --repeat 5"],
+    "growth": ["--repeat 1"],
     "python": ["--repeat 1"],
+    "scale": ["--repeat 1"],
     "relay": ["--seconds 1 --repeat 3"],
     "rl": ["--steps 4096 --repeat 1"],
     "train": ["--steps 100 --repeat 1"],

@@ -77,6 +77,7 @@ SETUPS = [
     Setup("relay", "nginx proxy", TCP),
     Setup("relay", "no idle connections", TCP),
     Setup("rl", "Stable-Baselines3", ONE),
+    Setup("scale", "a tenth of the size", MEMORY),
     Setup("serve", "remote call", MEMORY, "another process", "`remote`"),
     Setup("serve", "remote call", ONE, shown_as="`remote`"),
     Setup("spread", "the processor time of as many single ones", "9 processes against 2, TCP", shown_as="estimate"),
@@ -99,6 +100,7 @@ DIFFERENCES = [
 
 HEADLINES = [
     Headline("Call round trip", "call", "default x1 p50", in_readme=True),
+    Headline("Pipelined calls against gRPC", "call", "default x256 rate, beside gRPC", in_readme=True),
     Headline("Same-host round trip", "call", "by memory, default x1 p50"),
     Headline("Pipelined calls", "call", "default x256 rate", in_readme=True),
     Headline("8 B all-reduce", "group_collectives", "by memory, 2 ranks, all_reduce of 8 B", in_readme=True),

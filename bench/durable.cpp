@@ -72,9 +72,10 @@ int main(int argc, char** argv) {
     bench::report out("durable", given);
     covey::peer self(covey::peer_config{});
     constexpr bench::goal target{bench::goal::kind::at_least, 20'000};
+    constexpr bench::goal half_of_fsync{bench::goal::kind::ratio_at_least, 0.5};
     for (const bench::workload& each :
-         {bench::workload{"steps, one at a time", 1, steps / 200 + 1, {}}, bench::workload{"steps, 1000 at a time", 1000, steps, target},
-          bench::workload{"inputs of a map", 0, steps, target}}) {
+         {bench::workload{"steps, one at a time", 1, steps / 200 + 1, half_of_fsync},
+          bench::workload{"steps, 1000 at a time", 1000, steps, target}, bench::workload{"inputs of a map", 0, steps, target}}) {
         bench::samples ours, replayed, disk;
         const auto rate = [&] { return each.steps / bench::seconds([&] { self.run(bench::run_steps(folder, each.steps, each.chains)); }); };
         for (unsigned i = 0; i < given.number("--repeat", 3); ++i) {

@@ -14,7 +14,7 @@ Row = dict[str, str]
 BENCH = Path(__file__).resolve().parent
 RESULTS = BENCH / "results.csv"
 # Figures with neither a goal nor a baseline are stored, but shown only if they match this.
-ALSO_SHOWN = re.compile(r": mixed at |^calls: utilization|^the same, only|: one process$")
+ALSO_SHOWN = re.compile(r": mixed at |^calls: utilization|^the same, only|: one process$|: threads at |never talk|^(CPU|elapsed) time at ")
 # A figure that is its own baseline.
 NEVER_SHOWN = "fsync of the disk"
 # Programs with too many comparisons for a table. It shows those with a goal, and the plot shows all.
@@ -27,6 +27,7 @@ SHORTER = {
     r"number (\d+) takes 100": r"slow input \1",
     r"two processes are faster by": "speed-up on two processes",
     r"two processes, of the time of one with two threads": "time against two threads",
+    r"two searches that never talk are faster by": "speed-up of two independent searches, without covey",
     r"^4 stages on (\d+) workers with": r"\1 workers,",
     r"^step with two hidden layers of": "width",
     r"^PPO, |, against the pool$": "",

@@ -109,7 +109,9 @@ void serve(const work&, int ready) {
 }
 
 result measure(const work& how, unsigned short port) {
-    const auto channel = grpc::CreateChannel("127.0.0.1:" + std::to_string(port), grpc::InsecureChannelCredentials());
+    grpc::ChannelArguments direct;  // neither a name server nor a proxy of the environment
+    direct.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
+    const auto channel = grpc::CreateCustomChannel("ipv4:127.0.0.1:" + std::to_string(port), grpc::InsecureChannelCredentials(), direct);
     require(channel->WaitForConnected(std::chrono::system_clock::now() + std::chrono::seconds(10)), "gRPC connects");
     grpc::GenericStub stub(channel);
     grpc::CompletionQueue queue;

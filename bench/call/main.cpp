@@ -156,8 +156,8 @@ int main(int argc, char** argv) {
     const bool by_memory = links == "memory";
     const std::string side = given.text("--side", "both");
     const temporary_key key;
-    const bool with_grpc = given.number("--grpc", 0) != 0;
-    if (with_grpc) bench::require(bench::measure_grpc() != nullptr, "gRPC was there when this program was built");
+    const bool wants_grpc = given.text("--grpc", "0") != "0", with_grpc = wants_grpc && bench::measure_grpc() != nullptr;
+    if (wants_grpc && !with_grpc) std::puts("Built without gRPC (Debian: libgrpc++-dev), so it is left out.");
     // A call is a header of 24 bytes and 64 of arguments or result: the plain echo sends as many.
     bench::work plain;
     plain.bytes = 88;
@@ -231,9 +231,9 @@ int main(int argc, char** argv) {
             }
             if (!with_grpc) continue;
             if (plain.outstanding == 1) {
-                line("p50, gRPC's beside it", "us", ours.p50, grpc.p50, {}, "gRPC");
+                line("p50, beside gRPC", "us", ours.p50, grpc.p50, {}, "gRPC");
             } else {
-                line("rate, gRPC's beside it", "/s", ours.rate, grpc.rate, {bench::goal::kind::ratio_at_least, 20}, "gRPC");
+                line("rate, beside gRPC", "/s", ours.rate, grpc.rate, {bench::goal::kind::ratio_at_least, 20}, "gRPC");
             }
         }
         if (best_rate > 0 && given.text("--when-all", "") != "0") {

@@ -1,6 +1,6 @@
 // Parallel efficiency of plain functions against their length, on real processes. Efficiency is the time of an ideal scheduler, which gives
 // each task in order to the first free worker at no cost, divided by the measured time. With mixed lengths another order can exceed 1.
-//   bench_efficiency [--run map,when_all,cores,object,nested,mixed,spin] [--shapes 8x2,16x1,2x8] [--links memory,network]
+//   bench_efficiency [--run map,when_all,cores,object,nested,threads,mixed,spin] [--shapes 8x2,16x1,2x8] [--links memory,network]
 //                    [--ms 1,10,100,1000,2000] [--spin-us 10,100] [--repeat 1] [--csv FILE]
 // A shape is PEERSxTHREADS; `spin` always uses 2x1. Without --run, only `map` and `mixed` run on the shapes after the first, which keeps
 // the run to about three minutes. `network` is loopback TCP. Exits with 1 if a workload fails or loses a peer.
@@ -40,11 +40,9 @@ struct workload_kind {
     std::string_view name;
     efficiency::workload run;
 };
-constexpr workload_kind uniform_kinds[] = {{"map", efficiency::by_map},
-                                           {"when_all", efficiency::by_when_all},
-                                           {"cores", efficiency::with_one_core},
-                                           {"object", efficiency::with_object},
-                                           {"nested", efficiency::nested}};
+constexpr workload_kind uniform_kinds[] = {{"map", efficiency::by_map},          {"when_all", efficiency::by_when_all},
+                                           {"cores", efficiency::with_one_core}, {"object", efficiency::with_object},
+                                           {"nested", efficiency::nested},       {"threads", efficiency::plain_threads}};
 
 unsigned parse_number(const std::string& flag, const std::string& text, unsigned max) {
     unsigned value = 0;
@@ -87,12 +85,12 @@ std::vector<trial> trials_of(const std::string& name, shape size, const bench::a
     }
     const auto* const kind = std::ranges::find(uniform_kinds, std::string_view(name), &workload_kind::name);
     if (kind == std::end(uniform_kinds)) {
-        throw std::invalid_argument("--run: \"" + name + "\" is not map, when_all, cores, object, nested, mixed or spin");
+        throw std::invalid_argument("--run: \"" + name + "\" is not map, when_all, cores, object, nested, threads, mixed or spin");
     }
     for (const std::string& text : given.list("--ms", "1,10,100,1000,2000")) {
         const unsigned ms = parse_number("--ms", text, 60'000);
         const std::size_t per_worker = std::clamp(2000 / ms, 1u, 1000u);
-        const bench::goal goal{at_least, ms < 100 ? 0.90 : 0.97};
+        const bench::goal goal = name == "threads" ? bench::goal{} : bench::goal{at_least, ms >= 100 ? 0.97 : name == "map" ? 0.93 : 0.90};
         trials.push_back({name, kind->run, text + " ms", lengths(per_worker * size.workers(), std::int64_t{ms} * 1000), goal});
     }
     return trials;
@@ -107,7 +105,7 @@ struct series {
 
 /// Validates all flags before any process starts.
 std::vector<series> plan(const bench::arguments& given) {
-    const std::vector<std::string> names = given.list("--run", "map,when_all,cores,object,nested,mixed,spin");
+    const std::vector<std::string> names = given.list("--run", "map,when_all,cores,object,nested,threads,mixed,spin");
     const std::vector<std::string> shapes = given.list("--shapes", "8x2,16x1,2x8");
     const bool all_combinations = !given.text("--run", "").empty();
     std::vector<series> all;

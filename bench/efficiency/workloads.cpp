@@ -58,6 +58,24 @@ covey::task<std::int64_t> nested(lengths tasks) {
     co_return sum(co_await covey::map(std::move(quarters), covey::fn<by_when_all>));
 }
 
+covey::task<std::int64_t> plain_threads(lengths tasks) {
+    const covey::task_context& here = co_await covey::get_context();
+    std::size_t workers = 0;
+    for (const covey::member& each : here.peer->members()) workers += each.threads();
+    const auto run_all = [&tasks, workers] {
+        std::vector<std::thread> threads;
+        threads.reserve(workers);
+        for (std::size_t first = 0; first < workers; ++first) {
+            threads.emplace_back([&tasks, first, workers] {
+                for (std::size_t i = first; i < tasks.size(); i += workers) hold(tasks[i]);
+            });
+        }
+        for (std::thread& each : threads) each.join();
+    };
+    co_await covey::blocking(run_all);
+    co_return sum(tasks);
+}
+
 covey::task<std::int64_t> spinning(lengths tasks) { co_return sum(co_await covey::map(std::move(tasks), covey::fn<spin>)); }
 
 }  // namespace efficiency

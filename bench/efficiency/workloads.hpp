@@ -22,6 +22,8 @@ covey::task<std::int64_t> with_one_core(lengths tasks);
 covey::task<std::int64_t> with_object(lengths tasks);
 /// Four remote calls each submit a quarter of the tasks.
 covey::task<std::int64_t> nested(lengths tasks);
+/// As many threads as the cluster has workers, without calls. They show how much longer than its length a sleep takes.
+covey::task<std::int64_t> plain_threads(lengths tasks);
 
 /// A map of tasks that each use a CPU for their whole length.
 covey::task<std::int64_t> spinning(lengths tasks);

@@ -155,7 +155,7 @@ int main(int argc, char** argv) {
     }
     for (const pid_t child : children) waitpid(child, nullptr, 0);
     const bench::figure& f =
-        out.add(bench::compare("all_reduce", ranks, "ms", ours, bound, "bound", {bench::goal::kind::ratio_at_most, 1.3}));
+        out.add(bench::compare("all_reduce", ranks, "ms", ours, bound, "bound", {bench::goal::kind::ratio_at_most, 1.2}));
     std::printf(
         "%s, %u MiB of floats over %u processes, median of %u runs\n\n| all_reduce | bound | ratio | goal | met |\n"
         "| --- | --- | --- | --- | --- |\n| %.1f ms | %.1f ms | %.2f | %s | %s |\n",

@@ -58,7 +58,7 @@ void compare(const std::string& name, unsigned threads, unsigned repeat, double 
         theirs_ms.add(other);
     }
     const bench::figure& f =
-        out.add(bench::compare(name, threads, "ms", ours_ms, theirs_ms, "oneTBB", {bench::goal::kind::ratio_at_most, 1.05}));
+        out.add(bench::compare(name, threads, "ms", ours_ms, theirs_ms, "oneTBB", {bench::goal::kind::ratio_at_most, 1.0}));
     std::printf("| %s | %u | %.2f | %.2f | %.2f | %.2f | %.2f | %.2f | %.2f | %s | %s |\n", name.c_str(), threads,
                 serial_ms.median() * 1e6 / iterations, serial_ms.median(), f.ours, f.ours / serial_ms.median(), f.peer,
                 f.peer / serial_ms.median(), f.ratio(), f.goal_text().c_str(), f.verdict());

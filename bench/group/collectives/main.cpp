@@ -69,7 +69,8 @@ command mpirun(const std::string& ranks, bool by_memory, bool has_cpus) {
 
 goal goal_of(const test_case& c, const std::string& ranks, bool by_memory) {
     if (c.what != operation::all_reduce || ranks != "2") return {};
-    return {goal::kind::ratio_at_most, !by_memory ? 1.15 : c.bytes <= 2048 ? 2.0 : 1.0};
+    if (c.bytes <= 2048) return {goal::kind::ratio_at_most, by_memory ? 1.25 : 1.1};
+    return {goal::kind::ratio_at_most, by_memory ? 1.0 : 1.15};
 }
 
 std::string size_text(std::size_t bytes) {
