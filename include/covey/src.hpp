@@ -39,7 +39,6 @@
 #include <covey/actor/impl/spawn_actor.ipp>
 #include <covey/actor/impl/supervisor.ipp>
 #include <covey/actor/impl/tenure.ipp>
-#include <covey/call/impl/admission.ipp>
 #include <covey/call/impl/attempts.ipp>
 #include <covey/call/impl/background_reader.ipp>
 #include <covey/call/impl/build.ipp>
@@ -48,6 +47,7 @@
 #include <covey/call/impl/call_start.ipp>
 #include <covey/call/impl/called_name.ipp>
 #include <covey/call/impl/captured_error.ipp>
+#include <covey/call/impl/certificate_rules.ipp>
 #include <covey/call/impl/channel.ipp>
 #include <covey/call/impl/channel_parts.ipp>
 #include <covey/call/impl/channel_serving.ipp>

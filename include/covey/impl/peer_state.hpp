@@ -4,7 +4,7 @@
 #include <covey/call/build.hpp>
 #include <covey/call/chrome_trace.hpp>
 #include <covey/call/companion.hpp>
-#include <covey/call/detail/admission.hpp>
+#include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/service.hpp>
@@ -178,7 +178,7 @@ struct peer::state final : net::link_events {
         calls->records().crashes.is_isolated = is_isolated;
         calls->records().crashes.on_crash = [this](peer_id crashed) { membership->report_exit(crashed); };
         work = &calls->part<place::placement>();
-        if (certificate) admitted = calls->services().get<detail::admission>();
+        if (certificate) admitted = calls->services().get<detail::certificate_rules>();
         detail::rdma_service::of(*calls).setup = std::move(rdma);
         calls->records().resources.set_total(detail::quantities::of(info));
     }
@@ -547,8 +547,8 @@ struct peer::state final : net::link_events {
     std::optional<peer_id> main_seen;
     bool is_main_of_this_build = false;
     std::optional<call_service> calls;
-    place::placement* work = nullptr;             // a part of them
-    std::shared_ptr<detail::admission> admitted;  // null without a certificate
+    place::placement* work = nullptr;                     // a part of them
+    std::shared_ptr<detail::certificate_rules> admitted;  // null without a certificate
     std::optional<detail::key_service> keys;
     std::optional<detail::view_service> views;
     std::optional<detail::reach_service> reach;

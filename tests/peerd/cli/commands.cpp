@@ -274,7 +274,7 @@ TEST_CASE("the Tab key completes what peerd says is possible") {
     CHECK(complete({"members", "--key-file=clu"}) == "\n:files\n");
     CHECK(complete({"keys", "install", ""}) == "\n:files\n");
     CHECK(complete({"certs", "issue", ""}) == "\n:directories\n");
-    CHECK(complete({"certs", "issue", "ca", "node", "--role", ""}) == "\npeer\ncall\ndeploy\n");
+    CHECK(complete({"certs", "issue", "ca", "node", "--role", ""}) == "\npeer\ncall\ndeploy\nuser\n");
     CHECK(complete({"certs", "issue", "--role=c"}) == "\n--role=call\n");
     CHECK(complete({"up", "--profile", "l"}) == "\nlocal\nlan\n");
     CHECK(has(complete({"completion", ""}), "\nbash\n"));

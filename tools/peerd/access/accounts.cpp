@@ -11,9 +11,10 @@
 #include <peerd/records/record_changes.hpp>
 #include <peerd/records/record_json.hpp>
 
-#include <covey/call/detail/admission.hpp>
+#include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/peer.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/scope.hpp>
 #include <covey/util/files.hpp>
@@ -158,7 +159,7 @@ void account_service::apply(const record_map& records) {
     if (text == m_applied || (m_applied.empty() && restricted.empty())) return;
     const bool is_removed = std::ranges::count(removed, m_own) != 0;
     m_records.distrust(std::move(removed));
-    m_services->get<covey::detail::admission>()->set_link_rule(
+    m_services->get<covey::detail::certificate_rules>()->set_link_rule(
         [restricted](const covey::net::certified_name& who, const std::string& fingerprint) {
             const auto found = restricted.find(who.name);
             const bool is_accepted = found == restricted.end() || std::ranges::count(found->second.certificates, fingerprint) != 0;

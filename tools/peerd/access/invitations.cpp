@@ -6,7 +6,7 @@
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/launch/job_report.hpp>
 
-#include <covey/call/detail/admission.hpp>
+#include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/expose.hpp>
 #include <covey/peer.hpp>
 #include <covey/process/detail/image_inputs.hpp>
@@ -183,7 +183,7 @@ covey::task<std::string> make_invitation(covey::context& ctx, invited what, std:
 
 covey::task<credentials> redeem_invitation(covey::context& ctx, std::string machine) {
     constexpr int max_attempts = 10;
-    const auto holder = peer_services().get<covey::detail::admission>()->name_of(ctx.caller());
+    const auto holder = peer_services().get<covey::detail::certificate_rules>()->name_of(ctx.caller());
     const std::optional<invitation_terms> terms = holder ? terms_of(*holder) : std::nullopt;
     if (!holder || !terms) throw std::runtime_error("not allowed: the caller has no invitation");
     if (wall_clock_ms() > terms->end_ms()) throw std::runtime_error("this invitation has expired; ask for a new one");

@@ -8,7 +8,7 @@
 
 namespace peerd {
 
-/// The daemon's covey::detail::admission::call_rule. Other roles are checked by each function.
+/// The daemon's covey::detail::certificate_rules::call_rule. Other roles are checked by each function.
 bool may_call(const covey::net::certified_name& who, const covey::function_entry& function);
 
 // ---- Remote functions for administrators and users

@@ -157,7 +157,8 @@ covey::task<std::string> run_schedule(covey::context& ctx, std::string name, std
         throw std::runtime_error("job " + who.shown(previous) + " of this schedule has not ended; wait for it, or add --force");
     job_spec spec = decode_job(schedule.job).spec;
     spec.id = name + manual_infix + covey::util::to_hex(random_id(), manual_digits);
-    spec.by = who.is_user ? who.name : std::move(by);
+    if (who.is_user) by = who.name;
+    spec.by = std::move(by);
     co_await service.submit(spec);
     audit(who, "schedule run", name, who.shown(spec.id));
     co_return who.shown(spec.id);

@@ -3,7 +3,7 @@
 #include <peerd/common/services.hpp>
 #include <peerd/common/text.hpp>
 
-#include <covey/call/detail/admission.hpp>
+#include <covey/call/detail/certificate_rules.hpp>
 
 #include <stdexcept>
 
@@ -35,7 +35,7 @@ bool is_user_of(const mesh_options& mesh) {
 }
 
 caller caller_of(const covey::context& ctx) {
-    const std::optional<covey::net::certified_name> who = peer_services().get<covey::detail::admission>()->name_of(ctx.caller());
+    const std::optional<covey::net::certified_name> who = peer_services().get<covey::detail::certificate_rules>()->name_of(ctx.caller());
     if (!who && ctx.caller_role() != covey::net::link_role::peer) throw std::runtime_error("not allowed: the caller's link has closed");
     if (who && has_user_role(*who)) check_user_name(who->name);
     return who ? caller{who->name, has_user_role(*who)} : caller();

@@ -22,7 +22,7 @@
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
-#include <covey/call/detail/admission.hpp>
+#include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/detail/node_types.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/schedule.hpp>
@@ -329,7 +329,7 @@ int run_up(const up_options& options) {
     covey::peer self(config, [&](covey::peer& joining) {
         if (host != nullptr) provide(joining.services(), *host);
         provide(joining.services(), reports, relay);
-        joining.services().get<covey::detail::admission>()->set_call_rule(may_call);
+        joining.services().get<covey::detail::certificate_rules>()->set_call_rule(may_call);
         if (state) state->attach(joining.services());
         set_default_node_types(joining.services(), node_types);
     });

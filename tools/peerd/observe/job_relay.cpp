@@ -146,11 +146,13 @@ covey::task<daemon_report> describe_host(covey::context& ctx) {
 }
 
 covey::task<mesh_sample> inspect_job(covey::context& ctx, std::string job) {
-    return inspect(caller_of(ctx).own(job), [](mesh_reader& reader) { return reader.sample(); });
+    job = caller_of(ctx).own(job);
+    return inspect(std::move(job), [](mesh_reader& reader) { return reader.sample(); });
 }
 
 covey::task<covey::span_list> spans_of_job(covey::context& ctx, std::string job, covey::peer_id member) {
-    return inspect(caller_of(ctx).own(job), [member](mesh_reader& reader) { return reader.spans_of(member); });
+    job = caller_of(ctx).own(job);
+    return inspect(std::move(job), [member](mesh_reader& reader) { return reader.spans_of(member); });
 }
 
 covey::task<std::vector<failed_call>> failed_calls_of_job(covey::context& ctx, std::string job) {

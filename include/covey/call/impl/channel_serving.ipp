@@ -2,9 +2,9 @@
 #pragma once
 
 #include <covey/call/build.hpp>
-#include <covey/call/detail/admission.hpp>
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/called_name.hpp>
+#include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/detail/channel.hpp>
 #include <covey/call/detail/once_table.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
@@ -107,7 +107,7 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
         function = nullptr;
     }
     if (wanted != nullptr && m_link.remote_role() != net::link_role::peer && m_context.peer != nullptr) {
-        if (std::string why = service_host::of(m_context).get<detail::admission>()->refusal_of(m_link, *wanted); !why.empty()) {
+        if (std::string why = service_host::of(m_context).get<detail::certificate_rules>()->refusal_of(m_link, *wanted); !why.empty()) {
             code = errc::auth_failed;
             refusal = std::move(why);
             function = nullptr;

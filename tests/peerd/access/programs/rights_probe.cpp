@@ -77,7 +77,7 @@ struct probe {
 
     /// It may fail for another reason than the caller's rights.
     template <class... Args>
-    void use(const char* name, Args&&... args) {
+    void use(const char* name, const Args&... args) {
         report(name, [&] {
             ask_daemon(looking, daemon, records_deadline, args...);
             return "allowed";
@@ -85,7 +85,7 @@ struct probe {
     }
 
     template <class... Args>
-    void list(const char* name, Args&&... args) {
+    void list(const char* name, const Args&... args) {
         report(name, [&] {
             covey::byte_buffer encoded;
             covey::wire::encode(encoded, ask_daemon(looking, daemon, records_deadline, args...));

@@ -1,6 +1,6 @@
 #pragma once
 
-#include <covey/call/detail/admission.hpp>
+#include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/net/link.hpp>
@@ -10,7 +10,7 @@
 
 namespace covey::detail {
 
-COVEY_INLINE void admission::set_link_rule(link_rule rule) {
+COVEY_INLINE void certificate_rules::set_link_rule(link_rule rule) {
     std::vector<std::pair<std::weak_ptr<net::link>, std::string>> refused;
     {
         const std::lock_guard lock(m_mutex);
@@ -26,18 +26,18 @@ COVEY_INLINE void admission::set_link_rule(link_rule rule) {
     }
 }
 
-COVEY_INLINE void admission::set_call_rule(call_rule rule) {
+COVEY_INLINE void certificate_rules::set_call_rule(call_rule rule) {
     const std::lock_guard lock(m_mutex);
     m_call_rule = rule;
 }
 
-COVEY_INLINE std::optional<net::certified_name> admission::name_of(peer_id peer) const {
+COVEY_INLINE std::optional<net::certified_name> certificate_rules::name_of(peer_id peer) const {
     const std::lock_guard lock(m_mutex);
     const auto found = m_holders.find(peer);
     return found != m_holders.end() ? std::optional(found->second.name) : std::nullopt;
 }
 
-COVEY_INLINE bool admission::on_link_up(const std::shared_ptr<net::link>& link) {
+COVEY_INLINE bool certificate_rules::on_link_up(const std::shared_ptr<net::link>& link) {
     std::optional<net::certified_name> name = link->remote_name();
     if (!name) return true;
     holder added{link.get(), link, std::move(*name), link->remote_fingerprint()};
@@ -51,13 +51,13 @@ COVEY_INLINE bool admission::on_link_up(const std::shared_ptr<net::link>& link) 
     return why.empty();
 }
 
-COVEY_INLINE void admission::on_link_down(const net::link& link) {
+COVEY_INLINE void certificate_rules::on_link_down(const net::link& link) {
     const std::lock_guard lock(m_mutex);
     for (auto [each, end] = m_holders.equal_range(link.peer()); each != end;)
         each = each->second.key == &link ? m_holders.erase(each) : std::next(each);
 }
 
-COVEY_INLINE std::string admission::refusal_of(const net::link& link, const function_entry& function) const {
+COVEY_INLINE std::string certificate_rules::refusal_of(const net::link& link, const function_entry& function) const {
     const std::optional<net::certified_name> name = link.remote_name();
     const std::lock_guard lock(m_mutex);
     if (!name || m_call_rule == nullptr || m_call_rule(*name, function)) return {};

@@ -20,7 +20,7 @@ class link;
 namespace covey::detail {
 
 /// A peer service. It concerns only links with certificates, and without rules it admits all that the authority has signed. Thread-safe.
-class admission {
+class certificate_rules {
 public:
     /// Returns why the holder of the certificate with that SHA-256 is refused, or an empty text.
     using link_rule = std::function<std::string(const net::certified_name& who, const std::string& fingerprint)>;
@@ -56,5 +56,5 @@ private:
 }  // namespace covey::detail
 
 #ifndef COVEY_COMPILED
-#include <covey/call/impl/admission.ipp>
+#include <covey/call/impl/certificate_rules.ipp>
 #endif
