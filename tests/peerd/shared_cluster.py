@@ -56,7 +56,7 @@ class Cluster:
         self.admin = admin or Person("admin")
         self.options = ["--json", "--bind", "127.0.0.1:0", "--cpus", "2", *options]
         self.wrapper = wrapper
-        self.daemons = {}
+        self.daemons: dict[str, Process] = {}
         self.start("one", "init", *(["--storage", storage] if storage else []), "--machines", str(machines - 1))
         for name, each in zip(("two", "three"), self.daemons["one"].events("invitation"), strict=False):
             self.start(name, "join", each["invitation"])

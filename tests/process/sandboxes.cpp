@@ -306,6 +306,7 @@ TEST_CASE("commands and sandboxes do not outlive their owner", "[waits]") {
     covey_test::process host({program, "--covey-serve", "--covey-bind", address});
     covey_test::process owner({program, "--covey-join", address, "hold", busybox.root(), marked.family()},
                               {.environment = {"COVEY_PEERS=2"}});
+    owner.expect("holding", std::chrono::minutes(1));  // a host that dies during a start would end the owner
     REQUIRE(marked.reaches(9));
     if (GENERATE(false, true)) {
         host.signal(SIGKILL);

@@ -37,8 +37,7 @@ def samples():
     assert cluster.daemons["one"].stop() == 0
     Path("one/state.origin").unlink()
     with tarfile.open(SAMPLE) as archive:
-        for each in archive:
-            Path("one", each.name).write_bytes(archive.extractfile(each).read())
+        archive.extractall("one")
     admin.start("up", "--state-dir", "one", "--bind", address).expect("(up at)")
     accounts = until(lambda: admin.json("accounts"))
     assert [(each["name"], each["role"], each["removed"]) for each in accounts] == [

@@ -46,7 +46,7 @@ def names():
         assert get(urls[each.name] + "/who", f"of-{other.name}") == 401
         assert each("submit", "sh", "-c", 'cat "$COVEY_APPS_FILE"') == f"web {urls[each.name].removeprefix('http://')}\n"
         assert [row["volume"] for row in each.json("volume list")] == ["data", "output-train"]
-    alice, bob = people
+    bob = people[1]
     assert {"alice~train", "bob~train"} <= {job["job"] for job in cluster.admin.json("ps", "--all")}
     assert [job["job"] for job in cluster.admin.json("ps", "*train", "--all", "--owner", "bob")] == ["bob~train"]
     port = urls["alice"].removeprefix("http://")

@@ -64,7 +64,7 @@ def all_commands(*path):
 def open_dashboard(person):
     """Yields a function that gets a route, once the dashboard has looked at the cluster."""
     dashboard = person.start("dashboard", "--listen", "127.0.0.1:0")
-    top, token = re.match(r"(http://[^/]+)/#token=(\S+)", dashboard.expect(r"dashboard at (\S+),")).groups()
+    top, token = dashboard.expect(r"dashboard at (\S+),").split("/#token=")
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
     def get(path):

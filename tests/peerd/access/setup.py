@@ -32,7 +32,8 @@ def manual():
     assert len(commands) == 6, commands
     names = list(dict.fromkeys(name for name, _ in commands))
     hosts = {name: make_host(number, name) for number, name in enumerate(names, 1)}
-    printed, used, daemons = [], [], {}
+    printed: list[str] = []
+    used, daemons = [], {}
     for name, line in commands:
         words = shlex.split(line.removesuffix("&").replace("/shared/covey", os.path.abspath("storage")))
         if words[-1].startswith("covey1"):
@@ -170,7 +171,7 @@ def rotation():
            "--private-key", f"{folder}/machine.key", "--authority", f"{folder}/authority.crt"]
     new = admin.json("keygen", "new.key")["fingerprint"]
     assert "machine's --certificate" in admin("keys", "install", "new.key", code=1)
-    old = re.search(r"\b[0-9a-f]{8}\b", admin("keys", "list", *own).splitlines()[1].split(maxsplit=2)[2]).group()
+    old = re.findall(r"\b[0-9a-f]{8}\b", admin("keys", "list", *own).splitlines()[1].split(maxsplit=2)[2])[0]
     admin("keys", "install", "new.key", *own)
     for name in cluster.daemons:
         file = Path(name, "cluster/cluster.key")

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 from harness import PEERD, Process, need_state_directories, peerd, run_case, until
-from shared_cluster import Cluster, write
+from shared_cluster import Cluster
 
 
 def start_daemon():

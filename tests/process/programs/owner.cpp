@@ -18,6 +18,8 @@ covey::task<int> hold(covey::peer_id last, covey::image root, covey::command scr
     const covey::process there = co_await covey::process::start(covey::on(last), script);
     const covey::sandbox box = co_await covey::sandbox::create(root, {.target = last});
     const covey::process inside = co_await box.start(script);
+    std::puts("holding");
+    std::fflush(stdout);
     co_await covey::schedule_after(10min);
     co_return 1;
 }
