@@ -4,8 +4,8 @@
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/detail/plan.hpp>
-#include <covey/group/detail/shortcut.hpp>
 #include <covey/group/detail/transport.hpp>
+#include <covey/group/impl/shortcut.hpp>
 #include <covey/sched/detail/processor.hpp>
 #include <covey/task/local_queue.hpp>
 #include <covey/task/schedule.hpp>

@@ -2,8 +2,8 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/error.hpp>
-#include <covey/group/detail/doubling.hpp>
 #include <covey/group/detail/plan.hpp>
+#include <covey/group/impl/doubling.hpp>
 
 #include <algorithm>
 #include <bit>

@@ -8,10 +8,8 @@
 
 namespace covey::net::detail {
 
-/// How long a connection waits for the other side while the host is overloaded, and how often it checks that again. @{
+/// How long a connection waits for the other side while the host is overloaded.
 inline constexpr duration max_overload_wait = std::chrono::seconds(30);
-inline constexpr duration overload_check_interval = std::chrono::milliseconds(500);
-/// @}
 
 /// A simulated host is never overloaded.
 inline bool is_overloaded(const environment& env) noexcept {

@@ -437,7 +437,7 @@ COVEY_INLINE void link::on_timer() noexcept {
         if (now < next_deadline()) {
             arm_timer();
         } else if (s == state::handshaking && now - heard < detail::max_overload_wait && detail::is_overloaded(m_env)) {
-            m_handshake_deadline = after(now, detail::overload_check_interval);
+            m_handshake_deadline = after(now, covey::detail::overload_check_interval);
             arm_timer();
         } else if (s == state::handshaking) {
             lost = errc::unreachable;

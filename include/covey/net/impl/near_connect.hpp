@@ -2,10 +2,10 @@
 #pragma once
 
 #include <covey/core/environment.hpp>
-#include <covey/net/detail/overload.hpp>
 #include <covey/net/impl/asio_connect.hpp>
 #include <covey/net/impl/near.hpp>
 #include <covey/net/impl/near_stream.hpp>
+#include <covey/sched/detail/host_load.hpp>
 
 #include <asio/local/stream_protocol.hpp>
 
@@ -147,8 +147,7 @@ private:
             self->m_pool.on_event();
             const std::lock_guard guard(self->m_mutex);
             if (why || self->m_decided) return;
-            if (self->m_pool.now() < self->m_until && is_host_overloaded())
-                return self->give_up_after(net::detail::overload_check_interval);
+            if (self->m_pool.now() < self->m_until && is_host_overloaded()) return self->give_up_after(overload_check_interval);
             std::error_code ignored;
             static_cast<void>(self->m_socket.cancel(ignored));
         });

@@ -9,10 +9,14 @@
 #include <array>
 #include <atomic>
 #include <charconv>
+#include <chrono>
 #include <cstddef>
 #include <string_view>
 
 namespace covey::detail {
+
+/// How often something that waits out an overload checks it again.
+inline constexpr std::chrono::milliseconds overload_check_interval{500};
 
 /// Set once a peer of this process has seen a large mesh. Its peers wake each other in bursts, and one that serves all others falls behind
 /// sooner than unrelated load would make it.

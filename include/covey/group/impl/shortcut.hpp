@@ -1,9 +1,9 @@
 // A small all_reduce in one segment, without a plan, an allocation or the mailbox.
 #pragma once
 
-#include <covey/group/detail/doubling.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/detail/transport.hpp>
+#include <covey/group/impl/doubling.hpp>
 #include <covey/sched/detail/processor.hpp>
 
 #include <cstddef>
