@@ -18,6 +18,7 @@ enum class link_role : std::uint8_t {
     peer,    ///< everything that members do: it is one or may become one
     call,    ///< look who is there and call exposed functions; it is never a member
     deploy,  ///< the same, and start programs on machines that take them (`peerd run`), which a peer may not
+    user,    ///< as `call`; on a daemon, only what concerns its own jobs, apps and data
 };
 
 /// For whom a certificate was made: the one URI "covey:ROLE/NAME" among its subject alternative names. The name is that of a machine or

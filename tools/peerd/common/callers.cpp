@@ -28,7 +28,7 @@ std::string caller::own(const std::string& given) const {
     return whole;
 }
 
-bool has_user_role(const covey::net::certified_name& who) { return who.role == covey::net::link_role{3}; }
+bool has_user_role(const covey::net::certified_name& who) { return who.role == covey::net::link_role::user; }
 
 bool is_user_of(const mesh_options& mesh) {
     return !mesh.certificates.empty() && has_user_role(covey::net::certificate::load(mesh.certificates)->name());
