@@ -32,7 +32,7 @@ def manual():
     assert len(commands) == 6, commands
     names = list(dict.fromkeys(name for name, _ in commands))
     hosts = {name: make_host(number, name) for number, name in enumerate(names, 1)}
-    printed: list[str] = []
+    printed: list[tuple[str, str]] = []
     used, daemons = [], {}
     for name, line in commands:
         words = shlex.split(line.removesuffix("&").replace("/shared/covey", os.path.abspath("storage")))
