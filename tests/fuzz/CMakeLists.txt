@@ -38,7 +38,8 @@ foreach(target ${http_target} ${data_target} ${peerd_target} packet compound dec
   math(EXPR limit "${COVEY_FUZZ_SECONDS} + 120")
   set_tests_properties(fuzz.${target} PROPERTIES LABELS fuzz TIMEOUT ${limit})
 endforeach()
-target_compile_options(fuzz_blob PRIVATE "SHELL:-include ${PROJECT_SOURCE_DIR}/include/covey/storage/impl/blob.ipp")
+target_compile_options(fuzz_blob PRIVATE "SHELL:-include ${PROJECT_SOURCE_DIR}/include/covey/storage/impl/blob.ipp"
+                                         "SHELL:-include ${PROJECT_SOURCE_DIR}/include/covey/storage/impl/appended_blob.ipp")
 target_compile_options(fuzz_image_inputs PRIVATE "SHELL:-include ${PROJECT_SOURCE_DIR}/include/covey/process/impl/images/inputs.ipp")
 if(COVEY_HAVE_HTTP)
   target_include_directories(fuzz_http_connection SYSTEM PRIVATE ${COVEY_BOOST_INCLUDE_DIR})

@@ -6,7 +6,8 @@ covey_test_code(storage_writer)
 file(GLOB weed CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/build/tools/seaweedfs/bin/weed)
 list(TRANSFORM weed PREPEND COVEY_TEST_WEED=)
 
-covey_add_test(test_storage unit contract.cpp directory.cpp format.cpp handle.cpp profiles.cpp ../cluster/process.cpp ENVIRONMENT ${weed})
+covey_add_test(test_storage unit appending.cpp contract.cpp directory.cpp format.cpp handle.cpp profiles.cpp ../cluster/process.cpp
+               ENVIRONMENT ${weed})
 target_link_libraries(test_storage PRIVATE covey::storage)
 add_dependencies(test_storage storage_writer)
 if(COVEY_HAVE_S3)

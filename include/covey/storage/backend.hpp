@@ -2,8 +2,10 @@
 #pragma once
 
 #include <covey/core/bytes.hpp>
+#include <covey/storage/error.hpp>
 
 #include <cstddef>
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
@@ -39,6 +41,13 @@ public:
     virtual void remove(const std::string& key) = 0;
     /// Returns a name for messages, without credentials.
     virtual std::string location() const = 0;
+
+    /// Returns whether append() works, and every process sees its bytes and all new keys at once.
+    virtual bool can_append() { return false; }
+    /// Adds bytes durably to a key that has `size` bytes. A failure or crash may leave some of them.
+    virtual void append(const std::string& key, std::uint64_t /*size*/, bytes_view /*data*/) {
+        throw storage_error("cannot append to " + key + " in " + location() + ": this storage cannot append");
+    }
 };
 
 /// Returns the built-in backend for a location, as store::open() does.

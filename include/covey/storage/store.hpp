@@ -1,6 +1,7 @@
 // store: durable, checksummed blobs under keys.
 #pragma once
 
+#include <covey/storage/appender.hpp>
 #include <covey/storage/backend.hpp>
 #include <covey/storage/error.hpp>
 #include <covey/task/task.hpp>
@@ -45,9 +46,13 @@ public:
     task<bool> create(std::string_view key, bytes_view value) const;
     /// The same, but the task owns the value.
     task<bool> create(std::string_view key, bytes&& value) const;
+    /// Stores an empty value that only the result can extend. Returns nothing if the key exists, or unless the store is on a local disk.
+    task<std::optional<appender>> create_appendable(std::string_view key) const;
 
     /// Returns the value, or nothing if the key does not exist. Throws `corrupt` or `unsupported_version` if it cannot be decoded.
     task<std::optional<bytes>> get(std::string_view key) const;
+    /// As get(), but leaves out damaged additions at the end instead of throwing.
+    task<std::optional<bytes>> salvage(std::string_view key) const;
     /// Returns whether the key exists, without checking its value.
     task<bool> exists(std::string_view key) const;
     /// Returns the whole keys that begin with `prefix`, at any depth, sorted by bytes. "a/" selects a folder; "a" also matches "ab".

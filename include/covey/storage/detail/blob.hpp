@@ -11,6 +11,9 @@ namespace covey::storage::detail {
 
 using blob_header = std::array<std::byte, 40>;
 
+using blob_checksum = std::array<unsigned char, 16>;
+
+blob_checksum checksum_of(bytes_view value);
 blob_header make_header(bytes_view value);
 
 /// Returns the value in `stored`. Throws `corrupt` or `unsupported_version`, with `name` in the message.

@@ -14,8 +14,6 @@ namespace {
 constexpr std::array<char, 8> blob_magic{'C', 'O', 'V', 'E', 'Y', 'B', 'L', 'B'};
 constexpr std::uint32_t blob_version = 1;
 
-using blob_checksum = std::array<unsigned char, 16>;
-
 struct header_fields {
     std::array<char, 8> magic;
     std::uint32_t version;
@@ -25,12 +23,17 @@ struct header_fields {
 };
 static_assert(sizeof(header_fields) == sizeof(blob_header));
 
+}  // namespace
+
 /// AES-128-GMAC with a zero key and nonce: a 128-bit polynomial checksum that processors accelerate. It authenticates nothing.
 blob_checksum checksum_of(bytes_view value) {
     constexpr std::array<unsigned char, 16> zeros{};
     constexpr std::size_t chunk = std::size_t{1} << 30;
     const std::unique_ptr<EVP_CIPHER_CTX, void (*)(EVP_CIPHER_CTX*)> context(EVP_CIPHER_CTX_new(), &EVP_CIPHER_CTX_free);
-    bool good = context != nullptr && EVP_EncryptInit_ex(context.get(), EVP_aes_128_gcm(), nullptr, zeros.data(), zeros.data()) == 1;
+    static const EVP_CIPHER* const cipher =
+        EVP_CIPHER_fetch(nullptr, "AES-128-GCM", nullptr);  // fetching takes longer than a short checksum
+    bool good =
+        context != nullptr && cipher != nullptr && EVP_EncryptInit_ex(context.get(), cipher, nullptr, zeros.data(), zeros.data()) == 1;
     int written = 0;
     for (std::size_t at = 0; good && at < value.size(); at += chunk) {
         const auto* const data = reinterpret_cast<const unsigned char*>(value.data() + at);
@@ -42,8 +45,6 @@ blob_checksum checksum_of(bytes_view value) {
     if (!good) throw storage_error("cannot compute a checksum: OpenSSL does not provide AES-128-GCM");
     return result;
 }
-
-}  // namespace
 
 blob_header make_header(bytes_view value) {
     return std::bit_cast<blob_header>(header_fields{blob_magic, blob_version, ~blob_version, value.size(), checksum_of(value)});

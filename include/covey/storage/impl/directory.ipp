@@ -6,9 +6,12 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <climits>
@@ -125,6 +128,18 @@ std::vector<std::string> names_in(const std::string& path, std::string_view pref
     return names;
 }
 
+/// Returns whether the path, or the nearest folder above it that exists, is on a file system without caches on other hosts.
+bool is_local(std::string path) {
+    constexpr std::uint32_t zfs_magic = 0x2fc12fc1;
+    constexpr std::array<std::uint32_t, 7> local{EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC,    F2FS_SUPER_MAGIC,
+                                                 zfs_magic,        TMPFS_MAGIC,     OVERLAYFS_SUPER_MAGIC};
+    struct statfs about{};
+    for (; ::statfs((path + "/").c_str(), &about) != 0; path = parent_of(path)) {
+        if (errno != ENOENT || path.empty()) return false;
+    }
+    return std::find(local.begin(), local.end(), static_cast<std::uint32_t>(about.f_type)) != local.end();
+}
+
 class directory_backend final : public backend {
 public:
     explicit directory_backend(std::string root) : m_root(std::move(root)) {}
@@ -167,6 +182,17 @@ public:
     }
 
     std::string location() const override { return m_root.empty() ? "/" : m_root; }
+
+    bool can_append() override { return is_local(m_root); }
+
+    void append(const std::string& key, std::uint64_t size, bytes_view data) override {
+        const std::string path = path_of(key);
+        const util::descriptor file(::open(path.c_str(), O_WRONLY | O_APPEND | O_NONBLOCK | O_CLOEXEC));
+        const off_t end = file ? ::lseek(file.get(), 0, SEEK_END) : -1;
+        if (end < 0) fail("append to", path, errno);
+        if (static_cast<std::uint64_t>(end) != size) throw storage_error("cannot append to " + path + ": another writer has changed it");
+        if (!util::write_all(file.get(), data) || !util::sync_file(file.get())) fail("append to", path, errno);
+    }
 
 private:
     std::string path_of(const std::string& key) const { return m_root + "/" + key; }

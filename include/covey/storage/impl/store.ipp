@@ -1,5 +1,6 @@
 #include <covey/call/exception.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/storage/detail/appended_blob.hpp>
 #include <covey/storage/detail/blob.hpp>
 #include <covey/storage/detail/keys.hpp>
 #include <covey/storage/store.hpp>
@@ -43,12 +44,14 @@ public:
     bool exists() const { return checked().exists(m_key); }
     void remove() const { checked().remove(m_key); }
 
-    std::optional<bytes> get() const {
-        std::optional<bytes> stored = checked().read(m_key);
-        if (!stored) return std::nullopt;
-        const bytes_view value = detail::decode_blob(*stored, join(m_backend->location(), m_key));
-        stored->erase(stored->begin(), stored->end() - std::ssize(value));
-        return stored;
+    std::optional<bytes> get() const { return read(false); }
+    std::optional<bytes> salvage() const { return read(true); }
+
+    std::optional<appender> create_appendable() const {
+        if (!checked().can_append()) return std::nullopt;
+        const bytes record = detail::make_record(0, {});
+        if (!m_backend->write(m_key, record, {}, write_mode::if_absent)) return std::nullopt;
+        return appender(m_backend, m_key.substr(0, m_prefix_size), m_key.substr(m_prefix_size), record.size());
     }
 
     std::vector<std::string> list() const {
@@ -67,6 +70,15 @@ private:
         detail::check_key(m_key, "key");
         return require(m_backend);
     }
+    std::optional<bytes> read(bool salvages) const {
+        std::optional<bytes> stored = checked().read(m_key);
+        if (!stored) return std::nullopt;
+        const std::string name = join(m_backend->location(), m_key);
+        if (detail::is_appended_blob(*stored)) return detail::decode_appended_blob(*stored, name, salvages);
+        const bytes_view value = detail::decode_blob(*stored, name);
+        stored->erase(stored->begin(), stored->end() - std::ssize(value));
+        return stored;
+    }
     bool write(write_mode mode) const {
         backend& target = checked();
         const bytes_view value = m_owned.empty() ? m_borrowed : bytes_view(m_owned);
@@ -80,18 +92,48 @@ private:
     bytes m_owned;
 };
 
+/// The threads of `blocking` can outlive OpenSSL's cleanup at exit, which would leak their state.
+struct openssl_thread_guard {
+    ~openssl_thread_guard() { OPENSSL_thread_stop(); }
+};
+
 template <class Result>
 task<Result> run(request arguments, Result (request::*operation)() const) {
     const auto call = [&] {
-        // These threads can outlive OpenSSL's cleanup at exit, which would leak their state.
-        const auto release = [](request* /*unused*/) { OPENSSL_thread_stop(); };
-        const std::unique_ptr<request, decltype(release)> guard(&arguments, release);
+        const openssl_thread_guard guard;
         return (arguments.*operation)();
     };
     co_return co_await blocking(call);
 }
 
 }  // namespace
+
+task<void> appender::append(bytes_view value) {
+    task<bool> appending = run(value, std::string());
+    co_await std::move(appending);
+}
+
+task<bool> appender::append_before(bytes_view value, std::string fence) {
+    detail::check_key(m_prefix + fence, "key");
+    return run(value, m_prefix + fence);
+}
+
+task<bool> appender::run(bytes_view value, std::string fence) {
+    if (m_backend == nullptr)
+        throw storage_error("cannot append to " + m_prefix + m_key +
+                            ": an earlier append has failed or is still running, or the appender was moved");
+    const std::shared_ptr<backend> target = std::move(m_backend);
+    const auto call = [&] {
+        const openssl_thread_guard guard;
+        const bytes record = detail::make_record(m_size, value);
+        target->append(m_prefix + m_key, m_size, record);
+        m_size += record.size();
+        return fence.empty() || !target->exists(fence);
+    };
+    const bool is_before = co_await blocking(call);
+    m_backend = target;
+    co_return is_before;
+}
 
 store::store(std::shared_ptr<backend> custom) : m_backend(std::move(custom)), m_custom(true) {
     if (m_backend == nullptr) throw error(errc::bad_argument, "the backend of a store must not be null");
@@ -131,6 +173,10 @@ task<bool> store::create(std::string_view key, bytes&& value) const {
     return run(request(m_backend, m_prefix, key).with(std::move(value)), &request::create);
 }
 task<std::optional<bytes>> store::get(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::get); }
+task<std::optional<bytes>> store::salvage(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::salvage); }
+task<std::optional<appender>> store::create_appendable(std::string_view key) const {
+    return run(request(m_backend, m_prefix, key), &request::create_appendable);
+}
 task<bool> store::exists(std::string_view key) const { return run(request(m_backend, m_prefix, key), &request::exists); }
 task<std::vector<std::string>> store::list(std::string_view prefix) const {
     return run(request(m_backend, m_prefix, prefix), &request::list);
