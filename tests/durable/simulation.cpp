@@ -71,7 +71,8 @@ protected:
 
 private:
     sim_process& start() {
-        const journal_options options{processes.size() + 1, static_cast<unsigned>(clock.dice.below(5)), clock.dice.below(30'000),
+        const std::uint64_t compact_bytes = clock.dice.below(clock.dice.chance(0.5) ? 30'000 : 100'000);
+        const journal_options options{processes.size() + 1, static_cast<unsigned>(clock.dice.below(5)), compact_bytes,
                                       is_healed || clock.dice.chance(0.7)};
         const auto io = std::make_shared<simulated_io>(clock, disk, tasks);
         processes.push_back({io, options, std::make_unique<collection_server>(io, options)});
@@ -303,6 +304,9 @@ void survives_faults() {
         totals["writes to a full disk"] += w.disk.refused_writes;
         totals["ambiguous writes"] += w.disk.ambiguous_writes;
         totals["snapshots"] += w.disk.snapshots;
+        totals["appends"] += w.disk.appends;
+        totals["failed appends"] += w.disk.failed_appends;
+        totals["tails that an opener read"] += w.disk.tails_read;
         totals["refused zombies"] += w.zombies_refused;
     }
     for (const auto& [what, total] : totals) {
@@ -330,7 +334,7 @@ TEST_CASE("simulated faults lose no acknowledged queue item or dictionary update
 
 TEST_CASE("the checkers catch broken variants", "[busy]") {
     const defect flaw = GENERATE(defect::acknowledges_before_sync, defect::create_overwrites, defect::compaction_removes_fences,
-                                 defect::snapshot_is_not_written);
+                                 defect::snapshot_is_not_written, defect::tail_is_not_read, defect::next_slot_is_not_seen);
     CAPTURE(flaw);
     CHECK(catches<step_world>(flaw));
     CHECK(catches<queue_world>(flaw));

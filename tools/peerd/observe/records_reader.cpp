@@ -9,6 +9,9 @@
 #include <peerd/storage/storage_access.hpp>
 
 #include <covey/call/remote.hpp>
+#include <covey/durable/detail/history.hpp>
+
+#include <algorithm>
 
 namespace peerd {
 
@@ -120,7 +123,8 @@ const nlohmann::json& records_reader::steps(covey::peer& self, const job_record&
         const auto storage = std::make_shared<remote_storage>(self, job.shares[0].daemon, job.shares[0].name, 5 * reader_deadline);
         const covey::storage::store store = covey::storage::store(storage).sub("jobs/" + journal_name(job.spec) + "/steps");
         std::vector<std::string> keys = self.run(store.list());
-        if (keys != view.keys) view.fields = steps_json(read_journal(self, store));
+        const auto may_grow = [](const std::string& key) { return key.starts_with(covey::durable::detail::tail_prefix); };
+        if (keys != view.keys || std::any_of(keys.begin(), keys.end(), may_grow)) view.fields = steps_json(read_journal(self, store));
         view.keys = std::move(keys);
         is_final = job.has_ended();
     } catch (const std::exception&) {

@@ -12,8 +12,10 @@ namespace covey::durable::detail {
 
 inline constexpr std::string_view log_prefix = "log-";
 inline constexpr std::string_view snapshot_prefix = "snapshot-";
+inline constexpr std::string_view tail_prefix = "tail-";
 
 /// The log is a sequence of slots without gaps. A slot holds a claim, which starts the term of a writer, or a batch of its changes.
+/// A batch may announce a tail, to which its writer appends changes. The next batch repeats those of them that count.
 struct history {
     table contents;
     std::uint64_t last = 0;     ///< the last slot that was read or written
@@ -21,6 +23,7 @@ struct history {
     std::uint64_t writer = 0;   ///< the random id in the last claim
     std::uint64_t id = 0;       ///< the random id in the first claim
     std::uint64_t token = 0;    ///< the highest fencing token
+    std::uint64_t tail = 0;     ///< the slot of the last batch that was read, if it announces a tail
     /// The slots that are never removed, because a replaced writer would use one of them next.
     std::set<std::uint64_t> fences;
     std::uint64_t snapshot_bytes = 0;
@@ -29,6 +32,7 @@ struct history {
     /// These throw storage::corrupt or storage::unsupported_version, with `name` in the message. @{
     void read_snapshot(bytes_view stored, std::uint64_t slot, const std::string& name);
     void read_next(bytes_view stored, const std::string& name);
+    void read_tail(bytes_view changes, const std::string& name);
     /// @}
     void skip_damaged();
 
@@ -39,5 +43,8 @@ struct history {
     /// Returns the state at `last`, and starts to count the log from there.
     byte_buffer make_snapshot();
 };
+
+/// Makes a batch announce a tail. Earlier releases refuse such a batch, because they would miss the tail.
+void announce_tail(byte_buffer& batch) noexcept;
 
 }  // namespace covey::durable::detail

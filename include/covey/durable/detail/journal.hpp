@@ -43,7 +43,8 @@ private:
     struct flush_plan;
     task<void> flush(std::uint64_t ticket);
     flush_plan plan_flush();
-    task<bool> write(const flush_plan* plan);
+    bool is_compaction_due(std::uint64_t more_bytes) const;
+    task<bool> write(flush_plan* plan);
     task<void> compact(const flush_plan* plan);
     task<void> remove_keys(const std::vector<std::string>* keys, std::size_t first);
 
@@ -51,8 +52,11 @@ private:
     const journal_options m_options;
     const std::uint64_t m_id;
 
-    async_mutex m_flushing;
-    std::uint64_t m_committed = 0;  // a ticket; guarded by m_flushing
+    async_mutex m_flushing;                    // guards the next four members
+    std::uint64_t m_committed = 0;             // a ticket
+    std::unique_ptr<journal_appender> m_tail;  // of the last slot, unless there is none or an append has failed
+    byte_buffer m_unbatched;                   // the changes since the last slot
+    unsigned m_small_commits = 0;              // in a row
 
     std::mutex m_mutex;  // guards the members below
     history m_history;

@@ -12,6 +12,13 @@
 
 namespace covey::durable::detail {
 
+/// As storage::appender.
+class journal_appender {
+public:
+    virtual ~journal_appender() = default;
+    virtual task<bool> append_before(bytes_view value, std::string fence) = 0;
+};
+
 /// The operations are those of storage::store. A write that throws may still take effect, even later.
 class journal_io {
 public:
@@ -20,6 +27,8 @@ public:
     virtual task<bool> create(std::string key, bytes_view value) = 0;
     virtual task<void> put(std::string key, bytes_view value) = 0;
     virtual task<std::optional<storage::bytes>> get(std::string key) = 0;
+    virtual task<std::optional<storage::bytes>> salvage(std::string key) = 0;
+    virtual task<std::unique_ptr<journal_appender>> create_appendable(std::string key) = 0;
     virtual task<bool> exists(std::string key) = 0;
     virtual task<std::vector<std::string>> list() = 0;
     virtual task<void> remove(std::string key) = 0;

@@ -9,12 +9,15 @@ namespace covey::durable::detail {
 namespace {
 
 constexpr std::string_view journal_magic = "CVYJ";
+/// A batch that announces a tail has version 2 and is otherwise the same.
+constexpr std::string_view announcing_prefix{"CVYJ\2\0\0\0\2", 9};
 
 enum class record_kind : std::uint8_t { claim = 1, batch = 2, snapshot = 3 };
 
 struct record_header {
     record_kind kind;
     std::uint64_t writer;
+    bool announces_tail;
 };
 
 /// Reading a small blob takes about as long as reading a page.
@@ -31,10 +34,15 @@ byte_buffer begin_record(record_kind kind, std::uint64_t slot, std::uint64_t wri
 }
 
 record_header read_record_header(byte_reader& in, std::uint64_t slot, const std::string& name) {
-    read_header(in, journal_magic, name);
+    const bool announces_tail = as_text(byte_reader(in).raw(in.left())).starts_with(announcing_prefix);
+    if (announces_tail) {
+        in.raw(announcing_prefix.size() - sizeof(record_kind));
+    } else {
+        read_header(in, journal_magic, name);
+    }
     const auto kind = in.number<record_kind>();
     if (in.number<std::uint64_t>() != slot) throw error(errc::bad_message, "it belongs to another position in the log");
-    return {kind, in.number<std::uint64_t>()};
+    return {kind, in.number<std::uint64_t>(), announces_tail};
 }
 
 }  // namespace
@@ -66,11 +74,20 @@ void history::read_next(bytes_view stored, const std::string& name) try {
         fences.insert(last + 1);
     } else if (header.kind == record_kind::batch && header.writer == writer && damaged == 0) {
         contents.replay(in.raw(in.left()));
+        tail = header.announces_tail ? last + 1 : 0;
     } else {
         throw error(errc::bad_message, damaged != 0 ? "the commit before it is damaged" : "it does not continue the log");
     }
     ++last;
     log_cost += cost_of(stored);
+} catch (const error& e) {
+    throw storage::corrupt("cannot replay " + name + ": " + e.what());
+}
+
+void history::read_tail(bytes_view changes, const std::string& name) try {
+    COVEY_ASSERT(tail != 0);
+    contents.replay(changes);
+    tail = 0;
 } catch (const error& e) {
     throw storage::corrupt("cannot replay " + name + ": " + e.what());
 }
@@ -90,6 +107,7 @@ byte_buffer history::make_claim(std::uint64_t new_writer, std::uint64_t new_toke
 
 byte_buffer history::append_batch(bytes_view changes) {
     COVEY_ASSERT(writer != 0 && damaged == 0);  // replay rejects a batch that does not continue a claim
+    COVEY_ASSERT(tail == 0);                    // the batch makes it obsolete
     byte_buffer record = begin_record(record_kind::batch, ++last, writer);
     record.append(changes);
     log_cost += cost_of(record);
@@ -107,6 +125,11 @@ byte_buffer history::make_snapshot() {
     snapshot_bytes = record.size();
     log_cost = 0;
     return record;
+}
+
+void announce_tail(byte_buffer& batch) noexcept {
+    batch.data()[journal_magic.size()] = std::byte{2};
+    COVEY_ASSERT(as_text(batch).starts_with(announcing_prefix));
 }
 
 }  // namespace covey::durable::detail

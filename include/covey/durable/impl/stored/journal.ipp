@@ -16,6 +16,9 @@ namespace {
 
 constexpr std::uint64_t takeover_check_period = 16;
 constexpr std::size_t removal_lanes = 4;
+/// A tail pays off after so many small commits in a row. Its size bounds the memory for it, and the batch that repeats it.
+constexpr unsigned commits_before_tail = 4;
+constexpr std::size_t small_commit_bytes = 32 << 10, max_tail_bytes = 256 << 10;
 constexpr util::backoff write_pauses{std::chrono::milliseconds(10), std::chrono::seconds(5)};
 
 /// Awaits what `attempt` returns, again after each storage_error that may be temporary.
@@ -59,14 +62,16 @@ task<bool> write_slot(journal_io* io, std::uint64_t slot, bytes_view record, uns
 
 struct journal::flush_plan {
     std::uint64_t ticket = 0, slot = 0, writer = 0;
-    byte_buffer batch;     // empty if there were only reads
+    byte_buffer addition;  // for the tail
+    byte_buffer batch;     // empty if there were only reads, or the tail takes the changes
+    bool wants_tail = false;
     byte_buffer snapshot;  // empty unless compaction is due
     std::set<std::uint64_t> fences;
 };
 
 journal::journal(std::shared_ptr<journal_io> io, journal_options options, history replayed)
     : m_io(std::move(io)), m_options(options), m_id(replayed.id), m_history(std::move(replayed)) {
-    COVEY_ASSERT(m_history.fences.contains(m_history.last));  // the log ends with a claim, which compaction keeps
+    COVEY_ASSERT(!m_history.fences.empty() && m_history.tail == 0);  // it has claimed the log, and has taken in the last writer's tail
 }
 
 std::uint64_t journal::access(function_ref<void(table&)> use) {
@@ -92,6 +97,10 @@ task<void> journal::commit(std::uint64_t ticket) {
     co_await flushing.join();
 }
 
+bool journal::is_compaction_due(std::uint64_t more_bytes) const {
+    return !m_is_compacting && m_history.log_cost + more_bytes > std::max(m_options.compact_bytes, m_history.snapshot_bytes);
+}
+
 journal::flush_plan journal::plan_flush() {
     const std::lock_guard lock(m_mutex);
     if (m_failure) std::rethrow_exception(m_failure);
@@ -99,11 +108,24 @@ journal::flush_plan journal::plan_flush() {
     plan.ticket = m_tickets;
     plan.slot = m_history.last + 1;
     plan.writer = m_history.writer;
-    const byte_buffer changes = m_history.contents.take_changes();
-    if (changes.empty()) return plan;
+    byte_buffer changes = m_history.contents.take_changes();
+    if (changes.empty() && (m_tail != nullptr || m_unbatched.empty())) return plan;
+    m_small_commits = changes.size() <= small_commit_bytes ? std::min(m_small_commits + 1, commits_before_tail) : 0;
+    if (m_tail != nullptr && m_unbatched.size() + changes.size() <= max_tail_bytes && !is_compaction_due(m_unbatched.size())) {
+        m_unbatched.append(changes);
+        plan.addition = std::move(changes);
+        return plan;
+    }
+    m_tail.reset();
+    if (!m_unbatched.empty()) {
+        m_unbatched.append(changes);
+        changes = std::exchange(m_unbatched, {});
+    }
     plan.batch = m_history.append_batch(changes);
     COVEY_ASSERT(m_history.last == plan.slot);
-    if (!m_is_compacting && m_history.log_cost > std::max(m_options.compact_bytes, m_history.snapshot_bytes)) {
+    // A snapshot replaces its slot, and cannot announce a tail.
+    plan.wants_tail = m_small_commits == commits_before_tail && !is_compaction_due(0);
+    if (is_compaction_due(0)) {
         m_is_compacting = true;
         plan.snapshot = m_history.make_snapshot();
         plan.fences = m_history.fences;
@@ -130,7 +152,17 @@ task<void> journal::flush(std::uint64_t ticket) {
     if (!plan.snapshot.empty()) co_await compact(&plan);
 }
 
-task<bool> journal::write(const flush_plan* plan) {
+task<bool> journal::write(flush_plan* plan) {
+    if (!plan->addition.empty()) {
+        try {
+            // An opener takes the next slot before it reads the tail.
+            const std::string next = numbered_key(log_prefix, plan->slot);
+            co_return co_await m_tail->append_before(plan->addition, next);
+        } catch (const storage::storage_error&) {
+            m_tail.reset();
+            *plan = plan_flush();  // a batch, which can be retried
+        }
+    }
     if (plan->batch.empty()) {
         const auto probe = [&] { return m_io->exists(numbered_key(log_prefix, plan->slot)); };
         const bool is_taken = co_await with_retries(&probe, m_options.write_retries);
@@ -139,6 +171,13 @@ task<bool> journal::write(const flush_plan* plan) {
     if (plan->slot % takeover_check_period == 0) {
         const bool must_stop = co_await is_asked_to_stop(m_io.get(), plan->writer);
         if (must_stop) co_return false;
+    }
+    if (plan->wants_tail) {
+        try {
+            m_tail = co_await m_io->create_appendable(numbered_key(tail_prefix, plan->slot));
+        } catch (const storage::storage_error&) {  // NOLINT(bugprone-empty-catch): batches do without it
+        }
+        if (m_tail != nullptr) announce_tail(plan->batch);
     }
     co_return co_await write_slot(m_io.get(), plan->slot, plan->batch, m_options.write_retries);
 }
@@ -149,6 +188,7 @@ task<void> journal::compact(const flush_plan* plan) {
         std::vector<std::string> keys = co_await m_io->list();
         std::erase_if(keys, [plan](const std::string& key) {
             if (const auto slot = number_in_key(log_prefix, key)) return *slot > plan->slot || plan->fences.contains(*slot);
+            if (const auto slot = number_in_key(tail_prefix, key)) return *slot > plan->slot;
             return number_in_key(snapshot_prefix, key).value_or(plan->slot) >= plan->slot;
         });
         std::vector<task<void>> lanes;

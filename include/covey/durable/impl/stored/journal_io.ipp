@@ -7,6 +7,15 @@
 namespace covey::durable::detail {
 namespace {
 
+class store_appender final : public journal_appender {
+public:
+    explicit store_appender(storage::appender blob) : m_blob(std::move(blob)) {}
+    task<bool> append_before(bytes_view value, std::string fence) override { return m_blob.append_before(value, std::move(fence)); }
+
+private:
+    storage::appender m_blob;
+};
+
 class store_io final : public journal_io {
 public:
     explicit store_io(storage::store store) : m_store(std::move(store)) {}
@@ -14,6 +23,12 @@ public:
     task<bool> create(std::string key, bytes_view value) override { return m_store.create(key, value); }
     task<void> put(std::string key, bytes_view value) override { return m_store.put(key, value); }
     task<std::optional<storage::bytes>> get(std::string key) override { return m_store.get(key); }
+    task<std::optional<storage::bytes>> salvage(std::string key) override { return m_store.salvage(key); }
+    task<std::unique_ptr<journal_appender>> create_appendable(std::string key) override {
+        std::optional<storage::appender> blob = co_await m_store.create_appendable(key);
+        if (!blob) co_return nullptr;
+        co_return std::make_unique<store_appender>(std::move(*blob));
+    }
     task<bool> exists(std::string key) override { return m_store.exists(key); }
     task<std::vector<std::string>> list() override { return m_store.list(); }
     task<void> remove(std::string key) override { return m_store.remove(key); }

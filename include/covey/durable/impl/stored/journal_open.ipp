@@ -32,12 +32,17 @@ public:
                 check_may_claim();
                 is_done = true;
             }
+            if (is_done) co_await read_tail();
         } catch (const storage::corrupt&) {
             damage = std::current_exception();
         }
         const bool is_outdated = co_await has_new_snapshot();
         if (damage && !is_outdated) std::rethrow_exception(damage);
-        co_return is_done && !is_outdated;
+        if (!is_done || is_outdated) co_return false;
+        if (!claims || !m_tail) co_return true;
+        // The replaced writer may still append. This batch settles what counts, and needs a claim that is known to end the log.
+        const byte_buffer batch = m_history.append_batch(*m_tail);
+        co_return co_await write_slot(&m_io, m_history.last, batch, m_options.write_retries);
     }
 
     task<std::uint64_t> peek_token() {
@@ -58,10 +63,20 @@ private:
 
     task<void> survey() {
         const std::vector<std::string> keys = co_await m_io.list();
+        std::uint64_t last_tail = 0;
         for (const std::string& key : keys) {
             const auto snapshot = number_in_key(snapshot_prefix, key);
             if (snapshot) m_snapshots.insert(*snapshot);
             m_listed_last = std::max({m_listed_last, snapshot.value_or(0), number_in_key(log_prefix, key).value_or(0)});
+            last_tail = std::max(last_tail, number_in_key(tail_prefix, key).value_or(0));
+        }
+        if (last_tail <= m_listed_last) co_return;
+        // A tail stays empty until its batch is durable. So the log must reach one that has changes.
+        const std::string key = numbered_key(tail_prefix, last_tail);
+        try {
+            const std::optional<storage::bytes> changes = co_await m_io.salvage(key);
+            if (changes && !changes->empty()) m_listed_last = last_tail;
+        } catch (const storage::corrupt&) {  // NOLINT(bugprone-empty-catch): no batch announces it
         }
     }
 
@@ -101,22 +116,41 @@ private:
             } catch (const storage::corrupt& e) {
                 m_log_damage = e.what();
                 m_history.skip_damaged();
-                m_tail.clear();
+                m_last_record.clear();
                 continue;
             }
             if (!stored) co_return;
             m_history.read_next(*stored, name_of(key));
-            m_tail = std::move(*stored);
+            m_last_record = std::move(*stored);
         }
+    }
+
+    task<void> read_tail() {
+        if (m_history.tail == 0) co_return;
+        const std::string key = numbered_key(tail_prefix, m_history.tail);
+        std::string damage;
+        try {
+            m_tail = co_await m_io.get(key);
+        } catch (const storage::corrupt& e) {
+            damage = e.what();
+        }
+        if (!damage.empty()) {
+            m_tail = co_await m_io.salvage(key);  // throws if an intact commit follows the damage
+            if (!m_options.discard_damaged_tail) throw_damaged(damage);
+        }
+        if (!m_tail) throw storage::corrupt(name_of(key) + " is missing");
+        m_history.read_tail(*m_tail, name_of(key));
+    }
+
+    [[noreturn]] static void throw_damaged(const std::string& damage) {
+        throw storage::corrupt(damage + "; restore it, or set `discard_damaged_tail` to lose the damaged commits and all after them");
     }
 
     void check_may_claim() const {
         if (m_history.last < m_listed_last) {
             throw storage::corrupt(name_of(numbered_key(log_prefix, m_history.last + 1)) + " is missing" + m_snapshot_damage);
         }
-        if (m_history.damaged != 0 && !m_options.discard_damaged_tail) {
-            throw storage::corrupt(m_log_damage + "; restore it, or set `discard_damaged_tail` to lose that commit");
-        }
+        if (m_history.damaged != 0 && !m_options.discard_damaged_tail) throw_damaged(m_log_damage);
         if (m_options.token != 0 && m_options.token < m_history.token) {
             throw fenced("cannot open " + m_io.location() + " with fencing token " + std::to_string(m_options.token) +
                          ": it has seen token " + std::to_string(m_history.token));
@@ -134,9 +168,9 @@ private:
                 co_await read_to_end();
                 check_may_claim();
             }
-            if (!m_tail.empty()) {
+            if (!m_last_record.empty()) {
                 // The last slot may be visible but not yet durable. Writing it again makes it so, before anything depends on it.
-                const bool is_kept = co_await write_slot(&m_io, m_history.last, m_tail, m_options.write_retries);
+                const bool is_kept = co_await write_slot(&m_io, m_history.last, m_last_record, m_options.write_retries);
                 if (!is_kept) co_return false;
             }
             const byte_buffer record = m_history.make_claim(writer, m_options.token);
@@ -152,7 +186,8 @@ private:
     journal_io& m_io;
     const journal_options& m_options;
     history m_history;
-    storage::bytes m_tail;  // the last slot, if it was read from the log
+    storage::bytes m_last_record;  // the last slot, if it was read from the log
+    std::optional<storage::bytes> m_tail;
     std::set<std::uint64_t> m_snapshots;
     std::uint64_t m_listed_last = 0;
     std::uint64_t m_loaded = 0;

@@ -4,6 +4,7 @@
 #include <covey/storage/error.hpp>
 
 #include <openssl/crypto.h>
+#include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <unistd.h>
 
@@ -23,8 +24,9 @@ constexpr std::size_t key_digits = 20;
 
 std::string sha256(bytes_view data) {
     std::string digest(SHA256_DIGEST_LENGTH, '\0');
-    if (SHA256(reinterpret_cast<const unsigned char*>(data.data()), data.size(), reinterpret_cast<unsigned char*>(digest.data())) ==
-        nullptr) {
+    static const EVP_MD* const algorithm = EVP_MD_fetch(nullptr, "SHA256", nullptr);  // fetching takes longer than a short hash
+    if (algorithm == nullptr ||
+        EVP_Digest(data.data(), data.size(), reinterpret_cast<unsigned char*>(digest.data()), nullptr, algorithm, nullptr) != 1) {
         throw storage::storage_error("OpenSSL does not provide SHA-256");
     }
     OPENSSL_thread_stop();  // this thread may outlive OpenSSL's cleanup at exit
