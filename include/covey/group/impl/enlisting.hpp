@@ -1,0 +1,149 @@
+// How the peers that join a group reach its coordinator, and wait there for each other.
+#pragma once
+
+#include <covey/call/remote.hpp>
+#include <covey/group/detail/overlay.hpp>
+#include <covey/group/impl/group_table.hpp>
+#include <covey/mesh/view.hpp>
+#include <covey/net/certificate.hpp>
+#include <covey/task/timeout.hpp>
+
+#include <algorithm>
+#include <chrono>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <utility>
+
+namespace covey::detail {
+
+/// How long a candidate waits at the same peer before it looks again who is to be asked, for members come and go: at first, and at most. The longer
+/// it takes the longer it waits, or with many ranks far apart there would always be one that is just asking again.
+inline constexpr duration group_asks_for = std::chrono::milliseconds(200), group_asks_for_at_most = std::chrono::seconds(3);
+
+/// Returns the size of the group that a candidate expects.
+inline std::uint32_t expected_ranks(const candidate& c) noexcept {
+    return std::max(c.ranks, static_cast<std::uint32_t>(c.previous.size()));
+}
+
+/// All candidates must be waiting at the same moment, so those of a large group wait longer.
+inline duration enlisting_time(const candidate& c, duration wanted) noexcept {
+    const std::uint32_t ranks = std::min<std::uint32_t>(expected_ranks(c), 1024);
+    return std::clamp<duration>(wanted, group_asks_for * (1 + ranks / 8), group_asks_for_at_most * (1 + ranks / 32));
+}
+
+struct enlisted {
+    std::optional<roster> who;  ///< none: not yet
+    std::uint32_t here = 0;     ///< so many have waited together
+    std::string refusal;
+};
+
+inline task<void> wait_for(event& e) { co_await e.wait(); }
+
+/// Gives the epoch once all are there.
+inline task<enlisted> enlist_here(std::string name, candidate c, duration wait) {
+    const task_context& caller = co_await get_context();
+    call_service& service = calls_of(caller);
+    // The answer says how many are waiting, so it must arrive before the deadline.
+    const time_point begin = service.env().now();
+    const time_point last = caller.deadline == never ? never : caller.deadline - (caller.deadline - begin) / 8;
+    const time_point end = std::min(after(begin, enlisting_time(c, wait)), last);
+    groups& mine = service.part<groups>();
+    struct place : groups::waiting {
+        place(groups& g, const std::string& n, peer_id w) noexcept : in(g), name(n), who(w) {}
+        place(const place&) = delete;
+        place& operator=(const place&) = delete;
+        ~place() { leave(); }
+        std::uint32_t leave() noexcept {
+            const std::lock_guard lock(in.mutex);
+            const auto at = in.candidates.find(name);
+            if (at == in.candidates.end()) return 0;
+            groups::forming& all = at->second;
+            const auto others = static_cast<std::uint32_t>(all.most);
+            if (const auto call = all.calls.find(who); call != all.calls.end() && call->second == this) {
+                all.calls.erase(call);
+                all.who.remove(who);
+            }
+            if (all.calls.empty()) in.candidates.erase(at);
+            return others;
+        }
+        groups& in;
+        const std::string& name;
+        const peer_id who;
+    };
+    place me(mine, name, c.who);
+    {
+        const std::lock_guard lock(mine.mutex);
+        groups::forming& all = mine.candidates[name];
+        try {
+            all.who.add(std::move(c));
+        } catch (const error& e) {
+            co_return {.who = {}, .here = 0, .refusal = e.what()};
+        }
+        all.calls[me.who] = &me;
+        all.most = std::max(all.most, all.who.size());
+        all.complete(service, service.members()->number);
+    }
+    for (std::uint64_t seen = 0; !me.is_formed.is_set() && service.env().now() < end;) {
+        try {
+            co_await timeout(wait_for(me.is_formed), std::min(group_asks_for, end - service.env().now()));
+            break;
+        } catch (const error& e) {
+            if (e.code() != errc::timed_out) break;
+        }
+        // A new member may be the coordinator now, and one that was waited for may have died.
+        const std::uint64_t view = service.members()->number;
+        if (std::exchange(seen, view) == view) continue;
+        if (coordinator_of(name, service.in_reach()) != service.self()) break;
+        const std::lock_guard lock(mine.mutex);
+        const auto all = mine.candidates.find(name);
+        if (all != mine.candidates.end() && all->second.view != view) all->second.complete(service, view);
+    }
+    const std::uint32_t here = me.leave();
+    co_return {.who = std::move(me.result), .here = here, .refusal = {}};
+}
+
+inline task<enlisted> group_enlist(context& ctx, std::string name, candidate c, duration wait) {
+    c.who = ctx.caller();
+    return enlist_here(std::move(name), std::move(c), wait);
+}
+
+struct relayed_enlistment {
+    enlisted answer;
+    std::string trouble;  ///< the coordinator did not answer; no exception, which would say so of the relay
+};
+
+inline task<relayed_enlistment> group_relay_enlistment(context& ctx, peer_id coordinator, std::string name, candidate c, duration wait);
+
+/// Takes a candidate of a large group to the coordinator through other members, so that no peer needs a link to every rank.
+inline task<relayed_enlistment> relay_enlistment(peer_id coordinator, std::string name, candidate c, duration wait) {
+    call_service& service = calls_of(co_await get_context());
+    relayed_enlistment result;
+    if (coordinator == service.self()) {
+        result.answer = co_await enlist_here(name, c, wait);
+        co_return result;
+    }
+    for (peer_id hop = overlay::next_hop(service.in_reach(), service.self(), coordinator);; hop = coordinator) {
+        try {
+            co_return co_await remote(on(hop), control_fn<group_relay_enlistment>(), coordinator, name, c, wait);
+        } catch (const error& e) {
+            result.trouble = e.what();
+            if (hop == coordinator || e.code() == errc::timed_out) co_return result;
+        }
+    }
+}
+
+inline task<relayed_enlistment> group_relay_enlistment(context& ctx, peer_id coordinator, std::string name, candidate c, duration wait) {
+    if (ctx.caller_role() != net::link_role::peer) throw error(errc::auth_failed, "only a member may relay the ranks of a group");
+    return relay_enlistment(coordinator, std::move(name), std::move(c), wait);
+}
+
+inline task<enlisted> enlist_at(peer_id coordinator, std::string name, candidate c, duration wait, duration limit) {
+    if (expected_ranks(c) <= overlay::max_direct_ranks)
+        co_return co_await remote(on(coordinator, {.deadline = limit}), control_fn<group_enlist>(), name, c, wait);
+    relayed_enlistment result = co_await timeout(relay_enlistment(coordinator, name, c, wait), limit);
+    if (!result.trouble.empty()) throw error(errc::unreachable, result.trouble, coordinator);
+    co_return std::move(result.answer);
+}
+
+}  // namespace covey::detail
