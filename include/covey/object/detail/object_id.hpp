@@ -19,8 +19,9 @@ struct object_id {
     friend auto operator<=>(const object_id&, const object_id&) noexcept = default;
 };
 
+/// Consecutive objects get consecutive buckets, so work on a large batch stays in the cache.
 struct object_id_hash {
-    std::size_t operator()(const object_id& id) const noexcept { return static_cast<std::size_t>(mix64(id.owner.value ^ id.number)); }
+    std::size_t operator()(const object_id& id) const noexcept { return static_cast<std::size_t>(mix64(id.owner.value) + id.number); }
 };
 
 /// Who answers for an object: the peer that put it; when that one is gone, the next, which has a copy. Empty ones are at the end.
