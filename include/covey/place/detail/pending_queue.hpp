@@ -144,6 +144,7 @@ private:
     std::size_t m_arriving = 0;       // stolen calls whose arguments are incomplete
     std::uint32_t m_turn_ticket = 0;  // keeps a worker free for the job whose turn it is
     unsigned m_started = 0;
+    std::size_t m_worth_stealing = 0;  // queued calls of at least min_steal_time
     int m_suspensions = 0;
     double m_completions = 0;  // of short stolen calls, decaying over `prefetch_time`
     time_point m_completed_at{};

@@ -82,6 +82,7 @@ COVEY_INLINE bool pending_queue::submit(pending_call& call) {
     }
     call.outcome = pending_call::state::queued;
     if (call.expected_ns >= long_call.count()) m_long_calls.fetch_add(1, std::memory_order_relaxed);
+    if (call.expected_ns >= min_steal_time.count()) ++m_worth_stealing;
     m_admission.release(call.context->ancestry.ticket());  // the parent's worker is free for its children
     unlock_and_wake(lock);
     return true;
@@ -100,6 +101,7 @@ COVEY_INLINE void pending_queue::remove(pending_call& call) noexcept {
 COVEY_INLINE void pending_queue::set_outcome(pending_call& call, pending_call::state outcome) noexcept {
     COVEY_ASSERT(call.outcome == pending_call::state::queued && outcome != call.outcome);  // a call leaves the queue once
     if (call.expected_ns >= long_call.count()) m_long_calls.fetch_sub(1, std::memory_order_relaxed);
+    if (call.expected_ns >= min_steal_time.count()) --m_worth_stealing;
     call.outcome = outcome;
 }
 
@@ -157,7 +159,7 @@ COVEY_INLINE pending_queue::steal_result pending_queue::steal(peer_id thief, con
         const std::lock_guard lock(m_lock);
         if (request.group == 0) {
             const bool is_stalled = now - m_dispatched_at >= min_announce;  // then even tiny calls are better off elsewhere
-            m_fair.steal(request, is_stalled ? duration::zero() : min_steal_time, taken);
+            if (is_stalled || m_worth_stealing != 0) m_fair.steal(request, is_stalled ? duration::zero() : min_steal_time, taken);
             result.has_more = m_fair.size() != 0;
         } else if (const std::shared_ptr<call_group> group = m_groups.find(request.group); group != nullptr && !group->is_invitation) {
             const std::size_t total = request.share_of(group->calls.size);
@@ -353,7 +355,7 @@ COVEY_INLINE void pending_queue::dispatch() {
     const time_point now = m_workers.now();
     notifications events;
     std::coroutine_handle<> started;
-    bool runs_again = false;
+    bool runs_again = false, goes_first = false;
     {
         const std::lock_guard lock(m_lock);
         m_dispatched_at = now;
@@ -366,6 +368,9 @@ COVEY_INLINE void pending_queue::dispatch() {
             if (call->expected_ns >= ticket_call.count()) call->ticket = m_admission.start(now);
             started = call->waiter;
             ++m_started;
+            // A wide when_all would otherwise queue all of its short calls before any runs, and they would fall out of the cache.
+            constexpr std::size_t deep_queue = 4096, max_streak = 256;
+            goes_first = m_fair.size() > deep_queue && call->expected_ns < long_call.count() && m_started % max_streak != 0;
             events.needs_resources = call->resources != nullptr;
             events.running_low =
                 call->from == pending_call::origin::stolen && m_fair.size() == 0 &&
@@ -381,7 +386,9 @@ COVEY_INLINE void pending_queue::dispatch() {
     if (events.running_low) m_listener.on_running_low(events.needs_resources);
     if (events.backlog) m_listener.on_backlog();
     if (events.running_low || events.backlog || events.turn != fair_queue::any_job) run_control_work_first();
-    if (runs_again) {
+    if (runs_again && goes_first) {
+        m_workers.post(handle());
+    } else if (runs_again) {
         m_workers.post_last(handle());
     } else {
         m_serving.end();  // the last use of this object
