@@ -4,6 +4,7 @@
 
 #include <call/support.hpp>
 
+#include <atomic>
 #include <numeric>
 #include <thread>
 
@@ -19,10 +20,13 @@ constexpr int count = 256;
 constexpr std::size_t elements = 16 << 10;  // 64 KiB
 
 counter alive;  // blocks that have been made, and that a call will read
+/// Another peer can run loads while their caller is preempted, and no order can prefer consumers that do not exist yet.
+std::atomic<bool> lacks_consumers{false};
 
 /// Negative values make tiny blocks.
 block load(int value) {
     if (value < 0) return block(1, 0);
+    while (lacks_consumers) std::this_thread::sleep_for(100us);
     alive.add();
     return block(elements, value);
 }
@@ -52,6 +56,7 @@ task<int> total_of(std::vector<block_future> blocks, const call_options& how = {
     parts.reserve(blocks.size());
     for (const block_future& each : blocks) parts.push_back(spawn_object(how, fn<first>, each));
     blocks.clear();
+    lacks_consumers = false;
     return total(std::move(parts));
 }
 
@@ -137,6 +142,7 @@ TEST_CASE("dataflow runs consumers before more producers", "[dataflow]") {
     for (const auto graph : {pairs, targeted, consumers_need_resources, large_after_small, chains, tree, diamonds, fan_out}) {
         INFO("graph " << number++ << " on " << size << " peers");
         if (graph == consumers_need_resources && size > 1) continue;  // another lane's backlog is bounded in bytes, as tested below
+        lacks_consumers = true;
         alive.reset();
         CHECK(peers[0].run(start(graph, peers.id(size - 1))) == sum_of_loads);
         CHECK(alive.value() == 0);
