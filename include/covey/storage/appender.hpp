@@ -26,7 +26,7 @@ public:
     task<void> append(bytes_view value);
     /// The same, and returns whether the key `fence` was still absent afterwards. If so, a process that creates that key and then reads
     /// this blob sees the addition.
-    task<bool> append_before(bytes_view value, std::string fence);
+    task<bool> append_before(bytes_view value, std::string_view fence);
 
 private:
     task<bool> run(bytes_view value, std::string fence);

@@ -38,6 +38,7 @@ struct enlisted {
     std::string refusal;
 };
 
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the caller owns the event
 inline task<void> wait_for(event& e) { co_await e.wait(); }
 
 /// Gives the epoch once all are there.

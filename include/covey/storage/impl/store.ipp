@@ -113,9 +113,10 @@ task<void> appender::append(bytes_view value) {
     co_await std::move(appending);
 }
 
-task<bool> appender::append_before(bytes_view value, std::string fence) {
-    detail::check_key(m_prefix + fence, "key");
-    return run(value, m_prefix + fence);
+task<bool> appender::append_before(bytes_view value, std::string_view fence) {
+    std::string key = m_prefix + std::string(fence);
+    detail::check_key(key, "key");
+    return run(value, std::move(key));
 }
 
 task<bool> appender::run(bytes_view value, std::string fence) {

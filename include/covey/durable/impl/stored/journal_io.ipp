@@ -10,7 +10,7 @@ namespace {
 class store_appender final : public journal_appender {
 public:
     explicit store_appender(storage::appender blob) : m_blob(std::move(blob)) {}
-    task<bool> append_before(bytes_view value, std::string fence) override { return m_blob.append_before(value, std::move(fence)); }
+    task<bool> append_before(bytes_view value, std::string fence) override { return m_blob.append_before(value, fence); }
 
 private:
     storage::appender m_blob;
