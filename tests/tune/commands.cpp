@@ -74,7 +74,9 @@ TEST_CASE("a command is stopped when its trial is pruned, times out or is cancel
     CHECK_THAT(found.trials()[2].error, Contains("timeout"));
     CHECK_THROWS(on.self.run(covey::timeout(on.start({.trials = 4}, what), limit(2s))));
     CHECK(tune::results::load(on.study_file).trials().at(3).state == trial_state::waiting);
-    for (const std::size_t trial : {1U, 2U, 3U}) CHECK_FALSE(on.is_alive(trial));
+    for (const std::size_t trial : {1U, 2U}) CHECK_FALSE(on.is_alive(trial));
+    const std::vector<pid_t> cancelled{std::stoi(read_file(on.file(3, "pid")))};  // its call is asked to stop, and not awaited
+    CHECK(covey_test::all_gone(cancelled, std::chrono::duration_cast<std::chrono::milliseconds>(limit(10s))));
 }
 
 TEST_CASE("a command that fails costs its trial, and one that cannot start costs none", "[tune]") {
