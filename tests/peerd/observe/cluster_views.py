@@ -132,7 +132,7 @@ def steps():
         until(lambda name=name: dashboard.json("/job.json?id=" + name), has_failure)
     # The last step is appended, and so adds no file to the journal.
     peerd("submit", "-d", "--id", "many", program("observe_steps"), "many", os.path.abspath("go"))
-    dashboard.job("many", lambda job: job.get("step_count") == 20)
+    dashboard.job("many", lambda job: job and job.get("step_count") == 20)
     Path("go").touch()
     dashboard.job("many", lambda job: job["step_count"] == 21)
 
