@@ -28,6 +28,7 @@ ARGUMENTS = {
     "models": ["--run serving", "--run embedding --repeat 1"],
     "python": ["--repeat 3"],
     "rl": ["--steps 4096"],
+    "scale": ["--repeat 9"],
     "spread": ["", "", ""],  # it measures once
 }
 SHORT_ARGUMENTS = {
