@@ -77,6 +77,10 @@ TEST_CASE_METHOD(fixture, "an interrupted append may hold records, but cannot sp
     std::fill(zeroed.begin() + 512, zeroed.end(), '\0');
     CHECK_THROWS_WITH(decoded(zeroed), Contains("bytes are damaged"));
     CHECK(salvaged() == "first" + inner + inner);
+    const std::string whole = stored();
+    for (std::size_t from = inner.size(); from + 1024 < whole.size(); from += 7) {
+        CHECK_THROWS_AS(decoded(whole.substr(0, from) + std::string(whole.size() - from, '\0')), corrupt);
+    }
 }
 
 TEST_CASE("an interrupted append is left out, and any flipped bit is reported", "[storage]") {
@@ -98,7 +102,8 @@ TEST_CASE("an interrupted append is left out, and any flipped bit is reported", 
         for (int round = 0; round < 100; ++round) {
             // A power loss ends the file anywhere in the last record, and leaves any of its sectors unwritten.
             std::string torn = whole.substr(0, dice.chance(0.5) ? whole.size() : last_begin + dice.below(whole.size() - last_begin));
-            for (std::size_t at = last_begin; at < torn.size(); at += 512 - at % 512) {
+            const bool has_durable_header = whole.size() - last_begin > 512 && torn.size() > last_begin + 48;
+            for (std::size_t at = last_begin + (has_durable_header ? 48 : 0); at < torn.size(); at += 512 - at % 512) {
                 if (dice.chance(0.3)) std::fill_n(&torn[at], std::min(512 - at % 512, torn.size() - at), '\0');
             }
             REQUIRE(f.decoded(torn) == (torn == whole ? before + last : before));

@@ -72,8 +72,10 @@ std::optional<bytes_view> intact_value(bytes_view rest, std::uint64_t offset) {
 /// Returns whether one interrupted write explains the rest of a file. Such a write ends early, or leaves whole sectors of zeros.
 bool is_interrupted(bytes_view rest, std::uint64_t offset) {
     const bytes_view first = first_sector(rest, offset);
-    if (rest.size() < sizeof(record_fields) || is_zero(first)) return true;
-    if (first.size() < sizeof(record_fields) && is_zero(first_sector(rest.subspan(first.size()), 0))) return true;
+    if (rest.size() < sizeof(record_fields)) return true;
+    const bool lacks_header =
+        is_zero(first) || (first.size() < sizeof(record_fields) && is_zero(first_sector(rest.subspan(first.size()), 0)));
+    if (lacks_header) return first_write_size(rest) == rest.size();
     const record_fields fields = fields_of(rest);
     const bytes_view value = rest.subspan(sizeof fields);
     if (!begins_record(rest, offset) || value.size() > fields.length) return false;
@@ -105,6 +107,8 @@ bytes make_record(std::uint64_t offset, bytes_view value) {
     std::copy(value.begin(), value.end(), record.begin() + sizeof fields);
     return record;
 }
+
+std::size_t first_write_size(bytes_view record) noexcept { return record.size() <= sector_bytes ? record.size() : sizeof(record_fields); }
 
 bool is_appended_blob(bytes_view stored) noexcept { return as_text(stored).starts_with(record_magic); }
 

@@ -127,7 +127,9 @@ task<bool> appender::run(bytes_view value, std::string fence) {
     const auto call = [&] {
         const openssl_thread_guard guard;
         const bytes record = detail::make_record(m_size, value);
-        target->append(m_prefix + m_key, m_size, record);
+        const std::size_t first = detail::first_write_size(record);
+        target->append(m_prefix + m_key, m_size, bytes_view(record).first(first));
+        if (first != record.size()) target->append(m_prefix + m_key, m_size + first, bytes_view(record).subspan(first));
         m_size += record.size();
         return fence.empty() || !target->exists(fence);
     };
