@@ -17,12 +17,15 @@ using numbers = covey::durable::queue<int>;
 /// Returns how many items of each queue came in order, each in its first delivery.
 covey::task<std::array<int, 2>> pop_all(numbers a, numbers b, int count) {
     std::array<int, 2> next{};
-    for (int wait = 0; wait < 100'000 && next[0] + next[1] < count; ++wait) {
+    for (int wait = 0, misses = 0; misses < 2000 && next[0] + next[1] < count; ++wait, ++misses) {
+        // The limit grows until a pop fits into it, however slow the build is.
+        const std::chrono::microseconds limit(wait % 20 * 20 * (1 + misses / 10));
         try {
-            const auto first = co_await covey::timeout(covey::when_any(a.pop(24h), b.pop(24h)), std::chrono::microseconds(wait % 20 * 20));
+            const auto first = co_await covey::timeout(covey::when_any(a.pop(24h), b.pop(24h)), limit);
             const auto& got = first.index() == 0 ? std::get<0>(first) : std::get<1>(first);
             if (got.value != next[first.index()] || got.delivery != 1) break;
             ++next[first.index()];
+            misses = 0;
         } catch (const covey::error& e) {
             if (e.code() != covey::errc::timed_out) throw;
         }
