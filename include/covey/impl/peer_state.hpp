@@ -5,6 +5,7 @@
 #include <covey/call/chrome_trace.hpp>
 #include <covey/call/companion.hpp>
 #include <covey/call/detail/certificate_rules.hpp>
+#include <covey/call/detail/pending_join.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/call/service.hpp>
@@ -35,6 +36,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <condition_variable>
 #include <mutex>
 #include <thread>
@@ -177,6 +179,10 @@ struct peer::state final : net::link_events {
         if (config.spans_max != 0) calls->keep_spans(config.name, config.spans_max);
         calls->records().crashes.is_isolated = is_isolated;
         calls->records().crashes.on_crash = [this](peer_id crashed) { membership->report_exit(crashed); };
+        calls->services().get<detail::pending_join>()->awaits_answer = [this] {
+            const auto leads_to_seed = [](const auto& link) { return link->initiated_by_us() && link->is_for_membership(); };
+            return !membership->has_joined() && std::ranges::any_of(links->links(), leads_to_seed);
+        };
         work = &calls->part<place::placement>();
         if (certificate) admitted = calls->services().get<detail::certificate_rules>();
         detail::rdma_service::of(*calls).setup = std::move(rdma);

@@ -4,6 +4,7 @@
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/named_handle.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/call/detail/pending_join.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/call/remote.hpp>
@@ -267,7 +268,9 @@ inline task<name_answer> ask_keeper(peer_id who, std::string name) {
 }
 
 COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::string name) {
-    self->see_members(calls_of(co_await get_context()));
+    call_service& calls = calls_of(co_await get_context());
+    co_await pending_join::wait(calls);
+    self->see_members(calls);
     std::vector<peer_id> keepers;
     {
         const std::lock_guard lock(self->m_mutex);

@@ -5,6 +5,7 @@
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
 #include <covey/call/detail/call_scheduler.hpp>
+#include <covey/call/detail/pending_join.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -51,7 +52,9 @@ COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string
 
 COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
                                     std::shared_ptr<resource_place> resources) {
-    self->see_members(calls_of(co_await get_context()));
+    call_service& calls = calls_of(co_await get_context());
+    co_await pending_join::wait(calls);
+    self->see_members(calls);
     if (plan.on_split == split_policy::end) {
         const std::lock_guard lock(self->m_mutex);
         if (!plan.may_run(self->m_members.size(), self->m_sees_half))
@@ -329,9 +332,10 @@ COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name
 }
 
 /// Nothing of one keeps the others here.
-inline task<void> hand_over_one(std::shared_ptr<named_actor> actor) {
+inline task<void> hand_over_one(std::shared_ptr<names> all, std::shared_ptr<named_actor> actor) {
     call_service& calls = calls_of(co_await get_context());
     try {
+        all->update_keepers(calls, *actor);  // the members may have changed since the last maintenance
         co_await actor->hand_over();
     } catch (const std::exception& e) {
         calls.env().log(log_level::warning, concat({"the actor \"", actor->record()->name, "\" ends with this peer: ", e.what()}));
@@ -347,7 +351,7 @@ COVEY_INLINE task<void> names::hand_over(std::shared_ptr<names> self) {
     }
     for (std::size_t i = 0; i < all.size(); i += at_once) {
         std::vector<task<void>> some;
-        for (std::size_t k = i; k < std::min(i + at_once, all.size()); ++k) some.push_back(hand_over_one(all[k]));
+        for (std::size_t k = i; k < std::min(i + at_once, all.size()); ++k) some.push_back(hand_over_one(self, all[k]));
         co_await when_all(std::move(some));
     }
     // The objects may have been handed off before other peers referred to those in the final states.
