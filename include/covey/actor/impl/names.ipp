@@ -268,9 +268,8 @@ inline task<name_answer> ask_keeper(peer_id who, std::string name) {
 }
 
 COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::string name) {
-    call_service& calls = calls_of(co_await get_context());
-    co_await pending_join::wait(calls);
-    self->see_members(calls);
+    co_await pending_join::wait();
+    self->see_members(calls_of(co_await get_context()));
     std::vector<peer_id> keepers;
     {
         const std::lock_guard lock(self->m_mutex);

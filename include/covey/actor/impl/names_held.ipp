@@ -52,9 +52,8 @@ COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string
 
 COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
                                     std::shared_ptr<resource_place> resources) {
-    call_service& calls = calls_of(co_await get_context());
-    co_await pending_join::wait(calls);
-    self->see_members(calls);
+    co_await pending_join::wait();
+    self->see_members(calls_of(co_await get_context()));
     if (plan.on_split == split_policy::end) {
         const std::lock_guard lock(self->m_mutex);
         if (!plan.may_run(self->m_members.size(), self->m_sees_half))

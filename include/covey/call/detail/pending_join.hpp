@@ -1,6 +1,7 @@
 // Lets work that chooses other peers wait until a new peer knows them.
 #pragma once
 
+#include <covey/call/detail/call_start.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/function.hpp>
 #include <covey/task/schedule.hpp>
@@ -18,7 +19,8 @@ public:
     unique_function<bool()> awaits_answer;
 
     /// Waits for the answer. All waits of a peer end `timeout` after the first began, because the seed may hang.
-    static task<void> wait(call_service& calls) {
+    static task<void> wait() {
+        call_service& calls = calls_of(co_await get_context());
         pending_join& self = *calls.services().get<pending_join>();
         while (!calls.is_closed() && self.awaits_answer && self.awaits_answer()) {
             const time_point now = calls.env().now();

@@ -75,7 +75,7 @@ COVEY_INLINE task<void> replicate(std::shared_ptr<object_state> object, unsigned
     if (replicas > replicas_max)
         throw error(errc::bad_argument, concat({replicas, " object replicas requested; the maximum is ", replicas_max}));
     call_service& calls = calls_of(co_await get_context());
-    co_await pending_join::wait(calls);
+    co_await pending_join::wait();
     const std::vector<peer_id> places = places_for_copies(calls, object->id());
 
     /// Those who were asked, and are no keepers in the end, keep none.
@@ -137,7 +137,7 @@ inline task<void> give_some(const std::vector<std::shared_ptr<object_state>>& al
 COVEY_INLINE task<void> hand_over(std::shared_ptr<objects> all) {
     constexpr std::size_t heirs_most = 8, at_once = 16;
     call_service& calls = calls_of(co_await get_context());
-    co_await pending_join::wait(calls);
+    co_await pending_join::wait();
     std::vector<peer_id> heirs;
     // Meanwhile there may be new references. Handles that are on their way come within a second, or never.
     for (int waits = 0; waits < 100;) {
