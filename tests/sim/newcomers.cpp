@@ -105,16 +105,50 @@ TEST_CASE("an object of a new peer outlives that peer", "[sim][object]") {
     });
 }
 
+TEST_CASE("a new peer of a larger mesh waits for its table when a member other than its seed calls", "[sim][actor][object]") {
+    const int what = GENERATE(0, 1, 2);
+    sim_test::run_seeds(5, [what](std::uint64_t seed) {
+        driven_mesh mesh(seed, 5);
+        spawn_tally(mesh, {});
+        mesh.sim.net().set_faults(5, {.delay_min = 700ms});
+        add_peer(mesh);
+        REQUIRE(mesh.sim.run_until([&] { return mesh.peers[3]->members().size() == 6; }, 30s));
+        mesh.sim.net().clear_faults(5);
+        REQUIRE(mesh.peers[5]->members().size() < 6);
+        if (what == 0) {
+            const actor_options taken{.target = mesh.id(5), .name = "tally"};
+            CHECK(mesh.run(3, sim_test::error_of(spawn_actor<tally>(taken))) == errc::name_taken);
+        } else if (what == 1) {
+            const object<int> replicated = mesh.run(3, remote(on(mesh.id(5)), fn<put_value>, 2U));
+            mesh.kill(5);
+            CHECK(mesh.run(3, read_value(replicated)) == 7);
+        } else {
+            const actor<tally> unnamed = mesh.run(3, spawn_actor<tally>({.target = mesh.id(5), .restarts = 1}));
+            mesh.run(3, unnamed.call<&tally::add>(40));
+            bool has_left = false;
+            mesh.peers[5]->start_leave([&has_left] { has_left = true; }, 8s);
+            REQUIRE(mesh.sim.run_until([&] { return has_left; }, 30s));
+            mesh.peers[5]->close();
+            CHECK(mesh.run(3, unnamed.call<&tally::add>(2)) == 42);
+        }
+    });
+}
+
 TEST_CASE("an actor moves to a peer that joined just before its own peer left", "[sim][actor][names]") {
-    sim_test::run_seeds(10, [](std::uint64_t seed) {
-        driven_mesh mesh(seed, 1);
-        spawn_tally(mesh, {.restarts = 1});
+    const std::size_t earlier_peers = GENERATE(1U, 2U);  // the second one leaves first
+    const actor_options options = GENERATE(actor_options{.restarts = 1}, actor_options{.replicas = 2});
+    sim_test::run_seeds(10, [&](std::uint64_t seed) {
+        driven_mesh mesh(seed, earlier_peers);
+        actor_options first = options;
+        first.target = mesh.id(0);
+        spawn_tally(mesh, first);
+        if (earlier_peers == 2) leave(mesh, 1);
         add_peer(mesh);
         REQUIRE(mesh.sim.run_until([&] { return mesh.peers[0]->members().size() == 2; }, 30s));
         leave(mesh, 0);
-        const std::optional<actor<tally>> moved = mesh.run(1, find<tally>("tally"));
+        const std::optional<actor<tally>> moved = mesh.run(earlier_peers, find<tally>("tally"));
         REQUIRE(moved);
-        CHECK(mesh.run(1, moved->call<&tally::add>(2)) == 42);
+        CHECK(mesh.run(earlier_peers, moved->call<&tally::add>(2)) == 42);
     });
 }
 
