@@ -26,7 +26,8 @@ class connecting;
 
 }  // namespace detail
 
-/// A simulated machine with one process on it. Everything is used from the simulation's thread alone; `arm` and `post`
+/// A simulated process, on a machine of its own unless simulation::add_process made it.
+/// Everything is used from the simulation's thread alone; `arm` and `post`
 /// check that by assertion. Its address is 10.x.y.z; binding to that, to 0.0.0.0 or to 127.0.0.1 (or to :: and ::1)
 /// all mean this host. While it is switched off (`simulation::kill`) work and timers are discarded (`cancel` is true for
 /// those: they were armed and will never fire), what is sent goes nowhere, and opening sockets throws errc::shut_down.
@@ -43,6 +44,8 @@ public:
 
     /// Its number in the simulation, from 0 on.
     host_index index() const noexcept { return m_index; }
+    /// The index of the first process on its machine, which stands for all of them in the network.
+    host_index machine() const noexcept { return m_machine->m_index; }
     const std::string& name() const noexcept { return m_name; }
     /// Its own address with that port.
     endpoint address(std::uint16_t port = 0) const noexcept;
@@ -136,8 +139,12 @@ private:
 
     bool is_here(const endpoint& e) const noexcept;
     std::uint16_t pick_port(const endpoint& local, const char* what, bool (host::*taken)(std::uint16_t) const);
-    bool datagram_port_taken(std::uint16_t port) const { return m_datagrams.count(port) != 0; }
-    bool stream_port_taken(std::uint16_t port) const { return m_listeners.count(port) != 0; }
+    /// Returns the process on this machine that has bound the port for datagrams, or for streams. Null: none has. @{
+    host* datagram_owner(std::uint16_t port) const noexcept;
+    host* stream_owner(std::uint16_t port) const noexcept;
+    /// @}
+    bool datagram_port_taken(std::uint16_t port) const { return datagram_owner(port) != nullptr; }
+    bool stream_port_taken(std::uint16_t port) const { return stream_owner(port) != nullptr; }
     void require_on(const char* what) const;
     void send(std::uint16_t from_port, const endpoint& to, bytes_view bytes);
     void deliver(std::uint16_t to_port, const endpoint& from, bytes_view bytes);
@@ -147,6 +154,8 @@ private:
 
     simulation& m_sim;
     host_index m_index;
+    host* m_machine = this;
+    host* m_next_on_machine = nullptr;
     std::string m_name;
     random_source m_random{0};
     bool m_on = true;

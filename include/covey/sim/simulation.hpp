@@ -29,9 +29,12 @@ public:
 
     /// A new host, switched on. Its address follows from its index: 10.0.0.1, 10.0.0.2, ... At most 16 million.
     host& add_host(std::string name = {});
+    /// Another process on the machine of `with`, switched on. It has its own index, and shares the address, the ports and the network
+    /// rules of host::machine().
+    host& add_process(host& with, std::string name = {});
     /// Throws errc::unknown_peer if there is none.
     host& at(host_index index);
-    /// The host with that address, whatever the port; throws errc::unknown_peer if there is none.
+    /// The process that has bound that port, or else the first with that address; throws errc::unknown_peer if there is none.
     host& at(const endpoint& address);
 
     /// That it was made with.
@@ -62,6 +65,9 @@ public:
     /// destroying them is their owner's business), sockets vanish, and the other ends of its connections see a reset
     /// after a network delay if a path is open. What it has sent before still arrives. A second kill does nothing.
     void kill(host& h);
+    /// Kills all processes on the machine of `h`, and isolates it: as in a power cut, no other machine gets a reset or a refusal.
+    /// Returns the rule, which can be lifted before a restart.
+    network::rule_id lose_machine(host& h);
     /// A fresh process on the same address: no socket, no timer, other random numbers. Precondition: killed before.
     void restart(host& h);
     /// As SIGSTOP and, after `span`, SIGCONT: its events wait and then run in order. Its kernel goes on: connections are

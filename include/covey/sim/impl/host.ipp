@@ -92,7 +92,7 @@ private:
     void knock() {
         if (over()) return;
         simulation& sim = m_from.m_sim;
-        if (const auto delay = sim.net().segment(m_from.index(), m_target->index(), 0, sim.now())) {
+        if (const auto delay = sim.net().segment(m_from.machine(), m_target->machine(), 0, sim.now())) {
             later(*delay, no_host, [](connecting& c) { c.arrive(); });
         } else {
             knock_again();
@@ -107,12 +107,13 @@ private:
     void arrive() {
         if (over()) return;
         simulation& sim = m_from.m_sim;
-        const duration back = sim.net().delay(m_target->index(), m_from.index());
-        const network::admission firewall = sim.net().connection(m_from.index(), m_target->index());
+        const duration back = sim.net().delay(m_target->machine(), m_from.machine());
+        const network::admission firewall = sim.net().connection(m_from.machine(), m_target->machine());
         if (firewall == network::admission::dropped) return knock_again();
+        if (host* const owner = m_target->stream_owner(m_to.port)) m_target = owner;
         const auto found = m_target->m_listeners.find(m_to.port);
         if (firewall == network::admission::refused || found == m_target->m_listeners.end()) {
-            if (sim.net().blocked(m_target->index(), m_from.index())) {
+            if (sim.net().blocked(m_target->machine(), m_from.machine())) {
                 knock_again();
                 return;
             }
@@ -187,7 +188,7 @@ COVEY_SIM_INLINE host::host(simulation& sim, host_index index, std::string name)
 COVEY_SIM_INLINE host::~host() = default;
 
 COVEY_SIM_INLINE endpoint host::address(std::uint16_t port) const noexcept {
-    const std::uint32_t number = m_index + 1;
+    const std::uint32_t number = machine() + 1;
     return endpoint::v4(10, static_cast<std::uint8_t>(number >> 16), static_cast<std::uint8_t>(number >> 8),
                         static_cast<std::uint8_t>(number), port);
 }
@@ -273,6 +274,18 @@ COVEY_SIM_INLINE bool host::is_here(const endpoint& e) const noexcept {
     return e.is_loopback() || e.is_unspecified() || e.address == address().address;
 }
 
+COVEY_SIM_INLINE host* host::datagram_owner(std::uint16_t port) const noexcept {
+    host* each = m_machine;
+    while (each != nullptr && !each->m_datagrams.contains(port)) each = each->m_next_on_machine;
+    return each;
+}
+
+COVEY_SIM_INLINE host* host::stream_owner(std::uint16_t port) const noexcept {
+    host* each = m_machine;
+    while (each != nullptr && !each->m_listeners.contains(port)) each = each->m_next_on_machine;
+    return each;
+}
+
 COVEY_SIM_INLINE void host::require_on(const char* what) const {
     if (!m_on) throw error(errc::shut_down, std::string(what) + " on " + m_name + ", which is switched off; restart it first");
 }
@@ -290,8 +303,8 @@ COVEY_SIM_INLINE std::uint16_t host::pick_port(const endpoint& local, const char
     }
     constexpr std::uint16_t first = 49152;
     for (int i = 0; i <= 65535 - first; ++i) {
-        const std::uint16_t port = m_next_port;
-        m_next_port = port == 65535 ? first : static_cast<std::uint16_t>(port + 1);
+        const std::uint16_t port = m_machine->m_next_port;
+        m_machine->m_next_port = port == 65535 ? first : static_cast<std::uint16_t>(port + 1);
         if (taken == nullptr || !(this->*taken)(port)) return port;
     }
     throw error(errc::address_in_use, "no port is free on " + m_name + " for " + what);
@@ -338,9 +351,10 @@ COVEY_SIM_INLINE void host::log(log_level level, std::string_view line) noexcept
 COVEY_SIM_INLINE void host::send(std::uint16_t from_port, const endpoint& to, bytes_view bytes) {
     constexpr std::size_t datagram_bytes_max = 65507;
     host* target = is_here(to) ? this : m_sim.find(to);
+    if (host* const owner = target != nullptr ? target->datagram_owner(to.port) : nullptr) target = owner;
     network::fate fate;
     if (target != nullptr && bytes.size() <= datagram_bytes_max) {
-        fate = m_sim.net().datagram(m_index, target->index(), bytes.size(), m_sim.now());
+        fate = m_sim.net().datagram(machine(), target->machine(), bytes.size(), m_sim.now());
     }
     if (fate.copies == 0) m_sim.m_trace.add(m_sim.now(), m_index, trace_kind::datagram_lost, bytes.size());
     for (unsigned i = 0; i < fate.copies; ++i) {

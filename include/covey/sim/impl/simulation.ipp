@@ -27,13 +27,23 @@ COVEY_SIM_INLINE host& simulation::add_host(std::string name) {
     return *m_hosts.back();
 }
 
+COVEY_SIM_INLINE host& simulation::add_process(host& with, std::string name) {
+    host& added = add_host(std::move(name));
+    added.m_machine = with.m_machine;
+    added.m_next_on_machine = std::exchange(with.m_machine->m_next_on_machine, &added);
+    return added;
+}
+
 COVEY_SIM_INLINE host& simulation::at(host_index index) {
     if (index < m_hosts.size()) return *m_hosts[index];
     throw error(errc::unknown_peer, "host " + std::to_string(index) + " of a simulation of " + std::to_string(m_hosts.size()));
 }
 
 COVEY_SIM_INLINE host& simulation::at(const endpoint& address) {
-    if (host* h = find(address)) return *h;
+    if (host* const first = find(address)) {
+        host* const owner = first->stream_owner(address.port);
+        return owner != nullptr ? *owner : *first;
+    }
     throw error(errc::unknown_peer, "no simulated host has the address " + to_string(address));
 }
 
@@ -41,7 +51,8 @@ COVEY_SIM_INLINE host* simulation::find(const endpoint& address) noexcept {
     if (!address.is_v4() || address.address[12] != 10) return nullptr;
     const std::uint32_t number =
         (std::uint32_t{address.address[13]} << 16) | (std::uint32_t{address.address[14]} << 8) | address.address[15];
-    return number == 0 || number > m_hosts.size() ? nullptr : m_hosts[number - 1].get();
+    host* const found = number == 0 || number > m_hosts.size() ? nullptr : m_hosts[number - 1].get();
+    return found != nullptr && found->m_machine == found ? found : nullptr;
 }
 
 COVEY_SIM_INLINE event_queue::ticket simulation::schedule(time_point when, event what) {
@@ -151,6 +162,12 @@ COVEY_SIM_INLINE void simulation::kill(host& h) {
     if (!h.on()) return;
     m_trace.add(m_now, h.index(), trace_kind::host_killed);
     h.switch_off();
+}
+
+COVEY_SIM_INLINE network::rule_id simulation::lose_machine(host& h) {
+    const network::rule_id silence = m_network.isolate(h.machine());
+    for (host* each = h.m_machine; each != nullptr; each = each->m_next_on_machine) kill(*each);
+    return silence;
 }
 
 COVEY_SIM_INLINE void simulation::restart(host& h) {

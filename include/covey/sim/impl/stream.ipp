@@ -75,7 +75,7 @@ COVEY_SIM_INLINE void stream_pair::flush(unsigned s) {
     end& from = m_ends[s];
     end& to = m_ends[1 - s];
     if (from.retrying || from.gone || (from.outbox.empty() && !from.close_waiting && !from.probing)) return;
-    const std::optional<duration> delay = m_sim.net().segment(from.owner->index(), to.owner->index(), from.outbox.size(), m_sim.now());
+    const std::optional<duration> delay = m_sim.net().segment(from.owner->machine(), to.owner->machine(), from.outbox.size(), m_sim.now());
     if (!delay) {
         wait_for_path(s);
         return;
@@ -83,7 +83,7 @@ COVEY_SIM_INLINE void stream_pair::flush(unsigned s) {
     from.path_cut = from.probing = false;
     if (to.gone) {
         from.outbox.clear();
-        on_host(s, *delay + m_sim.net().delay(to.owner->index(), from.owner->index()), &stream_pair::reset_by_other);
+        on_host(s, *delay + m_sim.net().delay(to.owner->machine(), from.owner->machine()), &stream_pair::reset_by_other);
         return;
     }
     if (from.outbox.empty() && !from.close_waiting) return;
@@ -173,7 +173,7 @@ COVEY_SIM_INLINE void stream_pair::consumed(unsigned s, std::size_t n) {
     writer.acknowledged += n;
     if (writer.acknowledging) return;
     writer.acknowledging = true;
-    on_host(1 - s, m_sim.net().delay(m_ends[s].owner->index(), writer.owner->index()), &stream_pair::acknowledge);
+    on_host(1 - s, m_sim.net().delay(m_ends[s].owner->machine(), writer.owner->machine()), &stream_pair::acknowledge);
 }
 
 COVEY_SIM_INLINE void stream_pair::acknowledge(unsigned s) {
@@ -234,7 +234,7 @@ COVEY_SIM_INLINE std::shared_ptr<stream_handler> stream_pair::power_off(unsigned
     e.outbox.clear();
     std::shared_ptr<stream_handler> handler = std::move(e.handler);
     if (other.gone || other.told) return handler;
-    const std::optional<duration> delay = m_sim.net().segment(e.owner->index(), other.owner->index(), 0, m_sim.now());
+    const std::optional<duration> delay = m_sim.net().segment(e.owner->machine(), other.owner->machine(), 0, m_sim.now());
     if (delay) {
         segment reset;
         reset.why = std::make_error_code(std::errc::connection_reset);
