@@ -77,7 +77,8 @@ public:
     /// Completes when a seed has answered, or at once when there are none. Throws errc::auth_failed or errc::wrong_cluster as
     /// soon as a seed refuses this peer for that, errc::unreachable when none has answered after `limit`.
     task<void> wait_until_joined(duration limit);
-    /// Completes when `members()` has n of them. Throws errc::timed_out after `limit`, saying how many there were.
+    /// Completes when `members()` has n of them, and these know each other. Throws errc::timed_out after `limit`, saying how many there
+    /// were. A member that does not confirm what it knows adds up to five seconds.
     task<void> wait_for_members(std::size_t n, duration limit);
     /// The peer in the role of the main one, of this program, that was seen last: none yet, there, or gone.
     std::optional<peer_id> main_peer() const;

@@ -9,6 +9,7 @@
 #include <covey/core/detail/pause_file.hpp>
 #include <covey/core/metrics.hpp>
 #include <covey/impl/demand_metrics.hpp>
+#include <covey/impl/first_members.hpp>
 #include <covey/impl/peer_state.hpp>
 #include <covey/mesh/detail/change_list.hpp>
 #include <covey/mesh/detail/key_service.hpp>
@@ -147,6 +148,7 @@ COVEY_INLINE task<void> peer::wait_for_members(std::size_t n, duration limit) {
         throw error(errc::timed_out, detail::concat({members().size(), " of ", n, " members had joined after ",
                                                      std::chrono::duration_cast<std::chrono::milliseconds>(limit).count(), " ms"}));
     }
+    co_await detail::share_first_members(this);
 }
 
 COVEY_INLINE call_statistics peer::call_statistics() const { return m_state->calls->records().counters.read(); }

@@ -183,6 +183,7 @@ struct peer::state final : net::link_events {
             const auto leads_to_seed = [](const auto& link) { return link->initiated_by_us() && link->is_for_membership(); };
             return !membership->has_joined() && std::ranges::any_of(links->links(), leads_to_seed);
         };
+        calls->services().get<detail::pending_join>()->compare_members = [this](const endpoint& other) { membership->compare_with(other); };
         work = &calls->part<place::placement>();
         if (certificate) admitted = calls->services().get<detail::certificate_rules>();
         detail::rdma_service::of(*calls).setup = std::move(rdma);

@@ -4,6 +4,7 @@
 #include <covey/core/detail/pause_file.hpp>
 #include <covey/core/detail/setting_text.hpp>
 #include <covey/impl/crash_monitor.hpp>
+#include <covey/impl/first_members.hpp>
 #include <covey/impl/gpu_processes.hpp>
 #include <covey/impl/job_end.hpp>
 #include <covey/impl/scaling_agent.hpp>
@@ -323,6 +324,7 @@ inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_ta
         self.env().log(log_level::warning, detail::concat({"starting with fewer peers than asked for: ", self.members().size(),
                                                            " members (including GPU processes) joined within 30 s"}));
     }
+    co_await share_first_members(&self);
     task_context context = co_await get_context();
     running_calls::entry running;
     running.begin(service_of<call_service>(self).records().running, nullptr, context, {self.id()});

@@ -61,6 +61,8 @@ public:
     void join(std::span<const std::string> seeds);
     void join(std::span<const endpoint> seeds);
     /// @}
+    /// See machine::compare_with.
+    void compare_with(const endpoint& other);
     /// Why names of seeds could not be looked up the last time; empty: all were found.
     std::string seed_faults() const;
     /// Says goodbye; `done` is called once, when it is said or config::leave_linger is over, unless `close` comes first.

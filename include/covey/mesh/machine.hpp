@@ -100,6 +100,10 @@ public:
     void set_seeds(std::span<const endpoint> seeds, seeds_known known);
     /// How often seeds were asked, or would have been had any been known: a reason to look them up again.
     std::uint64_t seed_rounds() const noexcept { return m_seed_rounds; }
+    /// Compares the table with that of the member at this address now, instead of waiting for gossip.
+    void compare_with(const endpoint& other) {
+        if (m_started && !m_leaving) open_exchange(other);
+    }
     /// Says goodbye; `has_left()` turns true within config::leave_linger.
     void leave(time_point now);
     /// What this peer says about itself from now on. The addresses stay. Throws errc::bad_argument as the constructor does.

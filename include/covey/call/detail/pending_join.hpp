@@ -17,6 +17,8 @@ class pending_join {
 public:
     /// Returns whether the peer has reached a seed and has no answer yet. Set before the peer serves calls.
     unique_function<bool()> awaits_answer;
+    /// Starts to compare the member table with that of the peer at this address. Set likewise.
+    unique_function<void(const endpoint&)> compare_members;
 
     /// Waits for the answer. All waits of a peer end `timeout` after the first began, because the seed may hang.
     static task<void> wait() {

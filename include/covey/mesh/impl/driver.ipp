@@ -417,6 +417,10 @@ COVEY_INLINE void driver::join(std::span<const endpoint> seeds) {
 
 COVEY_INLINE void driver::join(std::span<const std::string> seeds) { m_core->join(seed_list(seeds)); }
 
+COVEY_INLINE void driver::compare_with(const endpoint& other) {
+    m_core->act([&](machine& m, time_point) { m.compare_with(other); });
+}
+
 COVEY_INLINE std::string driver::seed_faults() const { return m_core->seed_faults(); }
 
 COVEY_INLINE void driver::leave(unique_function<void()> done) { m_core->leave(std::move(done)); }
