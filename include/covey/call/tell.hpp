@@ -27,8 +27,8 @@ struct told_call {
 /// f is as for `remote`. Throws, and then f does not run: errc::unreachable, unknown_peer, build_mismatch, message_too_large, overloaded,
 /// bad_argument (an argument cannot be encoded), timed_out (no room within the deadline), and `stopped`. Where the deadline, the stop or
 /// the end of the link (link_lost, peer_lost) comes at the very moment of sending, f may run nevertheless. Once it has returned, f runs
-/// unless the link is lost on the way or the other side cannot run it, which it logs; asking the teller to stop does not stop f, but the
-/// end of the link does, unless it was told `at_most_once`. The deadline is also f's, for the calls that it makes. To go on at once:
+/// unless the link is lost on the way or the other side cannot run it, which it logs; f is not stopped when the teller is
+/// cancelled, leaves or dies. The deadline is also f's, for the calls that it makes. To go on at once:
 /// `scope.spawn(tell(...))`.
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>

@@ -52,6 +52,8 @@ inline constexpr std::uint8_t call_of_job = 2;
 inline constexpr std::uint8_t call_nested = 4;
 /// The same: the time left does not fit into `deadline_us` (71 minutes), and follows that id in nanoseconds (8 bytes).
 inline constexpr std::uint8_t call_long_deadline = 8;
+/// The same: it is answered, but outlives its link as a one-way call does. Sent only between peers of the same program.
+inline constexpr std::uint8_t call_outlives_link = 16;
 
 /// Among the `further` flags of a call, a reply or an item: the message limit applies instead of the body limit, and `reserved` holds
 /// bits 32 to 39 of the size. Sent only to a peer whose hello has a message limit.
@@ -99,9 +101,8 @@ inline bool carries_values(frame_kind kind) noexcept {
 
 /// Why a header cannot be right, or nullptr. Checked before a single byte of the body is waited for.
 inline const char* fault(const frame_header& h, std::uint32_t body_bytes_max) noexcept {
-    if (h.reserved != 0 ||
-        (h.further & ~(h.kind == frame_kind::call ? call_was_offered | call_of_job | call_nested | call_long_deadline : 0)) != 0)
-        return "reserved bits are set";
+    constexpr int call_flags = call_was_offered | call_of_job | call_nested | call_long_deadline | call_outlives_link;
+    if (h.reserved != 0 || (h.further & ~(h.kind == frame_kind::call ? call_flags : 0)) != 0) return "reserved bits are set";
     if (h.kind < frame_kind::hello || h.kind > frame_kind::part) return "unknown kind of frame";
     if (h.size > body_bytes_max) return "body over the limit";
     return nullptr;

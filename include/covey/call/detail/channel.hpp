@@ -61,7 +61,7 @@ public:
     /// Those of a stream that is an argument: items from a caller, credit from a function's peer.
     void on_argument_item(const wire::frame_header& h, bytes_view body);
     void on_argument_credit(const wire::frame_header& h, detail::stream_credit credit);
-    /// Fails all calls of ours with `why` (calls not yet sent: errc::unreachable) and asks all of theirs to stop.
+    /// Fails all calls of ours with `why` (calls not yet sent: errc::unreachable) and asks theirs to stop, except one-way calls.
     void close(errc why, const std::string& text);
 
     /// Calls that can be sent at once.

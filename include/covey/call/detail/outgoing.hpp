@@ -118,6 +118,8 @@ protected:
     const std::shared_ptr<call_channel>& channel() const noexcept { return m_channel; }
 
     const function_entry& function() const noexcept { return m_function; }
+    /// See start_gate::outlives_link.
+    void outlive_link() noexcept { m_outlives_link = true; }
 
 private:
     friend class call_channel;
@@ -145,6 +147,7 @@ private:
     const detail::quantities* const m_needs;
     const bool m_was_offered;
     const bool m_is_told;
+    bool m_outlives_link = false;
     std::shared_ptr<call_channel> m_channel;
     std::coroutine_handle<> m_waiter;
     const task_context* m_context = nullptr;

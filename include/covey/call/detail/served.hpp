@@ -165,7 +165,9 @@ public:
     /// For who has taken it out of the table, and does not touch it afterwards.
     void stop() noexcept;
     /// The same when its link is lost: a call that must not run twice goes on, for its caller may come back for the answer.
+    /// One that outlives its link runs until it ends or this peer stops.
     void lose() noexcept;
+    bool outlives_link() const noexcept { return m_outlives_link; }
     /// True: nobody else holds it.
     bool let_go() noexcept {
         return m_holders.load(std::memory_order_acquire) == 1 || m_holders.fetch_sub(1, std::memory_order_acq_rel) == 1;
@@ -174,6 +176,13 @@ public:
 private:
     enum class stage : unsigned char { decoding, running, answering };
 
+    struct stop_forwarder {
+        stop_source* to;
+        void operator()() const noexcept { to->request_stop(); }
+    };
+
+    /// Makes the call stop with this peer instead of its link. Returns false if too many calls do that already.
+    bool detach() noexcept;
     void begin_urgent(std::coroutine_handle<> self);
     /// On the thread that it runs on.
     void has_begun(const detail::schedule_awaiter& after);
@@ -190,6 +199,7 @@ private:
     const std::uint32_t m_slot;
     const std::uint32_t m_generation;
     const bool m_is_told;
+    const bool m_outlives_link;
     bool m_was_offered = false;
     const covey::priority m_priority;
     bytes_view m_arguments;
@@ -202,6 +212,7 @@ private:
     enum : unsigned { has_argument = 1, is_stopped = 2 };
     std::atomic<unsigned> m_argument_state{0};  // who stops the call looks at m_argument only once it is there
     stop_source m_stop;
+    std::unique_ptr<stop_callback<stop_forwarder>> m_on_peer_stop;  // set once it is detached
     task_context m_task;
     trace_context m_trace;            // within the caller's span; none: the call is not traced
     std::uint64_t m_parent_span = 0;  // the caller's

@@ -16,6 +16,9 @@ public:
     /// Called when the call is in a link's buffer, also for calls with a target. Must not block.
     virtual void on_sent() noexcept {}
 
+    /// The call carries a message that its sender has accepted, so the end of the link must not stop it.
+    bool outlives_link = false;
+
 protected:
     ~start_gate() = default;
 };

@@ -21,10 +21,10 @@ public:
 
     /// `teller` told this peer to run `function`, which failed. `type`: of the exception; empty: it was none of the function's.
     void add(environment& env, std::string_view teller, std::string_view function, std::string_view type, std::string_view text) noexcept;
-
-private:
+    /// Logs another warning under the same limit.
     void add_line(environment& env, std::string_view line) noexcept;
 
+private:
     std::mutex m_mutex;
     time_point m_next{};
     std::uint64_t m_left_out = 0;

@@ -144,7 +144,7 @@ COVEY_INLINE bool call_channel::claim(outgoing_call& call) {
         if (before == outgoing_call::phase::sending) return true;
     }
     take_back(call);
-    send_cancel(index, generation);
+    if (!call.m_outlives_link) send_cancel(index, generation);
     return true;
 }
 
@@ -235,6 +235,7 @@ COVEY_INLINE bool call_channel::send(outgoing_call& call, std::uint32_t index, s
     if (call.m_is_told) h.flags |= wire::call_told;
     if (call.m_needs != nullptr) h.flags |= wire::call_takes;
     if (call.m_was_offered) h.further |= wire::call_was_offered;
+    if (call.m_outlives_link && m_same_table) h.further |= wire::call_outlives_link;
     const std::uint64_t job = call.m_context->job;
     if (m_same_table && job != m_self.value && job != 0) h.further |= wire::call_of_job;
     const std::uint64_t holder = m_same_table && !call.m_is_told ? call.m_context->ancestry.holder() : 0;
@@ -285,7 +286,7 @@ COVEY_INLINE void call_channel::sent(outgoing_call& call, std::uint32_t index, s
         if (m_closed || !s.taken || s.generation != generation || s.call != nullptr) return;
     }
     take_back(call);
-    send_cancel(index, generation);
+    if (!call.m_outlives_link) send_cancel(index, generation);
 }
 
 COVEY_INLINE void call_channel::not_sent(outgoing_call& call, std::uint32_t index, std::uint32_t generation,
@@ -398,8 +399,8 @@ COVEY_INLINE void call_channel::close(errc why, const std::string& text) {
     }
     // Without the mutex: what is stopped may be waiting for a call of this very channel.
     const bool may_come_again = why != errc::peer_lost && why != errc::shut_down;
-    m_serving.take_all([may_come_again](served_call& call) {
-        if (may_come_again) {
+    m_serving.take_all([may_come_again, why](served_call& call) {
+        if (may_come_again || (call.outlives_link() && why != errc::shut_down)) {
             call.lose();
         } else {
             call.stop();

@@ -130,11 +130,12 @@ COVEY_INLINE served_call::served_call(call_channel& channel, const wire::frame_h
       m_slot(h.slot),
       m_generation(h.generation),
       m_is_told((h.flags & wire::call_told) != 0),
+      m_outlives_link(m_is_told || (h.further & wire::call_outlives_link) != 0),
       m_priority(detail::priority_of(h)),
       m_arguments(arguments),
       m_once(once.entry),
       m_is_first(once.is_first),
-      m_stop(once.is_first ? once.entry->stop.get_token() : stop_token{}),
+      m_stop(once.is_first && !m_is_told ? once.entry->stop.get_token() : stop_token{}),
       m_task(context),
       m_context(channel.link().peer(), channel.m_self, m_task, channel.link().remote_role()),
       m_function(function),
@@ -152,6 +153,10 @@ COVEY_INLINE served_call::served_call(call_channel& channel, const wire::frame_h
 COVEY_INLINE served_call::~served_call() {
     if (m_held != 0) m_channel->m_held.fetch_sub(m_held, std::memory_order_relaxed);
     detail::call_records& records = *m_channel->m_records;
+    if (m_on_peer_stop != nullptr) [[unlikely]] {
+        m_on_peer_stop.reset();  // while the peer still waits for this call
+        --records.detached_tells;
+    }
     const bool is_kept = records.keeps(m_trace) && !m_is_returned;
     const time_point end = m_times != 0 || is_kept ? m_channel->m_env.now() : m_begun;
     if (!m_is_returned) records.counters.served(m_function, {m_how, end - m_begun, m_times, m_bytes_out, m_bytes_in});
@@ -290,8 +295,19 @@ COVEY_INLINE void served_call::release() noexcept {
 }
 
 COVEY_INLINE void served_call::lose() noexcept {
-    if (m_once == nullptr || !m_is_first) return stop();
+    const bool goes_on = m_outlives_link ? detach() : m_once != nullptr && m_is_first;
+    if (!goes_on) return stop();
     release();
+}
+
+COVEY_INLINE bool served_call::detach() noexcept {
+    detail::call_records& records = *m_channel->m_records;
+    if (++records.detached_tells <= detail::process_limits::queued_calls_max.get())
+        m_on_peer_stop.reset(new (std::nothrow) stop_callback<stop_forwarder>(m_channel->m_context.stop, stop_forwarder{&m_stop}));
+    if (m_on_peer_stop != nullptr) return true;
+    --records.detached_tells;
+    m_channel->told_failed("a function", {}, "too many one-way calls of closed links are unfinished; raise queued_calls_max");
+    return false;
 }
 
 COVEY_INLINE void served_call::reply_once(const wire::frame_header& h, bytes_view body) {

@@ -6,6 +6,7 @@
 #include <covey/call/detail/service_state.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 
 #include <algorithm>
@@ -279,6 +280,20 @@ COVEY_INLINE void call_service::told_room::give_back() noexcept {
 COVEY_INLINE task<void> call_service::hand_over() {
     m_state->records->leaves.store(true, std::memory_order_relaxed);
     co_await m_services.drain();
+    // Last, because the hooks run on_stop. A message to a named actor is repeated by its sender until it is answered.
+    const std::atomic<std::uint64_t>& unanswered = records().unanswered_tells;
+    const time_point leave_by = records().leave_by.load(std::memory_order_relaxed) - std::chrono::milliseconds(50);
+    const time_point end = std::min(after(m_env.now(), hand_over_limit), leave_by);
+    try {
+        while (unanswered != 0 && m_env.now() < end && !is_closed()) co_await schedule_after(std::chrono::milliseconds(5));
+    } catch (const stopped&) {
+        co_return;
+    }
+    if (const std::uint64_t count = unanswered; count != 0 && !is_closed()) {
+        m_env.log(log_level::warning,
+                  detail::concat({"leaving the mesh with ", count, " unanswered one-way messages to named actors; those ",
+                                  "that have reached their actor's peer still run"}));
+    }
 }
 
 COVEY_INLINE void call_service::evict_calls(duration min_age) {
