@@ -31,6 +31,7 @@
 #include <covey/actor/impl/named_actor_life.ipp>
 #include <covey/actor/impl/named_handle.ipp>
 #include <covey/actor/impl/names.ipp>
+#include <covey/actor/impl/names_handoff.ipp>
 #include <covey/actor/impl/names_held.ipp>
 #include <covey/actor/impl/names_watch.ipp>
 #include <covey/actor/impl/pool_driver.ipp>
@@ -58,6 +59,7 @@
 #include <covey/call/impl/exception_table.ipp>
 #include <covey/call/impl/failed_input.ipp>
 #include <covey/call/impl/function_table.ipp>
+#include <covey/call/impl/host_spread.ipp>
 #include <covey/call/impl/item_queue.ipp>
 #include <covey/call/impl/left_out_peers.ipp>
 #include <covey/call/impl/link_room.ipp>
@@ -73,6 +75,7 @@
 #include <covey/call/impl/progress_callback.ipp>
 #include <covey/call/impl/range_call.ipp>
 #include <covey/call/impl/remote.ipp>
+#include <covey/call/impl/replica_report.ipp>
 #include <covey/call/impl/resource_ledger.ipp>
 #include <covey/call/impl/resource_request.ipp>
 #include <covey/call/impl/running_calls.ipp>
@@ -183,6 +186,7 @@
 #include <covey/object/impl/private_copy.ipp>
 #include <covey/object/impl/range.ipp>
 #include <covey/object/impl/recipe.ipp>
+#include <covey/object/impl/replicas.ipp>
 #include <covey/object/impl/residents.ipp>
 #include <covey/object/impl/segment.ipp>
 #include <covey/object/impl/spill.ipp>

@@ -115,6 +115,7 @@ public:
     friend std::strong_ordering operator<=>(const actor& a, const actor& b) noexcept {
         if (const auto here = std::compare_three_way{}(a.m_handle.local.get(), b.m_handle.local.get()); here != 0) return here;
         if (const auto name = a.name() <=> b.name(); name != 0) return name;
+        if (a.name_id() != 0 && b.name_id() != 0) return a.name_id() <=> b.name_id();
         return a.there() <=> b.there();
     }
 
@@ -154,6 +155,7 @@ private:
         return detail::read_in_background(std::move(items), m_handle.local != nullptr || m_handle.named != nullptr);
     }
 
+    std::uint64_t name_id() const noexcept { return m_handle.named != nullptr ? detail::id_of(*m_handle.named) : 0; }
     detail::object_id there() const noexcept { return m_handle.remote != nullptr ? detail::id_of(*m_handle.remote) : detail::object_id{}; }
 
     detail::actor_handle m_handle;

@@ -57,6 +57,8 @@ struct actor_options {
     /// `static constexpr bool refuses_when_full = true` has nobody wait: callers count, and who is one too many gets errc::overloaded; so he does who tells it on its own
     /// peer, and what others tell it then is logged there. With a name callers try again until their deadline, as after other errors of `retry_on`.
     std::uint32_t mailbox = 1000;
+    /// Logs a warning if the job has too few hosts to give each of the `replicas` its own. `covey_under_replicated` counts it either way.
+    bool warns_of_few_hosts = true;
 };
 static_assert(std::is_trivially_destructible_v<actor_options>);  // as call_options
 

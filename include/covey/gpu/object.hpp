@@ -17,7 +17,7 @@ template <class T>
     requires detail::object_form<std::vector<T>>::is_range
 task<object<std::vector<T>>> put(gpu::buffer<T> value, put_options options = {}) {
     std::shared_ptr<detail::object_state> made = co_await gpu::detail::put_on_device(std::move(value).to_bytes());
-    if (options.replicas != 0) co_await detail::replicate(made, options.replicas);
+    if (options.replicas != 0) co_await detail::replicate(made, options.replicas, options.warns_of_few_hosts);
     co_return object<std::vector<T>>(std::move(made));
 }
 

@@ -93,8 +93,10 @@ private:
 /// How a value is put: `put(v, {.replicas = 1})`.
 struct put_options {
     /// Other peers, at most 3, that have a copy before `put` ends, on other machines where there are some: the value is there as long as one of
-    /// them or this peer is.
+    /// them or this peer is. A copy that is lost is replaced.
     unsigned replicas = 0;
+    /// Logs a warning if the job has too few hosts to give each copy its own. `covey_under_replicated` counts it either way.
+    bool warns_of_few_hosts = true;
 };
 
 namespace detail {
@@ -112,7 +114,7 @@ task<object<T>> put_value(Kept kept, put_options options) {
     } else {
         made = co_await put_bytes(object_form<T>::bytes(kept));
     }
-    if (options.replicas != 0) co_await replicate(made, options.replicas);
+    if (options.replicas != 0) co_await replicate(made, options.replicas, options.warns_of_few_hosts);
     co_return object<T>(std::move(made));
 }
 
@@ -143,7 +145,7 @@ template <class T>
 task<object<std::vector<T>>> put(buffer<T> value, put_options options = {}) {
     const std::size_t bytes = value.size() * sizeof(T);
     std::shared_ptr<detail::object_state> made = co_await detail::put_memory(std::move(value).release(), bytes);
-    if (options.replicas != 0) co_await detail::replicate(made, options.replicas);
+    if (options.replicas != 0) co_await detail::replicate(made, options.replicas, options.warns_of_few_hosts);
     co_return object<std::vector<T>>(std::move(made));
 }
 

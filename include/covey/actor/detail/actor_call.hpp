@@ -41,8 +41,8 @@ public:
     actor_call() noexcept;
     /// To be sent to the peer of that actor.
     actor_call(const numbered_actor& to);
-    /// To be sent to the peer that holds the name.
-    actor_call(const std::string& name, delivery_number number, std::vector<turn_mark> before);
+    /// To be sent to the peer that holds the name. `id`: see actor_identity.
+    actor_call(const std::string& name, std::uint64_t id, delivery_number number, std::vector<turn_mark> before);
     actor_call(actor_call&& other) noexcept;
     actor_call& operator=(actor_call&& other) noexcept;
     ~actor_call();
@@ -87,6 +87,7 @@ private:
     task<method_outcome> deliver_here(peer_id caller, const std::type_info* type, method_kind kind, const named_method& method);
 
     std::uint64_t m_number = 0;  // 0: the actor has a name
+    std::uint64_t m_id = 0;      // of the handle, if it has a name
     std::unique_ptr<call_extra> m_extra;
     std::shared_ptr<actor_state> m_actor;
     std::shared_ptr<actor_place> m_place;
@@ -117,6 +118,7 @@ struct covey::wire::layout<covey::detail::actor_call> {
         const std::uint64_t links_lost = covey::detail::actor_call::links_lost();
         out(c.m_number, 2 * links_lost + (c.m_extra != nullptr ? 1 : 0));
         if (c.m_extra != nullptr) out(*c.m_extra);
+        if (c.is_named()) out(c.m_id);  // not in `parts`: other builds call only unnamed actors, and must keep doing so
     }
     template <class In>
     static void load(In& in, covey::detail::actor_call& c) {
@@ -126,6 +128,7 @@ struct covey::wire::layout<covey::detail::actor_call> {
             c.m_extra = std::make_unique<covey::detail::call_extra>();
             in(*c.m_extra);
         }
+        if (c.is_named()) in(c.m_id);
         c.arrive(static_cast<std::uint32_t>(rest / 2));
     }
 };

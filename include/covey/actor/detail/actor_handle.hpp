@@ -33,10 +33,10 @@ struct actor_handle {
     std::shared_ptr<named_handle> named;
 };
 
-/// The wire format: the name, and if that is empty, an object handle. @{
+/// The wire format: the name with the id, and if that is empty, an object handle. @{
 template <class Out>
 void save_actor(Out& out, const actor_handle& actor) {
-    out(actor.named != nullptr ? name_of(*actor.named) : std::string());
+    out(actor.named != nullptr ? write_named(*actor.named) : std::string());
     if (actor.named == nullptr) wire::layout<any_object>::save(out, {actor.as_object()});
 }
 template <class In>

@@ -27,11 +27,13 @@ task<std::vector<std::pair<std::uint32_t, name_answer>>> confirm_names(std::vect
 
 // Of the holder, or who is to be it.
 
-task<void> hold_name(context& ctx, std::string name, actor_plan plan);
+/// Returns the id for handles; see actor_identity.
+task<std::uint64_t> hold_name(context& ctx, std::string name, actor_plan plan);
 /// For a keeper, on a peer that has what the actor takes.
 task<void> take_over_name(context& ctx, name_record last, std::uint64_t term);
-/// Stops the actor. Returns false if it is not here, or has ended here in order to continue elsewhere.
-task<bool> end_held(std::string name);
+/// Stops the actor, unless it is another than the one with this `id`. Returns false if the name is not here, or its actor has ended here in
+/// order to continue elsewhere.
+task<bool> end_held(std::string name, std::uint64_t id);
 /// Gives those that are not there.
 task<std::vector<std::string>> need_names(std::vector<std::string> all);
 

@@ -27,9 +27,11 @@ struct name_answer {
         failed   ///< it may not begin anew any more
     };
     state is = state::unknown;
-    tenure held;             ///< the last one that is known
-    bool is_settled = true;  ///< false: the members have just changed, so others may know more
-    std::string why;         ///< it has ended
+    tenure held;                ///< the last one that is known
+    bool is_settled = true;     ///< false: the members have just changed, so others may know more
+    std::string why;            ///< it has ended
+    actor_identity identity{};  ///< of the actor that has this tenure, unless it was stopped
+    bool is_leaving = false;    ///< the keeper, which therefore needs a replacement
 
     bool has_ended() const noexcept { return is >= state::over; }
 };
@@ -75,8 +77,9 @@ public:
     /// Sets whether this peer sees most of the mesh. If not, a missing holder may well be healthy, and is not given up for good.
     void set_majority(bool has_majority) noexcept { m_has_majority = has_majority; }
     /// These are the members from now on, and those of them that may keep names.
-    void see(std::vector<peer_id> members, std::vector<peer_id> keepers, time_point now);
-    void see(const std::vector<peer_id>& members, time_point now) { see(members, members, now); }
+    void see(std::vector<peer_id> members, std::vector<located_peer> keepers, time_point now);
+    /// The same if all keep names, each on its own host.
+    void see(const std::vector<peer_id>& members, time_point now);
 
     /// Its holder says what is newest. `held` by him: this peer has it. `wanted` by another, who has not begun: he has to hold it by a later term if he
     /// wants to keep it. Anything else: he has lost it. Throws errc::overloaded.
@@ -107,6 +110,8 @@ public:
     void forget(const std::string& name, const tenure& held);
     /// Forgets what is over.
     void forget(time_point now);
+    /// Visits the records of the actors that have not ended.
+    void for_each(function_ref<void(const name_record&)> visit) const;
     std::size_t size() const noexcept { return m_all.size() + m_absent.size(); }
 
 private:
@@ -144,8 +149,8 @@ private:
     static bool is_claimed(const entry& e, time_point now) noexcept { return e.claimed > e.record.held && after(e.seen, wanted_for) > now; }
     bool is_due(entry& e, peer_id self, time_point now);
 
-    std::vector<peer_id> m_members;   // in ascending order
-    std::vector<peer_id> m_may_keep;  // the same
+    std::vector<peer_id> m_members;        // in ascending order
+    std::vector<located_peer> m_may_keep;  // the same
     time_point m_changed{};
     bool m_has_some_to_watch = false;  // whose holder may be gone
     bool m_has_majority = true;

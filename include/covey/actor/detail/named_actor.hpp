@@ -17,6 +17,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <span>
 #include <string>
 #include <utility>
 #include <vector>
@@ -80,7 +81,16 @@ public:
     /// For people; empty: it is about to begin.
     std::string type_name() const;
     /// From now on these keep the name, without this peer. `missed`: others who would perhaps, if they were seen. `may_run`: enough are; see split_policy.
-    void set_keepers(call_service& calls, const std::vector<peer_id>& all, std::size_t missed, bool may_run);
+    /// `host` is that of this peer.
+    void set_keepers(call_service& calls, std::span<const located_peer> all, std::uint64_t host, std::size_t missed, bool may_run);
+    /// Returns true if its keepers are on fewer other hosts than it has replicas.
+    bool lacks_hosts() const;
+    /// Waits until enough of its current keepers have the record. Throws errc::actor_lost.
+    task<void> wait_for_replicas();
+    /// Returns the peer to whose independently created instance it has lost the name, if it has.
+    peer_id rival() const;
+    /// Makes the handles of an instance that has lost the name lead here.
+    void adopt(call_service& calls, const actor_identity& other);
     /// What one of them says to a stamp of the record.
     void hear(call_service& calls, peer_id keeper, const name_stamp& told, const name_answer& said);
     /// It has run for a while, so a restart would be the first of a row.
@@ -91,7 +101,11 @@ private:
     struct copy {
         std::uint64_t version = 0;
         bool is_being_told = false;
+        std::uint64_t host = 0;
     };
+
+    /// With the mutex held: counts the hosts, other than this one, of the keepers that have at least this version.
+    std::size_t hosts_with(std::uint64_t version) const;
 
     /// With the mutex held. Throws errc::actor_lost.
     void check_held() const;
@@ -114,7 +128,7 @@ private:
     static task<void> tell(std::shared_ptr<named_actor> self, peer_id keeper);
     /// With the mutex held.
     void read(const name_answer& said, const tenure& told);
-    /// Until `wanted` keepers have this version, or all if there are fewer. An actor that pauses while the mesh is cut waits for those that are missed, too.
+    /// Until `wanted` keepers on as many other hosts have this version, or as many as there are. An actor that pauses while the mesh is cut waits for those that are missed, too.
     /// Throws errc::actor_lost once the actor is over here, unless `is_last` says that this version reports its end.
     task<void> spread(std::uint64_t version, std::size_t wanted, bool is_last = false);
     /// The same for what calls have changed until then.
@@ -152,6 +166,9 @@ private:
     std::shared_ptr<event> m_change;   // of anything; null: nobody waits for it
     /// Calls that wait for earlier ones, by sender and number. Any change wakes them too.
     std::map<std::pair<std::uint64_t, std::uint64_t>, std::shared_ptr<event>> m_early;
+    std::uint64_t m_host = 0;
+    std::uint64_t m_keepers_view = 0;  // the view in which a call last looked for more keepers
+    peer_id m_rival;
     std::size_t m_missed = 0;
     bool m_may_run = true;
     bool m_is_over = false;

@@ -25,6 +25,7 @@ class named_handle;
 // What handles need of it; see there.
 
 const std::string& name_of(const named_handle& to) noexcept;
+std::uint64_t id_of(const named_handle& to) noexcept;
 peer_id holder_of(const named_handle& to);
 semaphore& room_of(named_handle& to) noexcept;
 /// Runs it at this peer, which nobody awaits. Throws errc::shut_down.
@@ -94,6 +95,8 @@ public:
     /// The deadline of its options, for order_gate::wait_within before the first `next`.
     duration* time_limit() noexcept { return &m_options.deadline; }
     void is_answered() noexcept;
+    /// Throws errc::actor_lost if `e` says that the name belongs to a later actor than the handle's.
+    void throw_if_replaced(const error& e) const;
     /// For who handles `e`, by which an attempt has failed. Rethrows if there is to be no other.
     void failed(const error& e);
 
@@ -123,8 +126,10 @@ void run_told(const std::shared_ptr<named_handle>& to, task<T> call) {
     run_told(to, without_result(std::move(call)));
 }
 
+/// Returns the text that stands for a handle on the wire.
+std::string write_named(const named_handle& to);
 /// For the peer that this thread reads a message for, or runs a coroutine of. Throws errc::no_peer.
-std::shared_ptr<named_handle> read_named(const std::string& name);
+std::shared_ptr<named_handle> read_named(const std::string& text);
 
 }  // namespace covey::detail
 

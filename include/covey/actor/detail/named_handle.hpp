@@ -8,31 +8,55 @@
 #include <covey/task/task.hpp>
 
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <set>
 #include <string>
+#include <utility>
 
 namespace covey::detail {
 
+class named_handle;
 class names;
+
+/// What a peer's handles of one name share, also those of successive actors: the holder, and the order of the calls.
+struct name_route {
+    static constexpr std::size_t max_tells = 1000;
+
+    name_route(std::shared_ptr<names> of, std::string key, peer_id last_holder);
+
+    const std::shared_ptr<names> home;
+    const std::string name;
+    semaphore room{max_tells};
+    std::mutex mutex;  // guards the rest
+    peer_id holder;
+    std::uint64_t next;
+    std::set<std::uint64_t> open;
+    std::map<std::uint64_t, std::weak_ptr<named_handle>> handles;  // by id
+    std::pair<std::uint64_t, peer_id> last_found;                  // the id and the holder of a virtual actor
+};
 
 /// What all handles of it at a peer share. Thread-safe.
 class named_handle final : public std::enable_shared_from_this<named_handle> {
 public:
     /// So many calls that nobody waits for may be under way.
-    static constexpr std::size_t told_most = 1000;
+    static constexpr std::size_t told_most = name_route::max_tells;
     /// A name that nobody holds for so long is given up.
     static constexpr duration patience = std::chrono::seconds(30);
 
-    named_handle(std::shared_ptr<names> home, std::string name, peer_id holder);
+    named_handle(std::shared_ptr<name_route> route, std::uint64_t id) noexcept : m_route(std::move(route)), m_id(id) {}
     named_handle(const named_handle&) = delete;
     named_handle& operator=(const named_handle&) = delete;
     ~named_handle() = default;
+    /// Returns the route's handle for this id.
+    static std::shared_ptr<named_handle> share(const std::shared_ptr<name_route>& route, std::uint64_t id);
 
-    const std::shared_ptr<names>& home() const noexcept { return m_home; }
-    const std::string& name() const noexcept { return m_name; }
-    semaphore& room() noexcept { return m_room; }
+    const std::shared_ptr<names>& home() const noexcept { return m_route->home; }
+    const std::string& name() const noexcept { return m_route->name; }
+    /// See actor_identity.
+    std::uint64_t id() const noexcept { return m_id; }
+    semaphore& room() noexcept { return m_route->room; }
     /// As far as this peer knows; none: it does not.
     peer_id holder() const;
     /// The same, after asking if need be. Throws errc::actor_lost when it has ended, or nobody has held it for too long, and errc::timed_out.
@@ -47,15 +71,12 @@ public:
     /// Nobody wants its answer any more.
     void close(std::uint64_t number);
     delivery_number number_of(std::uint64_t number) const;
+    /// Notes which instance of a virtual actor is current, or none after a stop. Returns the previous one.
+    std::pair<std::uint64_t, peer_id> note_instance(std::uint64_t id, peer_id holder);
 
 private:
-    const std::shared_ptr<names> m_home;
-    const std::string m_name;
-    semaphore m_room{told_most};
-    mutable std::mutex m_mutex;
-    peer_id m_holder;
-    std::uint64_t m_next;
-    std::set<std::uint64_t> m_open;
+    const std::shared_ptr<name_route> m_route;
+    const std::uint64_t m_id;
 };
 
 }  // namespace covey::detail

@@ -5,6 +5,8 @@
 #include <covey/actor/detail/name_keeper.hpp>
 #include <covey/actor/detail/name_log.hpp>
 #include <covey/actor/detail/tenure.hpp>
+#include <covey/call/detail/replica_report.hpp>
+#include <covey/call/detail/told_log.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/environment.hpp>
 #include <covey/task/stream.hpp>
@@ -26,6 +28,7 @@ namespace covey::detail {
 
 class named_actor;
 class named_handle;
+struct name_route;
 
 /// Thread-safe. Handles may outlive the peer.
 class names final : public std::enable_shared_from_this<names> {
@@ -58,25 +61,31 @@ public:
                !m_call_numbers.compare_exchange_weak(known, number + 1, std::memory_order_acq_rel, std::memory_order_relaxed)) {}
     }
 
-    /// Count the one-way messages that this peer has sent to named actors, until they are answered. @{
-    void begin_tell() noexcept { ++m_unanswered_tells; }
-    void end_tell() noexcept { --m_unanswered_tells; }
-    std::uint64_t unanswered_tells() const noexcept { return m_unanswered_tells; }
-    /// @}
+    /// Counts a one-way message in call_records::unanswered_tells.
+    void begin_tell();
 
-    /// One for all handles of an actor here. `holder`: who had it when somebody knew.
-    std::shared_ptr<named_handle> handle_of(const std::string& name, peer_id holder = {});
+    /// One for all handles of an actor here. `holder`: who had it when somebody knew. `id`: see actor_identity.
+    std::shared_ptr<named_handle> handle_of(const std::string& name, peer_id holder = {}, std::uint64_t id = 0);
     /// Null: it is not at this peer.
     std::shared_ptr<named_actor> find_here(const std::string& name) const;
     std::vector<std::shared_ptr<named_actor>> all_here() const;
     /// Sets the keepers of an actor of this peer from the current membership, and returns them. Call it with no mutex held.
     std::vector<peer_id> update_keepers(call_service& calls, named_actor& actor);
+    /// That member is leaving, so it keeps no more names.
+    void note_leaving(call_service& calls, peer_id who);
+    /// If the actor has lost its name to an instance that was created independently, makes its handles lead to that one.
+    static task<void> redirect_handles(std::shared_ptr<named_actor> lost);
+    /// Returns true for a minute after a join if members were lost before it, as when a partition heals.
+    bool may_be_merging() const;
+    /// Counts and logs that an actor starts without the state that it had.
+    void report_lost_state(call_service& calls, const std::string& name, std::string_view cause);
     /// One that has ended here. `is_altogether`: elsewhere too. False: another has its name here.
     bool drop(const std::shared_ptr<named_actor>& over, bool is_altogether);
     /// Who holds a name, by the word of its keepers.
     static task<name_answer> locate(std::shared_ptr<names> self, std::string name);
-    /// This peer holds the name from now on, and has the actor. Throws errc::name_taken, and as named_actor::begin.
-    static task<void> hold(std::shared_ptr<names> self, std::string name, actor_plan plan, std::shared_ptr<resource_place> resources);
+    /// This peer holds the name from now on, and has the actor. Throws errc::name_taken, and as named_actor::begin. Returns the id for handles.
+    static task<std::uint64_t> hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
+                                    std::shared_ptr<resource_place> resources);
     /// The same of an actor whose last holder is gone; nobody has to wait for it.
     static void begin_take_over(const std::shared_ptr<names>& self, orphan found, std::shared_ptr<resource_place> resources);
     /// Has a peer make an actor of those that are there when they are called. Somebody else may be faster.
@@ -84,8 +93,8 @@ public:
     /// From now on.
     static stream<name_event> follow(std::shared_ptr<names> self, std::uint64_t place);
     const name_log& log() const noexcept { return m_log; }
-    /// Ends the actor, wherever it is.
-    static task<void> end(std::shared_ptr<names> self, std::string name);
+    /// Ends the actor, wherever it is, unless it is another than the one with this `id`.
+    static task<void> end(std::shared_ptr<names> self, std::string name, std::uint64_t id);
 
     // What other peers ask of this one as a keeper.
 
@@ -135,7 +144,11 @@ private:
     void see_members(call_service& calls);
     time_point now() const { return m_calls->env().now(); }
     /// With the mutex held: its keepers but for this peer.
-    std::vector<peer_id> others_keeping(const std::string& name) const;
+    std::vector<located_peer> others_keeping(const std::string& name) const;
+    /// Returns the next best keepers while a recent join may have left the name with only them, and otherwise none.
+    std::vector<peer_id> former_keepers(const std::string& name) const;
+    /// Before this peer leaves: has other keepers store the records that it keeps for others.
+    static task<void> hand_over_records(std::shared_ptr<names> self);
     /// With the mutex held: the missing peers that replication waits for. None on a majority side, because no other side can run.
     std::size_t awaited_peers() const noexcept { return m_may_keep.size() > m_missed ? 0 : m_missed; }
     /// With the mutex held. Throws errc::shut_down.
@@ -162,19 +175,23 @@ private:
     const peer_id m_here;
     const std::uint64_t m_sender;
     std::atomic<std::uint64_t> m_call_numbers{0};
-    std::atomic<std::uint64_t> m_unanswered_tells{0};
     std::shared_ptr<actors> m_actors;      // null: it has had none with a name
     std::atomic<std::uint64_t> m_view{0};  // the number of that from which these are
     std::vector<peer_id> m_members;        // that can have actors of this program, this peer too; in ascending order
     std::vector<peer_id> m_may_keep;  // those of them that keep names: not those that are there for their GPUs only, which go more often
-    bool m_sees_half = true;          // of the mesh, at least
-    std::size_t m_missed = 0;         // peers that have died lately or are not known well yet, and may be of this program
-    epoch_t m_epoch = 0;              // of this peer
-    time_point m_unsure_until{};      // after it has learnt that it had been declared dead
+    std::vector<located_peer> m_candidates;  // the same with their hosts, without those that are leaving
+    std::uint64_t m_host = 0;                // of this peer
+    time_point m_last_join = never;          // when a candidate was last added, and removed
+    time_point m_last_loss = never;
+    bool m_has_suspects = false;
+    bool m_sees_half = true;      // of the mesh, at least
+    std::size_t m_missed = 0;     // peers that have died lately or are not known well yet, and may be of this program
+    epoch_t m_epoch = 0;          // of this peer
+    time_point m_unsure_until{};  // after it has learnt that it had been declared dead
     bool m_are_members_new = false;
     name_keeper m_keeper;
     std::unordered_map<std::string, hosted> m_hosted;
-    std::unordered_map<std::string, std::weak_ptr<named_handle>> m_handles;
+    std::unordered_map<std::string, std::weak_ptr<name_route>> m_handles;
     std::size_t m_handles_alive = 64;             // when it last looked, or some more
     bool m_has_needs = false;                     // some of these may be of made up names
     std::set<std::string> m_acquiring;            // names that this peer is claiming or taking over
@@ -183,12 +200,15 @@ private:
     bool m_is_maintenance_due = false;
     maintenance_timer& m_maintenance;  // valid while m_calls is set
     name_log m_log;
+    replica_report m_report{"actor"};  // used by the maintenance callback
+    told_log m_lost_states;
 };
 
 }  // namespace covey::detail
 
 #ifndef COVEY_COMPILED
 #include <covey/actor/impl/names.ipp>
+#include <covey/actor/impl/names_handoff.ipp>
 #include <covey/actor/impl/names_held.ipp>
 #include <covey/actor/impl/names_watch.ipp>
 #endif

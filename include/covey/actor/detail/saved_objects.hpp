@@ -16,8 +16,8 @@ inline void add_objects(saved_objects& to, const inner_objects& more) {
     for (const auto& each : more) to.push_back({each});
 }
 
-/// Replicates those of the objects, and of the objects inside them, that would be lost with this peer. Makes fewer copies if there are too
-/// few peers, and logs a failure.
+/// Replicates those of the objects, and of the objects inside them, that would be lost with this peer. Makes fewer copies until there are
+/// enough peers, and logs a failure.
 task<void> replicate_local_objects(saved_objects all, std::size_t copies);
 
 }  // namespace covey::detail

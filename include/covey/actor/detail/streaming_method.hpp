@@ -68,7 +68,8 @@ public:
                 static_cast<void>(co_await messages.next());
                 break;
             } catch (const error& e) {
-                const bool may_have_run = e.code() != errc::actor_lost && !has_not_run.contains(e.code());
+                if (!wire::copyable<values>) call.throw_if_replaced(e);
+                const bool may_have_run = e.code() != errc::actor_lost && e.code() != errc::name_taken && !has_not_run.contains(e.code());
                 if (!wire::copyable<values> || (may_have_run && !method::template is_const<Actor, M> && !each.idempotent)) throw;
                 call.failed(e);
             }

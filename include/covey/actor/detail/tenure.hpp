@@ -2,7 +2,9 @@
 #pragma once
 
 #include <covey/actor/actor_options.hpp>
+#include <covey/actor/detail/actor_identity.hpp>
 #include <covey/actor/detail/saved_objects.hpp>
+#include <covey/call/detail/host_spread.hpp>
 #include <covey/call/detail/resource_request.hpp>
 #include <covey/call/options.hpp>
 #include <covey/core/hash.hpp>
@@ -48,6 +50,7 @@ struct actor_plan {
     split_policy on_split = split_policy::keep_running;
     bool has_given_name = false;  ///< and so lives until it is stopped
     bool fails_on_exception = false;
+    bool warns_of_few_hosts = true;
     resource_request request;
     saved_objects objects;  ///< in `arguments`
 
@@ -60,6 +63,7 @@ struct actor_plan {
 /// What the keepers of a name have of it.
 struct name_record {
     std::string name;
+    actor_identity identity;
     tenure held;
     std::uint64_t version = 0;     ///< of the state; grows within a tenure
     std::vector<peer_id> keepers;  ///< who was to get it
@@ -82,9 +86,9 @@ struct name_record {
 /// So many members keep each name.
 inline constexpr std::size_t keepers_most = 3;
 
-/// Those that a hash prefers (rendezvous hashing: Thaler and Ravishankar, 1998), best first: the same for all who know the same members, and nearly the
-/// same when one comes or goes.
-std::vector<peer_id> keepers_of(std::string_view name, std::span<const peer_id> members, std::size_t most = keepers_most);
+/// Returns the keepers of a name, best first, on as many hosts as possible. Rendezvous hashing (Thaler and Ravishankar, 1998) makes them
+/// the same for all who know the same members, and nearly the same when one comes or goes.
+std::vector<located_peer> keepers_of(std::string_view name, std::vector<located_peer> members, std::size_t most = keepers_most);
 
 }  // namespace covey::detail
 

@@ -14,12 +14,13 @@ COVEY_INLINE actor_call::actor_call() noexcept = default;
 COVEY_INLINE actor_call::actor_call(const numbered_actor& to) : m_number(to.number) {
     if (to.caller != nullptr) m_extra = std::make_unique<call_extra>(call_extra{marks_of(to.caller), {}, {}});
 }
-COVEY_INLINE actor_call::actor_call(const std::string& name, delivery_number number, std::vector<turn_mark> before)
-    : m_extra(std::make_unique<call_extra>(call_extra{std::move(before), name, number})) {}
+COVEY_INLINE actor_call::actor_call(const std::string& name, std::uint64_t id, delivery_number number, std::vector<turn_mark> before)
+    : m_id(id), m_extra(std::make_unique<call_extra>(call_extra{std::move(before), name, number})) {}
 COVEY_INLINE actor_call::actor_call(actor_call&&) noexcept = default;
 
 COVEY_INLINE actor_call& actor_call::operator=(actor_call&& other) noexcept {
     std::swap(m_number, other.m_number);
+    std::swap(m_id, other.m_id);
     m_extra.swap(other.m_extra);
     m_actor.swap(other.m_actor);
     m_place.swap(other.m_place);
@@ -89,6 +90,9 @@ COVEY_INLINE task<method_outcome> actor_call::deliver_here(peer_id caller, const
     if (!m_extra) throw refusal(errc::bad_message, "a message for a named actor has no name", calls.self());
     const std::shared_ptr<named_actor> to = names::of(calls)->find_here(m_extra->name);
     if (to == nullptr) throw refusal(errc::actor_lost, concat({"the actor \"", m_extra->name, "\" is not at this peer"}), calls.self());
+    // A call without a method still takes its place in the order, which the handles of all actors of a name share.
+    if (type != nullptr && m_id != 0 && !to->record()->identity.answers_to(m_id) && !to->is_over())
+        throw refusal(errc::name_taken, "another actor has the name now", calls.self());
     task_context context = calls.root_context();
     const task_context& of_caller = co_await get_context();
     if (of_caller.deadline != never) calls.records().running.clear_deadline(of_caller.ancestry.call);
@@ -97,7 +101,14 @@ COVEY_INLINE task<method_outcome> actor_call::deliver_here(peer_id caller, const
     const actor_turn outer = before();
     context.turn = &outer;
     task<method_outcome> running = to->deliver(caller, m_extra->number, type, kind, method);
-    co_return co_await with_context(running, context);
+    std::exception_ptr failure;
+    try {
+        co_return co_await with_context(running, context);
+    } catch (const refusal&) {
+        failure = std::current_exception();
+    }
+    co_await names::redirect_handles(to);  // before the caller tries again
+    std::rethrow_exception(failure);
 }
 
 COVEY_INLINE task<void> actor_call::wait() {

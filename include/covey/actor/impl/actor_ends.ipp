@@ -66,10 +66,11 @@ inline task<std::uint64_t> serve_news(std::string name, std::uint64_t seen) {
     co_return co_await here->watch(seen);
 }
 
-inline task<void> serve_restart(std::string name, std::string why) {
+inline task<void> serve_restart(std::string name, std::uint64_t id, std::string why) {
     call_service& calls = calls_of(co_await get_context());
     const std::shared_ptr<named_actor> here = names::of(calls)->find_here(name);
     if (here == nullptr) throw refusal(errc::actor_lost, concat({"the actor \"", name, "\" is not at this peer"}));
+    if (!here->record()->identity.answers_to(id)) throw refusal(errc::name_taken, "another actor has the name now");
     // Once begun it does not stop half-way because nobody waits any more.
     task<void> restarting = here->restart(std::move(why));
     co_await with_context(restarting, calls.root_context());
@@ -77,6 +78,7 @@ inline task<void> serve_restart(std::string name, std::string why) {
 
 COVEY_INLINE task<name_news> next_news(std::shared_ptr<named_handle> a, std::uint64_t seen) {
     call_service& calls = calls_of(co_await get_context());
+    time_point replaced_since = never;
     for (int attempt = 1;; ++attempt) {
         name_news news;
         const name_answer said = co_await names::locate(a->home(), a->name());
@@ -85,7 +87,15 @@ COVEY_INLINE task<name_news> next_news(std::shared_ptr<named_handle> a, std::uin
             news.end = {said.is == name_answer::state::failed ? actor_end::reason::failed : actor_end::reason::stopped, said.why};
             co_return news;
         }
-        if (said.is == name_answer::state::held) {
+        // An instance that has just lost the name to another needs a moment to redirect its handles.
+        const bool is_replaced = !said.identity.answers_to(a->id());
+        replaced_since = is_replaced ? std::min(replaced_since, calls.env().now()) : never;
+        if (is_replaced && after(replaced_since, std::chrono::seconds(3)) <= calls.env().now()) {
+            news.has_ended = true;
+            news.end = {actor_end::reason::stopped, "another actor has its name now"};
+            co_return news;
+        }
+        if (said.is == name_answer::state::held && !is_replaced) {
             try {
                 news.starts = co_await remote(on(said.held.holder), fn<serve_news>, a->name(), seen);
                 attempt = 1;
@@ -110,7 +120,7 @@ COVEY_INLINE task<void> restart_named(std::shared_ptr<named_handle> a, std::stri
     for (;;) {
         const call_options each = co_await call.next();
         try {
-            co_await remote(each, fn<serve_restart>, a->name(), why);
+            co_await remote(each, fn<serve_restart>, a->name(), a->id(), why);
             co_return;
         } catch (const error& e) {
             call.failed(e);

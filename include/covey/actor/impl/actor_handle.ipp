@@ -70,7 +70,10 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
             throw;
         } catch (const error& e) {
             gate.ticket().leave();
-            if (!request->can_repeat()) throw;
+            if (!request->can_repeat()) {
+                call.throw_if_replaced(e);
+                throw;
+            }
             call.failed(e);
         }
     }
@@ -83,6 +86,7 @@ inline task<void> queue_named_call(std::shared_ptr<named_handle> to, std::unique
     co_await room_of(*to).acquire();
     named_call call(to, {});
     call.begin();
+    gate.outlives_link = true;
     gate.ticket().leave();
     run_told(to, repeat_named_call(std::move(call), std::move(request)));
 }

@@ -21,7 +21,7 @@ inline task<void> stop_at_job_end(std::shared_ptr<actor_state> actor, std::strin
     if (name.empty()) {
         co_await stop_here(std::move(actor));
     } else {
-        static_cast<void>(co_await end_held(std::move(name)));
+        static_cast<void>(co_await end_held(std::move(name), 0));
     }
 }
 
@@ -61,7 +61,7 @@ COVEY_INLINE shutdown_report apply_shutdown_step(call_service& calls, const shut
         }
     }
     report.stopping = local.pending_stops();
-    report.queued += named.unanswered_tells() + calls.unanswered_ordered_tells();
+    report.queued += calls.records().unanswered_tells + calls.unanswered_ordered_tells();
     report.dropped = local.dropped();
     // Last, so that it covers what an actor did just before it was seen idle.
     report.was_active = calls.records().has_actor_traffic.exchange(false);

@@ -4,6 +4,8 @@
 #include <covey/actor/detail/lease_voter.hpp>
 #include <covey/actor/lease.hpp>
 #include <covey/call/detail/call_start.hpp>
+#include <covey/call/detail/host_spread.hpp>
+#include <covey/call/detail/replica_report.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/hash.hpp>
@@ -18,6 +20,7 @@
 #include <exception>
 #include <mutex>
 #include <new>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -56,6 +59,7 @@ public:
 
     std::mutex mutex;     // guards all of these, and the claims of this peer
     call_service* calls;  // null: the peer is gone
+    bool has_warned_of_hosts = false;
 
 private:
     lease_voter m_voter;
@@ -113,6 +117,12 @@ public:
     lease_claim(std::shared_ptr<lease_desk> desk, const lease_bid& bid, std::vector<peer_id> voters)
         : m_desk(std::move(desk)), m_name(bid.name), m_voters(std::move(voters)), m_length(bid.length), m_holder(bid, m_voters.size()) {}
 
+    lease_claim(const lease_claim&) = delete;
+    lease_claim& operator=(const lease_claim&) = delete;
+    ~lease_claim() {
+        if (m_under_replicated) m_under_replicated->add(-1);
+    }
+
     /// hold_lease(), which see.
     static task<lease> hold(std::string name, std::vector<peer_id> voters, lease_options options);
     static task<void> wait_lost(std::shared_ptr<lease_claim> self);
@@ -130,6 +140,8 @@ private:
     /// The time to show the state machine: the real time, except that a lapsed lease has not expired. With the mutex held.
     time_point holder_now() const;
 
+    /// Counts and logs it if the loss of one host would leave no majority of several voters.
+    void check_hosts(call_service& calls);
     /// Completes when it is held. Throws errc::shut_down, bad_argument, and `stopped`.
     static task<void> take(std::shared_ptr<lease_claim> self);
     /// Renews it until it is over.
@@ -169,7 +181,8 @@ private:
     lease_holder m_holder;  // guarded by the desk's mutex, as are the next two
     peer_id m_held_by;      // another, when this peer last asked
     std::string m_trouble;  // the last of a voter that did not answer
-    event m_decided;        // this round is
+    std::optional<metrics::gauge> m_under_replicated;
+    event m_decided;  // this round is
     event m_over;
     std::array<unsigned, lease_holder::voters_max> m_in_flight{};  // guarded by the desk's mutex, as are the next two
     bool m_is_resumable = false;
@@ -363,6 +376,21 @@ COVEY_INLINE void check_lease(const std::string& name, std::vector<peer_id>& vot
         refuse("the length must be 100 ms to 1 minute");
 }
 
+COVEY_INLINE void lease_claim::check_hosts(call_service& calls) {
+    const std::vector<located_peer> voters = locate_peers(*calls.members(), m_voters);
+    std::size_t on_one_host = 0;
+    for (const located_peer& each : voters)
+        on_one_host = std::max(on_one_host, static_cast<std::size_t>(std::ranges::count(voters, each.host, &located_peer::host)));
+    if (m_voters.size() == 1 || 2 * on_one_host < m_voters.size()) return;
+    m_under_replicated.emplace(under_replicated("lease")).add(1);
+    {
+        const std::lock_guard lock(m_desk->mutex);
+        if (std::exchange(m_desk->has_warned_of_hosts, true)) return;
+    }
+    calls.env().log(log_level::warning, concat({"the lease \"", m_name, "\" has ", on_one_host, " of its ", m_voters.size(),
+                                                " voters on one host, and cannot be held without it; name voters on three or more hosts"}));
+}
+
 COVEY_INLINE task<lease> lease_claim::hold(std::string name, std::vector<peer_id> voters, lease_options options) {
     check_lease(name, voters, options);
     call_service& calls = calls_of(co_await get_context());
@@ -386,6 +414,7 @@ COVEY_INLINE task<lease> lease_claim::hold(std::string name, std::vector<peer_id
         }
     }
     wanted.m_token = claim->token();
+    claim->check_hosts(calls);
     calls.services().spawn_control(keep(claim));
     co_return wanted;
 }

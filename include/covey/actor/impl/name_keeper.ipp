@@ -11,12 +11,24 @@ namespace covey::detail {
 
 COVEY_INLINE bool name_keeper::is_member(peer_id who) const noexcept { return std::binary_search(m_members.begin(), m_members.end(), who); }
 
-COVEY_INLINE void name_keeper::see(std::vector<peer_id> members, std::vector<peer_id> keepers, time_point now) {
+COVEY_INLINE void name_keeper::see(std::vector<peer_id> members, std::vector<located_peer> keepers, time_point now) {
     if (members == m_members && keepers == m_may_keep) return;
     m_members = std::move(members);
     m_may_keep = std::move(keepers);
     m_changed = now;
     m_has_some_to_watch = true;
+}
+
+COVEY_INLINE void name_keeper::see(const std::vector<peer_id>& members, time_point now) {
+    std::vector<located_peer> keepers;
+    for (const peer_id each : members) keepers.push_back({each, each.value});
+    see(members, std::move(keepers), now);
+}
+
+COVEY_INLINE void name_keeper::for_each(function_ref<void(const name_record&)> visit) const {
+    for (const auto& [name, e] : m_all) {
+        if (e.record.held && !e.is_over) visit(e.record);
+    }
 }
 
 COVEY_INLINE name_keeper::entry& name_keeper::enter(const std::string& name) {
@@ -76,7 +88,7 @@ COVEY_INLINE std::optional<name_answer> name_keeper::meet(const std::string& nam
 COVEY_INLINE name_answer name_keeper::answer_to(const tenure& holder, const entry& e) const noexcept {
     using state = name_answer::state;
     if (e.record.held > holder || (e.is_over && e.record.held == holder))
-        return {e.is_over ? state::over : state::held, e.record.held, true, e.record.why};
+        return {e.is_over ? state::over : state::held, e.record.held, true, e.record.why, e.record.identity};
     if (e.claimed > holder) return {state::wanted, e.claimed, true, {}};
     return {state::held, holder, true, {}};
 }
@@ -172,9 +184,9 @@ COVEY_INLINE name_answer name_keeper::answer(const entry& e, time_point now) con
     using state = name_answer::state;
     const bool is_settled = after(m_changed, std::chrono::seconds(1)) <= now;
     if (e.is_over && is_claimed(e, now)) return {state::wanted, e.claimed, is_settled, {}};
-    if (e.is_over) return {e.is_stopped ? state::over : state::failed, e.record.held, is_settled, e.record.why};
+    if (e.is_over) return {e.is_stopped ? state::over : state::failed, e.record.held, is_settled, e.record.why, e.record.identity};
     if (!e.record.held) return {e.claimed ? state::wanted : state::unknown, e.claimed, is_settled, {}};
-    return {e.is_gone ? state::vacant : state::held, e.record.held, is_settled, {}};
+    return {e.is_gone ? state::vacant : state::held, e.record.held, is_settled, {}, e.record.identity};
 }
 
 COVEY_INLINE name_answer name_keeper::find(const std::string& name, time_point now) const {
@@ -197,7 +209,7 @@ COVEY_INLINE bool name_keeper::is_due(entry& e, peer_id self, time_point now) {
         if (e.is_over && m_has_majority) end_absentees(e.record.name, e.record.held, "its peer was declared dead for too long");
         return false;
     }
-    const std::vector<peer_id> best = keepers_of(e.record.name, m_may_keep, keepers_most + 1);
+    const std::vector<peer_id> best = ids_of(keepers_of(e.record.name, m_may_keep, keepers_most + 1));
     const auto rank = std::find(best.begin(), best.end(), self) - best.begin();
     const std::uint32_t before = std::min(plan.restarts - std::min(plan.restarts, plan.restarts_left), 6u);
     const duration pause = before == 0 || has_left ? duration{} : patience * (1 << before);

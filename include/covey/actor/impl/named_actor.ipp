@@ -7,9 +7,11 @@
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/util/assert.hpp>
 #include <covey/wire/demangle.hpp>
 
 #include <algorithm>
+#include <array>
 #include <chrono>
 #include <exception>
 #include <optional>
@@ -127,6 +129,11 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
         } catch (const stopped&) {}
         if (is_told) {
             failures = 0;
+            if (said.is_leaving && !calls.is_closed()) {  // first, so that a reply does not rely on this copy
+                const std::shared_ptr<names> all = names::of(calls);
+                all->note_leaving(calls, keeper);
+                all->update_keepers(calls, *self);
+            }
             {
                 const std::lock_guard lock(self->m_mutex);
                 const auto at = self->m_keepers.find(keeper);
@@ -168,11 +175,14 @@ COVEY_INLINE void named_actor::read(const name_answer& said, const tenure& told)
     });
     for (auto& [who, has] : m_keepers) has.version = 0;
     if (is_only_wanted) return;
+    if (!said.has_ended() && !said.identity.answers_to(m_record->identity.id)) m_rival = said.held.holder;
     m_is_over = true;
     m_keepers.clear();
 }
 
-COVEY_INLINE void named_actor::set_keepers(call_service& calls, const std::vector<peer_id>& all, std::size_t missed, bool may_run) {
+COVEY_INLINE void named_actor::set_keepers(call_service& calls, std::span<const located_peer> located, std::uint64_t host,
+                                           std::size_t missed, bool may_run) {
+    const std::vector<peer_id> all = ids_of(located);
     {
         const std::lock_guard lock(m_mutex);
         if (m_is_over) return;
@@ -187,11 +197,45 @@ COVEY_INLINE void named_actor::set_keepers(call_service& calls, const std::vecto
             m_is_over = true;
         }
         std::erase_if(m_keepers, [&](const auto& each) { return std::find(all.begin(), all.end(), each.first) == all.end(); });
-        for (const peer_id who : all) m_keepers.try_emplace(who);
+        for (const located_peer& each : located) m_keepers[each.id].host = each.host;
+        m_host = host;
         if (m_record->keepers != all) change([&](name_record& r) { r.keepers = all; });
         tell_keepers(calls);
     }
     has_changed();  // there may be fewer to wait for
+}
+
+COVEY_INLINE std::size_t named_actor::hosts_with(std::uint64_t version) const {
+    COVEY_ASSERT(m_keepers.size() <= keepers_most);
+    std::array<std::uint64_t, keepers_most> hosts{};
+    auto end = hosts.begin();
+    for (const auto& [who, has] : m_keepers) {
+        if (has.version >= version && has.host != m_host && std::find(hosts.begin(), end, has.host) == end) *end++ = has.host;
+    }
+    return static_cast<std::size_t>(end - hosts.begin());
+}
+
+COVEY_INLINE bool named_actor::lacks_hosts() const {
+    const std::lock_guard lock(m_mutex);
+    return !m_is_over && hosts_with(0) < m_record->plan.replicas;
+}
+
+COVEY_INLINE task<void> named_actor::wait_for_replicas() {
+    const std::shared_ptr<const name_record> now = record();
+    return spread(now->version, std::max<std::size_t>(now->plan.replicas, 1));
+}
+
+COVEY_INLINE peer_id named_actor::rival() const {
+    const std::lock_guard lock(m_mutex);
+    return m_rival;
+}
+
+COVEY_INLINE void named_actor::adopt(call_service& calls, const actor_identity& other) {
+    const std::lock_guard lock(m_mutex);
+    actor_identity both = m_record->identity;
+    if (m_is_over || !both.adopt(other)) return;
+    change([&both](name_record& r) { r.identity = std::move(both); });
+    tell_keepers(calls);
 }
 
 COVEY_INLINE void named_actor::hear(call_service& calls, peer_id keeper, const name_stamp& told, const name_answer& said) {
@@ -225,7 +269,8 @@ COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t w
             tell_keepers(calls);
             const auto has_it = [version](const auto& each) { return each.second.version >= version; };
             const auto n = static_cast<std::size_t>(std::count_if(m_keepers.begin(), m_keepers.end(), has_it));
-            if (n >= std::min(wanted, m_keepers.size() + m_missed) && (m_may_run || m_is_over)) co_return;
+            const bool has_hosts = hosts_with(version) >= std::min(wanted, hosts_with(0));
+            if (n >= std::min(wanted, m_keepers.size() + m_missed) && has_hosts && (m_may_run || m_is_over)) co_return;
             change = next_change();
         }
         co_await change->wait();
@@ -236,6 +281,8 @@ COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t w
 
 COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes) {
     const auto guard = co_await m_keeping.lock();
+    call_service& calls = calls_of(co_await get_context());
+    const std::uint64_t view = calls.members()->number;
     std::size_t replicas = 0;
     bool lacks_keepers = false;
     {
@@ -243,11 +290,10 @@ COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes) {
         check_held();
         replicas = m_record->plan.replicas;
         if (replicas == 0 || m_changes_kept >= changes) co_return;
-        lacks_keepers = m_keepers.size() < replicas;
+        lacks_keepers = hosts_with(0) < replicas && std::exchange(m_keepers_view, view) != view;
     }
     if (lacks_keepers) {
         // A peer may have joined since the last maintenance, and the reply must wait for its copy.
-        call_service& calls = calls_of(co_await get_context());
         if (const std::shared_ptr<names>& all = names::of(calls); all->is_open()) all->update_keepers(calls, *this);
     }
     if (std::shared_ptr<actor_place> place = m_instance->enter()) co_await m_instance->wait(std::move(place));

@@ -361,6 +361,12 @@ COVEY_INLINE task<void> named_actor::hand_over() {
     give_resources_back();
     has_changed();
     co_await give_lease_back();
+    try {
+        co_await timeout(spread(version, keepers_most, true), std::chrono::seconds(2));  // this peer's copy is about to go
+        co_return;
+    } catch (const error& e) {
+        if (e.code() != errc::timed_out) throw;
+    }
     co_await spread(version, 1, true);
 }
 

@@ -9,6 +9,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
+#include <covey/util/hex.hpp>
 
 #include <algorithm>
 #include <chrono>
@@ -17,44 +18,58 @@
 
 namespace covey::detail {
 
-COVEY_INLINE named_handle::named_handle(std::shared_ptr<names> home, std::string name, peer_id holder)
-    : m_home(std::move(home)), m_name(std::move(name)), m_holder(holder), m_next(m_home->call_numbers()) {}
+COVEY_INLINE name_route::name_route(std::shared_ptr<names> of, std::string key, peer_id last_holder)
+    : home(std::move(of)), name(std::move(key)), holder(last_holder), next(home->call_numbers()) {}
+
+COVEY_INLINE std::shared_ptr<named_handle> named_handle::share(const std::shared_ptr<name_route>& route, std::uint64_t id) {
+    const std::lock_guard lock(route->mutex);
+    if (std::shared_ptr<named_handle> known = route->handles[id].lock()) return known;
+    std::erase_if(route->handles, [](const auto& each) { return each.second.expired(); });
+    auto made = std::make_shared<named_handle>(route, id);
+    route->handles[id] = made;
+    return made;
+}
+
+COVEY_INLINE std::pair<std::uint64_t, peer_id> named_handle::note_instance(std::uint64_t id, peer_id holder) {
+    const std::lock_guard lock(m_route->mutex);
+    return std::exchange(m_route->last_found, {id, holder});
+}
 
 COVEY_INLINE peer_id named_handle::holder() const {
-    const std::lock_guard lock(m_mutex);
-    return m_holder;
+    const std::lock_guard lock(m_route->mutex);
+    return m_route->holder;
 }
 
 COVEY_INLINE void named_handle::set_holder(peer_id who) {
-    const std::lock_guard lock(m_mutex);
-    m_holder = who;
+    const std::lock_guard lock(m_route->mutex);
+    m_route->holder = who;
 }
 
 COVEY_INLINE void named_handle::forget_holder(peer_id who) {
-    const std::lock_guard lock(m_mutex);
-    if (m_holder == who) m_holder = {};
+    const std::lock_guard lock(m_route->mutex);
+    if (m_route->holder == who) m_route->holder = {};
 }
 
 COVEY_INLINE std::uint64_t named_handle::begin() {
-    const std::lock_guard lock(m_mutex);
-    m_open.insert(m_next);
-    m_home->use_call_number(m_next);
-    return m_next++;
+    const std::lock_guard lock(m_route->mutex);
+    m_route->open.insert(m_route->next);
+    m_route->home->use_call_number(m_route->next);
+    return m_route->next++;
 }
 
 COVEY_INLINE std::uint64_t named_handle::next_number() const {
-    const std::lock_guard lock(m_mutex);
-    return m_next;
+    const std::lock_guard lock(m_route->mutex);
+    return m_route->next;
 }
 
 COVEY_INLINE void named_handle::close(std::uint64_t number) {
-    const std::lock_guard lock(m_mutex);
-    m_open.erase(number);
+    const std::lock_guard lock(m_route->mutex);
+    m_route->open.erase(number);
 }
 
 COVEY_INLINE delivery_number named_handle::number_of(std::uint64_t number) const {
-    const std::lock_guard lock(m_mutex);
-    return {m_home->sender(), number, m_open.empty() ? number : *m_open.begin()};
+    const std::lock_guard lock(m_route->mutex);
+    return {m_route->home->sender(), number, m_route->open.empty() ? number : *m_route->open.begin()};
 }
 
 COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handle> self, time_point deadline) {
@@ -62,17 +77,28 @@ COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handl
     if (known) co_return known;
     call_service& calls = calls_of(co_await get_context());
     const time_point begin = calls.env().now();
+    bool has_reported_failure = false;
     for (int attempt = 1;; ++attempt) {
-        const name_answer said = co_await names::locate(self->m_home, self->m_name);
+        const name_answer said = co_await names::locate(self->m_route->home, self->m_route->name);
         if (said.is == name_answer::state::held) {
-            const std::lock_guard lock(self->m_mutex);
-            self->m_holder = said.held.holder;
+            self->set_holder(said.held.holder);
+            if (!actor_maker::is_virtual(self->name())) co_return said.held.holder;
+            const auto [last_id, last_holder] = self->note_instance(said.identity.id, said.held.holder);
+            if (!said.identity.answers_to(last_id) && calls.members()->find(last_holder) == nullptr) {
+                self->home()->report_lost_state(
+                    calls, self->name(),
+                    concat({"no copy outlived peer ", to_string(last_holder), ", unless another peer had stopped it"}));
+            }
             co_return said.held.holder;
         }
         const time_point now = calls.env().now();
         const bool is_nowhere = said.is == name_answer::state::unknown || said.has_ended();
-        if (is_nowhere && actor_maker::is_virtual(self->m_name) && after(begin, patience) > now) {
-            co_await names::activate(self->m_home, self->m_name);
+        if (is_nowhere && actor_maker::is_virtual(self->m_route->name) && after(begin, patience) > now) {
+            if (said.is == name_answer::state::failed && !std::exchange(has_reported_failure, true)) {
+                self->note_instance(0, {});
+                self->home()->report_lost_state(calls, self->name(), "it has no restarts left");
+            }
+            co_await names::activate(self->m_route->home, self->m_route->name);
             if (attempt > 1) co_await schedule_after(retry_pause(std::min(attempt, 4), calls.env().random()));
             continue;
         }
@@ -83,10 +109,10 @@ COVEY_INLINE task<peer_id> named_handle::find_holder(std::shared_ptr<named_handl
             if (crash && (!said.has_ended() || why.empty()))
                 why = concat({"no worker has restarted it after the process ended: ", describe_crash(crash->report)});
             if (why.empty()) why = "it was stopped, or its peer was lost";
-            throw error(errc::actor_lost, concat({"the actor \"", self->m_name, "\" is gone: ", why}), said.held.holder);
+            throw error(errc::actor_lost, concat({"the actor \"", self->m_route->name, "\" is gone: ", why}), said.held.holder);
         }
         if (now >= deadline)
-            throw error(errc::timed_out, concat({"the actor \"", self->m_name, "\" is not running on any peer at the moment"}));
+            throw error(errc::timed_out, concat({"the actor \"", self->m_route->name, "\" is not running on any peer at the moment"}));
         co_await schedule_after(retry_pause(std::min(attempt, 4), calls.env().random()));
     }
 }
@@ -152,11 +178,21 @@ COVEY_INLINE task<call_options> named_call::next() {
 }
 
 COVEY_INLINE actor_call named_call::travelling(const actor_turn* turn) const {
-    return actor_call(m_to->name(), m_to->number_of(m_number), marks_of(turn));
+    return actor_call(m_to->name(), m_to->id(), m_to->number_of(m_number), marks_of(turn));
+}
+
+COVEY_INLINE void named_call::throw_if_replaced(const error& e) const {
+    if (e.code() != errc::name_taken) return;
+    throw error(errc::actor_lost,
+                concat({"the actor \"", m_to->name(), "\" has ended, and another has its name now; find() returns that one"}), m_asked);
 }
 
 COVEY_INLINE void named_call::failed(const error& e) {
-    const bool was_not_there = e.code() == errc::actor_lost || e.code() == errc::shut_down;
+    // After a partition, the handle's instance may not know yet that it has lost the name and must redirect its handles.
+    constexpr int max_redirect_attempts = 80;  // several seconds
+    const bool may_be_redirected = e.code() == errc::name_taken && m_failures < max_redirect_attempts && m_to->home()->may_be_merging();
+    if (!may_be_redirected) throw_if_replaced(e);
+    const bool was_not_there = e.code() == errc::actor_lost || e.code() == errc::shut_down || may_be_redirected;
     if (e.code() == errc::deadlock_suspected || e.code() == errc::bad_message) {
         is_answered();
         throw;
@@ -205,7 +241,7 @@ inline task<void> run_told_here(std::shared_ptr<named_handle> to, task<void> cal
         if (dynamic_cast<const error*>(&e) != nullptr) actors_of(calls)->note_dropped();  // it is not the method's exception
     } catch (const stopped&) {}
     calls.records().note_actor_traffic();
-    to->home()->end_tell();
+    --calls.records().unanswered_tells;
     to->room().release();
     if (why.empty()) co_return;
     calls.records().told.add(calls.env(), "this peer", concat({"a method of the actor \"", to->name(), "\""}), type, why);
@@ -217,14 +253,26 @@ COVEY_INLINE void run_told(const std::shared_ptr<named_handle>& to, task<void> c
     run_beside(*to, std::move(running));
 }
 
-COVEY_INLINE std::shared_ptr<named_handle> read_named(const std::string& name) {
+/// The id follows the name after this, as 16 hexadecimal digits.
+inline constexpr std::string_view handle_id_separator{"\0#", 2};
+
+COVEY_INLINE std::string write_named(const named_handle& to) {
+    if (to.id() == 0 || writing_handles::outlives_job()) return to.name();
+    return concat({to.name(), handle_id_separator, util::to_hex(to.id())});
+}
+
+COVEY_INLINE std::shared_ptr<named_handle> read_named(const std::string& text) {
     call_service* const calls = call_service::receiving();
     if (calls == nullptr)
         throw error(errc::no_peer, "an actor handle was deserialized outside a peer: decode it in a coroutine running on one");
-    return names::of(*calls)->handle_of(name);
+    const std::size_t end = text.rfind(handle_id_separator);
+    const std::string_view digits = end != std::string::npos ? std::string_view(text).substr(end + handle_id_separator.size()) : "";
+    const std::optional<std::uint64_t> id = digits.size() == 16 ? util::from_hex(digits) : std::nullopt;
+    return names::of(*calls)->handle_of(id ? text.substr(0, end) : text, {}, id.value_or(0));
 }
 
 COVEY_INLINE const std::string& name_of(const named_handle& to) noexcept { return to.name(); }
+COVEY_INLINE std::uint64_t id_of(const named_handle& to) noexcept { return to.id(); }
 COVEY_INLINE peer_id holder_of(const named_handle& to) { return to.holder(); }
 COVEY_INLINE semaphore& room_of(named_handle& to) noexcept { return to.room(); }
 COVEY_INLINE void run_beside(named_handle& to, task<void> t) {
@@ -241,7 +289,8 @@ COVEY_INLINE task<void> end_named(std::shared_ptr<named_handle> to) {
         };
         while (has_earlier_tells() && caller.scheduler->now() < limit) co_await schedule_after(std::chrono::milliseconds(1));
     }
-    co_await names::end(to->home(), to->name());
+    co_await names::end(to->home(), to->name(), to->id());
+    to->note_instance(0, {});
 }
 COVEY_INLINE bool named_call::is_asked_here() const noexcept { return m_asked == m_to->home()->self(); }
 

@@ -5,6 +5,7 @@
 #include <covey/actor/detail/named_handle.hpp>
 #include <covey/actor/detail/names.hpp>
 #include <covey/call/detail/pending_join.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/call/remote.hpp>
@@ -38,9 +39,9 @@ COVEY_INLINE task<void> end_name(std::string name, tenure held, std::string why)
 COVEY_INLINE task<std::vector<std::pair<std::uint32_t, name_answer>>> confirm_names(std::vector<name_stamp> all) {
     co_return names::of(calls_of(co_await get_context()))->confirm(all);
 }
-COVEY_INLINE task<void> hold_name(context& ctx, std::string name, actor_plan plan) {
-    task<void> holding = names::hold(names::of(calls_of(co_await get_context())), std::move(name), std::move(plan), ctx.place());
-    co_await std::move(holding);
+COVEY_INLINE task<std::uint64_t> hold_name(context& ctx, std::string name, actor_plan plan) {
+    task<std::uint64_t> holding = names::hold(names::of(calls_of(co_await get_context())), std::move(name), std::move(plan), ctx.place());
+    co_return co_await std::move(holding);
 }
 COVEY_INLINE task<void> take_over_name(context& ctx, name_record last, std::uint64_t term) {
     orphan found;
@@ -48,10 +49,11 @@ COVEY_INLINE task<void> take_over_name(context& ctx, name_record last, std::uint
     found.term = term;
     names::begin_take_over(names::of(calls_of(co_await get_context())), std::move(found), ctx.place());
 }
-COVEY_INLINE task<bool> end_held(std::string name) {
+COVEY_INLINE task<bool> end_held(std::string name, std::uint64_t id) {
     const std::shared_ptr<names> all = names::of(calls_of(co_await get_context()));
     const std::shared_ptr<named_actor> here = all->find_here(name);
     if (here == nullptr) co_return false;
+    if (!here->record()->identity.answers_to(id)) co_return true;
     try {
         co_await timeout(here->wait_for_instance(), std::chrono::seconds(2));  // so that a concurrent spawn does not fail
     } catch (const error& e) {
@@ -91,6 +93,7 @@ COVEY_INLINE void names::on_close() noexcept {
         std::swap(records, m_keeper);
     }
     m_log.close();
+    m_report.clear();
     if (m_actors != nullptr) m_actors->on_close();  // nothing runs any more, on_stop neither
 }
 
@@ -111,6 +114,11 @@ COVEY_INLINE bool names::run(task<void> t) {
     return static_cast<bool>(busy);
 }
 
+COVEY_INLINE void names::begin_tell() {
+    const std::lock_guard lock(m_mutex);
+    if (m_calls != nullptr) ++m_calls->records().unanswered_tells;
+}
+
 COVEY_INLINE void names::see_members(call_service& calls) {
     // The membership has a lock of its own.
     const std::shared_ptr<const mesh::view> view = calls.members();
@@ -123,6 +131,9 @@ COVEY_INLINE void names::see_members(call_service& calls) {
     }
     std::sort(may_keep.begin(), may_keep.end());
     may_keep.erase(std::unique(may_keep.begin(), may_keep.end()), may_keep.end());
+    std::vector<located_peer> candidates = locate_peers(*view, may_keep);
+    const std::uint64_t own_host = locate_peers(*view, {&m_here, 1}).front().host;
+    const std::shared_ptr<leaving_peers> leaving = calls.services().get<leaving_peers>();
     const auto unknown = std::count_if(view->members.begin(), view->members.end(), [](const member& m) { return !m.is_described(); });
     const std::size_t lost = view->members_at_most - view->members.size();
     std::size_t missed = lost + static_cast<std::size_t>(unknown);
@@ -137,38 +148,47 @@ COVEY_INLINE void names::see_members(call_service& calls) {
     const epoch_t epoch = view->members.front().epoch();
     if (std::exchange(m_epoch, epoch) < epoch && !m_members.empty()) m_unsure_until = after(now(), unsure_for);
     if (m_unsure_until > now()) missed = std::max(missed, m_missed);
-    m_keeper.see(all, may_keep, now());
+    std::vector<located_peer> staying = candidates;
+    leaving->remove_from(staying);
+    if (!staying.empty()) candidates = std::move(staying);
+    m_keeper.see(all, candidates, now());
+    m_host = own_host;
+    m_has_suspects = std::ranges::any_of(view->members, [](const member& m) { return m.state() == member_state::suspect; });
+    if (!std::ranges::includes(m_may_keep, may_keep)) m_last_join = now();
+    if (!std::ranges::includes(may_keep, m_may_keep) || (lost != 0 && m_may_keep.empty())) m_last_loss = now();
     m_keeper.set_majority(may_keep.size() > missed);
     // Whoever has come may have what an actor waits for.
     const auto is_new = [this](peer_id who) { return !std::binary_search(m_members.begin(), m_members.end(), who); };
     if (std::any_of(all.begin(), all.end(), is_new)) std::erase_if(m_placing, [](const auto& each) { return each.second != never; });
-    if (all == m_members && may_keep == m_may_keep && sees_half == m_sees_half && missed == m_missed) return;
+    if (all == m_members && candidates == m_candidates && may_keep == m_may_keep && sees_half == m_sees_half && missed == m_missed) return;
     m_members = std::move(all);
     m_may_keep = std::move(may_keep);
+    m_candidates = std::move(candidates);
     m_sees_half = sees_half;
     m_missed = missed;
     m_are_members_new = true;
 }
 
-COVEY_INLINE std::vector<peer_id> names::others_keeping(const std::string& name) const {
-    std::vector<peer_id> all = keepers_of(name, m_may_keep);
-    std::erase(all, m_here);
+COVEY_INLINE std::vector<located_peer> names::others_keeping(const std::string& name) const {
+    std::vector<located_peer> all = keepers_of(name, m_candidates);
+    std::erase_if(all, [this](const located_peer& each) { return each.id == m_here; });
     return all;
 }
 
 /// Given by the library, to actors for which somebody only wants restarts or replicas.
 inline bool is_made_up(std::string_view name) noexcept { return name.starts_with('~'); }
 
-COVEY_INLINE std::shared_ptr<named_handle> names::handle_of(const std::string& name, peer_id holder) {
+COVEY_INLINE std::shared_ptr<named_handle> names::handle_of(const std::string& name, peer_id holder, std::uint64_t id) {
     const std::lock_guard lock(m_mutex);
-    std::weak_ptr<named_handle>& known = m_handles[name];
-    std::shared_ptr<named_handle> handle = known.lock();
-    if (handle != nullptr) {
+    std::weak_ptr<name_route>& known = m_handles[name];
+    if (const std::shared_ptr<name_route> route = known.lock()) {
+        std::shared_ptr<named_handle> handle = named_handle::share(route, id);
         if (holder) handle->set_holder(holder);
         return handle;
     }
-    handle = std::make_shared<named_handle>(shared_from_this(), name, holder);
-    known = handle;
+    const auto route = std::make_shared<name_route>(shared_from_this(), name, holder);
+    std::shared_ptr<named_handle> handle = named_handle::share(route, id);
+    known = route;
     if (is_made_up(name)) m_has_needs = true;
     look_later();
     if (m_handles.size() >= 2 * m_handles_alive) {
@@ -198,9 +218,9 @@ COVEY_INLINE std::vector<std::shared_ptr<named_actor>> names::all_here() const {
 inline std::optional<name_answer> find_later_holder(const names& all, const std::string& name, const tenure& held) {
     const std::shared_ptr<named_actor> here = all.find_here(name);
     if (here == nullptr || here->is_over()) return std::nullopt;
-    const tenure own = here->record()->held;
-    if (own <= held) return std::nullopt;
-    return name_answer{name_answer::state::held, own, true, {}};
+    const std::shared_ptr<const name_record> own = here->record();
+    if (own->held <= held) return std::nullopt;
+    return name_answer{name_answer::state::held, own->held, true, {}, own->identity};
 }
 
 COVEY_INLINE name_answer names::put(name_record r) {
@@ -208,6 +228,7 @@ COVEY_INLINE name_answer names::put(name_record r) {
     if (std::optional<name_answer> later = find_later_holder(*this, r.name, r.held)) return std::move(*later);
     const std::lock_guard lock(m_mutex);
     name_answer said = m_keeper.put(std::move(r), now());
+    said.is_leaving = m_calls->records().leaves;
     look_later();
     return said;
 }
@@ -234,7 +255,10 @@ COVEY_INLINE void names::withdraw(const std::string& name, const tenure& wanted)
 
 COVEY_INLINE name_answer names::find(const std::string& name) const {
     const std::shared_ptr<named_actor> here = find_here(name);
-    if (here != nullptr && !here->is_over()) return {name_answer::state::held, here->record()->held, true, {}};
+    if (here != nullptr && !here->is_over()) {
+        const std::shared_ptr<const name_record> own = here->record();
+        return {name_answer::state::held, own->held, true, {}, own->identity};
+    }
     const std::lock_guard lock(m_mutex);
     return m_keeper.find(name, now());
 }
@@ -267,6 +291,12 @@ inline task<name_answer> ask_keeper(peer_id who, std::string name) {
     }
 }
 
+inline task<std::vector<name_answer>> ask_keepers(std::vector<peer_id> keepers, std::string name) {
+    std::vector<task<name_answer>> asked;
+    for (const peer_id who : keepers) asked.push_back(ask_keeper(who, name));
+    co_return co_await when_all(std::move(asked));
+}
+
 COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::string name) {
     co_await pending_join::wait();
     self->see_members(calls_of(co_await get_context()));
@@ -274,21 +304,30 @@ COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::s
     {
         const std::lock_guard lock(self->m_mutex);
         self->check_open();
-        keepers = self->others_keeping(name);
+        keepers = ids_of(self->others_keeping(name));
     }
     name_answer best = self->find(name);
     if (best.is == name_answer::state::held && best.held.holder == self->m_here) {
         const std::shared_ptr<named_actor> here = self->find_here(name);
         if (here != nullptr && !here->is_over()) co_return best;
     }
-    std::vector<task<name_answer>> asked;
-    for (const peer_id who : keepers) asked.push_back(ask_keeper(who, name));
-    const std::vector<name_answer> said = co_await when_all(std::move(asked));
+    const auto keep_newest = [&best](const name_answer& each) {
+        // Of two that speak of the same time the one that knows its end.
+        if (each.held > best.held || (each.held == best.held && each.is > best.is)) best = each;
+    };
+    const std::vector<name_answer> said = co_await ask_keepers(keepers, name);
     bool is_settled = best.is_settled;
     for (const name_answer& each : said) {
         is_settled = is_settled && each.is_settled;
-        // Of two that speak of the same time the one that knows its end.
-        if (each.held > best.held || (each.held == best.held && each.is > best.is)) best = each;
+        keep_newest(each);
+    }
+    if (best.is <= name_answer::state::wanted) {
+        const std::vector<name_answer> earlier = co_await ask_keepers(self->former_keepers(name), name);
+        const name_answer claimed = std::exchange(best, {});
+        for (const name_answer& each : earlier) {
+            if (each.is > name_answer::state::wanted) keep_newest(each);
+        }
+        if (best.is == name_answer::state::unknown || (best.has_ended() && claimed.is == name_answer::state::wanted)) best = claimed;
     }
     best.is_settled = is_settled;
     co_return best;
@@ -347,12 +386,18 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
     constexpr int attempts_most = 20;
     call_service& calls = calls_of(co_await get_context());
     std::uint64_t term = 0;
+    if (!self->former_keepers(name).empty()) {
+        // New keepers would grant a name that they have not heard of yet.
+        const name_answer known = co_await locate(self, name);
+        if (known.is == name_answer::state::held || known.is == name_answer::state::vacant) throw_name_taken(name, known.held.holder);
+        if (known.has_ended()) term = known.held.term;
+    }
     for (int attempt = 1; attempt <= attempts_most; ++attempt) {
         const tenure wanted{++term, self->m_here};
         std::vector<peer_id> keepers;
         {
             const std::lock_guard lock(self->m_mutex);
-            keepers = keepers_of(name, self->m_may_keep);
+            keepers = ids_of(keepers_of(name, self->m_candidates));
         }
         // One after the other, and all in the same order: so of two who want it at the same time one gets it.
         std::vector<peer_id> granted;

@@ -34,12 +34,13 @@ COVEY_INLINE task<held_place> find_place_for(const resource_request& request, pe
 COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string name) {
     call_service& calls = calls_of(co_await get_context());
     co_await calls.wait_for_member(nullptr);
-    const std::vector<peer_id> hosts = calls.for_everything();
+    std::vector<located_peer> hosts;
+    for (const peer_id each : calls.for_everything()) hosts.push_back({each});
     {
         const std::lock_guard lock(self->m_mutex);
         self->check_open();
     }
-    peer_id where = keepers_of(name, hosts, 1).front();
+    peer_id where = keepers_of(name, std::move(hosts), 1).front().id;
     const crash_log& crashes = calls.records().crashes;
     if (crashes.find(where) || (crashes.is_isolated && where == self->m_here)) where = calls.choose({});
     const actor_plan plan = actor_maker::find_virtual(name);
@@ -50,10 +51,11 @@ COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string
     }
 }
 
-COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
-                                    std::shared_ptr<resource_place> resources) {
+COVEY_INLINE task<std::uint64_t> names::hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
+                                             std::shared_ptr<resource_place> resources) {
     co_await pending_join::wait();
-    self->see_members(calls_of(co_await get_context()));
+    call_service& calls = calls_of(co_await get_context());
+    self->see_members(calls);
     if (plan.on_split == split_policy::end) {
         const std::lock_guard lock(self->m_mutex);
         if (!plan.may_run(self->m_members.size(), self->m_sees_half))
@@ -75,8 +77,11 @@ COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string nam
     if (plan.has_given_name) about.held = co_await claim_new(self, name);
     about.name = name;
     about.version = 1;
+    if (plan.has_given_name) about.identity = actor_identity::make(calls.members()->lineage, calls.env().random());
+    const std::uint64_t id = about.identity.id;
     about.plan = std::move(plan);
     co_await begin(self, std::move(about), true, std::move(resources));
+    co_return id;
 }
 
 /// Whoever wanted it does not wait any more.
@@ -96,7 +101,8 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
     ++about.starts;
     const std::shared_ptr<actors>& home = actors_of(calls);
     const auto actor = std::make_shared<named_actor>(about, std::move(resources));
-    std::vector<peer_id> keepers;
+    std::vector<located_peer> keepers;
+    std::uint64_t host = 0;
     std::size_t missed = 0;
     bool may_run = true;
     {
@@ -104,6 +110,7 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
         self->check_open();
         self->m_actors = home;
         keepers = self->others_keeping(name);
+        host = self->m_host;
         may_run = about.plan.may_run(self->m_members.size(), self->m_sees_half);
         missed = self->awaited_peers();
         self->m_hosted[name] = {actor, self->now(), self->now()};
@@ -112,7 +119,7 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
         static_cast<void>(self->m_keeper.put(std::move(about), self->now()));
         self->look_later();
     }
-    actor->set_keepers(calls, keepers, missed, may_run);
+    actor->set_keepers(calls, keepers, host, missed, may_run);
     std::string why;
     std::exception_ptr failure;
     try {
@@ -237,13 +244,19 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
         std::vector<peer_id> keepers;
         {
             const std::lock_guard lock(self->m_mutex);
-            keepers = keepers_of(name, self->m_may_keep);
+            keepers = ids_of(keepers_of(name, self->m_candidates));
             // Who has kept it until now may have something newer.
             for (const peer_id who : last.keepers) {
                 const bool is_member = std::binary_search(self->m_members.begin(), self->m_members.end(), who);
                 if (is_member && std::find(keepers.begin(), keepers.end(), who) == keepers.end()) keepers.push_back(who);
             }
             if (std::find(keepers.begin(), keepers.end(), self->m_here) == keepers.end()) keepers.push_back(self->m_here);
+        }
+        std::vector<peer_id> former = self->former_keepers(name);
+        std::erase_if(former, [&keepers](peer_id who) { return std::ranges::find(keepers, who) != keepers.end(); });
+        const std::vector<name_answer> recorded = co_await ask_keepers(former, name);
+        for (std::size_t i = 0; i < recorded.size(); ++i) {
+            if (recorded[i].is > name_answer::state::wanted && recorded[i].held >= last.held) keepers.push_back(former[i]);
         }
         std::vector<task<claim_answer>> asked;
         for (const peer_id who : keepers) asked.push_back(ask_to_hold(self, who, name, wanted, last.held));
@@ -265,16 +278,24 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
                 if (std::pair(r.held, r.version) > std::pair(last.held, last.version)) last = std::move(r);
             }
         }
-        const bool is_main = calls.members()->members.front().role() == member_role::main;
+        const std::shared_ptr<const mesh::view> view = calls.members();
+        const bool is_main = view->members.front().role() == member_role::main;
         // Otherwise somebody sees its holder, or one who may know more does not answer yet: this peer is told to try again.
-        if (is_granted && (!last.may_go_on() || !may_restart_here(calls, is_main, last))) {
-            // This peer missed a later restart, which was the last one allowed or was on a peer that crashed.
+        const bool has_unasked_keeper = std::ranges::any_of(last.keepers, [&](peer_id who) {
+            const member* const about = view->find(who);
+            return about != nullptr && call_service::is_in_reach(*about, {}) && std::ranges::find(keepers, who) == keepers.end();
+        });
+        if (is_granted && (has_unasked_keeper || !last.may_go_on() || !may_restart_here(calls, is_main, last))) {
+            // This peer missed a later record. Its keepers may know more, or its restart was the last one allowed or on a peer that crashed.
             const std::lock_guard lock(self->m_mutex);
             self->m_keeper.learn(std::move(last), calls.env().now());
         } else if (is_granted) {
             if (last.vacant != name_record::vacancy::left && last.plan.restarts_left != 0) --last.plan.restarts_left;
             calls.env().log(log_level::info,
                             concat({"the actor \"", name, "\" restarts here: peer ", to_string(last.held.holder), " is gone"}));
+            if (last.plan.replicas == 0 && (last.state.empty() || last.vacant == name_record::vacancy::none)) {
+                self->report_lost_state(calls, name, concat({"peer ", to_string(last.held.holder), " is gone, and it has no replicas"}));
+            }
             last.held = wanted;
             last.version = 1;
             last.vacant = name_record::vacancy::none;
@@ -297,7 +318,7 @@ COVEY_INLINE task<void> names::end_absent(std::shared_ptr<names> self, std::stri
         const std::lock_guard lock(self->m_mutex);
         // A minority cannot know whether the actor has restarted on the other side.
         if (held ? !self->m_sees_half : self->m_missed == 0) co_return;
-        keepers = self->others_keeping(name);
+        keepers = ids_of(self->others_keeping(name));
     }
     const std::string why = "it was stopped";
     self->has_ended(name, held, why);
@@ -305,11 +326,13 @@ COVEY_INLINE task<void> names::end_absent(std::shared_ptr<names> self, std::stri
     if (!keepers.empty()) co_await on_every(soon, keepers, control_fn<end_name>(), name, held, why);
 }
 
-COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name) {
+COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name, std::uint64_t id) {
     constexpr int attempts_for_restart = 10;
     call_service& calls = calls_of(co_await get_context());
     for (int attempt = 1;; ++attempt) {
         const name_answer known = co_await locate(self, name);
+        // A live holder decides that itself, because it knows its aliases first.
+        if (known.is != name_answer::state::held && !known.identity.answers_to(id)) co_return;
         if (known.has_ended() || (known.is == name_answer::state::unknown && known.is_settled)) {
             if (known.is != name_answer::state::over) co_await end_absent(self, name, tenure());
             co_return;
@@ -317,7 +340,7 @@ COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name
         if (known.is == name_answer::state::vacant && attempt >= attempts_for_restart) co_await end_absent(self, name, known.held);
         if (known.is == name_answer::state::held) {
             try {
-                const bool is_stopped = co_await remote(on(known.held.holder), fn<end_held>, name);
+                const bool is_stopped = co_await remote(on(known.held.holder), fn<end_held>, name, id);
                 if (is_stopped) co_return;
             } catch (const error& e) {
                 if (!call_options().retry_on.contains(e.code()) || attempt >= 20) throw;
@@ -343,6 +366,8 @@ inline task<void> hand_over_one(std::shared_ptr<names> all, std::shared_ptr<name
 
 COVEY_INLINE task<void> names::hand_over(std::shared_ptr<names> self) {
     constexpr std::size_t at_once = 16;
+    call_service& calls = calls_of(co_await get_context());
+    self->note_leaving(calls, self->m_here);
     std::vector<std::shared_ptr<named_actor>> all;
     {
         const std::lock_guard lock(self->m_mutex);
@@ -353,8 +378,8 @@ COVEY_INLINE task<void> names::hand_over(std::shared_ptr<names> self) {
         for (std::size_t k = i; k < std::min(i + at_once, all.size()); ++k) some.push_back(hand_over_one(self, all[k]));
         co_await when_all(std::move(some));
     }
+    co_await hand_over_records(self);
     // The objects may have been handed off before other peers referred to those in the final states.
-    call_service& calls = calls_of(co_await get_context());
     const bool has_objects = std::any_of(all.begin(), all.end(), [](const auto& each) { return !each->record()->objects.empty(); });
     if (has_objects) co_await objects::of(calls)->on_drain();
 }

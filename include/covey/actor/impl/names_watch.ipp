@@ -47,7 +47,7 @@ COVEY_INLINE void names::maintain(call_service& calls) {
         }
         for (orphan& each : m_keeper.due(m_here, now())) {
             const name_record& last = each.last;
-            if (!last.plan.may_run(m_members.size(), m_sees_half)) continue;
+            if (!last.plan.may_run(m_members.size(), m_sees_half) || calls.records().leaves) continue;
             if (!last.plan.request.empty() || !may_restart_here(calls, is_main, last)) {
                 time_point& until = m_placing[last.name];
                 if (until > now()) continue;
@@ -85,7 +85,7 @@ inline task<void> rest_one(std::shared_ptr<named_actor> actor) {
 
 inline task<void> end_unneeded(std::string name) {
     try {
-        static_cast<void>(co_await end_held(std::move(name)));
+        static_cast<void>(co_await end_held(std::move(name), 0));
     } catch (const std::exception&) {
         // It has ended all the same.
     } catch (const stopped&) {}
@@ -94,21 +94,24 @@ inline task<void> end_unneeded(std::string name) {
 COVEY_INLINE std::vector<peer_id> names::update_keepers(call_service& calls, named_actor& actor) {
     see_members(calls);
     const std::shared_ptr<const name_record> r = actor.record();
-    std::vector<peer_id> keepers;
+    std::vector<located_peer> keepers;
+    std::uint64_t host = 0;
     std::size_t missed = 0;
     bool may_run = true;
     {
         const std::lock_guard lock(m_mutex);
         keepers = others_keeping(r->name);
+        host = m_host;
         may_run = r->plan.may_run(m_members.size(), m_sees_half);
         missed = awaited_peers();
     }
-    actor.set_keepers(calls, keepers, missed, may_run);
-    return keepers;
+    actor.set_keepers(calls, keepers, host, missed, may_run);
+    return ids_of(keepers);
 }
 
 COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hosted>& all) {
     std::map<peer_id, std::vector<name_stamp>> stamps;
+    std::size_t under_replicated = 0, to_log = 0;
     for (const hosted& each : all) {
         const std::shared_ptr<const name_record> r = each.actor->record();
         if (each.actor->is_over()) {
@@ -130,7 +133,11 @@ COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hoste
             if (to.size() < stamps_most) continue;
             calls.services().spawn_control(confirm_at(shared_from_this(), who, std::exchange(to, {})));
         }
+        if (!each.actor->lacks_hosts()) continue;
+        ++under_replicated;
+        if (r->plan.warns_of_few_hosts) ++to_log;
     }
+    m_report.update(calls, under_replicated, to_log);
     for (auto& [who, some] : stamps) {
         if (!some.empty()) calls.services().spawn_control(confirm_at(shared_from_this(), who, std::move(some)));
     }
@@ -168,8 +175,9 @@ COVEY_INLINE void names::tell_needs(call_service& calls) {
         if (!std::exchange(m_has_needs, false)) return;
         for (const auto& [name, known] : m_handles) {
             if (!is_made_up(name)) continue;
-            std::shared_ptr<named_handle> handle = known.lock();
-            if (handle == nullptr) continue;
+            const std::shared_ptr<name_route> route = known.lock();
+            if (route == nullptr) continue;
+            std::shared_ptr<named_handle> handle = named_handle::share(route, 0);
             m_has_needs = true;
             if (const peer_id holder = handle->holder()) {
                 needs[holder].push_back(name);
@@ -246,6 +254,7 @@ COVEY_INLINE bool names::drop(const std::shared_ptr<named_actor>& over, bool is_
     const auto at = m_hosted.find(last->name);
     if (at == m_hosted.end() || at->second.actor != over) return false;
     m_hosted.erase(at);
+    if (m_hosted.empty()) m_are_members_new = true;  // the next maintenance may be the last, and must update m_report
     if (is_altogether) {
         m_keeper.end(last->name, last->held, last->why, now());
     } else {
@@ -271,8 +280,9 @@ COVEY_INLINE task<void> names::end_lost(std::shared_ptr<names> self, std::shared
         co_await give_up(self, lost);  // completes a stop whose caller may have been cancelled
         co_return;
     }
-    if (!self->drop(lost, false)) co_return;
     try {
+        co_await redirect_handles(lost);
+        if (!self->drop(lost, false)) co_return;
         co_await lost->end(lost->record()->why);
     } catch (const std::exception&) {
         // It has ended all the same.

@@ -24,13 +24,11 @@ COVEY_INLINE task<void> replicate_local_objects(saved_objects all, std::size_t c
         if (!is_actor && local.emplace(object->id(), object).second) add_objects(all, object->inner());
     }
     for (const auto& each : local) {
-        std::vector<peer_id> others = calls.for_everything();
-        std::erase(others, calls.self());
-        try {
-            co_await replicate(each.second, static_cast<unsigned>(std::min(copies, others.size())));
-        } catch (const error& e) {
-            calls.env().log(log_level::warning, concat({"an object that a restartable actor holds was not replicated: ", e.what()}));
-        }
+        const replica_goal goal{.replicas = static_cast<std::uint32_t>(copies), .warns_of_few_hosts = false};  // the actor does that
+        const auto placed = co_await replicas::add(each.second, goal);
+        const auto& [stored, failure] = placed;
+        if (stored < copies && !failure.empty())
+            calls.env().log(log_level::warning, concat({"an object that a restartable actor holds was not replicated: ", failure}));
     }
 }
 

@@ -37,6 +37,7 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
     plan.voters.assign(options.voters.begin(), options.voters.end());
     if (!plan.voters.empty()) check_lease("of an actor", plan.voters, {});
     plan.has_given_name = !name.empty();
+    plan.warns_of_few_hosts = options.warns_of_few_hosts;
     plan.fails_on_exception = options.fails_on_exception;
     if (const request_ptr request = spread_request_of(place_of(options)); request != nullptr) plan.request = *request;
     if (!plan.request.empty() && options.rests_after != duration::zero())
@@ -76,8 +77,8 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
         where.target = place->where;
         where.reservation = place->number.reservation;
     }
-    co_await remote(where, fn<hold_name>, name, plan);
-    co_return all->handle_of(name, where.target);
+    const std::uint64_t id = co_await remote(where, fn<hold_name>, name, plan);
+    co_return all->handle_of(name, where.target, id);
 }
 
 COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(const actor_options& options, const std::string& name, const actor_maker& how,

@@ -2,17 +2,14 @@
 
 #include <covey/actor/detail/tenure.hpp>
 
-#include <algorithm>
+#include <utility>
 
 namespace covey::detail {
 
-COVEY_INLINE std::vector<peer_id> keepers_of(std::string_view name, std::span<const peer_id> members, std::size_t most) {
+COVEY_INLINE std::vector<located_peer> keepers_of(std::string_view name, std::vector<located_peer> members, std::size_t most) {
     const std::uint64_t seed = fnv1a(name);
-    const auto chance = [seed](peer_id who) { return hash_combine(seed, who.value); };
-    std::vector<peer_id> best(std::min(most, members.size()));
-    std::partial_sort_copy(members.begin(), members.end(), best.begin(), best.end(),
-                           [chance](peer_id a, peer_id b) { return chance(a) > chance(b); });
-    return best;
+    for (located_peer& each : members) each.rank = ~hash_combine(seed, each.id.value);
+    return spread_over_hosts(std::move(members), most);
 }
 
 }  // namespace covey::detail

@@ -6,7 +6,7 @@ namespace covey::durable::detail {
 std::string encode_checked(function_ref<void(byte_buffer&)> write) {
     constexpr std::size_t value_bytes_max = std::size_t{64} << 20;
     byte_buffer out;
-    const covey::detail::writing_handles handles;
+    const covey::detail::writing_handles handles(true);
     write(out);
     if (!handles.written().empty()) {
         throw error(errc::bad_argument, "a handle of an object or an unnamed actor does not survive a restart: store the value instead");

@@ -58,6 +58,14 @@ public:
     void not_told(peer_id to, const reference_news& news);
     /// That peer is gone: the next keepers of its objects are told. `heirs`: it has left, and given its objects to these; see successors.
     void lose(peer_id who, const std::vector<peer_id>& heirs, references& released);
+    /// *Orphans* are replicated objects of which no known keeper is left. Copies may have been made since, so they are searched for. @{
+    bool has_orphans() const noexcept { return !m_orphans.empty(); }
+    std::vector<object_id> take_orphans() noexcept { return std::exchange(m_orphans, {}); }
+    /// The search has found these keepers.
+    void relocate(const object_info& about);
+    /// Call it for each orphan afterwards. One that was not found is lost.
+    void end_search(const object_id& id, references& released);
+    /// @}
     /// Returns the peers that are gone, and that must be told something if they return.
     std::vector<peer_id> lost() const;
     /// One of them has returned. It learns which of its objects this peer still refers to, and which it has released meanwhile.
@@ -84,6 +92,8 @@ private:
         bool is_said = false;     // a letter about it is under way
         bool is_listed = false;   // among `changed`
         bool is_lost = false;     // the last of them is gone
+        bool is_orphan = false;   // and the search for others has not ended
+        bool was_searched = false;
         std::vector<std::pair<peer_id, std::uint64_t>> senders;
         references within;
 
@@ -116,11 +126,14 @@ private:
     void settle(table::iterator at, references& released);
     /// Its keeper is gone, or has not got it.
     void turn_to_next(table::iterator at, references& released);
+    /// Its last keeper is. Returns true if it has become an orphan.
+    bool begin_search(const object_id& id, borrowed& b);
     /// Returns where updates for a peer wait until it returns, or null if it is not gone.
     letters* find_owed(peer_id to) noexcept;
 
     table m_all;
     std::map<peer_id, letters> m_letters;
+    std::vector<object_id> m_orphans;
     std::vector<owed_letters> m_owed;  // oldest first
 };
 

@@ -32,7 +32,7 @@ task<std::shared_ptr<const content>> get_content(std::shared_ptr<object_state> o
 std::shared_ptr<const void> value_of(const object_state& object) noexcept;
 void set_value(object_state& object, const std::shared_ptr<const void>& made) noexcept;
 /// Has other peers keep copies, before anybody else has a handle. Throws errc::unreachable when fewer than `replicas` can.
-task<void> replicate(std::shared_ptr<object_state> object, unsigned replicas);
+task<void> replicate(std::shared_ptr<object_state> object, unsigned count, bool warns_of_few_hosts = true);
 
 struct written_handle {
     object_info about;
@@ -48,16 +48,19 @@ std::shared_ptr<object_state> read_handle(const written_handle& handle);
 /// While it is there, handles that this thread writes go into an object, which keeps theirs.
 class writing_handles {
 public:
-    writing_handles() noexcept;
+    /// `outlives_job`: a later run of the job reads the bytes, so the handle of a named actor is written as its name alone.
+    explicit writing_handles(bool outlives_job = false) noexcept;
     writing_handles(const writing_handles&) = delete;
     writing_handles& operator=(const writing_handles&) = delete;
     ~writing_handles();
 
+    static bool outlives_job() noexcept;
     inner_objects written() const { return m_written; }
     void add(std::shared_ptr<object_state> object) { m_written.push_back(std::move(object)); }
 
 private:
     writing_handles* const m_outer;
+    const bool m_outlives_job;
     inner_objects m_written;
 };
 

@@ -9,6 +9,7 @@
 #include <covey/object/detail/holders.hpp>
 #include <covey/object/detail/neighbour.hpp>
 #include <covey/object/detail/object_state.hpp>
+#include <covey/object/detail/replicas.hpp>
 #include <covey/object/detail/successors.hpp>
 
 #include <cstddef>
@@ -51,6 +52,13 @@ public:
 
     /// This peer is to have a copy as long as `owner` wants that, or it is gone and others refer to the object. Its bytes are still to come.
     std::shared_ptr<object_state> add_copy(const object_info& about, peer_id owner);
+    /// The same for a replica. Returns null if this peer is a primary of the object; see `replicas`.
+    std::shared_ptr<object_state> add_replica(const object_info& about, replica_goal goal, peer_id primary);
+    detail::replicas& replicas() noexcept { return m_replicas; }
+    /// Schedules the periodic maintenance, for a new entry in `replicas`.
+    void start_maintenance();
+    /// Returns a predicate that says whether other peers refer to an object now, or may be about to.
+    unique_function<bool(const object_id&)> referenced_by_others() const;
     /// This peer answers for an object from now on that it can make again: for one that it has been given, as long as others need that; or for one
     /// that is gone, as long as the pointer is there.
     void remember(const object_state& object, std::shared_ptr<const recipe> how);
@@ -118,6 +126,8 @@ private:
     std::shared_ptr<object_state> add_new(std::shared_ptr<const Content> all, std::size_t bytes);
     /// That peer, which this one had to do with, is gone.
     static task<void> bury(std::shared_ptr<objects> self, peer_id who);
+    /// Looks for the replicas of borrowed objects whose known keepers are all gone.
+    static task<void> relocate(std::shared_ptr<objects> self, std::vector<object_id> ids);
     /// What this peer answers for. Null: not this one.
     std::shared_ptr<object_state> find_kept(const object_id& id) const;
     static task<void> tell_news(std::shared_ptr<objects> self);
@@ -142,6 +152,7 @@ private:
     std::map<peer_id, epoch_t> m_epochs;         // of this peer and its keepers, when it last looked
     std::set<object_id> m_handed_over;
     successors m_heirs;
+    detail::replicas m_replicas;  // its mutex is taken inside m_mutex
     std::map<std::uint64_t, loan> m_lent;
     std::set<peer_id> m_buried;  // just now
     std::set<peer_id> m_told;    // who is being told something
@@ -157,5 +168,6 @@ private:
 #include <covey/object/impl/object_state.ipp>
 #include <covey/object/impl/objects.ipp>
 #include <covey/object/impl/recipe.ipp>
+#include <covey/object/impl/replicas.ipp>
 #include <covey/object/impl/residents.ipp>
 #endif

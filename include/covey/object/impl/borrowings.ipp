@@ -29,6 +29,7 @@ COVEY_INLINE borrowings::borrowed& borrowings::want(const object_info& about) {
     const auto [at, is_new] = m_all.try_emplace(about.id);
     borrowed& b = at->second;
     if (is_new) b.keepers = about.keepers;
+    if (!b.keepers[1] && !b.is_lost && about.keepers[0] == b.keepers[0]) b.keepers = about.keepers;  // it was replicated since
     b.is_wanted = true;
     if (!b.is_counted && !b.is_said && !b.is_lost) list(about.id, b);
     return b;
@@ -36,7 +37,7 @@ COVEY_INLINE borrowings::borrowed& borrowings::want(const object_info& about) {
 
 COVEY_INLINE void borrowings::came(const object_info& about, peer_id sender, std::uint64_t number) {
     borrowed& b = want(about);
-    if (b.is_lost || (b.is_counted && !b.is_said)) {
+    if ((b.is_lost && !b.is_orphan) || (b.is_counted && !b.is_said)) {
         m_letters[sender].arrived.push_back(number);
     } else {
         b.senders.emplace_back(sender, number);
@@ -45,7 +46,7 @@ COVEY_INLINE void borrowings::came(const object_info& about, peer_id sender, std
 
 COVEY_INLINE void borrowings::came(const object_info& about, std::shared_ptr<const void> within, references& released) {
     borrowed& b = want(about);
-    references& kept = b.is_lost || (b.is_counted && !b.is_said) ? released : b.within;
+    references& kept = (b.is_lost && !b.is_orphan) || (b.is_counted && !b.is_said) ? released : b.within;
     kept.push_back(std::move(within));
 }
 
@@ -172,10 +173,32 @@ COVEY_INLINE void borrowings::turn_to_next(table::iterator at, references& relea
     if (b.is_wanted && b.at + 1 < b.keepers.size() && b.keepers[b.at + 1]) {
         ++b.at;
         list(at->first, b);
-    } else {
+    } else if (!begin_search(at->first, b)) {
         confirm(b, released);
         m_all.erase(at);
     }
+}
+
+COVEY_INLINE bool borrowings::begin_search(const object_id& id, borrowed& b) {
+    if (!b.is_wanted || !b.keepers[1] || b.was_searched) return false;
+    b.is_lost = b.is_orphan = b.was_searched = true;
+    m_orphans.push_back(id);
+    return true;
+}
+
+COVEY_INLINE void borrowings::relocate(const object_info& about) {
+    const auto at = m_all.find(about.id);
+    if (at == m_all.end() || !at->second.is_orphan || !about.keepers[0]) return;
+    borrowed& b = at->second;
+    b.keepers = about.keepers;
+    b.at = 0;
+    b.is_lost = b.is_orphan = b.was_searched = false;
+    list(about.id, b);
+}
+
+COVEY_INLINE void borrowings::end_search(const object_id& id, references& released) {
+    const auto at = m_all.find(id);
+    if (at != m_all.end() && std::exchange(at->second.is_orphan, false)) confirm(at->second, released);
 }
 
 COVEY_INLINE void borrowings::lose(peer_id who, const std::vector<peer_id>& heirs, references& released) {
@@ -185,6 +208,10 @@ COVEY_INLINE void borrowings::lose(peer_id who, const std::vector<peer_id>& heir
     for (auto at = m_all.begin(); at != m_all.end();) {
         const auto next = std::next(at);
         borrowed& b = at->second;
+        if (b.is_orphan) {
+            at = next;
+            continue;
+        }
         if (b.keeper() == who && (b.is_counted || b.is_said)) unsent.doubtful.push_back(at->first);
         if (b.keeper() == who && b.is_wanted && !heirs.empty()) {
             b.is_counted = b.is_said = b.is_listed = false;
@@ -193,7 +220,7 @@ COVEY_INLINE void borrowings::lose(peer_id who, const std::vector<peer_id>& heir
         } else if (b.keeper() == who && b.is_wanted && (b.at + 1 == b.keepers.size() || !b.keepers[b.at + 1])) {
             b.is_counted = b.is_said = b.is_listed = false;
             b.is_lost = true;
-            confirm(b, released);
+            if (!begin_search(at->first, b)) confirm(b, released);
         } else if (b.keeper() == who) {
             turn_to_next(at, released);
         }
@@ -218,14 +245,14 @@ COVEY_INLINE std::vector<peer_id> borrowings::lost() const {
     all.reserve(m_owed.size());
     for (const owed_letters& each : m_owed) all.push_back(each.to);
     for (const auto& [id, b] : m_all) {
-        if (b.is_lost && std::find(all.begin(), all.end(), b.keeper()) == all.end()) all.push_back(b.keeper());
+        if (b.is_lost && !b.is_orphan && std::find(all.begin(), all.end(), b.keeper()) == all.end()) all.push_back(b.keeper());
     }
     return all;
 }
 
 COVEY_INLINE void borrowings::found(peer_id who) {
     for (auto& [id, b] : m_all) {
-        if (b.keeper() == who && std::exchange(b.is_lost, false)) list(id, b);
+        if (b.keeper() == who && !b.is_orphan && std::exchange(b.is_lost, false)) list(id, b);
     }
     if (const letters* const owed = find_owed(who)) m_letters[who].append(*owed);
     std::erase_if(m_owed, [who](const owed_letters& each) { return each.to == who; });

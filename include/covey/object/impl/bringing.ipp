@@ -250,11 +250,20 @@ private:
             if (who && who != m_calls.self() && std::find(keepers.begin(), keepers.end(), who) == keepers.end()) keepers.push_back(who);
         };
         for (const peer_id each : m_what.keepers()) add(home->heirs().find(each, m_what.id()));
-        if (keepers.empty()) throw m_what.lost("its last local handle was released");
-        std::string why;
+        // Replicas may have been made since the handle. An object with lineage has none.
+        const std::shared_ptr<object_state> kept = home->find(m_what.id());
+        const bool may_have_moved = m_what.keepers()[1] && (kept == nullptr || kept->made_by() == nullptr);
+        if (keepers.empty() && !may_have_moved) throw m_what.lost("its last local handle was released");
+        std::string why = "no peer has a copy";
         // Somebody who is not there now is waited for when nobody else has it.
         for (const bool waits : {false, true}) {
-            if (!waits && keepers.size() == 1) continue;
+            if (!waits && keepers.size() == 1 && !may_have_moved) continue;
+            if (waits && may_have_moved) {
+                const std::vector<object_id> wanted{m_what.id()};
+                const std::vector<object_info> found = co_await find_replicas(wanted);
+                if (!found.empty()) keepers.clear();
+                for (const peer_id each : found.empty() ? object_keepers{} : found.front().keepers) add(each);
+            }
             for (std::size_t i = 0; i < keepers.size(); ++i) {
                 m_keeper = keepers[i];
                 bool is_gone = false;

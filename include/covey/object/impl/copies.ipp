@@ -12,9 +12,7 @@
 #include <covey/task/when_all.hpp>
 
 #include <algorithm>
-#include <array>
 #include <atomic>
-#include <map>
 #include <string>
 #include <utility>
 
@@ -31,30 +29,15 @@ inline task<void> keep_copy(context& ctx, any_object what, std::vector<any_objec
     copy->set_inner(*all_of_it, std::move(objects));
 }
 
-/// Peers that could keep copies, best first: on other machines than this one and each other's, and else by chance, which for an object is always the
-/// same (rendezvous hashing).
-inline std::vector<peer_id> places_for_copies(const call_service& calls, const object_id& id) {
-    struct place {
-        peer_id who;
-        std::array<std::uint8_t, 16> machine;
-        std::uint64_t chance;
-        std::size_t others = 0;  // before it, on the same machine
-    };
-    std::vector<place> all;
-    std::map<std::array<std::uint8_t, 16>, std::size_t> known;
+/// Returns up to `count` other peers, on other hosts than this one and each other's where possible. The same id gives the same peers.
+inline std::vector<peer_id> places_for_copies(const call_service& calls, const object_id& id, std::size_t count) {
     const std::shared_ptr<const mesh::view> members = calls.members();
-    if (const auto* const here = members->find(calls.self())) ++known[here->address().address];
-    for (const peer_id who : calls.for_everything()) {
-        const auto* const about = members->find(who);
-        if (about != nullptr && who != calls.self()) all.push_back({who, about->address().address, successors::chance(who, id)});
-    }
-    std::sort(all.begin(), all.end(), [](const place& a, const place& b) { return a.chance < b.chance; });
-    for (place& each : all) each.others = known[each.machine]++;
-    std::sort(all.begin(), all.end(),
-              [](const place& a, const place& b) { return std::pair(a.others, a.chance) < std::pair(b.others, b.chance); });
-    std::vector<peer_id> result;
-    for (const place& each : all) result.push_back(each.who);
-    return result;
+    const peer_id self = calls.self();
+    std::vector<located_peer> candidates = locate_peers(*members, calls.for_everything());
+    for (located_peer& each : candidates) each.rank = successors::chance(each.id, id);
+    std::vector<peer_id> places = ids_of(choose_replicas(locate_peers(*members, {&self, 1}), std::move(candidates), count + 1));
+    std::erase(places, self);
+    return places;
 }
 
 /// Nothing, or why it cannot.
@@ -68,50 +51,6 @@ inline task<std::string> ask_to_keep(peer_id who, std::shared_ptr<object_state> 
         co_return std::string(e.what());
     }
     co_return std::string();
-}
-
-COVEY_INLINE task<void> replicate(std::shared_ptr<object_state> object, unsigned replicas) {
-    if (replicas == 0) co_return;
-    if (replicas > replicas_max)
-        throw error(errc::bad_argument, concat({replicas, " object replicas requested; the maximum is ", replicas_max}));
-    call_service& calls = calls_of(co_await get_context());
-    co_await pending_join::wait();
-    const std::vector<peer_id> places = places_for_copies(calls, object->id());
-
-    /// Those who were asked, and are no keepers in the end, keep none.
-    struct asked {
-        ~asked() {
-            const object_keepers keepers = object->keepers();
-            for (const peer_id who : all) {
-                if (std::find(keepers.begin(), keepers.end(), who) == keepers.end()) object->home()->drop_copy(who, object->id());
-            }
-        }
-        const std::shared_ptr<object_state>& object;
-        std::vector<peer_id> all{};
-    } so_far{object};
-
-    object_keepers keepers = object->keepers();
-    std::string why = "no other peer is available";
-    std::size_t kept = 0;
-    for (std::size_t next = 0; kept < replicas;) {
-        // As many at a time as are missing; who has begun to read gives it on to the others.
-        std::vector<task<std::string>> some;
-        const std::size_t first = next;
-        for (; next < places.size() && next - first < replicas - kept; ++next) {
-            so_far.all.push_back(places[next]);
-            some.push_back(ask_to_keep(places[next], object));
-        }
-        if (some.empty()) throw error(errc::unreachable, concat({replicas, " object replicas requested, ", kept, " stored: ", why}));
-        const std::vector<std::string> failures = co_await when_all(std::move(some));
-        for (std::size_t i = 0; i < failures.size(); ++i) {
-            if (failures[i].empty()) {
-                keepers[++kept] = places[first + i];
-            } else {
-                why = failures[i];
-            }
-        }
-    }
-    object->set_keepers(keepers);
 }
 
 // ---- a peer leaves
@@ -138,6 +77,8 @@ COVEY_INLINE task<void> hand_over(std::shared_ptr<objects> all) {
     constexpr std::size_t heirs_most = 8, at_once = 16;
     call_service& calls = calls_of(co_await get_context());
     co_await pending_join::wait();
+    task<void> replacing = replicas::hand_over(all, all->referenced_by_others());
+    co_await std::move(replacing);
     std::vector<peer_id> heirs;
     // Meanwhile there may be new references. Handles that are on their way come within a second, or never.
     for (int waits = 0; waits < 100;) {
@@ -150,9 +91,8 @@ COVEY_INLINE task<void> hand_over(std::shared_ptr<objects> all) {
             continue;
         }
         if (heirs.empty()) {
-            heirs = places_for_copies(calls, {calls.self(), 0});
+            heirs = places_for_copies(calls, {calls.self(), 0}, heirs_most);
             if (heirs.empty()) throw error(errc::unreachable, "no other peer runs this program");
-            heirs.resize(std::min(heirs.size(), heirs_most));
         }
         std::atomic<std::size_t> next{0};
         std::vector<task<void>> beside;
@@ -166,8 +106,8 @@ COVEY_INLINE task<std::vector<peer_id>> find_heirs(std::shared_ptr<objects> all,
     constexpr std::size_t asked_most = 3;
     std::vector<peer_id> heirs = all->heirs().of(of);
     if (!heirs.empty()) co_return heirs;
-    std::vector<peer_id> others = places_for_copies(calls_of(co_await get_context()), {of, 0});
-    others.resize(std::min(others.size(), asked_most));
+    const call_service& calls = calls_of(co_await get_context());
+    const std::vector<peer_id> others = places_for_copies(calls, {of, 0}, asked_most);
     for (const peer_id each : others) {
         try {
             heirs = co_await remote(on(each, {.deadline = std::chrono::seconds(5)}), control_fn<ask_heirs>(), of);

@@ -29,7 +29,9 @@ COVEY_INLINE task<std::shared_ptr<const content>> get_content(std::shared_ptr<ob
 COVEY_INLINE std::shared_ptr<const void> value_of(const object_state& object) noexcept { return object.value(); }
 COVEY_INLINE void set_value(object_state& object, const std::shared_ptr<const void>& made) noexcept { object.set_value(made); }
 
-COVEY_INLINE writing_handles::writing_handles() noexcept : m_outer(std::exchange(writes_handles, this)) {}
+COVEY_INLINE writing_handles::writing_handles(bool outlives_job) noexcept
+    : m_outer(std::exchange(writes_handles, this)), m_outlives_job(outlives_job) {}
+COVEY_INLINE bool writing_handles::outlives_job() noexcept { return writes_handles != nullptr && writes_handles->m_outlives_job; }
 COVEY_INLINE writing_handles::~writing_handles() { writes_handles = m_outer; }
 COVEY_INLINE reading_handles::reading_handles(std::shared_ptr<const void> within) noexcept
     : m_outer(std::exchange(reads_handles, this)), m_within(std::move(within)) {}

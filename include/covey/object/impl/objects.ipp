@@ -60,6 +60,7 @@ COVEY_INLINE void objects::on_close() noexcept {
         left_mapped& left;
     } const at_end{left};
     std::map<std::uint64_t, loan> lent;
+    m_replicas.on_close();
     const std::lock_guard lock(m_mutex);
     m_calls = nullptr;
     std::erase_if(m_mapping, [](const auto& each) { return each.second.has_ended(); });
@@ -69,7 +70,11 @@ COVEY_INLINE void objects::on_close() noexcept {
 
 COVEY_INLINE std::shared_ptr<object_state> objects::enter(const object_info& about) {
     std::shared_ptr<object_state> state = m_all.find(about.id);
-    if (state != nullptr) return state;
+    if (state != nullptr) {
+        // It may have been replicated since this peer's first handle was written.
+        if (about.keepers[1] && about.id.owner != m_here && !state->keepers()[1]) state->set_keepers(about.keepers);
+        return state;
+    }
     state = object_state::make(shared_from_this(), about);
     m_all.set(state);
     return state;
@@ -107,6 +112,35 @@ COVEY_INLINE std::shared_ptr<object_state> objects::add_copy(const object_info& 
     m_holders.take(owner, about.id, copy);
     has_news();
     return copy;
+}
+
+COVEY_INLINE std::shared_ptr<object_state> objects::add_replica(const object_info& about, replica_goal goal, peer_id primary) {
+    std::shared_ptr<object_state> copy;  // which must not end under the mutex
+    const std::lock_guard lock(m_mutex);
+    if (m_calls == nullptr) throw error(errc::shut_down, "this peer has left the mesh");
+    copy = m_copies.find(about.id);
+    if (copy == nullptr) {
+        copy = object_state::make(shared_from_this(), about);
+        m_copies.set(copy);
+    }
+    if (!m_replicas.add_copy(copy, goal, primary)) return nullptr;
+    m_holders.take(primary, about.id, copy);
+    has_news();
+    return copy;
+}
+
+COVEY_INLINE void objects::start_maintenance() {
+    const std::lock_guard lock(m_mutex);
+    has_news();
+}
+
+COVEY_INLINE unique_function<bool(const object_id&)> objects::referenced_by_others() const {
+    const std::lock_guard lock(m_mutex);
+    std::set<object_id> referenced;
+    for (const auto& [id, by] : m_holders.all()) {
+        if (std::ranges::any_of(by, [this](peer_id who) { return who != m_here; })) referenced.insert(id);
+    }
+    return [ids = std::move(referenced), may_come = m_holders.has_sent()](const object_id& id) { return may_come || ids.contains(id); };
 }
 
 COVEY_INLINE void objects::remember(const object_state& object, std::shared_ptr<const recipe> how) {
@@ -183,12 +217,14 @@ COVEY_INLINE std::shared_ptr<object_state> objects::receive(const object_info& a
 COVEY_INLINE void objects::leave(const object_state& object) noexcept {
     holders::references released;
     const std::lock_guard lock(m_mutex);
-    if (m_copies.erase(object) || !m_all.erase(object)) return;  // a copy, or another handle has come meanwhile
-    if (m_calls == nullptr) return;
+    const std::vector<peer_id> held = m_replicas.remove(object);
+    const bool is_last_handle = !m_copies.erase(object) && m_all.erase(object);  // else a copy, or another handle has come meanwhile
+    if (m_calls == nullptr || (!is_last_handle && held.empty())) return;
     try {
-        if (object.id().owner != m_here) {
+        for (const peer_id keeper : held) m_borrowings.drop(keeper, object.id());
+        if (is_last_handle && object.id().owner != m_here) {
             m_borrowings.left(object.id(), released);
-        } else {
+        } else if (held.empty()) {
             for (const peer_id keeper : object.keepers()) {
                 if (keeper && keeper != m_here) m_borrowings.drop(keeper, object.id());
             }
@@ -209,6 +245,7 @@ COVEY_INLINE std::vector<object_id> objects::read(peer_id from, const reference_
     for (const object_id& id : news.taken) {
         if (std::shared_ptr<object_state> state = find_kept(id)) {
             m_holders.take(from, id, std::move(state));
+            if (id.owner != m_here) m_replicas.promote(id);
         } else {
             missing.push_back(id);
         }
@@ -228,9 +265,13 @@ COVEY_INLINE std::vector<object_id> objects::read(peer_id from, const reference_
 
 COVEY_INLINE void objects::has_news() {
     if (m_calls == nullptr) return;
-    if (!m_is_maintenance_due && !(m_holders.empty() && m_borrowings.empty() && m_lent.empty())) {
+    if (!m_is_maintenance_due && !(m_holders.empty() && m_borrowings.empty() && m_lent.empty() && m_replicas.empty())) {
         m_is_maintenance_due = true;
         m_maintenance.schedule(maintenance_period);
+    }
+    if (m_borrowings.has_orphans()) {
+        const service_host::shutdown_guard searching(m_calls->services());
+        if (searching) m_calls->services().spawn_control(relocate(shared_from_this(), m_borrowings.take_orphans()));
     }
     if (m_tells || !m_borrowings.has_news()) return;
     const service_host::shutdown_guard busy(m_calls->services());  // a handle may go on any thread, also while the peer ends
@@ -280,6 +321,7 @@ COVEY_INLINE task<void> objects::tell(std::shared_ptr<objects> self, peer_id to)
             const std::lock_guard lock(self->m_mutex);
             if (is_told) {
                 self->m_borrowings.told(to, *news, missing, released);
+                if (!missing.empty()) self->has_news();
             } else {
                 self->m_borrowings.not_told(to, *news);
             }
@@ -323,6 +365,7 @@ COVEY_INLINE std::vector<std::shared_ptr<object_state>> objects::find_needed(con
 
 COVEY_INLINE void objects::maintain() {
     memory_place::forget_maps();
+    m_replicas.maintain(*m_calls, shared_from_this());
     holders::references released;
     const std::shared_ptr<const mesh::view> members = m_calls->members();  // the membership has a lock of its own
     const std::set<std::uint64_t> renewed = m_calls->services().get<loan_renewals>()->take();
@@ -392,6 +435,19 @@ COVEY_INLINE task<void> objects::bury(std::shared_ptr<objects> self, peer_id who
     const std::lock_guard lock(self->m_mutex);
     self->m_buried.erase(who);
     self->m_borrowings.lose(who, heirs, released);
+    self->has_news();
+}
+
+COVEY_INLINE task<void> objects::relocate(std::shared_ptr<objects> self, std::vector<object_id> ids) {
+    const std::vector<object_info> found = co_await find_replicas(ids);
+    std::vector<std::shared_ptr<object_state>> handles;  // which must not end under the mutex
+    holders::references released;
+    const std::lock_guard lock(self->m_mutex);
+    for (const object_info& about : found) {
+        self->m_borrowings.relocate(about);
+        if (handles.emplace_back(self->m_all.find(about.id)) != nullptr) handles.back()->set_keepers(about.keepers);
+    }
+    for (const object_id& id : ids) self->m_borrowings.end_search(id, released);
     self->has_news();
 }
 

@@ -71,7 +71,8 @@ COVEY_INLINE task<shared_ref> create_deployment(settings config, const char* typ
     if (is_trial) config.resize(1, config->max_instances);
     const saved_deployment state{id, type, std::move(config), std::move(first), 1, {}};
     const std::string name = actor_name(state.config.name);
-    const actor_options placement{.target = host.calls().self(), .name = name, .restarts = 1000, .replicas = 2};
+    const actor_options placement{
+        .target = host.calls().self(), .name = name, .restarts = 1000, .replicas = 2, .warns_of_few_hosts = false};
     const actor<deployment_actor> store = co_await spawn_actor<deployment_actor>(placement);
     std::exception_ptr cause;
     try {

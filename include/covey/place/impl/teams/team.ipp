@@ -112,7 +112,7 @@ COVEY_INLINE task<std::shared_ptr<void>> enter_team(std::uint64_t team) {
 
 COVEY_INLINE task<put_options> copies_for(const team_epoch& epoch, peer_id leader) {
     const call_service& service = calls_of(co_await get_context());
-    put_options copies;
+    put_options copies{.warns_of_few_hosts = false};
     if (service.self() == leader) co_return copies;
     // The leader is another one, if this peer is still in the mesh.
     const auto others = std::max<std::size_t>(2, service.in_reach().size()) - 1;

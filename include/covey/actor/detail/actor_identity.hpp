@@ -1,0 +1,44 @@
+// Tells apart the actors that have had one name.
+#pragma once
+
+#include <covey/core/hash.hpp>
+
+#include <algorithm>
+#include <cstddef>
+#include <cstdint>
+#include <vector>
+
+namespace covey::detail {
+
+/// Stays the same across restarts. A handle stores the `id` of its actor, or 0 if it stands for whichever actor has the name.
+struct actor_identity {
+    static constexpr std::size_t max_aliases = 64;
+    static constexpr int job_shift = 40;
+
+    std::uint64_t id = 0;
+    /// Instances that were created independently, as in a partition, and ended when they met this one. Their handles lead here.
+    std::vector<std::uint64_t> aliases{};
+
+    /// The high bits identify the mesh by its lineage.
+    static actor_identity make(std::uint64_t lineage, std::uint64_t random) {
+        return {(mix64(lineage) << job_shift) | (random >> (64 - job_shift)) | 1};
+    }
+
+    /// Returns true if a handle with this id refers to the actor. One that an earlier job has stored refers to the name.
+    bool answers_to(std::uint64_t handle) const noexcept {
+        if (handle == 0 || id == 0 || handle == id || handle >> job_shift != id >> job_shift) return true;
+        return std::find(aliases.begin(), aliases.end(), handle) != aliases.end();
+    }
+
+    /// Returns false if it answers to all of them already. Beyond the limit, the oldest aliases are dropped.
+    bool adopt(const actor_identity& other) {
+        std::vector<std::uint64_t> more = other.aliases;
+        more.push_back(other.id);
+        std::erase_if(more, [this](std::uint64_t each) { return answers_to(each); });
+        aliases.insert(aliases.end(), more.begin(), more.end());
+        if (aliases.size() > max_aliases) aliases.erase(aliases.begin(), aliases.end() - max_aliases);
+        return !more.empty();
+    }
+};
+
+}  // namespace covey::detail
