@@ -12,6 +12,11 @@ function(covey_find_arrow)
   if(NOT prefix AND marker)
     get_filename_component(prefix ${covey_include_dir}/../build/tools/arrow ABSOLUTE)
   endif()
+  if(prefix)  # an earlier configuration may have found another Arrow
+    foreach(package Arrow ArrowAcero ArrowCompute ArrowDataset Parquet)
+      unset(${package}_DIR CACHE)
+    endforeach()
+  endif()
   # Only within this function, because a conda prefix also has its own OpenSSL and nlohmann::json.
   list(PREPEND CMAKE_PREFIX_PATH ${prefix})
   find_package(ArrowDataset QUIET CONFIG)

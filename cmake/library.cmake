@@ -2,6 +2,17 @@
 # `covey_include_dir` is the folder with covey's headers.
 include_guard(GLOBAL)
 
+# covey_check_linker_flag(FLAGS VARIABLE): checks at every configuration, because packages come and go. A value that the user has set is kept.
+function(covey_check_linker_flag flags variable)
+  get_property(type CACHE ${variable} PROPERTY TYPE)
+  if(type STREQUAL "INTERNAL")
+    unset(${variable} CACHE)
+  endif()
+  set(CMAKE_REQUIRED_QUIET ON)
+  include(CheckLinkerFlag)
+  check_linker_flag(CXX "${flags}" ${variable})
+endfunction()
+
 # covey_folder_sources(VARIABLE FOLDER...): writes one source file for the *.ipp files of each folder below covey/, so that folders compile
 # concurrently and a change recompiles only one.
 function(covey_folder_sources variable)

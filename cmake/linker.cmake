@@ -1,7 +1,7 @@
 # Links covey's own programs with mold where it works, unless the user has chosen a linker.
 if(NOT CMAKE_EXE_LINKER_FLAGS MATCHES "-fuse-ld" AND NOT CMAKE_LINKER_TYPE)
-  include(CheckLinkerFlag)
-  check_linker_flag(CXX -fuse-ld=mold COVEY_USE_MOLD)
+  include(library)
+  covey_check_linker_flag(-fuse-ld=mold COVEY_USE_MOLD)
   if(COVEY_USE_MOLD)
     add_link_options($<$<LINK_LANGUAGE:CXX>:-fuse-ld=mold>)
   endif()

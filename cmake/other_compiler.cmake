@@ -1,14 +1,14 @@
 # covey_find_other_compiler(out): a compiler of the other family than this build's, or "" where there is none.
+# The choice is not cached, because a better compiler may be installed later.
 function(covey_find_other_compiler out)
   if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     set(wanted g++ 12)
-    find_program(COVEY_OTHER_COMPILER_PATH NAMES g++ g++-14 g++-13 g++-12)
+    find_program(COVEY_OTHER_COMPILER_PATH NAMES g++ g++-14 g++-13 g++-12 NO_CACHE)
   else()
     set(wanted clang 16)
     find_program(COVEY_OTHER_COMPILER_PATH
-      NAMES clang++-21 clang++-20 clang++-19 clang++-18 clang++-17 clang++-16 clang++)
+      NAMES clang++-21 clang++-20 clang++-19 clang++-18 clang++-17 clang++-16 clang++ NO_CACHE)
   endif()
-  mark_as_advanced(COVEY_OTHER_COMPILER_PATH)
   set(found "")
   if(COVEY_OTHER_COMPILER_PATH)
     execute_process(COMMAND ${COVEY_OTHER_COMPILER_PATH} -dumpversion OUTPUT_VARIABLE version OUTPUT_STRIP_TRAILING_WHITESPACE)

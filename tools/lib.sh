@@ -113,8 +113,6 @@ need_to_build() {
     need catch2 "the tests, which are configured with the rest" have_catch2
 }
 
-need_lld() { need lld-19 "makes peerd smaller" have ld.lld-19; }
-
 need_to_test() {
     need python3 "drives the tests of the autoscaler, the dashboard and the manual" have python3
     need bubblewrap "runs jobs in images" have bwrap
@@ -132,7 +130,6 @@ need_to_test() {
     need curl "an independent client of covey::http" have curl
     need openssl "makes certificates for the tests of apps" have openssl
     need mold "a fast linker" have mold
-    if have clang++-19; then need_lld; fi
     need libfabric-dev "an optional room, for memory of other machines (RDMA)" have_header rdma/fabric.h
     need libhwloc-dev "an optional header, which is tested too" have_header hwloc.h
     need libeigen3-dev "covey/wire/eigen.hpp and the Cholesky example" have_header eigen3/Eigen/Core
@@ -200,7 +197,6 @@ choose_compiler() {
     if tools/compiler-check --quiet c++; then return; fi
     if have apt-get; then
         need clang-19 "the default compiler miscompiles coroutines; CXX=c++ uses it anyway" have clang++-19
-        need_lld
         (install_missing) || say "continuing with the default compiler"
         missing=()
     fi

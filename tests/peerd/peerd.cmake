@@ -115,7 +115,7 @@ endif()
 
 covey_add_peerd_script(relay apps/relay.py test_apps disconnects drain timeout)
 
-# ---- test_pinned: the commands, flags, JSON keys and remote functions of the last release are still there.
+# ---- test_pinned: the commands, flags, JSON keys and remote functions of earlier releases are still there.
 
 add_custom_target(test_pinned)
 add_dependencies(test_pinned peerd)
@@ -126,6 +126,7 @@ covey_add_peerd_script(pinned cli/pinned.py test_pinned commands functions json)
 
 add_custom_target(test_observe)
 covey_add_peerd_program(observe_job observe/programs/job.cpp test_observe)
+add_dependencies(test_observe peerd-run)
 add_dependencies(covey_tests test_observe)
 set(service "")
 if(TARGET serve_echo)

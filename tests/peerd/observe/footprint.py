@@ -1,4 +1,4 @@
-"""peerd stays small."""
+"""peerd and peerd-run stay small."""
 
 import os
 import re
@@ -7,7 +7,8 @@ from pathlib import Path
 
 from harness import PEERD, Process, need_state_directories, peerd, skip, until
 
-MAX_STRIPPED_BYTES = 8_000_000
+MAX_STRIPPED_BYTES = 12_000_000
+MAX_STRIPPED_LAUNCHER_BYTES = 400_000
 MAX_IDLE_RESIDENT_BYTES = 20_000_000
 
 
@@ -16,12 +17,21 @@ def need_release_build():
         skip("peerd's size and memory are checked in release builds without sanitizers")
 
 
-def size():
-    need_release_build()
-    subprocess.run(["strip", "-o", "stripped", PEERD], check=True)
+def stripped_bytes(program):
+    subprocess.run(["strip", "-o", "stripped", program], check=True)
     stripped = os.path.getsize("stripped")
     print("stripped:", stripped, "bytes")
-    assert stripped <= MAX_STRIPPED_BYTES
+    return stripped
+
+
+def size():
+    need_release_build()
+    assert stripped_bytes(PEERD) <= MAX_STRIPPED_BYTES
+
+
+def launcher_size():
+    need_release_build()
+    assert stripped_bytes(Path(PEERD).with_name("peerd-run")) < MAX_STRIPPED_LAUNCHER_BYTES
 
 
 def memory():

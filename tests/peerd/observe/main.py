@@ -22,6 +22,7 @@ CASES = {
     "faults": (cluster_views.faults, "[busy]"),
     "pages": (cluster_views.pages, "[busy]"),
     "size": (footprint.size, "[waits]"),
+    "launcher_size": (footprint.launcher_size, "[waits]"),
     "memory": (footprint.memory, "[waits]"),
     "libraries": (footprint.libraries, "[waits]"),
 }
