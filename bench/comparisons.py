@@ -17,8 +17,9 @@ class Setup(NamedTuple):
 class Headline(NamedTuple):
     label: str
     program: str
-    figure: str
-    in_readme: bool = False
+    figure: str  # against the best rival
+    in_readme: bool = False  # only where both sides do the same work, and wait alike
+    beside: str = ""  # the same figure against another rival, shown where it is measured
 
 
 ONE = "1 process each"
@@ -100,10 +101,12 @@ DIFFERENCES = [
 ]
 
 HEADLINES = [
-    Headline("Call round trip", "call", "default x1 p50", in_readme=True),
-    Headline("Pipelined calls against gRPC", "call", "default x256 rate, beside gRPC", in_readme=True),
+    Headline("Call round trip, sleeping", "call", "two_cores x1 p50", in_readme=True, beside="two_cores x1 p50, beside gRPC"),
+    Headline("Call round trip, polling", "call", "polling x1 p50", in_readme=True),
+    Headline("Pipelined calls, sleeping", "call", "two_cores x256 rate", in_readme=True, beside="two_cores x256 rate, beside gRPC"),
+    Headline("Call round trip, default settings", "call", "default x1 p50"),
+    Headline("Pipelined calls against gRPC", "call", "default x256 rate, beside gRPC"),
     Headline("Same-host round trip", "call", "by memory, default x1 p50"),
-    Headline("Pipelined calls", "call", "default x256 rate", in_readme=True),
     Headline("8 B all-reduce", "group_collectives", "by memory, 2 ranks, all_reduce of 8 B", in_readme=True),
     Headline("8 MiB all-reduce", "group_collectives", "by memory, 2 ranks, all_reduce of 8 MiB", in_readme=True),
     Headline("8 B all-reduce, oversubscribed", "group_collectives", "4 ranks, all_reduce of 8 B", in_readme=True),
@@ -111,8 +114,8 @@ HEADLINES = [
     Headline("Efficiency of `map`, 1 ms sleeps on 8 processes, TCP", "efficiency", "8x2 network: map at 1 ms"),
     Headline("Recursive fib(34)", "fork_join", "fib(34) on a peer, oneTBB one branch inline"),
     Headline("Parallel reduction", "parallel", "reduce, 33554432"),
-    Headline("Python tasks", "python", "tasks", in_readme=True),
-    Headline("Local actor call", "actor", "ask", in_readme=True),
+    Headline("Python tasks", "python", "tasks, against the pool", in_readme=True, beside="tasks"),
+    Headline("Local actor call", "actor", "ask"),
     Headline("`get` of 1 GiB", "object", "get 1024 MiB over TCP"),
     Headline("HTTP echo", "http", "echo, local instance", in_readme=True),
     Headline("App gateway", "relay", "relayed requests"),

@@ -204,11 +204,20 @@ def section(rows: list[Row], program: str, plots: list[str]) -> str:
     return "\n\n".join([f"{commands}:", table(own), *images])
 
 
+def samples_of(rows: list[Row], program: str, name: str) -> list[Row]:
+    """Returns the samples of a figure's first thread count and compiler."""
+    matches = [row for row in rows if (row["program"], row["benchmark"]) == (program, name)]
+    return next(iter(grouped(matches, "threads", "compiler").values()), [])
+
+
+def rival_figure(samples: list[Row]) -> str:
+    return f"{setup(samples[0])[1]}: {figure(samples, 'peer')}"
+
+
 def headlines(rows: list[Row]) -> Iterator[tuple[comparisons.Headline, list[Row], str]]:
-    """Yields each measured headline with the samples of its first thread count and compiler, and with its conditions."""
+    """Yields each measured headline with its samples and conditions."""
     for headline in comparisons.HEADLINES:
-        matches = [row for row in rows if (row["program"], row["benchmark"]) == (headline.program, headline.figure)]
-        for samples in list(grouped(matches, "threads", "compiler").values())[:1]:
+        if samples := samples_of(rows, headline.program, headline.figure):
             yield headline, samples, joined(setup(samples[0])[0], *differences(samples[0]), few_runs(samples))
 
 
@@ -217,7 +226,9 @@ def summary(rows: list[Row], for_readme: bool = False) -> str:
     for headline, samples, conditions in headlines(rows):
         if for_readme and not (headline.in_readme and has_baseline(samples[0])):
             continue
-        rival = [f"{setup(samples[0])[1]}: {figure(samples, 'peer')}", outcome(samples)] if has_baseline(samples[0]) else ["none", " "]
+        rival = [rival_figure(samples), outcome(samples)] if has_baseline(samples[0]) else ["none", " "]
+        if other := samples_of(rows, headline.program, headline.beside):
+            rival[0] += f" ({rival_figure(other)})"
         lines.append([headline.label, figure(samples, "covey"), *rival, conditions or " "])
     return markdown(["Benchmark", "covey", "Best rival measured", "Ratio", "Setup"], lines)
 
