@@ -85,7 +85,7 @@ mixed_releases() {
     need git "has the sources of earlier releases" have git
     install_missing
     configure release && build release peerd || return
-    for release in b5e6f32 ecad3f18; do
+    for release in b5e6f32 ecad3f18 22a8d5b8; do
         copy=$top/build/releases/$release
         old=${COVEY_OLD_PEERD:-$copy/build/release/bin/peerd}
         if [[ ! -x $old ]]; then

@@ -1,6 +1,6 @@
-"""peerd still has the commands, flags, remote functions and JSON keys of the last release. Usage: pinned.py CASE [--record]
+"""peerd still has the commands, flags, remote functions and JSON keys of earlier releases. Usage: pinned.py CASE [--record]
 
-The files in samples/ were recorded from the program of commit b5e6f32. Never edit them: a later release gets files of its own.
+The files in samples/ were recorded from the programs of the commits in their names. Never edit them: a later release gets files of its own.
 """
 
 import json
@@ -12,6 +12,7 @@ from pathlib import Path
 
 from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
 
+RELEASES = {"0.2": "b5e6f32", "0.4": "22a8d5b8"}
 # These hold the names of functions, errors and the like, which depend on what has happened.
 OPEN_OBJECTS = {"errors", "refused"}
 
@@ -78,7 +79,7 @@ def json_keys():
     found.extend(keys_in("doctor", doctor.stdout))  # its exit code depends on the machine
     os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd())
     daemon = Process(PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--name", "d", "--state-dir", "state", "--secrets-key", "key",
-                     "--job-lease", "300")
+                     "--job-lease", "300", "--storage", os.path.abspath("storage"))
     os.environ["COVEY_ADDRESS"] = daemon.wait_for("up")["address"]
     note("submit", "--id", "short", "echo", "text")
     note("submit", "--detach", "--id", "long", "sleep", "600")
@@ -89,6 +90,20 @@ def json_keys():
     note("deploy", "--name", "web", "sh", "-c", server)
     for command in ("ps --all", "members", "state", "calls", "why", "keys list", "schedule list", "app list"):
         note(command)
+    peerd("secret", "set", "TOKEN", stdin="text")
+    peerd("volume", "put", "files", "key")
+    peerd("quota", "set", "ann", "--cpus", "1", "--gpus", "1", "--memory-mib", "1024")
+    for kind, name in (("secret", "TOKEN"), ("volume", "files")):
+        peerd(kind, "share", name, "everyone")
+        note(f"{kind} share")
+    for command in ("stack", "names", "secret list", "volume list", "quota list", "accounts", "audit"):
+        note(command)
+    # A snapshot leaves out what has not answered in time.
+    parts = (".calls[].calls", ".capacity[].id", ".ended_jobs[].id", ".jobs[].log[].text", ".jobs[].mesh.asked", ".jobs[].processes[].pid",
+             ".members[].use.pid")
+    found.extend(until(lambda: set(keys_in("top", peerd("top", "--json"))), lambda keys: all(f"top {each}" in keys for each in parts)))
+    note("volume list", "files")
+    note("volume history", "files")
     note("wait", "short")
     note("logs", "short")
     note("stop", "long")
@@ -103,10 +118,11 @@ def main():
     if sys.argv[2:] == ["--record"]:
         print(*sorted(found), sep="\n")
         return
-    pinned = set((Path(__file__).parent / "samples" / f"{case}-b5e6f32.txt").read_text().splitlines())
-    assert pinned, "the sample is empty"
-    pinned.discard("peerd stop JOB REQUIRED")  # a filter can take its place
-    assert pinned <= found, sorted(pinned - found)
+    for version, commit in RELEASES.items():
+        pinned = set((Path(__file__).parent / "samples" / f"{case}-{commit}.txt").read_text().splitlines())
+        assert pinned, "the sample is empty"
+        pinned.discard("peerd stop JOB REQUIRED")  # a filter can take its place
+        assert pinned <= found, f"missing since {version}: {sorted(pinned - found)}"
 
 
 run_case(main)
