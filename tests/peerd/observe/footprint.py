@@ -9,7 +9,7 @@ from harness import PEERD, Process, need_state_directories, peerd, skip, until
 
 MAX_STRIPPED_BYTES = 12_000_000
 MAX_STRIPPED_LAUNCHER_BYTES = 400_000
-MAX_IDLE_RESIDENT_BYTES = 20_000_000
+MAX_IDLE_RESIDENT_BYTES = MAX_STRIPPED_BYTES + 12_000_000  # most of the program's file is resident
 
 
 def need_release_build():
