@@ -5,8 +5,11 @@
 # shellcheck source=.ci/recipes.sh
 . "$top/.ci/recipes.sh"
 
-need python3 "selects the suites" have python3
-install_missing
+# Call it before the other functions here.
+prepare_suites() {
+    need python3 "selects the suites" have python3
+    install_missing
+}
 
 suites() { python3 -B .ci/suites.py "$@"; }
 

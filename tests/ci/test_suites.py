@@ -17,6 +17,7 @@ TOOL = """#!/bin/bash
 line="${0##*/} $*"
 echo "${line% }" >> build/calls
 for preset in release asan tsan gcc12; do echo 3 0 0 > build/$preset/test-counts; done
+if [[ $0 == */demo ]]; then echo "${VERDICT:-EQUAL}: the results"; fi
 if [[ $ON && $line == *"$ON"* ]]; then eval "$THEN"; fi
 """
 LOCAL_TSAN = "test --only core,util,task,sched tsan -LE ^model$"
@@ -37,7 +38,7 @@ class Selection(unittest.TestCase):
         for folder in ("release", "asan", "tsan", "gcc12", "bin"):
             (cls.root / "build" / folder).mkdir(parents=True)
         for_python = ("tools/wheel", "tests/python/install.sh", "tests/python/run.sh")
-        for tool in ("tools/test", "tools/lint", "tools/deps", "tools/docs-check", "build/bin/ctest", *for_python):
+        for tool in ("tools/demo", "tools/test", "tools/lint", "tools/deps", "tools/docs-check", "build/bin/ctest", *for_python):
             (cls.root / tool).write_text(TOOL)
             (cls.root / tool).chmod(0o755)
         with (cls.root / "tools/lib.sh").open("a") as library:
@@ -89,13 +90,22 @@ class Selection(unittest.TestCase):
         self.assertLess(calls.index("deps torch"), calls.index("test --only libtorch,rl_libtorch"))
         self.assertEqual([call for call in calls if "san " in call or "gcc12" in call], [])
 
-    def test_the_manual_runs_only_lint_and_the_readme_command(self):
+    def test_the_manual_runs_only_lint_and_the_readme_commands(self):
         self.change("docs/actors.md")
         self.change("include/covey/sched/README.md")
         calls, unchecked = self.ci("run")
-        self.assertEqual([call for call in calls if not call.startswith("lint")], ["docs-check", "test --build", "test"])
+        self.assertEqual([call for call in calls if not call.startswith("lint")], ["demo", "test --build", "docs-check", "test"])
+        self.assertEqual(calls[:2], ["demo", "test --build"])  # before a linter installs packages
         self.assertEqual({call.split()[2] for call in calls if call.startswith("lint")}, {"format", "shell", "python", "tidy"})
         self.assertEqual(unchecked, ["docs"])
+
+    def test_the_demo_must_succeed_and_print_equal(self):
+        self.ci("run", status=1, VERDICT="DIFFERENT")
+        self.ci("run", status=1, ON="demo", THEN="exit 1")
+
+    def test_the_python_package_runs_under_both_sanitizers(self):
+        self.change("tools/python/covey/_future.py")
+        self.assertEqual(self.ask("stale"), ["tsan_python", "asan_python", "python"])
 
     def test_a_failing_suite_fails_the_run_and_stays_unchecked(self):
         self.change("tests/core/config.cpp")

@@ -11,12 +11,16 @@ from pathlib import Path
 import covey
 
 TOP = Path(__file__).resolve().parents[2]
+BIN = Path(os.environ.get("COVEY_TEST_BIN", TOP / "build/release/bin"))
+IS_SANITIZED = os.environ.get("COVEY_TEST_SANITIZER", "none") != "none"
 PEERD = str(Path(covey.__file__).parent / "bin/peerd")
+RUN = [PEERD + "-run"] if IS_SANITIZED else [PEERD, "run"]  # the sanitizer suites do not build peerd
+PYTHON_FOR_CPP = {"COVEY_PYTHON": sys.executable, "PYTHONPATH": f"{TOP}/tests/python:{os.environ.get('PYTHONPATH', '')}"}
 LIMIT_S = 120  # only a hang reaches it
 
 
 def program(name):
-    path = TOP / "build/release/bin" / name
+    path = BIN / name
     assert path.exists(), f"build the target {name} first"
     return str(path)
 
@@ -39,6 +43,11 @@ def write(name, text):
     Path(name).parent.mkdir(exist_ok=True)
     Path(name).write_text(textwrap.dedent(text))
     return name
+
+
+def sanitizer_options(option):
+    """Returns the variables that add an option for each sanitizer."""
+    return {name: f"{os.environ.get(name, '')}:{option}" for name in ("ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS")}
 
 
 def run(*command, code=0, **variables):

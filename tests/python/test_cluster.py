@@ -9,6 +9,8 @@ import sys
 import pytest
 from support import PEERD, TOP, run, script, started, until, write
 
+pytestmark = pytest.mark.unsanitized
+
 SCRIPT = """
     import os, sys, time, covey
 
@@ -56,6 +58,11 @@ def test_an_address_without_a_daemon_is_refused():
     assert "covey.Error: cannot start the workers" in done.stderr and "127.0.0.1:1" in done.stderr
 
 
+def test_the_frozen_program_with_cluster_options(address):
+    assert run(sys.executable, TOP / "tests/compat/python_cluster.py", address, os.environ["COVEY_KEY_FILE"]).stdout == "ok\n"
+
+
+@pytest.mark.needs_wheel
 def test_pip_sends_covey_to_the_hosts(address):
     (wheel,) = (TOP / "build/dist").glob("covey-*.whl")
     write("requirements.txt", f"{wheel}\ncloudpickle=={sys.modules['cloudpickle'].__version__}\n")

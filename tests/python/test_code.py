@@ -165,6 +165,7 @@ def test_a_worker_with_another_python_is_not_used(has_good_worker):
     assert "other has cpython-399" in errors and output == ("{'good'}\n" if has_good_worker else "")
 
 
+@pytest.mark.unsanitized
 def test_another_installation_of_the_same_python_is_used():
     folder = os.path.dirname(os.path.dirname(sys.modules["covey"].__file__ or ""))
     os.mkdir("site-packages")

@@ -5,29 +5,20 @@ import math
 import os
 import random
 import struct
-import sys
 from dataclasses import dataclass
 
 import covey
 import numpy as np
 import pytest
-import torch
 from helpers import mapped_file
-from support import PEERD, TOP, program, run, write
-
-VARIABLES = {"COVEY_PYTHON": sys.executable, "PYTHONPATH": f"{TOP}/tests/python:{os.environ.get('PYTHONPATH', '')}"}
-
-
-@pytest.fixture
-def kernels(two_workers):
-    return covey.Program("env", *map("=".join, VARIABLES.items()), program("python_kernels"))
+from support import PYTHON_FOR_CPP, RUN, program, run, write
 
 
 @pytest.mark.parametrize("case", ["functions", "arrays", "actors"])
 @pytest.mark.parametrize("peers", ["1", "2"])
 def test_cpp_calls_python(case, peers):
     peers = "1" if case == "arrays" else peers  # it compares addresses
-    done = run(PEERD, "run", "-n", peers, "--threads", "1", program("python_kernels"), case, **VARIABLES)
+    done = run(*RUN, "-n", peers, "--threads", "1", program("python_kernels"), case, **PYTHON_FOR_CPP)
     assert done.stdout.count("ok: ") >= 5 and not any(each in done.stderr for each in ("partition", "untargeted"))
 
 
@@ -38,7 +29,7 @@ def test_work_goes_only_to_peers_that_have_python():
         exec {program("python_kernels")} uneven
     """)  # fmt: skip
     os.chmod("start", 0o755)
-    done = run(PEERD, "run", "-n", "3", "--threads", "1", "./start", **VARIABLES)
+    done = run(*RUN, "-n", "3", "--threads", "1", "./start", **PYTHON_FOR_CPP)
     assert done.stdout.count("ok: ") == 6 and "a call goes to other peers than" in done.stderr
 
 
@@ -89,7 +80,7 @@ def test_arrays_are_shared(kernels):
     assert (
         kernels.same(ref).ctypes.data == ref.get().ctypes.data and kernels.same(ref.get()[100:]).ctypes.data == ref.get()[100:].ctypes.data
     )
-    for each in (original, original.T, original[:2, ::3], original[:0], original[0, 0, ...], original.astype(">f4"), torch.ones(3)):
+    for each in (original, original.T, original[:2, ::3], original[:0], original[0, 0, ...], original.astype(">f4")):
         assert np.array_equal(kernels.same(each), each)
     with pytest.raises(TypeError, match="'values' of same: expected an array of float32, got a 1-dimensional array of float64"):
         kernels.same(np.ones(3))

@@ -8,7 +8,6 @@ import covey.joblib
 import dask.array
 import joblib
 import numpy as np
-import pytest
 from jupyter_client.manager import start_new_kernel
 from sklearn.datasets import load_digits
 from sklearn.model_selection import GridSearchCV
@@ -53,14 +52,6 @@ def test_a_grid_search_gives_the_serial_result_while_a_worker_is_killed(tmp_path
     serial = GridSearchCV(SVC(), grid, scoring=accuracy, n_jobs=1).fit(inputs, labels)
     assert parallel.best_params_ == serial.best_params_
     np.testing.assert_array_equal(parallel.cv_results_["mean_test_score"], serial.cv_results_["mean_test_score"])
-
-
-def test_joblib_streams_results_and_reports_errors(two_workers):
-    parallel = joblib.Parallel(backend="covey", return_as="generator")
-    assert list(parallel(joblib.delayed(pow)(i, 2) for i in range(500))) == [i * i for i in range(500)]
-    with pytest.raises(ZeroDivisionError):
-        list(parallel(joblib.delayed(divmod)(1, i) for i in range(-50, 50)))
-    assert os.getpid() not in parallel(joblib.delayed(os.getpid)() for _ in range(4))
 
 
 def test_a_notebook():

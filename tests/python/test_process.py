@@ -6,19 +6,19 @@ import subprocess
 import sys
 
 import pytest
-from support import LIMIT_S, PEERD, TOP, is_running, run, script, started, until, write
+from support import LIMIT_S, RUN, TOP, is_running, run, sanitizer_options, script, started, until, write
 
 
 def test_the_example_runs_alone_and_under_peerd():
-    for launcher in ((), (PEERD, "run"), (PEERD, "run", "-n", "3")):
-        assert run(*list(launcher), sys.executable, TOP / "examples/python/map.py").stdout == "17984\n"
+    for launcher in ([], RUN, [*RUN, "-n", "3"]):
+        assert run(*launcher, sys.executable, TOP / "examples/python/map.py").stdout == "17984\n"
 
 
 def test_the_code_of_the_guide():
     assert run(sys.executable, TOP / "docs/code/python_guide.py").stderr == ""
 
 
-@pytest.mark.parametrize("launcher", [[], [PEERD, "run", "-n", "2"]], ids=["alone", "peerd"])
+@pytest.mark.parametrize("launcher", [[], [*RUN, "-n", "2"]], ids=["alone", "peerd"])
 def test_a_crashed_worker_is_replaced(launcher):
     done = script(
         """
@@ -34,13 +34,14 @@ def test_a_crashed_worker_is_replaced(launcher):
         print(len(set(pids)))
         """,
         *launcher,
+        **sanitizer_options("handle_segv=0"),
     )
     assert done.stdout == "3\n" and done.stderr.count("restarting peer 1") == 2
 
 
 def test_a_worker_may_first_import_covey_from_another_module():
     write("library.py", "import covey\n@covey.remote\ndef double(x): return 2 * x")
-    assert script("import library\nprint(library.double.remote(4).result())", PEERD, "run", "-n", "2").stdout == "8\n"
+    assert script("import library\nprint(library.double.remote(4).result())", *RUN, "-n", "2").stdout == "8\n"
 
 
 def test_a_task_waits_for_a_task_on_one_worker_in_any_way():

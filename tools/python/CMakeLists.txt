@@ -1,4 +1,4 @@
-# The Python package: covey/ with the extension module of native/, and the launchers. pyproject.toml builds it.
+# The Python package: covey/ with the extension module of native/, and the launchers. pyproject.toml and tests/python build it.
 find_package(Python 3.10 REQUIRED COMPONENTS Interpreter Development.Module)
 execute_process(COMMAND ${Python_EXECUTABLE} -m nanobind --cmake_dir OUTPUT_VARIABLE nanobind_ROOT OUTPUT_STRIP_TRAILING_WHITESPACE)
 find_package(nanobind CONFIG REQUIRED)

@@ -1,0 +1,55 @@
+"""PyTorch's tensors and Arrow's tables as objects and as arguments of C++."""
+
+import random
+
+import covey
+import numpy as np
+import pyarrow as pa
+import pytest
+import torch
+from test_objects import apply, is_shared
+
+pytestmark = pytest.mark.usefixtures("two_workers")
+
+
+def test_a_table_is_shared():
+    table = pa.table({"n": range(100_000), "s": map(str, range(100_000))})
+    shared = apply.remote(lambda got: [is_shared(each.chunk(0).buffers()[-1].address) for each in got.columns], covey.put(table))
+    assert shared.result() == [True, True] and apply.remote(covey.put, table).result().get().equals(table)
+
+
+def test_a_tensor_is_shared_until_it_is_written():
+    tensor = torch.arange(1_000_000.0)
+    ref = covey.put((tensor, tensor[10:20]))
+
+    def change(pair):
+        pair[0].add_(1)
+        return is_shared(pair[0].data_ptr()), pair[1][0].item()
+
+    assert apply.remote(change, ref).result() == change(ref.get()) == (True, 11)
+    assert torch.equal(ref.get()[0], tensor)
+
+
+def test_a_model_keeps_its_parameters():
+    model = torch.nn.Linear(300, 300)
+    copy = covey.put(model).get()
+    assert type(copy.weight) is torch.nn.Parameter and is_shared(copy.weight.data_ptr())
+    copy(torch.ones(300)).sum().backward()
+    assert torch.equal(copy.weight, model.weight) and copy.weight.grad.sum() == 90_000
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_random_arrays_and_tensors_equal_their_originals(seed):
+    choose = random.Random(seed)
+    shape = [choose.choice([0, 1, 3, 70]) for _ in range(choose.randrange(4))]
+    array = np.asarray(np.random.default_rng(seed).uniform(0, 100, shape)).astype(choose.choice(["f2", "f8", "i1", "c8", "?"]))
+    tensor = torch.from_numpy(array.copy())
+    for make in (lambda x: x, lambda x: x.swapaxes(0, -1), lambda x: x[1::2])[: 3 if shape else 1]:
+        values = make(array), make(tensor), make(tensor.real.to(torch.bfloat16))
+        for copies in (covey.put(values).get(), apply.remote(tuple, covey.put(values)).result()):
+            assert copies[0].dtype == array.dtype and np.array_equal(copies[0], values[0])
+            assert all(a.dtype == b.dtype and torch.equal(a, b) for a, b in zip(copies[1:], values[1:], strict=True))
+
+
+def test_cpp_takes_a_tensor(kernels):
+    assert np.array_equal(kernels.same(torch.ones(3)), torch.ones(3))
