@@ -85,7 +85,7 @@ def functions():
 
 def errors():
     failure = raised(TypeError, add.remote(1, "a").result)
-    assert isinstance(failure.__cause__, RemoteTraceback) and "a + b" in str(failure.__cause__)
+    assert isinstance(failure.__cause__, RemoteTraceback) and "in add" in str(failure.__cause__)
     assert raised(Error, add.options(where="zone=b").remote(1).result).code == "no_such_resources"
     assert issubclass(Error, RuntimeError) and Error("text").code == "failed" and Error(message="text", code="timed_out").code == "timed_out"
     raised(TypeError, add.options, no_such_option=1)
