@@ -10,8 +10,8 @@ import covey
 import covey.joblib
 import joblib
 
+assert issubclass(covey.Executor, concurrent.futures.Executor)
 with covey.Executor(max_workers=2, env={"GREETING": "hello"}, retries=1, initializer=None, initargs=()) as executor:
-    assert isinstance(executor, concurrent.futures.Executor)
     assert executor.submit(os.getenv, key="GREETING").result() == "hello"
     assert executor.submit(pow, executor.submit(abs, -2), 3).result() == 8
     assert list(executor.map(pow, [2, 3], [10, 2])) == [1024, 9]

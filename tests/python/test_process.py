@@ -10,7 +10,7 @@ from support import LIMIT_S, RUN, TOP, is_running, run, sanitizer_options, scrip
 
 
 def test_the_example_runs_alone_and_under_peerd():
-    for launcher in ([], RUN, [*RUN, "-n", "3"]):
+    for launcher in [[], RUN, [*RUN, "-n", "3"]]:
         assert run(*launcher, sys.executable, TOP / "examples/python/map.py").stdout == "17984\n"
 
 
