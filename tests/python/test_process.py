@@ -9,9 +9,9 @@ import pytest
 from support import LIMIT_S, RUN, TOP, is_running, run, sanitizer_options, script, started, until, write
 
 
-def test_the_example_runs_alone_and_under_peerd():
-    for launcher in [[], RUN, [*RUN, "-n", "3"]]:
-        assert run(*launcher, sys.executable, TOP / "examples/python/map.py").stdout == "17984\n"
+@pytest.mark.parametrize("launcher", [[], RUN, [*RUN, "-n", "3"]], ids=["alone", "peerd", "three"])
+def test_the_example_runs_alone_and_under_peerd(launcher):
+    assert run(*launcher, sys.executable, TOP / "examples/python/map.py").stdout == "17984\n"
 
 
 def test_the_code_of_the_guide():
