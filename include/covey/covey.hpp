@@ -43,6 +43,7 @@
 #include <covey/call/exception.hpp>
 #include <covey/call/expose.hpp>
 #include <covey/call/job.hpp>
+#include <covey/call/keep_until_ended.hpp>
 #include <covey/call/map.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/call/options.hpp>

@@ -76,9 +76,9 @@ public:
     /// @}
     /// Completes when a seed has answered, or at once when there are none. Throws errc::auth_failed or errc::wrong_cluster as
     /// soon as a seed refuses this peer for that, errc::unreachable when none has answered after `limit`.
-    task<void> wait_until_joined(duration limit);
+    task<void> wait_until_joined(time_span limit);
     /// Completes when `members()` has n of them. Throws errc::timed_out after `limit`, saying how many there were.
-    task<void> wait_for_members(std::size_t n, duration limit);
+    task<void> wait_for_members(std::size_t n, time_span limit);
     /// The peer in the role of the main one, of this program, that was seen last: none yet, there, or gone.
     std::optional<peer_id> main_peer() const;
     /// A member in any state, dead and left ones included as long as they are remembered.
@@ -165,11 +165,19 @@ public:
     /// callers retry them. Objects move even while functions hold every worker; actors need a worker. @{
     void leave(duration limit);
     void start_leave(unique_function<void()> done, duration limit);
+    template <class Rep, class Period>
+    void leave(std::chrono::duration<Rep, Period> limit) {
+        leave(duration(time_span(limit)));
+    }
+    template <class Rep, class Period>
+    void start_leave(unique_function<void()> done, std::chrono::duration<Rep, Period> limit) {
+        start_leave(std::move(done), duration(time_span(limit)));
+    }
     /// @}
     /// Closes without a word, as a crash would.
     void close();
     /// Waits until no call is being served; false: some still were after `limit`.
-    bool drain(duration limit);
+    bool drain(time_span limit);
 
 private:
     template <class T>

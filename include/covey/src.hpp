@@ -59,6 +59,7 @@
 #include <covey/call/impl/failed_input.ipp>
 #include <covey/call/impl/function_table.ipp>
 #include <covey/call/impl/item_queue.ipp>
+#include <covey/call/impl/keep_until_ended.ipp>
 #include <covey/call/impl/left_out_peers.ipp>
 #include <covey/call/impl/link_room.ipp>
 #include <covey/call/impl/loaded_object.ipp>

@@ -30,3 +30,6 @@ covey_compat_test(temporaries covey::covey "forms, 0 wrong")
 if(TARGET covey::durable)
   covey_compat_test(durable_temporaries covey::durable "results: 1 2 3 4 5 0 6 1 1 0 9 10 11 12 13 14 15 ")
 endif()
+
+# Frozen at commit 22a8d5b8.
+covey_compat_test(durations covey::covey "durations: 0 wrong")

@@ -150,7 +150,7 @@ private:
         auto items = m_handle.local != nullptr   ? method::read_local(m_handle.local, std::move(values))
                      : m_handle.named != nullptr ? method::read_named(detail::named_call(m_handle.named, options), std::move(values))
                                                  : method::read_remote(m_handle.remote, options, std::move(values));
-        if (options.deadline > duration::zero()) items = detail::with_time_limit(std::move(items), options.deadline);
+        if (options.deadline != duration::zero()) items = detail::with_time_limit(std::move(items), options.deadline);
         return detail::read_in_background(std::move(items), m_handle.local != nullptr || m_handle.named != nullptr);
     }
 

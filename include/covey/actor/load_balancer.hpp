@@ -41,7 +41,7 @@ public:
     std::optional<assignment> assign() noexcept;
     /// Assigns a request without queueing it. Returns the instance, or 0 if the request must wait.
     id try_assign(std::uint64_t key = 0) noexcept;
-    /// Ends a request on that instance.
+    /// Ends a request on that instance. For one that may be abandoned, call this from a value given to `keep_until_ended`.
     void release(id instance) noexcept;
 
     /// Returns the oldest queued request, or 0.

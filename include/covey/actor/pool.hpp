@@ -5,6 +5,7 @@
 #include <covey/actor/detail/pool_driver.hpp>
 #include <covey/actor/pool_options.hpp>
 #include <covey/actor/spawn_actor.hpp>
+#include <covey/call/keep_until_ended.hpp>
 
 #include <concepts>
 #include <memory>
@@ -66,13 +67,16 @@ public:
     /// Counts as one request on an instance until it is destroyed. Movable.
     class reservation {
     public:
+        reservation(reservation&&) noexcept = default;
+        reservation& operator=(reservation&&) noexcept = default;
+
         /// Returns the instance.
         const actor<T>& instance() const noexcept { return detail::pooled<T>::of(m_ticket->instance()); }
 
     private:
         friend class actor_pool;
-        explicit reservation(driver pool) : m_ticket(std::make_unique<detail::pool_driver::ticket>(std::move(pool))) {}
-        std::unique_ptr<detail::pool_driver::ticket> m_ticket;
+        explicit reservation(driver pool) : m_ticket(std::make_shared<detail::pool_driver::ticket>(std::move(pool))) {}
+        std::shared_ptr<detail::pool_driver::ticket> m_ticket;
     };
 
     /// Creates an empty handle, whose operations throw errc::bad_argument.
@@ -94,14 +98,12 @@ public:
         static_assert(require_safe_arguments<Args...>());
         method<M>::signature::refuse_sliced(args...);
         auto values = detail::with_own_elements(typename method<M>::values(std::forward<Args>(args)...));
-        const bool has_limit = options.deadline > duration::zero();
         if constexpr (method<M>::signature::gives_stream) {
             auto items = run_stream<M>(checked(), options, std::move(values));
-            if (has_limit) items = detail::with_time_limit(std::move(items), options.deadline);
+            if (options.deadline != duration::zero()) items = detail::with_time_limit(std::move(items), options.deadline);
             return detail::read_in_background(std::move(items));
         } else {
-            auto running = run<M>(checked(), options, std::move(values));
-            return has_limit ? timeout(std::move(running), options.deadline) : std::move(running);
+            return detail::with_deadline(run<M>(checked(), options, std::move(values)), options.deadline);
         }
     }
     /// The same with a moved `future<U>` for a U. The request enters the queue when its futures are ready.
@@ -165,12 +167,20 @@ private:
         return std::apply(send, copy);
     }
 
+    /// Keeps the instance occupied until an abandoned request has ended there. A local caller waits for the method anyway.
+    template <class Result>
+    static task<Result> occupy(const reservation& held, task<Result> request) {
+        if (held.instance().handle().local != nullptr) return request;
+        return detail::keeping_task(std::move(request), detail::pool_driver::ticket::keeper(held.m_ticket));
+    }
+
     template <auto M>
     static task<typename method<M>::result> run(driver pool, call_options options, typename method<M>::values values) {
         for (int number = 1;; ++number) {
             const reservation held = co_await reserve(pool);
             try {
-                co_return co_await attempt<M>(held, options, values);
+                task<typename method<M>::result> request = occupy(held, attempt<M>(held, options, values));
+                co_return co_await std::move(request);
             } catch (const error& e) {
                 if (!held.m_ticket->on_error(e, options, number) || !wire::copyable<decltype(values)>) throw;
             }
@@ -184,7 +194,9 @@ private:
             const reservation held = co_await reserve(pool);
             try {
                 auto items = attempt<M>(held, options, values);
-                while (auto each = co_await items.next()) {
+                for (auto next = occupy(held, detail::next_of(items));; next = detail::next_of(items)) {
+                    auto each = co_await std::move(next);
+                    if (!each) break;
                     can_retry = false;
                     co_yield covey::moved(*each);
                 }

@@ -40,7 +40,7 @@ struct map_options {
     error_set retry_on = call_options().retry_on;            ///< after which errors an input is tried again; see call_options
     bool (*retry_if)(const remote_error& thrown) = nullptr;  ///< see call_options
     /// For each input, retries and the wait for a thread included; zero: none.
-    duration deadline{};
+    time_span deadline{};
     /// Called when one has finished, by whatever thread, perhaps by several at a time.
     progress_callback progress{};
     /// Only on these peers; empty: on all. A named list must outlive the map.
@@ -403,7 +403,7 @@ stream<Item> map_completions(Range inputs, Function function, map_options option
     task_context context = co_await get_context();
     const trace_context span = context.trace != nullptr ? *context.trace : trace_context{};
     if (context.trace != nullptr) context.trace = &span;
-    context.deadline = lasting_deadline(context);
+    context.deadline = never;
     context.stop = {};
     call_service& service = calls_of(context);
     const std::size_t lanes = options.lanes(service);

@@ -68,7 +68,7 @@ public:
 
     /// Registers a maintenance callback. It runs every `period`, unless that is zero, and whenever it is scheduled through the result.
     /// It runs as control work, never concurrently with itself, and not after the peer has closed. An exception that escapes is logged.
-    maintenance_timer& add_maintenance(unique_function<void()> callback, duration period = {});
+    maintenance_timer& add_maintenance(unique_function<void()> callback, time_span period = {});
 
     /// Delays the destruction of the peer, for code that uses it from a thread of its own. Converts to false if the peer is closing.
     class shutdown_guard {

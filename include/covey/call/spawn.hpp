@@ -19,7 +19,7 @@ struct begun_call : awaited_call<Signature> {
     static constexpr bool outlives_arguments = true;
 };
 
-/// Runs `t` beside `caller`, with its deadline and trace, until it has ended or the future is destroyed. The caller may end before: nothing
+/// Runs `t` beside `caller`, with its trace but not its deadline, until it has ended or the future is destroyed. The caller may end before: nothing
 /// of its context is used, and the end of the peer waits for t.
 /// `as_control`: t runs no user code, and begins even if the caller then holds the last worker.
 /// `is_part_of_caller`: the caller waits for t even without awaiting the future.
@@ -27,7 +27,6 @@ template <class T>
 future<T> begin_beside(call_service& service, const task_context& caller, task<T> t, bool as_control, bool is_part_of_caller = false) {
     task_context context = as_control ? service.services().control_context() : service.root_context();
     context.ancestry = caller.ancestry;
-    context.deadline = caller.deadline;
     context.job = caller.job;
     if (caller.trace != nullptr) t = traced(std::move(t), *caller.trace);
     const std::uint64_t parent = caller.ancestry.holder();
@@ -44,7 +43,7 @@ future<T> begin_beside(call_service& service, const task_context& caller, task<T
 }  // namespace detail
 
 /// `auto sum = spawn(f, args...); … int n = co_await std::move(sum);`: calls f as `remote` does, without waiting for the first await. Destroying
-/// the future cancels the call. In a coroutine that runs on a peer; elsewhere it throws errc::no_peer. What the call throws is thrown
+/// the future cancels the call, which has no deadline but that of its options. In a coroutine that runs on a peer; elsewhere it throws errc::no_peer. What the call throws is thrown
 /// where the future is awaited. @{
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>

@@ -65,6 +65,11 @@ public:
     void observe(double value) const noexcept;
     /// Records a time in seconds.
     void observe(duration time) const noexcept { observe(std::chrono::duration<double>(time).count()); }
+    /// The same for a duration of any other type.
+    template <class Rep, class Period>
+    void observe(std::chrono::duration<Rep, Period> time) const noexcept {
+        observe(std::chrono::duration<double>(time).count());
+    }
 
 private:
     std::shared_ptr<covey::detail::metric_series> m_series;

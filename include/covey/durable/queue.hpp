@@ -53,11 +53,11 @@ public:
 
     /// Waits for an item, and hides it. It is delivered again unless it is acknowledged within `visibility`. A cancelled pop takes
     /// nothing: if it is already hiding an item, it waits up to five seconds for storage, and returns the item.
-    task<message<T>> pop(duration visibility = default_visibility) const {
+    task<message<T>> pop(time_span visibility = default_visibility) const {
         return receive<message<T>>(detail::pop_from(m_items, visibility, true));
     }
     /// The same, but returns nothing if no item is visible.
-    task<std::optional<message<T>>> try_pop(duration visibility = default_visibility) const {
+    task<std::optional<message<T>>> try_pop(time_span visibility = default_visibility) const {
         return receive<std::optional<message<T>>>(detail::pop_from(m_items, visibility, false));
     }
 
@@ -67,7 +67,7 @@ public:
     }
     /// Makes the item visible `delay` from now, to extend the time for it or to give it back. Returns false if it has been acknowledged
     /// or delivered again.
-    task<bool> postpone(const message<T>& received, duration delay) const {
+    task<bool> postpone(const message<T>& received, time_span delay) const {
         return detail::postpone_in(m_items, received.id, received.delivery, delay);
     }
 

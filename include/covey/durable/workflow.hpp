@@ -76,7 +76,7 @@ public:
     }
 
     /// Waits until `length` after the first run reached this step, by the system clock.
-    task<void> sleep(std::string_view name, duration length) const;
+    task<void> sleep(std::string_view name, time_span length) const;
 
     /// For the library. @{
     explicit workflow(std::shared_ptr<detail::steps> steps) noexcept : m_steps(std::move(steps)) {}

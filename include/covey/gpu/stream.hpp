@@ -78,7 +78,7 @@ private:
 };
 
 /// How long after a stop awaits go on waiting for a device that does not finish; 10 s if nothing else is said. Holds for the whole process.
-inline void set_patience(duration after_stop) noexcept { detail::reactor::of_process().set_patience(after_stop); }
+inline void set_patience(time_span after_stop) noexcept { detail::reactor::of_process().set_patience(after_stop); }
 /// Holds for the whole process and the awaits that begin after it.
 inline void set_completion(completion how) noexcept { detail::reactor::of_process().set_way(how); }
 

@@ -66,7 +66,7 @@ public:
 
     /// Waits until so many peers of this program have joined the group of this name, each once. Throws errc::timed_out after `limit`,
     /// errc::bad_argument if others want another number of ranks.
-    static task<cpu_group> join(std::string name, std::size_t ranks, duration limit = std::chrono::seconds(30)) {
+    static task<cpu_group> join(std::string name, std::size_t ranks, time_span limit = std::chrono::seconds(30)) {
         if (ranks == 0) throw error(errc::bad_argument, "a group needs at least 1 rank");
         if (ranks > detail::process_limits::group_size_max.get())
             throw error(errc::bad_argument, "the group has too many ranks" + detail::process_limits::group_size_max.hint());
@@ -74,7 +74,7 @@ public:
     }
     /// The next epoch: of all ranks that still live and have not left, each of which must await this, and of peers that are joining by then.
     /// `g = co_await g.again();` Ranks are numbered anew.
-    task<cpu_group> again(duration limit = std::chrono::seconds(30)) const {
+    task<cpu_group> again(time_span limit = std::chrono::seconds(30)) const {
         co_return cpu_group(co_await detail::form_group(m_state->name(), 0, m_state, limit));
     }
 

@@ -98,7 +98,7 @@ COVEY_INLINE std::optional<peer_id> peer::main_peer() const {
     return m_state->main_seen;
 }
 
-COVEY_INLINE task<void> peer::wait_until_joined(duration limit) {
+COVEY_INLINE task<void> peer::wait_until_joined(time_span limit) {
     const auto joined = [](peer& self) -> task<void> {
         for (;;) {
             const std::uint64_t seen = self.change_count();
@@ -128,7 +128,7 @@ COVEY_INLINE task<void> peer::wait_until_joined(duration limit) {
     }
 }
 
-COVEY_INLINE task<void> peer::wait_for_members(std::size_t n, duration limit) {
+COVEY_INLINE task<void> peer::wait_for_members(std::size_t n, time_span limit) {
     const auto enough = [](peer& self, std::size_t wanted) -> task<void> {
         for (;;) {
             const std::uint64_t seen = self.change_count();
@@ -258,6 +258,6 @@ COVEY_INLINE void peer::leave(duration limit) {
     m_state->leave_and_close([&](unique_function<void()> done) { start_leave(std::move(done), limit); }, limit);
 }
 
-COVEY_INLINE bool peer::drain(duration limit) { return m_state->calls->wait_served(limit); }
+COVEY_INLINE bool peer::drain(time_span limit) { return m_state->calls->wait_served(limit); }
 
 }  // namespace covey

@@ -85,9 +85,9 @@ public:
     /// Stops it when one of its captured streams that nobody reads exceeds this size, which is 16 MiB by default.
     [[nodiscard]] command max_output(std::uint64_t bytes) const;
     /// Stops it this long after its start. By default it has no limit.
-    [[nodiscard]] command timeout(duration limit) const;
+    [[nodiscard]] command timeout(time_span limit) const;
     /// Sets the time from SIGTERM to SIGKILL when it is stopped, which is 2 seconds by default. Zero kills it at once.
-    [[nodiscard]] command grace(duration limit) const;
+    [[nodiscard]] command grace(time_span limit) const;
     /// Runs it in an image, which its peer builds first if needed. **This is no sandbox.** Needs bubblewrap.
     [[nodiscard]] command in(image environment) const;
     /// Makes a file or folder of the host visible and writable in the image, at the absolute path `inside` or else at its own path.

@@ -128,7 +128,8 @@ private:
         for (;;) {
             if (request.must_wait()) co_await request.wait();
             try {
-                detail::reply_of<T, M> reply = co_await send<M>(request, values);
+                task<detail::reply_of<T, M>> sending = request.occupy<detail::reply_of<T, M>>(send<M>(request, values));
+                detail::reply_of<T, M> reply = co_await std::move(sending);
                 if (reply.outcome != detail::verdict::accepted) {
                     request.on_refused(reply.outcome);
                     continue;
@@ -159,6 +160,7 @@ private:
                 for (;;) {
                     const task_context& reader = co_await get_context();
                     auto next = detail::next_item(&replies);
+                    if (!has_items) next = request.occupy(std::move(next));
                     if (workers != nullptr && reader.scheduler != workers) next = starts_on(*workers, std::move(next));
                     std::optional<detail::reply_of<T, M>> reply = co_await std::move(next);
                     if (!reply) {

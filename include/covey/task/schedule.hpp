@@ -107,9 +107,9 @@ private:
 inline detail::schedule_awaiter schedule() noexcept { return {}; }
 
 /// `co_await schedule_after(10ms)`: sleeps without holding a thread. Throws `stopped` as soon as a stop is requested.
-inline detail::sleep_awaiter schedule_after(duration d) noexcept { return {d}; }
+inline detail::sleep_awaiter schedule_after(time_span d) noexcept { return {d}; }
 
-/// As schedule_after, until a moment on the scheduler's clock.
-inline detail::sleep_awaiter schedule_at(time_point t) noexcept { return {t}; }
+/// As schedule_after, until a `time_point` on the scheduler's clock, of any precision.
+inline detail::sleep_awaiter schedule_at(detail::any_time_point t) noexcept { return {time_point(t)}; }
 
 }  // namespace covey

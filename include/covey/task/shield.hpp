@@ -44,7 +44,7 @@ task<T> shield_task(task<T> inner, duration grace) {
 /// If the caller was asked to stop meanwhile, its next wait throws `stopped`. With `grace`, a stop request reaches the section after
 /// that delay. A `timeout` inside the section works as usual. As an argument of `when_any`, the section either wins or never starts.
 template <detail::awaitable Awaitable>
-task<detail::await_result<Awaitable>> shield(Awaitable&& section, duration grace = duration::max()) {
+task<detail::await_result<Awaitable>> shield(Awaitable&& section, time_span grace = duration::max()) {
     auto inner = detail::alternative(std::forward<Awaitable>(section));
     detail::order_ticket* const ticket = detail::ticket_of(inner);
     return detail::as_ordered(detail::shield_task(std::move(inner), grace), ticket);

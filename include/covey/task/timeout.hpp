@@ -75,14 +75,25 @@ private:
     }
 }
 
-task<void> run_with_timeout(untyped_task inner, duration limit);
+task<void> run_with_timeout(untyped_task inner, duration limit, bool is_deadline);
+/// Throws errc::timed_out for a call whose `deadline` option is negative.
+[[noreturn]] void throw_spent_deadline();
 
+/// `is_deadline`: the limit is a call's `deadline` option, so `inner` does not start if it is negative.
 template <class T>
-task<T> timeout_task(task<T> inner, duration limit) {
+task<T> timeout_task(task<T> inner, duration limit, bool is_deadline = false) {
     slot<T> value;
-    task<void> limited = run_with_timeout(untyped_task(std::move(inner), value), limit);
+    task<void> limited = run_with_timeout(untyped_task(std::move(inner), value), limit, is_deadline);
     co_await std::move(limited);
     co_return value.value();
+}
+
+/// Applies a call's `deadline` option to work that stands for the call.
+template <class T>
+task<T> with_deadline(task<T> inner, duration deadline) {
+    if (deadline == duration::zero()) return inner;
+    order_ticket* const ticket = detail::ticket_of(inner);
+    return detail::as_ordered(detail::timeout_task(std::move(inner), deadline, true), ticket);
 }
 
 }  // namespace detail
@@ -91,7 +102,7 @@ task<T> timeout_task(task<T> inner, duration limit) {
 /// asked to stop and awaited, so it must honour its stop token (all awaits of this library do). Its deadline, which
 /// remote calls carry along, is set to the limit. A value that f gives in spite of the request is returned.
 template <class T>
-task<T> timeout(task<T> inner, duration limit) {
+task<T> timeout(task<T> inner, time_span limit) {
     detail::order_ticket* const ticket = detail::ticket_of(inner);
     return detail::as_ordered(detail::timeout_task(std::move(inner), limit), ticket);
 }
@@ -100,7 +111,7 @@ task<T> timeout(task<T> inner, duration limit) {
 /// future, is awaited in place, and can be awaited again.
 template <detail::awaitable Awaitable>
     requires(!detail::task_rvalue<Awaitable>)
-task<detail::await_result<Awaitable>> timeout(Awaitable&& wait, duration limit) {
+task<detail::await_result<Awaitable>> timeout(Awaitable&& wait, time_span limit) {
     return covey::timeout(detail::alternative(std::forward<Awaitable>(wait)), limit);
 }
 

@@ -54,7 +54,7 @@ task<std::vector<std::size_t>> wait_some_of(const Range* futures, std::size_t co
 /// after the limit. It takes no result and cancels nothing, also if it is cancelled itself. Empty futures, such as those already awaited,
 /// are skipped, and if fewer than `count` are left, it waits for all of those. The range must not change meanwhile.
 template <detail::future_range Range>
-task<std::vector<std::size_t>> wait_some(const Range& futures, std::size_t count, duration limit = duration::max()) {
+task<std::vector<std::size_t>> wait_some(const Range& futures, std::size_t count, time_span limit = duration::max()) {
     return detail::wait_some_of(&futures, count, limit);
 }
 

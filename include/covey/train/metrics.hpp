@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/option_text.hpp>
+#include <covey/core/time.hpp>
 
 #include <chrono>
 #include <concepts>
@@ -21,7 +22,7 @@ struct metrics_options {
     /// Whether to print lines to standard error.
     bool terminal = true;
     /// The minimum time between those lines. A line has the latest value of each name that was logged since the previous line.
-    std::chrono::milliseconds terminal_interval{1000};
+    basic_time_span<std::chrono::milliseconds> terminal_interval{1000};
 };
 
 /// A named number.

@@ -122,8 +122,7 @@ private:
         task<value> start_member(const actor_handle& member, const call_options& options, Converted&&... args) const {
             if constexpr (Tells) {
                 task<void> sending = Calls::tell(member, m_method.opener, m_method.member_server, std::forward<Converted>(args)...);
-                if (options.deadline > duration::zero()) return timeout(std::move(sending), options.deadline);
-                return sending;
+                return with_deadline(std::move(sending), options.deadline);
             } else {
                 return Calls::call(member, *m_method.local, m_method.member_server, options, std::forward<Converted>(args)...);
             }

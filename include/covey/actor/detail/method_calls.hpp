@@ -47,7 +47,7 @@ public:
         if (to.local != nullptr) {
             order_ticket* ticket = nullptr;
             task<result> running = call_local(order_ticket(to.local.get(), &ticket), to.local, &what, values(std::forward<Args>(args)...));
-            if (options.deadline > duration::zero()) return as_ordered(timeout(std::move(running), options.deadline), ticket);
+            if (options.deadline != duration::zero()) return as_ordered(with_deadline(std::move(running), options.deadline), ticket);
             return as_ordered(std::move(running), ticket);
         }
         if (to.remote == nullptr) {

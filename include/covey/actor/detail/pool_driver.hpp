@@ -7,6 +7,7 @@
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/function.hpp>
+#include <covey/task/detail/call_keeper.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
 
@@ -52,9 +53,13 @@ public:
         const pooled_actor& instance() const noexcept { return *m_actor; }
         /// Retires the instance if the error says that it is gone. Returns whether attempt number `attempt`, from 1, may be repeated.
         bool on_error(const error& failure, const call_options& options, int attempt);
+        /// Returns what holds the ticket while an abandoned request runs, and retires the instance if that is lost meanwhile.
+        static std::shared_ptr<call_keeper> keeper(std::shared_ptr<ticket> self);
 
     private:
         friend class pool_driver;
+        void on_lost();
+
         std::shared_ptr<pool_driver> m_pool;
         pool_policy::assignment m_ids;
         std::shared_ptr<const pooled_actor> m_actor;

@@ -77,7 +77,6 @@ inline task<void> end_member(actor_handle member) {
     }
 }
 
-/// A failure cancels no other share, because a handle that nobody reads would keep its actor for a while.
 COVEY_INLINE task<void> mesh_factory::make_all(const actor_options* options, std::uint64_t count, std::vector<actor_handle>* made) const {
     constexpr std::size_t max_lanes = 64;
     call_service& calls = calls_of(co_await get_context());
@@ -88,7 +87,14 @@ COVEY_INLINE task<void> mesh_factory::make_all(const actor_options* options, std
     all.members.resize(count);
     std::vector<task<void>> lanes;
     while (lanes.size() < std::min(max_lanes, all.shares.size())) lanes.push_back(make_shares(*options, &all));
-    co_await when_all(std::move(lanes));
+    try {
+        co_await when_all(std::move(lanes));
+    } catch (const stopped&) {
+        for (actor_handle& member : all.members) {
+            if (member.named != nullptr) calls.services().spawn_control(end_member(std::move(member)));
+        }
+        throw;
+    }
     std::erase(all.failures, nullptr);
     if (all.failures.empty()) {
         *made = std::move(all.members);

@@ -215,7 +215,7 @@ COVEY_INLINE task<void> named_actor::restart(std::string why) {
 COVEY_INLINE bool named_actor::may_rest(time_point now) const {
     const std::lock_guard lock(m_mutex);
     const duration idle = m_record->plan.rests_after;
-    return idle > duration::zero() && m_maker.save != nullptr && m_instance != nullptr && !m_is_over && after(m_used, idle) <= now;
+    return idle != duration::zero() && m_maker.save != nullptr && m_instance != nullptr && !m_is_over && after(m_used, idle) <= now;
 }
 
 COVEY_INLINE task<void> named_actor::rest() {

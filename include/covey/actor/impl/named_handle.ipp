@@ -121,6 +121,7 @@ COVEY_INLINE void named_call::is_answered() noexcept {
 COVEY_INLINE task<call_options> named_call::next() {
     const task_context& context = co_await get_context();
     call_service& calls = calls_of(context);
+    if (m_options.deadline < duration::zero()) throw_spent_deadline();
     if (m_is == state::fresh) begin();
     if (m_deadline == never) {
         m_deadline = context.deadline;

@@ -39,16 +39,31 @@ COVEY_INLINE task<void> pool_driver::ticket::wait() {
     m_pool->throw_unavailable();
 }
 
+COVEY_INLINE void pool_driver::ticket::on_lost() {
+    const std::lock_guard lock(m_pool->m_mutex);
+    const auto failed = m_pool->m_instances.find(m_ids.instance);
+    if (failed != m_pool->m_instances.end()) m_pool->note_loss(failed->second);
+    m_pool->retire(m_ids.instance);
+}
+
+COVEY_INLINE std::shared_ptr<call_keeper> pool_driver::ticket::keeper(std::shared_ptr<ticket> self) {
+    struct holder : call_keeper {
+        explicit holder(std::shared_ptr<ticket> held) noexcept : call_keeper(nullptr), request(std::move(held)) {}
+        holder(const holder&) = delete;
+        holder& operator=(const holder&) = delete;
+        ~holder() {
+            if (was_lost) static_cast<void>(caught([this] { request->on_lost(); }));
+        }
+        std::shared_ptr<ticket> request;
+    };
+    return std::make_shared<holder>(std::move(self));
+}
+
 COVEY_INLINE bool pool_driver::ticket::on_error(const error& failure, const call_options& options, int attempt) {
     constexpr int max_attempts_without_running = 16;
     const bool was_absent = error_set(errc::actor_lost, errc::unreachable, errc::unknown_peer).contains(failure.code());
     const bool was_lost = error_set(errc::link_lost, errc::peer_lost).contains(failure.code());
-    if (was_absent || was_lost) {
-        const std::lock_guard lock(m_pool->m_mutex);
-        const auto failed = m_pool->m_instances.find(m_ids.instance);
-        if (failed != m_pool->m_instances.end()) m_pool->note_loss(failed->second);
-        m_pool->retire(m_ids.instance);
-    }
+    if (was_absent || was_lost) on_lost();
     const auto* const crash = dynamic_cast<const crash_error*>(&failure);
     if (crash != nullptr && crash->call_role() == crash_error::role::culprit && attempt > 1) return false;
     if (was_absent) return attempt < max_attempts_without_running;

@@ -4,6 +4,7 @@
 #include <covey/actor/lease.hpp>
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/call/detail/request_ptr.hpp>
+#include <covey/call/keep_until_ended.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_any.hpp>
@@ -56,6 +57,36 @@ inline task<void> throw_when_taken(std::shared_ptr<names> all, std::string name)
     }
 }
 
+/// Ends an actor whose creation succeeded after its creator had stopped waiting. It would keep its name and resources without a handle.
+struct named_creation : call_keeper {
+    named_creation(call_service& service, std::string of) noexcept : call_keeper(nullptr), calls(service), name(std::move(of)) {}
+    named_creation(const named_creation&) = delete;
+    named_creation& operator=(const named_creation&) = delete;
+    ~named_creation() {
+        if (!has_late_result || calls.is_closed()) return;
+        static_cast<void>(caught([this] { calls.services().spawn_control(names::end(names::of(calls), std::move(name))); }));
+    }
+
+    call_service& calls;
+    std::string name;
+};
+
+inline task<void> create_named(call_options where, std::string name, actor_plan plan) {
+    task_context context = co_await get_context();
+    call_service& calls = calls_of(context);
+    const auto creation = std::make_shared<named_creation>(calls, name);
+    task<void> creating = remote(where, fn<hold_name>, name, plan);
+    if (where.target == calls.self()) {
+        context.deadline = never;  // at a deadline, a local call would continue unobserved
+    } else {
+        creating = keeping_task(std::move(creating), creation);
+    }
+    co_await with_context(creating, context);
+    if (!context.stop.stop_requested()) co_return;
+    creation->has_late_result = true;
+    throw stopped{};
+}
+
 COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, actor_plan plan, peer_id target) {
     call_service& calls = calls_of(co_await get_context());
     const std::shared_ptr<names> all = names::of(calls);
@@ -76,7 +107,8 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
         where.target = place->where;
         where.reservation = place->number.reservation;
     }
-    co_await remote(where, fn<hold_name>, name, plan);
+    task<void> creating = create_named(where, name, std::move(plan));
+    co_await std::move(creating);
     co_return all->handle_of(name, where.target);
 }
 

@@ -48,7 +48,7 @@ inline task<void> look_after(const supervision& options, const std::vector<std::
         // It may have begun more than once since somebody looked.
         failures.insert(failures.end(), what.has_ended ? 1 : what.starts - starts[who], clock.now());
         starts[who] = std::max(starts[who], what.starts);
-        while (after(failures.front(), options.within) < clock.now()) failures.pop_front();
+        while (!failures.empty() && after(failures.front(), options.within) < clock.now()) failures.pop_front();
         if (what.has_ended || failures.size() > options.restarts) {
             const std::string why = concat({"the actors of a supervisor fail too often: ", failures.size(),
                                             " recent failures, the last of \"", all[who]->name(), "\""});

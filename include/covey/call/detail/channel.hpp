@@ -101,6 +101,7 @@ private:
         bool taken = false;
         bool is_ordered_tell = false;
         outgoing_call* call = nullptr;  // null while taken: nobody waits any more, but it is not answered yet
+        std::unique_ptr<detail::abandoned_call> abandoned;
     };
     /// Large values that are coming: of a call that was made, or of an answer to one.
     struct incoming {
@@ -178,7 +179,8 @@ private:
     void on_parted_answer(const wire::frame_header& h, bytes_view body);
     /// No more of a call's large values is sent; before its slot can be used again.
     void take_back(outgoing_call& call) noexcept;
-    void release(std::uint32_t index) noexcept;  // with the mutex held
+    /// With the mutex held. The result is to be destroyed without it.
+    [[nodiscard]] std::unique_ptr<detail::abandoned_call> release(std::uint32_t index) noexcept;
     [[noreturn]] void rethrow_failure(const function_entry& function, bytes_view body) const;
     /// The text is cut where it would be more than `bytes_most`, which are 4 KiB at least.
     static void append_failure(byte_buffer& out, failure_kind kind, errc code, std::string_view type, std::string_view text,

@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/item_queue.hpp>
 #include <covey/call/detail/outgoing.hpp>
+#include <covey/task/detail/race.hpp>
 #include <covey/task/frame_pool.hpp>
 #include <covey/task/work.hpp>
 
@@ -25,7 +26,7 @@ class incoming_stream : public outgoing_call, public detail::recycled_frame {
 public:
     /// `context`: that of who opens it. Only its scheduler, peer, job and trace count, for who reads may change.
     incoming_stream(const function_entry& function, const detail::call_terms& terms, const task_context& context) noexcept
-        : outgoing_call(function, terms) {
+        : outgoing_call(function, terms), m_keeper(detail::keeper_of(context.stop)) {
         m_own_context.scheduler = context.scheduler;
         m_own_context.peer = context.peer;
         m_own_context.job = context.job;
@@ -88,10 +89,12 @@ private:
 
     void encode(byte_buffer& out) const final;
     void deliver(bytes_view body) final;
+    detail::abandoned_call remains() const noexcept final { return {nullptr, m_keeper}; }
     void ended() noexcept;
     void leave() noexcept;
 
-    trace_context m_caller;  // the span that the stream was opened in
+    std::shared_ptr<detail::call_keeper> m_keeper;  // until the call ends
+    trace_context m_caller;                         // the span that the stream was opened in
     task_context m_own_context;
     std::shared_ptr<call_channel> m_channel_to_grant;  // the reader's
     std::shared_ptr<detail::call_records> m_records;   // once it was opened

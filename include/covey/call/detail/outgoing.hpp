@@ -1,6 +1,7 @@
 // A call that waits for its reply. It lives in the frame of the coroutine that awaits it.
 #pragma once
 
+#include <covey/call/detail/abandoned_call.hpp>
 #include <covey/call/detail/once_number.hpp>
 #include <covey/call/detail/waiting_line.hpp>
 #include <covey/call/trace.hpp>
@@ -88,6 +89,8 @@ public:
     /// Reads a result but for what is large in it. Null: nothing in it can be. For any thread, whether the call still waits or not.
     using parts_maker = std::shared_ptr<detail::incoming_parts> (*)(bytes_view body, std::uint64_t bytes_apart);
     virtual parts_maker makes_parts() const noexcept { return nullptr; }
+    /// Returns what must remain if the call is abandoned now.
+    virtual detail::abandoned_call remains() const noexcept { return {}; }
 
 protected:
     ~outgoing_call();
@@ -118,6 +121,8 @@ protected:
     const std::shared_ptr<call_channel>& channel() const noexcept { return m_channel; }
 
     const function_entry& function() const noexcept { return m_function; }
+    /// From `start` on.
+    const task_context& caller() const noexcept { return *m_context; }
 
 private:
     friend class call_channel;

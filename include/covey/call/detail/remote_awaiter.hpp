@@ -4,6 +4,7 @@
 #include <covey/call/detail/outgoing.hpp>
 #include <covey/call/detail/typed_call.hpp>
 #include <covey/net/lent_parts.hpp>
+#include <covey/task/detail/race.hpp>
 
 #include <cstdint>
 #include <memory>
@@ -33,6 +34,7 @@ private:
         if (m_call.is_awaited) m_call.deliver(body);
     }
     parts_maker makes_parts() const noexcept override { return m_call.is_awaited ? m_call.makes_parts() : nullptr; }
+    abandoned_call remains() const noexcept override { return {m_call.is_awaited ? m_call.discards() : nullptr, keeper_of(caller().stop)}; }
     void deliver_parts(incoming_parts& parts) override { m_call.deliver_parts(parts); }
     bool on_sent() noexcept override {
         if (m_call.gate != nullptr) m_call.gate->on_sent();

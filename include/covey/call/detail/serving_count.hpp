@@ -27,7 +27,7 @@ public:
     bool wait_none(duration limit) {
         std::unique_lock lock(m_mutex);
         m_count.fetch_or(waited_for, std::memory_order_release);
-        return m_none.wait_for(lock, limit, [this] { return m_count.load(std::memory_order_acquire) == waited_for; });
+        return m_none.wait_for(lock, for_system_wait(limit), [this] { return m_count.load(std::memory_order_acquire) == waited_for; });
     }
 
 private:

@@ -39,6 +39,7 @@ public:
     virtual void deliver(bytes_view body) = 0;
     virtual outgoing_call::parts_maker makes_parts() const noexcept = 0;
     virtual void deliver_parts(incoming_parts& parts) = 0;
+    virtual abandoned_call::reader discards() const noexcept { return nullptr; }
 
     const bool is_awaited;           ///< somebody waits for its result
     const bool keeps_arguments;      ///< also when a function has run here with them
@@ -61,6 +62,12 @@ task<void> continue_attempts(const attempt_options& options, const function_entr
 /// Makes it once, there. `gate`: of the stream among its arguments.
 task<void> make_call(std::shared_ptr<call_channel> channel, const function_entry& entry, typed_call& call, const call_terms& terms,
                      argument_gate* gate);
+
+template <class Result>
+void discard_result(bytes_view body) {
+    std::optional<Result> result;
+    wire::decode_into(body, wire::detail::emplace_placeholder(result));
+}
 
 /// `Arguments`: a value, or a reference where others need them too.
 template <class Signature, class F, class Arguments = typename Signature::values>
@@ -92,6 +99,10 @@ public:
     }
     void deliver_parts([[maybe_unused]] incoming_parts& parts) override {
         if constexpr (Signature::large_result) m_result.emplace(std::move(static_cast<given&>(parts).values));
+    }
+    abandoned_call::reader discards() const noexcept override {
+        if constexpr (!std::is_void_v<result> && !std::is_trivially_destructible_v<result>) return &discard_result<result>;
+        return nullptr;
     }
 
     /// Once, when it has ended.

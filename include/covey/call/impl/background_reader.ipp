@@ -23,7 +23,8 @@ COVEY_INLINE void background_reader::start(const task_context& reader) {
         m_context.turn = m_turn->turn;
     }
     if (!m_is_attached) m_context.stop = m_stop.get_token();
-    m_context.deadline = lasting_deadline(reader);
+    m_context.deadline = never;  // the stream may outlive this reader
+    m_stop.keeper = keeper_of(reader.stop);
     if (reader.trace != nullptr) m_context.trace = &(m_trace = *reader.trace);
     m_step.emplace(step());
     m_idle.reset();
@@ -37,6 +38,7 @@ COVEY_INLINE void background_reader::start(const task_context& reader) {
 
 COVEY_INLINE void background_reader::on_step_end(work_item* item) {
     auto& self = *static_cast<background_reader*>(item);
+    self.m_stop.keeper = nullptr;
     self.m_lock.lock();
     const std::shared_ptr<background_reader> alive = std::move(self.m_running);
     const bool is_closed = self.m_is_closed;

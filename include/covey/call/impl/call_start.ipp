@@ -18,7 +18,9 @@ COVEY_INLINE call_service& calls_of(const task_context& context) {
 
 COVEY_INLINE call_start::call_start(const task_context& context, const attempt_options& options)
     : service(calls_of(context)), terms{.deadline = context.deadline, .priority = options.priority} {
-    if (options.deadline > duration::zero()) terms.deadline = std::min(terms.deadline, after(service.env().now(), options.deadline));
+    if (options.deadline == duration::zero()) return;
+    if (options.deadline < duration::zero()) throw_spent_deadline();
+    terms.deadline = std::min(terms.deadline, after(service.env().now(), options.deadline));
 }
 
 COVEY_INLINE single_start::single_start(const task_context& context, const call_options& options, const resource_request* what,

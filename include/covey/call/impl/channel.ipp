@@ -10,6 +10,7 @@
 #include <covey/core/detail/process_limits.hpp>
 
 #include <algorithm>
+#include <new>
 
 namespace covey {
 
@@ -138,6 +139,8 @@ COVEY_INLINE bool call_channel::claim(outgoing_call& call) {
         if (before != outgoing_call::phase::sending && before != outgoing_call::phase::sent) return true;
         // The slot stays taken until the other side has answered.
         m_slots[call.m_slot].call = nullptr;
+        if (detail::abandoned_call left = call.remains(); left.discard != nullptr || left.keeper != nullptr)
+            m_slots[call.m_slot].abandoned.reset(new (std::nothrow) detail::abandoned_call(std::move(left)));
         index = call.m_slot;
         generation = m_slots[index].generation;
         // A cancel must not overtake its call: whoever is sending that will see that it is not wanted any more.
@@ -165,11 +168,12 @@ COVEY_INLINE void call_channel::send_cancel(std::uint32_t index, std::uint32_t g
     }
 }
 
-COVEY_INLINE void call_channel::release(std::uint32_t index) noexcept {
+COVEY_INLINE std::unique_ptr<detail::abandoned_call> call_channel::release(std::uint32_t index) noexcept {
     m_slots[index].taken = false;
     m_slots[index].is_ordered_tell = false;
     m_slots[index].call = nullptr;
     (index < m_credit ? m_free : m_free_control).push_back(index);
+    return std::move(m_slots[index].abandoned);
 }
 
 COVEY_INLINE bool call_channel::watch_for_room() noexcept {
@@ -290,10 +294,11 @@ COVEY_INLINE void call_channel::sent(outgoing_call& call, std::uint32_t index, s
 
 COVEY_INLINE void call_channel::not_sent(outgoing_call& call, std::uint32_t index, std::uint32_t generation,
                                          std::exception_ptr why) noexcept {
+    std::unique_ptr<detail::abandoned_call> abandoned;
     {
         const std::lock_guard lock(m_mutex);
         // A hostile peer may have answered what it was not asked yet.
-        if (m_slots[index].taken && m_slots[index].generation == generation) release(index);
+        if (m_slots[index].taken && m_slots[index].generation == generation) abandoned = release(index);
         if (call.m_phase.exchange(outgoing_call::phase::done) == outgoing_call::phase::done) return;
     }
     call.fail(std::move(why));
@@ -317,6 +322,7 @@ COVEY_INLINE void call_channel::on_answer(const wire::frame_header& h, bytes_vie
         reject(call_rejection::stray_answer, "a second reply to a call whose reply is still arriving");
     if (h.kind == wire::frame_kind::reply && (h.flags & wire::in_parts) != 0) return on_parted_answer(h, body);
     outgoing_call* call = nullptr;
+    std::unique_ptr<detail::abandoned_call> abandoned;
     bool others_wait = false;
     {
         std::unique_lock lock(m_mutex);
@@ -333,7 +339,7 @@ COVEY_INLINE void call_channel::on_answer(const wire::frame_header& h, bytes_vie
                 lock.lock();
             }
         }
-        release(h.slot);
+        abandoned = release(h.slot);
         others_wait = has_waiting();
     }
     if (call != nullptr && call->m_is_told) {
@@ -355,6 +361,8 @@ COVEY_INLINE void call_channel::on_answer(const wire::frame_header& h, bytes_vie
             call->fail(std::current_exception());
         }
         call->complete();
+    } else if (abandoned != nullptr && h.kind == wire::frame_kind::reply) {
+        abandoned->on_result(body);
     }
     if (others_wait) pump();
 }
@@ -395,6 +403,13 @@ COVEY_INLINE void call_channel::close(errc why, const std::string& text) {
             if (!s.call->m_function.is_control.load(std::memory_order_relaxed)) ++user_calls;
             sent.add(*std::exchange(s.call, nullptr));
         }
+    }
+    for (std::size_t i = 0;; ++i) {
+        std::unique_ptr<detail::abandoned_call> abandoned;  // destroyed without the mutex
+        const std::lock_guard lock(m_mutex);
+        if (i == m_slots.size()) break;
+        abandoned = std::move(m_slots[i].abandoned);
+        if (abandoned != nullptr && abandoned->keeper != nullptr) abandoned->keeper->was_lost = true;
     }
     // Without the mutex: what is stopped may be waiting for a call of this very channel.
     const bool may_come_again = why != errc::peer_lost && why != errc::shut_down;

@@ -80,12 +80,13 @@ COVEY_INLINE void call_channel::end_parts(std::vector<incoming>::iterator at) {
         return;
     }
     outgoing_call* call = nullptr;
+    std::unique_ptr<detail::abandoned_call> abandoned;
     bool others_wait = false;
     {
         const std::lock_guard lock(m_mutex);
         call = m_slots[done.slot].call;
         if (call != nullptr) call->m_phase = outgoing_call::phase::done;
-        release(done.slot);
+        abandoned = release(done.slot);
         others_wait = has_waiting();
     }
     if (call != nullptr) {

@@ -155,7 +155,7 @@ COVEY_INLINE void service_host::spawn_control(task<void> work) {
     m_calls->run_detached(detail::log_failure(&m_calls->env(), std::move(work)), m_control_context);
 }
 
-COVEY_INLINE maintenance_timer& service_host::add_maintenance(unique_function<void()> callback, duration period) {
+COVEY_INLINE maintenance_timer& service_host::add_maintenance(unique_function<void()> callback, time_span period) {
     const std::lock_guard lock(m_state->mutex);
     timer_entry& added = m_state->timers.emplace_back(*this, std::move(callback), period);
     if (period > duration::zero()) added.schedule(period);

@@ -48,6 +48,7 @@ COVEY_INLINE void incoming_stream::grant(const detail::item_queue::grant& again)
 
 COVEY_INLINE void incoming_stream::ended() noexcept {
     const std::shared_ptr<call_channel> channel = this->channel();
+    m_keeper = nullptr;
     detail::woken_list woken;
     static_cast<void>(m_items.end(take_outcome(), woken));
     woken.wake();

@@ -14,7 +14,9 @@ constexpr unsigned takeover_attempts = 10;
 constexpr std::uint64_t wait_nanoseconds_max = 1'000'000'000;
 
 task<void> wait_for_event(std::shared_ptr<event> awaited_event) { co_await awaited_event->wait(); }
-task<void> wait_for_time(std::uint64_t nanoseconds) { co_await schedule_after(duration(static_cast<duration::rep>(nanoseconds))); }
+task<void> wait_for_time(std::uint64_t nanoseconds) {
+    co_await schedule_after(std::chrono::duration<std::uint64_t, std::nano>(nanoseconds));
+}
 
 }  // namespace
 

@@ -20,7 +20,7 @@ task<void> run_sleep(std::shared_ptr<detail::steps> steps, std::string name, dur
 
 task<workflow> workflow::open(const open_options& options) { return open_workflow(detail::locate(options, "steps")); }
 
-task<void> workflow::sleep(std::string_view name, duration length) const { return run_sleep(m_steps, std::string(name), length); }
+task<void> workflow::sleep(std::string_view name, time_span length) const { return run_sleep(m_steps, std::string(name), length); }
 
 task<int> workflow::supervise(task<workflow> opening, unique_function<task<int>(workflow&)> body) {
     workflow opened = co_await std::move(opening);

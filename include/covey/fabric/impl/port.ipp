@@ -152,7 +152,7 @@ COVEY_INLINE void port::state::start(const std::shared_ptr<transfer>& t) {
         const bool is_waiting = push(*t);
         if (t->done.is_set() && t->under_way == 0) return;
         running.push_back(t);
-        if (is_waiting || listener->completions_fd < 0 || t->limits.stall_timeout > duration::zero()) ring();
+        if (is_waiting || listener->completions_fd < 0 || t->limits.stall_timeout != duration::zero()) ring();
         return;
     }
     {

@@ -106,7 +106,7 @@ COVEY_INLINE void port::state::watch_stalls() {
     if (now < next_tick) return;
     next_tick = now + tick_period;
     for (const std::shared_ptr<transfer>& t : running) {
-        if (t->limits.stall_timeout <= duration::zero()) continue;
+        if (t->limits.stall_timeout == duration::zero()) continue;
         const bool has_progressed = std::any_of(endpoints.begin(), endpoints.end(), [&](const std::unique_ptr<port_endpoint>& each) {
             const auto found = each->routes.find(t->remote.address);
             return found != each->routes.end() && found->second.progress_tick == tick;

@@ -59,7 +59,7 @@ COVEY_INLINE bool port::state::work(std::vector<std::shared_ptr<transfer>>& ende
             transfer& t = **at;
             const std::size_t before = t.under_way;
             has_backlog |= push(t, !served.empty());
-            needs_ticks |= t.limits.stall_timeout > duration::zero();
+            needs_ticks |= t.limits.stall_timeout != duration::zero();
             if (t.under_way > before) {
                 served.splice(served.end(), running, at);
             } else if (t.under_way == 0 && !t.is_awaited()) {
@@ -114,7 +114,7 @@ COVEY_INLINE bool port::state::look_at_orders() {
 COVEY_INLINE void port::state::begin(transfer& t) {
     if (t.remote.address.size() != own_address.size()) return fail(t, errc::bad_argument, "invalid fabric address");
     if (given_up.contains(t.remote.address)) return fail(t, errc::peer_lost, "the other process was given up");
-    if (t.limits.connect_timeout <= duration::zero()) t.limits.connect_timeout = std::chrono::seconds(is_verbs() ? 8 : 3);
+    if (t.limits.connect_timeout == duration::zero()) t.limits.connect_timeout = std::chrono::seconds(is_verbs() ? 8 : 3);
     t.since = transfer::clock::now();
     for (transfer::piece& p : t.pieces) {
         p.of = &t;

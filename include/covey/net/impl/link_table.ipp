@@ -287,7 +287,7 @@ COVEY_INLINE void link_table::core::close_all(const std::string& text) {
 
 COVEY_INLINE bool link_table::core::wait_none(duration limit) {
     std::unique_lock lock(m_mutex);
-    return m_none_up.wait_for(lock, limit, [this] { return m_up.empty(); });
+    return m_none_up.wait_for(lock, covey::detail::for_system_wait(limit), [this] { return m_up.empty(); });
 }
 
 /// With the mutex held.

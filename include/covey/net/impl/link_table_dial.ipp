@@ -266,8 +266,8 @@ COVEY_INLINE void link_table::core::remember_failure(const endpoint& to, errc wh
                                           [](const auto& a, const auto& b) { return a.second.until < b.second.until; }));
     }
     failure& f = m_failures[to];
-    const bool in_a_row = known != m_failures.end() && now < after(f.until, 4 * m_limits.backoff_max);
-    f.delay = in_a_row ? util::backoff{m_limits.backoff_min, m_limits.backoff_max}.after(f.delay) : m_limits.backoff_min;
+    const bool in_a_row = known != m_failures.end() && now < after(f.until, covey::detail::times(4, m_limits.backoff_max));
+    f.delay = in_a_row ? util::backoff{m_limits.backoff_min, m_limits.backoff_max}.after(f.delay) : duration(m_limits.backoff_min);
     const auto half = static_cast<std::uint64_t>(f.delay.count() / 2);
     random_source jitter(m_env.random());
     f.until = after(now, duration(static_cast<duration::rep>(half + jitter.below(half + 1))));

@@ -90,10 +90,7 @@ public:
         m_task = begin_beside(calls_of(context), context, execute(lineage, run, std::move(work)), true);
         m_run = std::move(run);
     }
-    void start_rerun(const flow_run* previous, task_context reader) {
-        reader.deadline = never;  // other readers share the run
-        start(previous, reader, lineage->rerun());
-    }
+    void start_rerun(const flow_run* previous, const task_context& reader) { start(previous, reader, lineage->rerun()); }
     void request_stop() noexcept {
         future<void> cancelled;  // runs stop callbacks, so it is destroyed without the mutex
         const std::lock_guard lock(m_mutex);

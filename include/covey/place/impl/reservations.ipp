@@ -84,7 +84,10 @@ inline task<std::optional<held_place>> ask_for_place(peer_id where, quantities w
     asked.rank = rank;
     asked.waits = waits;
     held_place place{where, {}, attached_stream(on(where, {.priority = rank}), control_fn<hold_place>(), covey::moved(asked))};
-    const std::optional<std::uint64_t> number = co_await place.held.next();
+    task_context unlimited = co_await get_context();
+    unlimited.deadline = never;  // it would become that of the reservation
+    task<std::optional<std::uint64_t>> first = next_of(place.held);
+    const std::optional<std::uint64_t> number = co_await with_context(first, unlimited);
     if (!number) co_return std::nullopt;
     place.number.reservation = *number;
     co_return std::optional<held_place>(std::move(place));
@@ -140,7 +143,6 @@ COVEY_INLINE task<held_place> reserve_anywhere(call_service& service, const reso
             }
         }
         try {
-            // Not `timeout`, whose deadline would become that of the reservation.
             task<std::optional<held_place>> asking = ask_for_place(where, request.needs, entry, terms.priority, true);
             const duration limit = terms.deadline == never ? wait : std::min(wait, terms.deadline - service.env().now());
             auto reply = co_await when_any(std::move(asking), sleep_for(limit));

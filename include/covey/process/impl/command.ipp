@@ -41,8 +41,8 @@ command command::input(std::string bytes) const { return with(&detail::processes
 command command::output(output_mode mode) const { return with(&detail::processes::command_spec::output, mode); }
 command command::errors(output_mode mode) const { return with(&detail::processes::command_spec::errors, mode); }
 command command::max_output(std::uint64_t bytes) const { return with(&detail::processes::command_spec::max_output, bytes); }
-command command::timeout(duration limit) const { return with(&detail::processes::command_spec::timeout, limit); }
-command command::grace(duration limit) const { return with(&detail::processes::command_spec::grace, limit); }
+command command::timeout(time_span limit) const { return with(&detail::processes::command_spec::timeout, duration(limit)); }
+command command::grace(time_span limit) const { return with(&detail::processes::command_spec::grace, duration(limit)); }
 command command::in(image environment) const { return with(&detail::processes::command_spec::environment, std::move(environment)); }
 
 }  // namespace covey

@@ -1,6 +1,7 @@
 // A request on the caller's peer: its place in the router's queue, and its attempts.
 #pragma once
 
+#include <covey/call/keep_until_ended.hpp>
 #include <covey/call/options.hpp>
 #include <covey/serve/detail/client.hpp>
 #include <covey/task/event.hpp>
@@ -12,6 +13,7 @@
 namespace covey::serve::detail {
 
 class router;
+struct occupancy;
 
 /// See service::is_ready. Throws errc::no_peer.
 bool probe(const shared_ref& to);
@@ -35,6 +37,12 @@ public:
     request_header header() const noexcept;
     /// Returns the workers if the instance is on this peer, and otherwise null.
     scheduler* local_workers() const noexcept;
+    /// Returns a task that awaits the attempt. If that is abandoned, its instance stays occupied until it has ended there.
+    template <class T>
+    task<T> occupy(task<T> sending) {
+        if (local_workers() != nullptr) return sending;  // the instance's own admission decides without a round trip
+        return covey::keep_until_ended(std::move(sending), share_occupancy());
+    }
 
     /// Queues the request again, ahead of younger ones.
     void on_refused(verdict why);
@@ -50,6 +58,7 @@ public:
 private:
     friend class router;
     [[noreturn]] void throw_expired() const;
+    std::shared_ptr<const void> share_occupancy();
 
     std::shared_ptr<router> m_router;
     std::uint64_t m_key;
@@ -66,6 +75,7 @@ private:
     bool m_has_seen_crash = false;
     bool m_must_wait = false;
     bool m_has_succeeded = false;
+    std::shared_ptr<occupancy> m_occupancy;
     // The router sets these.
     std::uint64_t m_id = 0;
     instance_address m_instance;

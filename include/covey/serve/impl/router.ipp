@@ -16,6 +16,17 @@
 
 namespace covey::serve::detail {
 
+/// Takes over the slot of an abandoned request, and releases it when the instance has answered.
+struct occupancy {
+    occupancy() = default;
+    occupancy(const occupancy&) = delete;
+    occupancy& operator=(const occupancy&) = delete;
+    ~occupancy();
+
+    std::shared_ptr<router> owner;  // null: the request has released its slot
+    std::uint64_t instance = 0;
+};
+
 /// While it has requests, it follows the controller's routing table and reports its load, both in the background. A request needs the
 /// controller only if no known instance accepts it. Thread-safe.
 class router : public std::enable_shared_from_this<router> {
@@ -83,13 +94,23 @@ public:
         (r.m_has_succeeded ? m_succeeded : m_failed).add();
         m_latency.observe(now() - r.m_begin);
         const std::lock_guard lock(m_mutex);
-        --m_requests;
-        if (r.m_instance.id != 0) {
-            m_balancer.release(r.m_instance.id);
-        } else {
+        if (r.m_instance.id == 0) {
             m_balancer.cancel(r.m_id);
             m_waiting.erase(r.m_id);
+        } else if (r.m_has_succeeded || r.m_occupancy == nullptr) {
+            m_balancer.release(r.m_instance.id);
+        } else {
+            r.m_occupancy->owner = r.m_router;
+            r.m_occupancy->instance = r.m_instance.id;
+            return;
         }
+        --m_requests;
+        dispatch();
+    }
+    void release(std::uint64_t instance) noexcept {
+        const std::lock_guard lock(m_mutex);
+        --m_requests;
+        m_balancer.release(instance);
         dispatch();
     }
 
@@ -280,7 +301,7 @@ COVEY_INLINE request::request(const task_context& caller, const shared_ref& to, 
     : m_router(router::of(caller, to)),
       m_key(key),
       m_begin(m_router->now()),
-      m_deadline(options.deadline > duration::zero() ? std::min(caller.deadline, after(m_begin, options.deadline)) : caller.deadline),
+      m_deadline(options.deadline != duration::zero() ? std::min(caller.deadline, after(m_begin, options.deadline)) : caller.deadline),
       m_retry_on(options.retry_on),
       m_priority(options.priority),
       m_is_idempotent(!options.at_most_once && (options.idempotent || to->is_idempotent)),
@@ -289,6 +310,12 @@ COVEY_INLINE request::request(const task_context& caller, const shared_ref& to, 
     if (options.retries >= 0 && !options.at_most_once) m_retries = options.retries;
     m_router->submit(*this);
 }
+
+COVEY_INLINE occupancy::~occupancy() {
+    if (owner != nullptr) owner->release(instance);
+}
+
+COVEY_INLINE std::shared_ptr<const void> request::share_occupancy() { return m_occupancy = std::make_shared<occupancy>(); }
 
 COVEY_INLINE request::~request() { m_router->finish(*this); }
 

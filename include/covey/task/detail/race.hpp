@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/time.hpp>
+#include <covey/task/detail/call_keeper.hpp>
 #include <covey/task/detail/waiters.hpp>
 #include <covey/task/task.hpp>
 
@@ -9,6 +10,7 @@
 #include <coroutine>
 #include <cstdint>
 #include <exception>
+#include <memory>
 
 namespace covey::detail {
 
@@ -56,9 +58,8 @@ public:
         return source != nullptr ? source->m_contender : nullptr;
     }
 
-    /// For `timeout`: the deadline that it sets, and the one that it was awaited under.
-    time_point deadline = never;
-    time_point outer_deadline = never;
+    /// For the calls that are abandoned under this source; usually null.
+    std::shared_ptr<call_keeper> keeper;
 
 private:
     static void on_wait(observed_stop_source& source) noexcept {
@@ -68,8 +69,8 @@ private:
     contender* const m_contender;
 };
 
-/// Returns the context's deadline without those of `timeout`, for work that outlives one wait.
-time_point lasting_deadline(const task_context& context) noexcept;
+/// Returns the keeper of the innermost enclosing wait that has one, or null.
+std::shared_ptr<call_keeper> keeper_of(stop_token token) noexcept;
 
 /// Begins an operation that takes a value. Returns the contender for which it must claim, or null.
 inline contender* begin_take(stop_token token) noexcept {

@@ -100,13 +100,12 @@ COVEY_INLINE task<void> acquire_claim(contender* self) {
     confirm_claim(*self);
 }
 
-COVEY_INLINE time_point lasting_deadline(const task_context& context) noexcept {
-    time_point deadline = context.deadline;
-    for (stop_token token = context.stop; deadline != never && token.stop_possible(); token = wait_source::parent_of(token)) {
+COVEY_INLINE std::shared_ptr<call_keeper> keeper_of(stop_token token) noexcept {
+    for (; token.stop_possible(); token = wait_source::parent_of(token)) {
         const wait_source* const source = wait_source::of(token);
-        if (source != nullptr && source->deadline == deadline) deadline = source->outer_deadline;
+        if (source != nullptr && source->keeper != nullptr) return source->keeper;
     }
-    return deadline;
+    return nullptr;
 }
 
 COVEY_INLINE std::coroutine_handle<> start_for(task<void> work, std::coroutine_handle<> parent, const task_context& context,

@@ -7,7 +7,12 @@
 
 namespace covey::detail {
 
-COVEY_INLINE task<void> run_with_timeout(untyped_task inner, duration limit) {
+COVEY_INLINE void throw_spent_deadline() {
+    throw error(errc::timed_out, "the call was not made, because its deadline is negative or not a number; zero means no deadline");
+}
+
+COVEY_INLINE task<void> run_with_timeout(untyped_task inner, duration limit, bool is_deadline) {
+    if (is_deadline && limit < duration::zero()) throw_spent_deadline();
     const task_context& outer = co_await get_context();
     if (outer.scheduler == nullptr)
         throw error(errc::no_peer, "timeout() needs a scheduler: run the coroutine with sync_wait(...) or on a peer");
@@ -16,8 +21,7 @@ COVEY_INLINE task<void> run_with_timeout(untyped_task inner, duration limit) {
     task_context context = outer;
     context.stop = source.get_token();
     const time_point end = after(outer.scheduler->now(), limit);
-    source.outer_deadline = outer.deadline;
-    source.deadline = context.deadline = std::min(outer.deadline, end);
+    context.deadline = std::min(outer.deadline, end);
     watchdog.arm(end);
     std::exception_ptr failure;
     try {

@@ -118,7 +118,8 @@ COVEY_INLINE bool tool::step() {
 COVEY_INLINE std::string tool::failure() const {
     const std::string& code = m_texts[2];
     if (!code.empty()) return code == "0" ? "" : "exit code " + code;
-    return "it did not end within " + std::to_string(std::chrono::ceil<std::chrono::seconds>(m_timeout).count()) + " s";
+    return "it did not end within " +
+           std::to_string(std::chrono::ceil<std::chrono::seconds>(covey::detail::for_system_wait(m_timeout)).count()) + " s";
 }
 
 COVEY_INLINE std::string tool::finish(const std::string& context) {

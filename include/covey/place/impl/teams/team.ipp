@@ -200,7 +200,6 @@ COVEY_INLINE team_leader::suitable team_leader::find_suitable() const {
 
 inline task<void> pass(duration d) { co_await schedule_after(d); }
 
-/// Not `timeout`, whose deadline would be that of the place.
 inline task<std::optional<held_place>> ask_for_a_moment(peer_id where, quantities what) {
     task<std::optional<held_place>> asking = hold_place_at(where, std::move(what), expose<take_commit>::entry, priority::normal, false);
     auto said = co_await when_any(std::move(asking), pass(call_service::connect_limit));

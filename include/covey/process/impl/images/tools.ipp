@@ -31,7 +31,7 @@ std::string require_tool(const std::string& name, const std::string& failure) {
 
 build_context::build_context(prepare_options options)
     : m_options(std::move(options)),
-      m_deadline(std::chrono::steady_clock::now() + std::min<std::chrono::milliseconds>(m_options.timeout, std::chrono::years(1))) {
+      m_deadline(std::chrono::steady_clock::now() + std::clamp<std::chrono::milliseconds>(m_options.timeout, {}, std::chrono::years(100))) {
     std::string& folder = m_options.cache_directory;
     if (folder.empty() && user_cache_directory().empty()) throw image_error("images need a cache: set HOME or XDG_CACHE_HOME");
     folder = absolute_path(folder.empty() ? user_cache_directory() + "/images" : folder);
