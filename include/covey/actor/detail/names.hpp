@@ -83,9 +83,8 @@ public:
     bool drop(const std::shared_ptr<named_actor>& over, bool is_altogether);
     /// Who holds a name, by the word of its keepers.
     static task<name_answer> locate(std::shared_ptr<names> self, std::string name);
-    /// This peer holds the name from now on, and has the actor. Throws errc::name_taken, and as named_actor::begin. Returns the id for handles.
-    static task<std::uint64_t> hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
-                                    std::shared_ptr<resource_place> resources);
+    /// This peer holds the name from now on, and has the actor. Throws errc::name_taken, and as named_actor::begin.
+    static task<void> hold(std::shared_ptr<names> self, std::string name, actor_plan plan, std::shared_ptr<resource_place> resources);
     /// The same of an actor whose last holder is gone; nobody has to wait for it.
     static void begin_take_over(const std::shared_ptr<names>& self, orphan found, std::shared_ptr<resource_place> resources);
     /// Has a peer make an actor of those that are there when they are called. Somebody else may be faster.

@@ -40,6 +40,7 @@ struct tenure {
 struct actor_plan {
     std::string maker;      ///< see actor_maker
     std::string arguments;  ///< of its constructor
+    std::uint64_t id = 0;   ///< for the actor_identity of a new actor, if its creator has chosen one
     std::uint32_t mailbox = 0;
     std::uint32_t replicas = 0;
     std::uint32_t restarts = 0;

@@ -39,9 +39,9 @@ COVEY_INLINE task<void> end_name(std::string name, tenure held, std::string why)
 COVEY_INLINE task<std::vector<std::pair<std::uint32_t, name_answer>>> confirm_names(std::vector<name_stamp> all) {
     co_return names::of(calls_of(co_await get_context()))->confirm(all);
 }
-COVEY_INLINE task<std::uint64_t> hold_name(context& ctx, std::string name, actor_plan plan) {
-    task<std::uint64_t> holding = names::hold(names::of(calls_of(co_await get_context())), std::move(name), std::move(plan), ctx.place());
-    co_return co_await std::move(holding);
+COVEY_INLINE task<void> hold_name(context& ctx, std::string name, actor_plan plan) {
+    task<void> holding = names::hold(names::of(calls_of(co_await get_context())), std::move(name), std::move(plan), ctx.place());
+    co_await std::move(holding);
 }
 COVEY_INLINE task<void> take_over_name(context& ctx, name_record last, std::uint64_t term) {
     orphan found;

@@ -51,8 +51,8 @@ COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string
     }
 }
 
-COVEY_INLINE task<std::uint64_t> names::hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
-                                             std::shared_ptr<resource_place> resources) {
+COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string name, actor_plan plan,
+                                    std::shared_ptr<resource_place> resources) {
     co_await pending_join::wait();
     call_service& calls = calls_of(co_await get_context());
     self->see_members(calls);
@@ -77,11 +77,10 @@ COVEY_INLINE task<std::uint64_t> names::hold(std::shared_ptr<names> self, std::s
     if (plan.has_given_name) about.held = co_await claim_new(self, name);
     about.name = name;
     about.version = 1;
-    if (plan.has_given_name) about.identity = actor_identity::make(calls.members()->lineage, calls.env().random());
-    const std::uint64_t id = about.identity.id;
+    about.identity.id = plan.id;
+    if (plan.has_given_name && plan.id == 0) about.identity = actor_identity::make(calls.members()->lineage, calls.env().random());
     about.plan = std::move(plan);
     co_await begin(self, std::move(about), true, std::move(resources));
-    co_return id;
 }
 
 /// Whoever wanted it does not wait any more.

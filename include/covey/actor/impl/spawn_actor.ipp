@@ -3,8 +3,11 @@
 #include <covey/actor/detail/names.hpp>
 #include <covey/actor/lease.hpp>
 #include <covey/actor/spawn_actor.hpp>
+#include <covey/call/detail/pending_join.hpp>
 #include <covey/call/detail/request_ptr.hpp>
+#include <covey/call/keep_until_ended.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/mesh/view.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_any.hpp>
 
@@ -57,10 +60,44 @@ inline task<void> throw_when_taken(std::shared_ptr<names> all, std::string name)
     }
 }
 
+/// Ends an actor whose creation succeeded after its creator had stopped waiting. It would keep its name and resources without a handle.
+struct named_creation : call_keeper {
+    named_creation(call_service& service, std::string of, std::uint64_t actor) noexcept
+        : call_keeper(nullptr), calls(service), name(std::move(of)), id(actor) {}
+    named_creation(const named_creation&) = delete;
+    named_creation& operator=(const named_creation&) = delete;
+    ~named_creation() {
+        if (!has_late_result || calls.is_closed()) return;
+        static_cast<void>(caught([this] { calls.services().spawn_control(names::end(names::of(calls), std::move(name), id)); }));
+    }
+
+    call_service& calls;
+    std::string name;
+    std::uint64_t id;
+};
+
+inline task<void> create_named(call_options where, std::string name, actor_plan plan) {
+    task_context context = co_await get_context();
+    call_service& calls = calls_of(context);
+    const auto creation = std::make_shared<named_creation>(calls, name, plan.id);
+    task<void> creating = remote(where, fn<hold_name>, name, plan);
+    if (where.target == calls.self()) {
+        context.deadline = never;  // at a deadline, a local call would continue unobserved
+    } else {
+        creating = keeping_task(std::move(creating), creation);
+    }
+    co_await with_context(creating, context);
+    if (!context.stop.stop_requested()) co_return;
+    creation->has_late_result = true;
+    throw stopped{};
+}
+
 COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, actor_plan plan, peer_id target) {
     call_service& calls = calls_of(co_await get_context());
     const std::shared_ptr<names> all = names::of(calls);
     if (name.empty()) name = concat({"~", to_string(calls.self()), "/", calls.env().random()});
+    co_await pending_join::wait();
+    if (plan.has_given_name) plan.id = actor_identity::make(calls.members()->lineage, calls.env().random()).id;
     call_options where;
     std::optional<held_place> place;
     if (plan.request.empty()) {
@@ -77,7 +114,9 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
         where.target = place->where;
         where.reservation = place->number.reservation;
     }
-    const std::uint64_t id = co_await remote(where, fn<hold_name>, name, plan);
+    const std::uint64_t id = plan.id;
+    task<void> creating = create_named(where, name, std::move(plan));
+    co_await std::move(creating);
     co_return all->handle_of(name, where.target, id);
 }
 
