@@ -73,8 +73,15 @@ inline detail::when_all_nothing when_all() noexcept { return {}; }
 
 /// The same for any number of tasks of one type: a vector of results, in order.
 template <class T>
-detail::when_all_vector_awaiter<T> when_all(std::vector<task<T>> tasks) noexcept {
+detail::when_all_vector_awaiter<T> when_all(std::vector<task<T>>&& tasks) noexcept {
     return detail::when_all_vector_awaiter<T>(std::move(tasks));
+}
+
+/// Does not compile, and says why.
+template <class T>
+detail::when_all_vector_awaiter<T> when_all(const std::vector<task<T>>& /*tasks*/) {
+    static_assert(sizeof(task<T>) == 0, "covey: when_all takes over the tasks of a vector: write when_all(std::move(tasks))");
+    return detail::when_all_vector_awaiter<T>(std::vector<task<T>>());
 }
 
 }  // namespace covey

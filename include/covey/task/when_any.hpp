@@ -115,9 +115,16 @@ auto when_any(Awaitables&&... waits) {
 
 /// The same for any number of tasks of one type: {index, value}. Throws errc::bad_argument for none.
 template <class T>
-detail::race_task<detail::indexed_winner<T>> when_any(std::vector<task<T>> tasks) {
+detail::race_task<detail::indexed_winner<T>> when_any(std::vector<task<T>>&& tasks) {
     if (tasks.empty()) throw error(errc::bad_argument, "when_any needs at least one task");
     return detail::race_task<detail::indexed_winner<T>>(detail::race_vector(std::move(tasks)));
+}
+
+/// Does not compile, and says why.
+template <class T>
+detail::race_task<detail::indexed_winner<T>> when_any(const std::vector<task<T>>& /*tasks*/) {
+    static_assert(sizeof(task<T>) == 0, "covey: when_any takes over the tasks of a vector: write when_any(std::move(tasks))");
+    return covey::when_any(std::vector<task<T>>());
 }
 
 /// The same for other awaitables. The elements of a named vector are awaited in place. @{
