@@ -30,3 +30,6 @@ covey_compat_test(temporaries covey::covey "forms, 0 wrong")
 if(TARGET covey::durable)
   covey_compat_test(durable_temporaries covey::durable "results: 1 2 3 4 5 0 6 1 1 0 9 10 11 12 13 14 15 ")
 endif()
+
+# Frozen as release 0.3 accepted it. It causes a warning.
+covey_compat_test(inherited_cache covey::covey "totals: 42 42 42")

@@ -1,4 +1,4 @@
-# SOURCE must compile, with a warning that matches the pattern in its first line, "// expect: <regex>", and is traced to a line of it.
+# SOURCE must compile, with a warning that matches the pattern in its first line, "// expect: <regex>", and that GCC traces to a line of it.
 # With PRECOMPILED, that header is included first. Without it, SOURCE is compiled in each of the ways in which users include covey.
 file(STRINGS ${FLAGS} flags)
 file(STRINGS ${SOURCE} first LIMIT_COUNT 1)
@@ -21,7 +21,7 @@ endmacro()
 
 macro(require_warning)
   compile(${ARGN})
-  if(NOT messages MATCHES "warning: [^\n]*${pattern}" OR NOT messages MATCHES "${name}:[0-9]+:[0-9]+: +required from here")
+  if(NOT messages MATCHES "warning: [^\n]*${pattern}" OR NOT messages MATCHES "${name}:[0-9]+:[0-9]+: +required from here|note: in instantiation of")
     message(FATAL_ERROR "${SOURCE} with \"${ARGN}\": no warning matches \"${pattern}\" and names a line of it:\n${messages}")
   endif()
 endmacro()

@@ -6,6 +6,7 @@
 namespace inherited_functions {
 
 using covey::wire::serializable;
+using covey::wire::detail::loses_members;
 
 struct account {
     template <class Archive>
@@ -108,20 +109,42 @@ struct reached : forwards<reached> {
     int more = 0;
 };
 
-template <class... Bases>
-constexpr bool only_larger_is_refused = ((serializable<same<Bases>> && !serializable<larger<Bases>>) && ...);
+template <class Derived>
+struct with_id {  // NOLINT(bugprone-crtp-constructor-accessibility): as users write it
+    template <class Archive>
+    void serialize(Archive& archive) {
+        archive(id);
+    }
+    int id = 0;
+};
+struct mixed_in : with_id<mixed_in> {
+    int more = 0;
+};
+class with_private {
+    friend class cereal::access;
+    template <class Archive>
+    void serialize(Archive& archive) {
+        archive(m_id);
+    }
+    int m_id = 0;
+};
 
-TEST_CASE("a class that inherits its cereal functions is refused if it adds data", "[wire]") {
-    STATIC_REQUIRE(only_larger_is_refused<account>);
-    STATIC_REQUIRE(only_larger_is_refused<versioned, split>);
-    STATIC_REQUIRE(only_larger_is_refused<minimal>);
-    STATIC_REQUIRE(only_larger_is_refused<foreign>);
-    STATIC_REQUIRE_FALSE(serializable<larger<same<account>>>);
-    STATIC_REQUIRE_FALSE(serializable<std::vector<larger<account>>>);
-    STATIC_REQUIRE_FALSE(serializable<larger_text>);
-    STATIC_REQUIRE_FALSE(serializable<larger_implementation>);
-    STATIC_REQUIRE_FALSE(serializable<larger<virtually>>);
-    STATIC_REQUIRE((serializable<same_text> && serializable<with_table> && serializable<virtually> && serializable<same_implementation>));
+template <class... Bases>
+constexpr bool only_larger_is_found = ((!loses_members<same<Bases>> && loses_members<larger<Bases>> && serializable<larger<Bases>>) && ...);
+
+TEST_CASE("a class that inherits its cereal functions is found if it adds data", "[wire]") {
+    STATIC_REQUIRE(only_larger_is_found<account>);
+    STATIC_REQUIRE(only_larger_is_found<versioned, split>);
+    STATIC_REQUIRE(only_larger_is_found<minimal>);
+    STATIC_REQUIRE(only_larger_is_found<foreign>);
+    STATIC_REQUIRE(loses_members<larger<same<account>>>);
+    STATIC_REQUIRE(only_larger_is_found<with_private>);
+    STATIC_REQUIRE((loses_members<mixed_in> && !loses_members<reached>));
+    STATIC_REQUIRE(loses_members<larger_text>);
+    STATIC_REQUIRE(loses_members<larger_implementation>);
+    STATIC_REQUIRE(loses_members<larger<virtually>>);
+    STATIC_REQUIRE_FALSE(
+        (loses_members<same_text> || loses_members<with_table> || loses_members<virtually> || loses_members<same_implementation>));
 }
 
 TEST_CASE("a derived class that loses nothing keeps its format", "[wire]") {

@@ -53,7 +53,8 @@ public:
         using method = check<M, Args&&...>;
         if constexpr (method::signature::may_slice) method::signature::refuse_sliced(args...);
         if constexpr (method::fits && method::signature::gives_stream) {
-            return start_stream<M>(options, detail::with_own_elements(typename method::values(std::forward<Args>(args)...)));
+            return start_stream<M>(options,
+                                   detail::with_own_elements(detail::values_at_call<typename method::values>(std::forward<Args>(args)...)));
         } else if constexpr (method::fits) {
             return method::calls::call(m_handle, method::template describe<T, M>(), method::template server<T, M>(), options,
                                        std::forward<Args>(args)...);

@@ -133,7 +133,7 @@ public:
         static_assert(detail::are_not_braced<Args...>());
         static_assert(calls::template check<Args&&...>());
         calls::method::signature::refuse_sliced(args...);
-        return calls::run(m_members, options, typename calls::method::values(std::forward<Args>(args)...));
+        return calls::run(m_members, options, detail::values_at_call<typename calls::method::values>(std::forward<Args>(args)...));
     }
 
     /// `co_await mesh.tell_all<&T::reset>()`: each runs the method later, and nobody learns what becomes of it. Returns when all of them have
@@ -144,7 +144,7 @@ public:
         static_assert(detail::are_not_braced<Args...>());
         static_assert(calls::template check<Args&&...>());
         calls::method::signature::refuse_sliced(args...);
-        return calls::run(m_members, {}, typename calls::method::values(std::forward<Args>(args)...));
+        return calls::run(m_members, {}, detail::values_at_call<typename calls::method::values>(std::forward<Args>(args)...));
     }
 
     /// `n` of them from `first` on. Throws errc::bad_argument if there are not so many.

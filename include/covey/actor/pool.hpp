@@ -93,7 +93,7 @@ public:
     auto call_with(call_options options, Args&&... args) const {
         static_assert(require_safe_arguments<Args...>());
         method<M>::signature::refuse_sliced(args...);
-        auto values = detail::with_own_elements(typename method<M>::values(std::forward<Args>(args)...));
+        auto values = detail::with_own_elements(detail::values_at_call<typename method<M>::values>(std::forward<Args>(args)...));
         const bool has_limit = options.deadline > duration::zero();
         if constexpr (method<M>::signature::gives_stream) {
             auto items = run_stream<M>(checked(), options, std::move(values));
@@ -215,8 +215,8 @@ template <class T, class... Args>
              (std::copy_constructible<detail::constructor_argument<Args>> && ...)
 task<actor_pool<T>> spawn_pool(actor_pool_options options, Args&&... args) {
     static_assert(require_safe_arguments<Args...>());
-    (wire::detail::refuse_sliced<detail::constructor_argument<Args>>(args), ...);
-    auto make = detail::pooled<T>::factory(detail::constructor_argument<Args>(std::forward<Args>(args))...);
+    auto values = detail::constructor_arguments(std::forward<Args>(args)...);
+    auto make = std::apply([](auto&... each) { return detail::pooled<T>::factory(std::move(each)...); }, values);
     return detail::start_pool<T>(std::make_shared<detail::pool_driver>(options, std::move(make)));
 }
 

@@ -37,7 +37,7 @@ using constructor_argument = std::conditional_t<std::is_convertible_v<Arg, std::
 template <class... Args>
 std::tuple<constructor_argument<Args>...> constructor_arguments(Args&&... args) {
     (wire::detail::refuse_sliced<constructor_argument<Args>>(args), ...);
-    return std::tuple<constructor_argument<Args>...>(std::forward<Args>(args)...);
+    return values_at_call<std::tuple<constructor_argument<Args>...>>(std::forward<Args>(args)...);
 }
 
 /// It has no name, and ends with its peer.

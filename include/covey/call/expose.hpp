@@ -15,6 +15,7 @@
 #include <covey/core/hash.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/wire/codec.hpp>
+#include <covey/wire/detail/addresses.hpp>
 #include <covey/wire/held_view.hpp>
 #include <covey/wire/schema.hpp>
 
@@ -317,6 +318,11 @@ struct control_registration {
     static inline const bool is_done = (function_table::instance().add_control(expose<F>::entry), true);
 };
 
+template <class L>
+inline constexpr decltype(function_entry::finds_address) address_finder = nullptr;
+template <wire::detail::may_hold_address L>
+inline constexpr decltype(function_entry::finds_address) address_finder<L> = &wire::detail::finds_first_address<L>;
+
 /// A lambda with the argument types it is called with. Captures travel as their bytes.
 template <class L, class... Args>
 struct lambda_entry {
@@ -331,7 +337,8 @@ struct lambda_entry {
                                              .schema = signature::schema(),
                                              .closure_bytes = closure_bytes,
                                              .serve = &serve_closure<signature, kept>,
-                                             .thunk = reinterpret_cast<void (*)()>(&kept::template thunk<L>)};
+                                             .thunk = reinterpret_cast<void (*)()>(&kept::template thunk<L>),
+                                             .finds_address = address_finder<L>};
     static inline const function_registration registration{entry};
 };
 

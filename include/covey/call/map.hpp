@@ -311,11 +311,20 @@ task<std::vector<value_or_monostate<R>>> unwrapped_results(task<std::vector<resu
 template <class Arg>
 using map_argument = argument_value<std::decay_t<Arg>>;
 
+/// A container whose copy may share mutable objects with it.
+template <class T>
+concept shares_elements = wire::has_layout<T> && requires(T& all) { all.begin(); } && wire::detail::may_share<T>;
+
 /// Copies or moves an argument, unless GCC 12 would destroy it twice.
 template <class Arg>
 map_argument<Arg> taken(Arg&& argument) {
     static_assert(are_not_braced<Arg>());
-    if constexpr (std::is_same_v<map_argument<Arg>, std::decay_t<Arg>>) {
+    if constexpr (shares_elements<map_argument<Arg>>) {
+        using whole = std::conditional_t<std::is_same_v<map_argument<Arg>, std::decay_t<Arg>>, Arg, map_argument<Arg>>;
+        map_argument<Arg> all = static_cast<whole&&>(argument);
+        detail::snapshot(all);
+        return all;
+    } else if constexpr (std::is_same_v<map_argument<Arg>, std::decay_t<Arg>>) {
         return std::forward<Arg>(argument);
     } else {
         return static_cast<map_argument<Arg>&&>(argument);

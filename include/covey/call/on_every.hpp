@@ -112,7 +112,7 @@ auto start_fan_out(call_options options, std::optional<std::vector<peer_id>> pee
     options.any_of = {};  // what these show may be gone when the calls begin
     options.resources = options.where = {};
     return fan_out<Way<signature>, typename target::kept, values>(options, std::move(what), std::move(peers), target::entry(f),
-                                                                  target::keep(f), values(std::forward<Args>(args)...));
+                                                                  target::keep(f), values_at_call<values>(std::forward<Args>(args)...));
 }
 
 }  // namespace detail

@@ -112,9 +112,9 @@ auto start_fitting(const call_options& options, request_ptr what, const F& f, Ar
     const auto kept = [&]() -> values {
         // Who reads a stream may let go of it while the call is on its way.
         if constexpr (signature::gives_stream || Way<signature>::outlives_arguments) {
-            return with_own_elements(values(std::forward<Args>(args)...));
+            return with_own_elements(values_at_call<values>(std::forward<Args>(args)...));
         } else {
-            return values(std::forward<Args>(args)...);
+            return values_at_call<values>(std::forward<Args>(args)...);
         }
     };
     if constexpr (signature::reads_stream) {

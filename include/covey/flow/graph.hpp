@@ -37,7 +37,9 @@ public:
     task<result_type> call(Value&& value) const {
         static_assert(require_safe_arguments<Value>());
         wire::detail::refuse_sliced<In>(value);
-        return run(checked(), std::optional<In>(std::in_place, std::forward<Value>(value)));
+        std::optional<In> input(std::in_place, std::forward<Value>(value));
+        covey::detail::snapshot(*input);
+        return run(checked(), std::move(input));
     }
     /// Returns the graph in the DOT language of Graphviz.
     std::string to_dot() const { return checked()->dot; }

@@ -3,6 +3,7 @@
 
 #include <covey/core/detail/process_limits.hpp>
 #include <covey/core/hash.hpp>
+#include <covey/group/detail/buffers.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/detail/receive.hpp>
@@ -23,19 +24,8 @@
 namespace covey {
 
 namespace detail {
-/// Vectors, arrays, spans: elements in one piece.
 template <class R>
-concept contiguous = requires(std::remove_reference_t<R>& r) { std::span(r); };
-
-template <contiguous R>
-using element_of = std::remove_const_t<typename decltype(std::span(std::declval<std::remove_reference_t<R>&>()))::element_type>;
-
-/// A contiguous range with the element type of another.
-template <class R, class Other>
-concept contiguous_like = contiguous<R> && contiguous<Other> && std::same_as<element_of<R>, element_of<Other>>;
-
-template <class R>
-concept plain_elements = contiguous<R> && std::is_trivially_copyable_v<element_of<R>>;
+concept plain_elements = span_range<R> && !dense_matrix<R> && std::is_trivially_copyable_v<element_of<R>>;
 
 /// A type that `broadcast` serializes, because it cannot be copied element by element.
 template <class T>
@@ -51,12 +41,13 @@ concept value_of_type = std::same_as<argument_value<Arg>, T> && wire::serializab
 /// All ranks call the same collective operations in the same order, and await each; any number of them may be under way. Elements are in memory of
 /// the host and stay there, unchanged by others, until the operation has ended; where it failed they are undefined. Everything throws
 /// errc::group_broken once a rank has died, has given up an operation, or has left while it is needed: `again` forms the group anew.
+/// A buffer is a contiguous range, or a dense Eigen matrix, array, map or block without gaps, whose shape the ranks then compare.
 /// errc::bad_argument: the ranks are not at the same operation. `stopped` ends the operation and breaks the group, except for a receive.
 /// Destroying an operation without awaiting it breaks the group. A user's reduction must be associative, and gets its operands in rank order.
 /// Thread-safe but for `again`; movable. Its end tells the others that this rank has left.
 class cpu_group {
     template <class R>
-    using element = typename decltype(std::span(std::declval<std::remove_reference_t<R>&>()))::element_type;
+    using element = typename decltype(detail::elements_of(std::declval<std::remove_reference_t<R>&>()))::element_type;
 
 public:
     /// The number of elements for each rank, in the order of ranks. Operations copy it when they are called.
@@ -103,12 +94,13 @@ public:
     template <detail::contiguous R, class Reduction>
     task<void> all_reduce(R&& all, Reduction&& how) const {
         static_assert(check_closure<Reduction>());
-        return start_reduction(detail::collective::all_reduce, span_of(all), std::forward<Reduction>(how));
+        return start_reduction(detail::collective::all_reduce, all, std::forward<Reduction>(how));
     }
     /// The part of `all` that belongs to this rank: all parts have the same size, or differ by one element.
     template <detail::contiguous R>
-    std::span<element<R>> part(R&& all) const noexcept {
-        const std::span<element<R>> s(all);
+    std::span<element<R>> part(R&& all) const noexcept(!detail::dense_matrix<R>) {
+        if constexpr (detail::dense_matrix<R>) check_no_gaps(all);
+        const std::span<element<R>> s = detail::elements_of(all);
         const detail::share mine = detail::share_of(s.size(), rank(), size());
         return s.subspan(mine.first, mine.count);
     }
@@ -116,36 +108,36 @@ public:
     template <detail::contiguous R, class Reduction>
     task<void> reduce_scatter(R&& all, Reduction&& how) const {
         static_assert(check_closure<Reduction>());
-        return start_reduction(detail::collective::reduce_scatter, span_of(all), std::forward<Reduction>(how));
+        return start_reduction(detail::collective::reduce_scatter, all, std::forward<Reduction>(how));
     }
     /// The same with parts of the given sizes, which follow each other in `all`. All ranks give the same counts.
     template <detail::contiguous R, class Reduction>
     task<void> reduce_scatter(R&& all, counts sizes, Reduction&& how) const {
         static_assert(check_closure<Reduction>());
-        return start_reduction(detail::collective::reduce_scatter, span_of(all), std::forward<Reduction>(how), 0, &sizes);
+        return start_reduction(detail::collective::reduce_scatter, all, std::forward<Reduction>(how), 0, &sizes);
     }
     /// As all_reduce, but only `root` gets the result. The other ranks' elements stay unchanged.
     template <detail::contiguous R, class Reduction>
     task<void> reduce(R&& all, Reduction&& how, std::size_t root = 0) const {
         static_assert(check_closure<Reduction>());
-        return start_reduction(detail::collective::reduce, span_of(all), std::forward<Reduction>(how), narrow(root));
+        return start_reduction(detail::collective::reduce, all, std::forward<Reduction>(how), narrow(root));
     }
     /// Rank r gets the element-wise reduction of ranks 0 to r.
     template <detail::contiguous R, class Reduction>
     task<void> scan(R&& all, Reduction&& how) const {
         static_assert(check_closure<Reduction>());
-        return start_reduction(detail::collective::scan, span_of(all), std::forward<Reduction>(how));
+        return start_reduction(detail::collective::scan, all, std::forward<Reduction>(how));
     }
     /// Each rank gives its `part(all)`, and has all parts.
     template <detail::contiguous R>
     task<void> all_gather(R&& all) const {
-        return start(in_place(detail::collective::all_gather, span_of(all)));
+        if (!detail::shape_of(all).has_gaps) detail::check_sent_elements(part(all));
+        return start(in_place(detail::collective::all_gather, all));
     }
     /// Every rank gets the concatenation of each rank's `mine` in `all`. All ranks give the same counts. `mine` may be a part of `all`.
     template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
     task<void> all_gather(const Mine& mine, All&& all, counts sizes) const {
-        detail::group_request request = in_place(detail::collective::all_gather, span_of(all));
-        request.source = bytes_of(mine);
+        detail::group_request request = between(detail::collective::all_gather, mine, all, span_of(all).size());
         set_common_counts(request, sizes);
         return start(std::move(request));
     }
@@ -153,7 +145,8 @@ public:
     template <detail::contiguous R>
         requires(!std::is_lvalue_reference_v<R> || !detail::serialized_by_broadcast<std::remove_reference_t<R>>)
     task<void> broadcast(R&& all, std::size_t root = 0) const {
-        return start(in_place(detail::collective::broadcast, span_of(all), narrow(root)));
+        check_sent(all, rank() == root);
+        return start(in_place(detail::collective::broadcast, all, narrow(root)));
     }
     /// The same as `broadcast_value`, for a type that is not a range of trivially copyable elements.
     template <detail::serialized_by_broadcast T>
@@ -185,39 +178,43 @@ public:
     /// `root` gets the concatenation of each rank's `mine` in `all`, which must be `size()` times as long. Other ranks ignore `all`.
     template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
     task<void> gather(const Mine& mine, All&& all, std::size_t root = 0) const {
-        return start(between(detail::collective::gather, mine, span_of(all), std::span(mine).size(), narrow(root)));
+        return start(between(detail::collective::gather, mine, all, detail::elements_of(mine).size(), narrow(root)));
     }
     /// The same for parts of different sizes. Only the root needs the counts.
     template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
     task<void> gather(const Mine& mine, All&& all, counts sizes, std::size_t root = 0) const {
-        return start(with_counts(between(detail::collective::gather, mine, span_of(all), 0, narrow(root)), {}, sizes));
+        return start(with_counts(between(detail::collective::gather, mine, all, 0, narrow(root)), {}, sizes));
     }
     /// Each rank gets its part of the root's `all` in `mine`. `all` must be `size()` times as long; other ranks ignore it.
     template <detail::contiguous All, detail::contiguous_like<All> Mine>
     task<void> scatter(const All& all, Mine&& mine, std::size_t root = 0) const {
-        return start(between(detail::collective::scatter, all, span_of(mine), span_of(mine).size(), narrow(root)));
+        return start(between(detail::collective::scatter, all, mine, span_of(mine).size(), narrow(root)));
     }
     /// The same for parts of different sizes. Only the root needs the counts.
     template <detail::contiguous All, detail::contiguous_like<All> Mine>
     task<void> scatter(const All& all, counts sizes, Mine&& mine, std::size_t root = 0) const {
-        return start(with_counts(between(detail::collective::scatter, all, span_of(mine), 0, narrow(root)), sizes, {}));
+        return start(with_counts(between(detail::collective::scatter, all, mine, 0, narrow(root)), sizes, {}));
     }
     /// Part j of rank i's `out` becomes part i of rank j's `in`. Both have the same length, a multiple of `size()`, and must not overlap.
     template <detail::contiguous Out, detail::contiguous_like<Out> In>
     task<void> all_to_all(const Out& out, In&& in) const {
-        return start(between(detail::collective::all_to_all, out, span_of(in), std::span(out).size()));
+        return start(between(detail::collective::all_to_all, out, in, detail::elements_of(out).size()));
     }
     /// The same for parts of different sizes. Rank i's `out_sizes[j]` must equal rank j's `in_sizes[i]`.
     template <detail::contiguous Out, detail::contiguous_like<Out> In>
     task<void> all_to_all(const Out& out, counts out_sizes, In&& in, counts in_sizes) const {
-        return start(with_counts(between(detail::collective::all_to_all, out, span_of(in), 0), out_sizes, in_sizes));
+        return start(with_counts(between(detail::collective::all_to_all, out, in, 0), out_sizes, in_sizes));
     }
     /// Ends once rank `to` has received it. Messages between two ranks that have the same tag are received in the order in which they were sent.
     template <detail::contiguous R>
     task<void> send(const R& all, std::size_t to, std::size_t tag = 0) const {
-        const detail::operation of = detail::operation_on<detail::element_of<R>>(detail::collective::message, std::span(all).size());
+        check_no_gaps(all);
+        check_sent(all);
+        detail::operation of = detail::operation_on<detail::element_of<R>>(detail::collective::message, detail::elements_of(all).size());
+        of.counts_hash = detail::shape_of(all).key;
         detail::group_request request{
             .of = of, .source = bytes_of(all), .partner = check_rank(to), .tag = check_tag(tag), .is_sender = true};
+        detail::keep_source(request);
         detail::place_in_line place = m_state->next_message_to(request.partner, request.tag);
         return m_state->run(of, detail::perform(*m_state, std::move(place), std::move(request)));
     }
@@ -226,7 +223,8 @@ public:
     /// stopped before its message has begun to arrive takes nothing and leaves the group intact; after that it runs to its end.
     template <detail::contiguous R>
     task<void> receive(R&& all, std::size_t from, std::size_t tag = 0) const {
-        detail::group_request request = in_place(detail::collective::message, span_of(all));
+        check_no_gaps(all);
+        detail::group_request request = in_place(detail::collective::message, all);
         request.partner = check_rank(from);
         request.tag = check_tag(tag);
         return detail::receive_message(*m_state, std::move(request));
@@ -235,7 +233,8 @@ public:
     /// ranks have left.
     template <detail::contiguous R>
     task<std::size_t> receive_any(R&& all, std::size_t tag = 0) const {
-        detail::group_request request = in_place(detail::collective::message, span_of(all));
+        check_no_gaps(all);
+        detail::group_request request = in_place(detail::collective::message, all);
         request.tag = check_tag(tag);
         return detail::receive_any_message(*m_state, std::move(request));
     }
@@ -254,7 +253,7 @@ private:
     template <class R>
     static std::span<element<R>> span_of(R& all) noexcept {
         static_assert(!std::is_const_v<element<R>>, "covey: these elements are written to, so they must not be const");
-        return std::span<element<R>>(all);
+        return detail::elements_of(all);
     }
     template <class T>
     static constexpr void check_element() noexcept {
@@ -263,7 +262,16 @@ private:
     template <class R>
     static std::span<const std::byte> bytes_of(const R& all) noexcept {
         check_element<detail::element_of<R>>();
-        return std::as_bytes(std::span(all));
+        return std::as_bytes(detail::elements_of(all));
+    }
+    template <class R>
+    static void check_no_gaps(const R& all) {
+        if (detail::shape_of(all).has_gaps) throw error(errc::bad_argument, detail::matrix_has_gaps);
+    }
+    template <class R>
+    static void check_sent(R& all, bool is_sent = true) {
+        const auto elements = detail::elements_of(all);
+        detail::check_sent_elements(std::span(elements.data(), is_sent && !detail::shape_of(all).has_gaps ? elements.size() : 0));
     }
     std::uint32_t check_rank(std::size_t rank) const {
         if (rank < size()) return static_cast<std::uint32_t>(rank);
@@ -276,16 +284,35 @@ private:
         throw error(errc::bad_argument, "the tag of a message is " + std::to_string(tag) + "; use 0 to " + std::to_string(max_tag));
     }
 
-    template <class T, class Reduction = void>
-    static detail::group_request in_place(detail::collective what, std::span<T> all, std::uint32_t root = 0) noexcept {
+    template <class Reduction = void, class R>
+    static detail::group_request in_place(detail::collective what, R& buffer, std::uint32_t root = 0) noexcept {
+        using T = detail::element_of<R>;
         check_element<T>();
-        return {.of = detail::operation_on<T, Reduction>(what, all.size(), root), .data = std::as_writable_bytes(all)};
+        const auto all = span_of(buffer);
+        const detail::buffer_shape shape = detail::shape_of(buffer);
+        detail::group_request request{.of = detail::operation_on<T, Reduction>(what, all.size(), root),
+                                      .data = std::as_writable_bytes(all)};
+        request.of.counts_hash = shape.key;
+        if (shape.has_gaps) request.refusal = detail::matrix_has_gaps;
+        return request;
     }
     /// `count`: the length on which all ranks must agree.
-    template <class From, class T>
-    static detail::group_request between(detail::collective what, const From& from, std::span<T> to, std::size_t count,
-                                         std::uint32_t root = 0) noexcept {
-        return {.of = detail::operation_on<T>(what, count, root), .data = std::as_writable_bytes(to), .source = bytes_of(from)};
+    template <class From, class To>
+    detail::group_request between(detail::collective what, const From& from, To& to, std::size_t count, std::uint32_t root = 0) const {
+        const bool is_scatter = what == detail::collective::scatter;
+        const bool sends = !is_scatter || rank() == root;
+        const bool receives = what != detail::collective::gather || rank() == root;
+        const detail::buffer_shape input = sends ? detail::shape_of(from) : detail::buffer_shape{};
+        const detail::buffer_shape output = receives ? detail::shape_of(to) : detail::buffer_shape{};
+        detail::group_request request{.of = detail::operation_on<detail::element_of<To>>(what, count, root),
+                                      .data = std::as_writable_bytes(span_of(to)),
+                                      .source = bytes_of(from)};
+        request.of.counts_hash = is_scatter ? output.key : input.key;
+        if (input.key != 0 && output.key != 0 && input.key != output.key) request.refusal = detail::matrices_differ;
+        if (input.has_gaps || output.has_gaps) request.refusal = detail::matrix_has_gaps;
+        check_sent(from, sends);
+        if (sends) detail::keep_source(request);
+        return request;
     }
     static detail::group_request with_counts(detail::group_request request, counts of_source, counts of_data) {
         request.of.has_counts = true;
@@ -295,7 +322,7 @@ private:
     }
     static void set_common_counts(detail::group_request& request, counts sizes) {
         request = with_counts(std::move(request), {}, sizes);
-        std::uint64_t hash = 0;
+        std::uint64_t hash = request.of.counts_hash;  // of a matrix
         for (const std::size_t each : sizes) hash = hash_combine(hash, each);
         request.of.counts_hash = static_cast<std::uint32_t>(hash) | 1U;
     }
@@ -314,12 +341,14 @@ private:
     task<void> start_values(detail::collective what, const Source& source, Target& target, std::size_t root) const {
         return detail::exchange_values(*m_state, detail::request_for_values<T>(what, source, target, narrow(root)));
     }
-    template <class T, class Reduction>
-    task<void> start_reduction(detail::collective what, std::span<T> all, Reduction how, std::uint32_t root = 0,
+    template <class R, class Reduction>
+    task<void> start_reduction(detail::collective what, R& all, Reduction how, std::uint32_t root = 0,
                                const counts* sizes = nullptr) const {
+        using T = detail::element_of<R>;
         static_assert(std::is_invocable_r_v<T, const Reduction&, const T&, const T&>,
                       "covey: a reduction must be callable as T(const T&, const T&)");
-        detail::group_request request = in_place<T, Reduction>(what, all, root);
+        check_sent(all);
+        detail::group_request request = in_place<Reduction>(what, all, root);
         if (sizes != nullptr) set_common_counts(request, *sizes);
         if constexpr (detail::builtin_reduction<T, Reduction>) {
             request.how = detail::builtin_combination(request.of);

@@ -10,8 +10,11 @@
 #include <covey/object/view.hpp>
 #include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
+#include <covey/wire/detail/addresses.hpp>
+#include <covey/wire/detail/borrowed.hpp>
 
 #include <cstddef>
+#include <exception>
 #include <memory>
 #include <span>
 #include <string>
@@ -102,25 +105,58 @@ namespace detail {
 template <class T>
 inline constexpr bool is_stored_input<object<T>> = true;
 
-/// `kept`: a T, or a reference to one that is there as long as this is awaited.
+/// `Kept`: the value, or a reference to it.
 template <class T, class Kept>
-task<object<T>> put_value(Kept kept, put_options options) {
-    std::shared_ptr<object_state> made;
-    if constexpr (object_form<T>::is_encoded) {
-        const encoded_value all = object_form<T>::encode(kept);
-        made = co_await put_bytes(all.bytes.view(), all.inner);
-    } else {
-        made = co_await put_bytes(object_form<T>::bytes(kept));
-    }
+task<object<T>> put_in_place(Kept kept, wire::detail::borrowed_sample sample, put_options options) {
+    sample.check(object_form<T>::bytes(kept));
+    std::shared_ptr<object_state> made = co_await put_bytes(object_form<T>::bytes(kept));
     if (options.replicas != 0) co_await replicate(made, options.replicas);
     co_return object<T>(std::move(made));
+}
+
+template <class T>
+task<object<T>> put_copy(encoded_value copy, std::exception_ptr failure, put_options options) {
+    const encoded_value all = std::move(copy);
+    if (failure != nullptr) std::rethrow_exception(failure);
+    std::shared_ptr<object_state> made = co_await put_bytes(all.bytes.view(), all.inner);
+    if (options.replicas != 0) co_await replicate(made, options.replicas);
+    co_return object<T>(std::move(made));
+}
+
+/// Reads the value now, unless it is moved here or is large and needs no encoding. `Kept` is as above.
+template <class T, class Kept>
+task<object<T>> put_value(Kept kept, put_options options) {
+    encoded_value copy;
+    std::exception_ptr failure;
+    if constexpr (object_form<T>::is_encoded) {
+        try {
+            copy = object_form<T>::encode(kept);
+        } catch (...) {
+            failure = std::current_exception();
+        }
+    } else {
+        const bytes_view bytes = object_form<T>::bytes(kept);
+        constexpr bool is_opaque = !wire::detail::all_native<T>;
+        if constexpr (is_opaque && object_form<T>::is_range) {
+            wire::detail::check_addresses(kept.data(), kept.size(), "by put()");
+        } else if constexpr (is_opaque) {
+            wire::detail::check_addresses(std::addressof(kept), 1, "by put()");
+        }
+        if constexpr (!std::is_reference_v<Kept>) {
+            return put_in_place<T, Kept>(std::move(kept), {}, options);
+        } else if (bytes.size() >= wire::detail::min_borrowed_bytes) {
+            return put_in_place<T, Kept>(kept, wire::detail::borrowed_sample(bytes), options);
+        }
+        copy.bytes.append(bytes.data(), bytes.size());
+    }
+    return put_copy<T>(std::move(copy), std::move(failure), options);
 }
 
 }  // namespace detail
 
 /// `object<std::vector<float>> weights = co_await put(v)`: this peer keeps the value from now on, in a copy that never changes. Elements of vectors and
-/// strings, of numbers and plain structs, are copied as they are; other values as they would travel to another peer, so they must be able to. A value
-/// that is moved here lives until this is awaited; one that is not must. Throws errc::out_of_memory, errc::no_peer outside a coroutine of a peer, and
+/// strings, of numbers and plain structs, are copied as they are; other values as they would travel to another peer, so they must be able to. It stores
+/// the value as it is at the call; a named one of 64 KiB or more that is copied as it is must stay unchanged until this has been awaited. Throws errc::out_of_memory, errc::no_peer outside a coroutine of a peer, and
 /// errc::unreachable when fewer other peers than `replicas` can keep a copy.
 template <class Value>
 task<object<std::remove_cvref_t<Value>>> put(Value&& value, put_options options = {}) {
@@ -141,6 +177,7 @@ task<object<T>> put(detail::moved_value<T> value, put_options options = {}) {
 /// The same without a copy: `buffer<float> b = allocate<float>(n); ... co_await put(std::move(b))`.
 template <class T>
 task<object<std::vector<T>>> put(buffer<T> value, put_options options = {}) {
+    wire::detail::check_addresses(value.data(), value.size(), "by put()");
     const std::size_t bytes = value.size() * sizeof(T);
     std::shared_ptr<detail::object_state> made = co_await detail::put_memory(std::move(value).release(), bytes);
     if (options.replicas != 0) co_await detail::replicate(made, options.replicas);

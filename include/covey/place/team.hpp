@@ -280,7 +280,8 @@ auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {
     static_assert(detail::are_not_braced<Args...>());
     wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), args...);
     detail::request_ptr what = detail::request_of_team(options);
-    return function::template lead<F>(options, std::move(what), typename function::arguments(std::forward<Args>(args)...));
+    return function::template lead<F>(options, std::move(what),
+                                      detail::values_at_call<typename function::arguments>(std::forward<Args>(args)...));
 }
 
 }  // namespace covey

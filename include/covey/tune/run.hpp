@@ -26,7 +26,8 @@ task<results> run(const options& how, Function, Args&&... args) {
     static_assert(require_safe_arguments<Args...>());
     using function = detail::function_of<Function>;
     wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), args...);
-    return detail::run_study(how, function::template bind<Function::function>(typename function::arguments(std::forward<Args>(args)...)));
+    return detail::run_study(how, function::template bind<Function::function>(
+                                      covey::detail::values_at_call<typename function::arguments>(std::forward<Args>(args)...)));
 }
 
 }  // namespace covey::tune

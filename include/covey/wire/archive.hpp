@@ -6,8 +6,11 @@
 #include <covey/wire/aggregate.hpp>
 #include <covey/wire/apart.hpp>
 #include <covey/wire/detail/cannot_send.hpp>
+#include <covey/wire/detail/inherited.hpp>
 #include <covey/wire/detail/shared_table.hpp>
 #include <covey/wire/detail/slicing.hpp>
+#include <covey/wire/detail/warnings.hpp>
+#include <covey/wire/detail/zeroed_members.hpp>
 #include <covey/wire/expected.hpp>
 #include <covey/wire/layout.hpp>
 #include <covey/wire/nesting.hpp>
@@ -163,7 +166,11 @@ private:
                 layout<T>::save(self(), value);
                 --m_layouts;
             } else if constexpr (has_cereal<T>) {
-                if constexpr (loses_members<T>) cannot_send<T>();
+                if constexpr (loses_members<T>) warn_of_inherited_serialize<T>();
+                if constexpr (starts_as_zero<T>) {
+                    // The constructor of an enclosing class creates its members.
+                    if (!is_within_class()) check_zeroed_members<output_archive, input_archive>(value);
+                }
                 const unsigned outer_class = std::exchange(m_class_depth, m_depth);
                 ++m_layouts;
                 self().by_cereal(value);

@@ -1,6 +1,7 @@
 // What stands for a std::span<const T> or a std::string_view on its way: the sender's elements, or the receiver's own.
 #pragma once
 
+#include <covey/wire/detail/borrowed.hpp>
 #include <covey/wire/standard.hpp>
 
 #include <concepts>
@@ -55,14 +56,27 @@ public:
     View view() const noexcept { return m_refers ? m_view : View(m_own); }
     /// The same, which stays as long as this does and is not changed.
     View& keep_view() noexcept {
+        check_unchanged();
         m_view = view();
         return m_view;
     }
     /// From now on it refers to nobody's elements but its own.
     void own() {
         if (!m_refers) return;
+        check_unchanged();
         m_own.assign(m_view.begin(), m_view.end());
         m_refers = false;
+    }
+    /// Copies few elements as `own` does, and takes a sample of many for `check_unchanged`.
+    void own_or_watch() {
+        if (!m_refers) return;
+        if (bytes().size() < detail::min_borrowed_bytes) return own();
+        check_unchanged();
+        m_sample = detail::borrowed_sample(bytes());
+    }
+    /// Warns if the elements differ from their sample.
+    void check_unchanged() const noexcept {
+        if (m_refers) m_sample.check(bytes());
     }
     /// To be read into.
     owner_type& elements() noexcept {
@@ -71,6 +85,7 @@ public:
     }
 
 private:
+    bytes_view bytes() const noexcept { return std::as_bytes(std::span(m_view.data(), m_view.size())); }
     void refer(View view) noexcept {
         m_view = view;
         m_refers = true;
@@ -78,6 +93,7 @@ private:
 
     View m_view{};
     bool m_refers = false;
+    detail::borrowed_sample m_sample;
     owner_type m_own;
 };
 
@@ -98,6 +114,7 @@ struct layout<held_view<View>> {
 
     template <class Out>
     static void save(Out& out, const held_view<View>& v) {
+        v.check_unchanged();
         const View all = v.view();
         if constexpr (is_numbers<owner>) {
             out.numbers(all.data(), all.size());
@@ -115,6 +132,13 @@ template <class View>
 inline constexpr bool is_numbers<held_view<View>> = is_numbers<typename owner_of<View>::type>;
 
 namespace detail {
+
+template <class T>
+void own_or_watch(T&) noexcept {}
+template <class View>
+void own_or_watch(held_view<View>& v) {
+    v.own_or_watch();
+}
 
 template <class T>
 struct travelling_type {

@@ -20,8 +20,7 @@ concept only_overrides = !has_layout<T> && !mentions_cereal<T> && data_size<T>()
 
 /// Unlike other values, these objects are never moved.
 template <class T>
-concept creatable_pointee =
-    !std::is_abstract_v<T> && has_placeholder<T> && (has_layout<T> || (has_cereal<T> && !loses_members<T>) || only_overrides<T>);
+concept creatable_pointee = !std::is_abstract_v<T> && has_placeholder<T> && (has_layout<T> || has_cereal<T> || only_overrides<T>);
 
 template <class T>
 struct derived_operations {
@@ -158,8 +157,6 @@ template <class T>
 void cannot_expose() {
     if constexpr (std::is_abstract_v<T>) {
         static_assert(never<T>, "covey: an abstract class has no objects: expose the classes that derive from it");
-    } else if constexpr (inherits_cereal<T>) {
-        cannot_send<T>();
     } else if constexpr (!has_placeholder<T>) {
         static_assert(never<T>,
                       "covey: the receiver cannot create this class. Add a public default constructor, or write: "

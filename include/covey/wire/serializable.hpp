@@ -58,7 +58,7 @@ consteval way find_way() {
     } else if constexpr (has_layout<T>) {
         return way_of_all<T, Seen...>(typename layout<T>::parts{});
     } else if constexpr (has_cereal<T>) {
-        return loses_members<T> ? way::no : way::cereal;
+        return way::cereal;
     } else if constexpr (mentions_cereal<T>) {
         return way::no;
     } else if constexpr (plain_aggregate<T>) {
@@ -160,6 +160,9 @@ template <class T>
 constexpr void require_serializable() {
     if constexpr (!serializable<T>) {
         if (!std::is_constant_evaluated()) detail::cannot_send<detail::culprit<T>>();
+    } else if constexpr (!has_layout<T> && detail::way_of<T> == detail::way::cereal) {
+        // The archive warns as well, but the compiler cannot trace that to the caller's line.
+        if constexpr (detail::has_cereal<T> && detail::loses_members<T>) detail::warn_of_inherited_serialize<T>();
     }
 }
 

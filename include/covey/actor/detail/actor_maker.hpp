@@ -125,9 +125,6 @@ template <class T>
 struct virtual_maker_of {
     static void fill(actor_state& made, bytes_view key, bytes_view state) {
         auto& cell = static_cast<actor_cell<T>&>(made);
-        // Its state would otherwise be dropped without a word.
-        if constexpr (!has_snapshot<T> && wire::detail::is_receivable<T> && wire::detail::inherits_cereal<T>)
-            wire::require_serializable<T>();
         if (!state.empty() && maker_of<T>::restore(cell, state)) return;
         if constexpr (std::is_constructible_v<T, std::string>) {
             cell.construct(std::string(as_text(key)));

@@ -41,6 +41,7 @@ template <class T, class... Args>
 task<std::vector<actor<T>>> make_members(mesh_share share, const Args&... args) {
     const auto construct = [&](call_service& calls) {
         std::tuple<Args...> copy(args...);
+        wire::detail::unshare_each(copy);
         return detail::construct_actor<T>(calls, share.mailbox, copy, nullptr);
     };
     std::vector<actor_handle> made;

@@ -46,13 +46,14 @@ public:
     static task<result> call(const actor_handle& to, const method& what, server there, const call_options& options, Args&&... args) {
         if (to.local != nullptr) {
             order_ticket* ticket = nullptr;
-            task<result> running = call_local(order_ticket(to.local.get(), &ticket), to.local, &what, values(std::forward<Args>(args)...));
+            task<result> running =
+                call_local(order_ticket(to.local.get(), &ticket), to.local, &what, values_at_call<values>(std::forward<Args>(args)...));
             if (options.deadline > duration::zero()) return as_ordered(timeout(std::move(running), options.deadline), ticket);
             return as_ordered(std::move(running), ticket);
         }
         if (to.remote == nullptr) {
             task<std::shared_ptr<attempt_result>> calling =
-                call_named(to, options, request::make(there, values(std::forward<Args>(args)...)));
+                call_named(to, options, request::make(there, values_at_call<values>(std::forward<Args>(args)...)));
             order_ticket* const ticket = ticket_of(calling);
             return as_ordered(typed_attempt_result<result>::read(std::move(calling)), ticket);
         }
@@ -69,11 +70,11 @@ public:
         static_cast<void>(&announces_actor_code<Signature>);
         if (to.local != nullptr) {
             order_ticket* ticket = nullptr;
-            task<void> telling =
-                tell_local(order_ticket(to.local.get(), &ticket), to.local, opener, with_own_elements(values(std::forward<Args>(args)...)));
+            task<void> telling = tell_local(order_ticket(to.local.get(), &ticket), to.local, opener,
+                                            with_own_elements(values_at_call<values>(std::forward<Args>(args)...)));
             return as_ordered(std::move(telling), ticket);
         }
-        if (to.remote == nullptr) return tell_named(to, request::make(there, values(std::forward<Args>(args)...)));
+        if (to.remote == nullptr) return tell_named(to, request::make(there, values_at_call<values>(std::forward<Args>(args)...)));
         const object_id id = id_of(*to.remote);
         actor_call sent(numbered_actor{id.number, nullptr});
         order_ticket* const ticket = sent.order_by(to.remote.get());

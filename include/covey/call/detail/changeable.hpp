@@ -48,7 +48,8 @@ bool is_changeable([[maybe_unused]] const T& value) {
 
 enum class copy_method : std::uint8_t { none, constructor, encoding };
 
-/// A value with hidden members is copied unless it is so large that sharing it is the reason to pass it this way.
+/// A value with hidden members is copied unless it is so large that sharing it is the reason to pass it this way; see
+/// change_trial.hpp for those.
 template <class T>
 copy_method copy_method_of(const T& value) {
     if (detail::is_changeable(value)) return copy_method::encoding;

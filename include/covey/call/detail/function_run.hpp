@@ -6,6 +6,7 @@
 #include <covey/call/detail/call_parts.hpp>
 #include <covey/call/detail/incoming_parts.hpp>
 #include <covey/call/detail/served.hpp>
+#include <covey/call/detail/snapshot.hpp>
 #include <covey/core/bytes.hpp>
 #include <covey/task/detail/outcome.hpp>
 #include <covey/task/detail/untyped_task.hpp>

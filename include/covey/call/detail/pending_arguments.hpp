@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/background_reader.hpp>
 #include <covey/call/detail/locality.hpp>
+#include <covey/call/detail/snapshot.hpp>
 #include <covey/task/future.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/when_all.hpp>
@@ -60,6 +61,7 @@ public:
         } else {
             static_assert(std::is_convertible_v<Arg, Kept>, "covey: an argument does not convert to the parameter type of the function");
             wire::own_elements(m_value.emplace(std::forward<Arg>(argument)));
+            detail::snapshot(*m_value);
         }
     }
 

@@ -1,6 +1,7 @@
 // The extra arguments of a map. They stay at the map's peer, and another peer asks for them when its first call needs them.
 #pragma once
 
+#include <covey/call/detail/change_trial.hpp>
 #include <covey/call/detail/changeable.hpp>
 #include <covey/call/detail/wrapped_function.hpp>
 #include <covey/call/remote.hpp>
@@ -59,6 +60,8 @@ task<std::shared_ptr<const shared_values>> fetch_shared(shared_key key);
 /// Keeps values that this peer has asked for, and ignores others.
 void install_shared(const task_context& context, shared_key key, std::shared_ptr<const shared_values> values);
 
+void warn_of_changed_shared_argument() noexcept;
+
 template <class... Ts>
 class shared_tuple final : public shared_values {
 public:
@@ -68,9 +71,46 @@ public:
     template <class... Args>
     explicit shared_tuple(std::in_place_t, Args&&... args)
         : m_values(0, std::forward<Args>(args)...),
-          m_methods(std::apply([](std::uint64_t, const Ts&... each) { return methods{detail::copy_method_of(each)...}; }, m_values)) {}
+          m_methods(std::apply([](std::uint64_t, const Ts&... each) { return methods{detail::copy_method_of(each)...}; }, m_values)) {
+        begin_trials(indices());
+    }
+    shared_tuple(const shared_tuple&) = delete;
+    shared_tuple& operator=(const shared_tuple&) = delete;
+    ~shared_tuple() override { warn_of_changes(indices()); }
 
-    copies copy_changeable() const { return copy_each(std::index_sequence_for<Ts...>()); }
+    /// Holds the copies of one call, and then records whether it has changed those that are on trial.
+    class call_copies {
+    public:
+        explicit call_copies(const shared_tuple& all) : m_all(&all), m_own(all.copy_each(all.methods_now(), indices())) {
+            for_each_on_trial([this](std::size_t i, const auto& copy) { m_before[i] = detail::fingerprint_of(copy); });
+        }
+        call_copies(const call_copies&) = delete;
+        call_copies& operator=(const call_copies&) = delete;
+        ~call_copies() {
+            for_each_on_trial(
+                [this](std::size_t i, const auto& copy) { m_all->m_trials[i].record(detail::fingerprint_of(copy) != m_before[i]); });
+        }
+
+        const copies& own() const noexcept { return m_own; }
+
+    private:
+        template <class Visit>
+        void for_each_on_trial(const Visit& visit) const noexcept {
+            std::size_t i = 0;
+            const auto one = [&]<class T>(const std::optional<T>& copy) {
+                if constexpr (has_hidden_members<T>) {
+                    if (copy && m_all->m_methods[i] == copy_method::none && !m_all->m_trials[i].has_changed()) visit(i, *copy);
+                }
+                ++i;
+            };
+            std::apply([&](const auto&... each) { (one(each), ...); }, m_own);
+        }
+
+        const shared_tuple* m_all;
+        const copies m_own;
+        std::array<std::uint64_t, sizeof...(Ts)> m_before{};
+    };
+
     template <std::size_t I>
     const auto& get([[maybe_unused]] const copies& own) const noexcept {
         if constexpr (maybe_changeable<std::tuple_element_t<I, std::tuple<Ts...>>>) {
@@ -80,7 +120,9 @@ public:
     }
     /// Makes calls on the map's own peer see a copy, as those on others do.
     void unshare() {
-        if (needs_encoding()) wire::detail::unshare_each(m_values);
+        if (!needs_encoding(m_methods)) return;
+        wire::detail::unshare_each(m_values);
+        begin_trials(indices());
     }
 
     void set_id(std::uint64_t id) noexcept override { std::get<0>(m_values) = id; }
@@ -94,6 +136,7 @@ public:
 private:
     using values = std::tuple<std::uint64_t, Ts...>;
     using methods = std::array<copy_method, sizeof...(Ts)>;
+    using indices = std::index_sequence_for<Ts...>;
     template <std::size_t I>
     using value_at = std::tuple_element_t<I + 1, values>;
 
@@ -103,26 +146,63 @@ private:
         install_shared(here, {ctx.caller(), id}, std::make_shared<shared_tuple>(std::in_place, std::move(each)...));
     }
 
-    bool needs_encoding() const noexcept {
-        for (const copy_method each : m_methods) {
+    /// A large value with hidden members is shared once a trial has shown that calls leave it unchanged. A pointer to const promises that.
+    template <std::size_t I>
+    static constexpr bool may_be_tried = has_hidden_members<value_at<I>> && !wire::detail::is_a<value_at<I>, std::shared_ptr>;
+
+    template <std::size_t... I>
+    void begin_trials(std::index_sequence<I...>) noexcept {
+        (begin_trial<I>(), ...);
+    }
+    template <std::size_t I>
+    void begin_trial() noexcept {
+        if constexpr (may_be_tried<I>) {
+            if (m_methods[I] != copy_method::none) return;
+            m_fingerprints[I] = detail::fingerprint_of(std::get<I + 1>(m_values));
+            if (detail::encoded_size(std::get<I + 1>(m_values)) > change_trial::max_bytes) return;
+            m_trial_methods[I] = wire::copyable<value_at<I>> ? copy_method::constructor : copy_method::encoding;
+        }
+    }
+    template <std::size_t... I>
+    void warn_of_changes(std::index_sequence<I...>) const noexcept {
+        if ((has_changed<I>() || ...)) warn_of_changed_shared_argument();
+    }
+    template <std::size_t I>
+    bool has_changed() const noexcept {
+        if constexpr (may_be_tried<I>) {
+            return m_methods[I] == copy_method::none && detail::fingerprint_of(std::get<I + 1>(m_values)) != m_fingerprints[I];
+        } else {
+            return false;
+        }
+    }
+    methods methods_now() const noexcept {
+        methods now = m_methods;
+        for (std::size_t i = 0; i < now.size(); ++i) {
+            if (now[i] == copy_method::none && m_trials[i].needs_copies()) now[i] = m_trial_methods[i];
+        }
+        return now;
+    }
+
+    static bool needs_encoding(const methods& how) noexcept {
+        for (const copy_method each : how) {
             if (each == copy_method::encoding) return true;
         }
         return false;
     }
     template <std::size_t... I>
-    copies copy_each(std::index_sequence<I...>) const {
-        copies own = decode_copies<I...>();
-        (construct_copy<I>(std::get<I>(own)), ...);
+    copies copy_each(const methods& how, std::index_sequence<I...>) const {
+        copies own = decode_copies<I...>(how);
+        (construct_copy<I>(how[I], std::get<I>(own)), ...);
         return own;
     }
     /// One message holds them all, so that pointers to one object point to one copy.
     template <std::size_t... I>
-    copies decode_copies() const {
+    copies decode_copies([[maybe_unused]] const methods& how) const {
         if constexpr ((maybe_changeable<Ts> || ...)) {
-            if (needs_encoding()) {
+            if (needs_encoding(how)) {
                 byte_buffer bytes;
                 wire::output_archive archive(bytes);
-                (encode_as_optional<I>(archive), ...);
+                (encode_as_optional<I>(how[I], archive), ...);
                 archive.check();
                 return wire::decode_tuple<std::tuple_element_t<I, copies>...>(bytes);
             }
@@ -130,22 +210,25 @@ private:
         return copies();
     }
     template <std::size_t I>
-    void encode_as_optional(wire::output_archive& archive) const {
-        const bool is_present = m_methods[I] == copy_method::encoding;
+    void encode_as_optional(copy_method how, wire::output_archive& archive) const {
+        const bool is_present = how == copy_method::encoding;
         archive(is_present);
         if constexpr (maybe_changeable<value_at<I>>) {
             if (is_present) archive(std::get<I + 1>(m_values));
         }
     }
     template <std::size_t I, class T>
-    void construct_copy([[maybe_unused]] std::optional<T>& copy) const {
+    void construct_copy([[maybe_unused]] copy_method how, [[maybe_unused]] std::optional<T>& copy) const {
         if constexpr (has_hidden_members<T> && wire::copyable<T>) {
-            if (m_methods[I] == copy_method::constructor) copy.emplace(std::get<I + 1>(m_values));
+            if (how == copy_method::constructor) copy.emplace(std::get<I + 1>(m_values));
         }
     }
 
     values m_values;
     const methods m_methods;
+    methods m_trial_methods{};
+    mutable std::array<change_trial, sizeof...(Ts)> m_trials;
+    std::array<std::uint64_t, sizeof...(Ts)> m_fingerprints{};
 };
 
 /// Converts an argument to the value that owns what the parameter shows.
@@ -191,8 +274,8 @@ public:
         std::shared_ptr<const shared_values> shared = find_shared(co_await get_context(), m_key);
         if (shared == nullptr) shared = co_await fetch_shared(m_key);
         const auto& all = dynamic_cast<const values&>(*shared);
-        const typename values::copies own = all.copy_changeable();
-        auto arguments = arguments_of(all, own, std::index_sequence_for<Parameters...>());
+        const typename values::call_copies copies(all);
+        auto arguments = arguments_of(all, copies.own(), std::index_sequence_for<Parameters...>());
         const auto invoke = [&](auto&&... each) -> decltype(auto) {
             if constexpr (Signature::takes_context) {
                 return m_f(*ctx, static_cast<Input>(*input), std::forward<decltype(each)>(each)...);
@@ -281,8 +364,10 @@ auto map_callee(const F& f) {
 /// `Element` is the type of the map's inputs, and `Input` that of the function's first parameter.
 template <class Element, class Target, class F, class Input, class... Parameters, class... Args>
 auto share_arguments(std::type_identity<std::tuple<Input, Parameters...>>, const F& f, Args&&... args) {
-    static_assert((std::is_convertible_v<Args, wire::kept_t<std::decay_t<Parameters>>> && ...),
+    constexpr bool converts = (std::is_convertible_v<Args, wire::kept_t<std::decay_t<Parameters>>> && ...);
+    static_assert(converts || (std::is_constructible_v<wire::kept_t<std::decay_t<Parameters>>, Args> && ...),
                   "covey: a shared argument of a map does not convert to the parameter type of the function");
+    if constexpr (!converts) wire::detail::warn_of_explicit_conversion<Args...>();
     using signature = typename Target::signature;
     if constexpr (signature::may_slice) signature::template refuse_sliced<is_generic_lambda<F>>(nullptr, args...);
     using portable = decltype(portable_function<Target>(f));

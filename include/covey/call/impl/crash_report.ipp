@@ -2,11 +2,9 @@
 
 #include <covey/call/detail/crash_report.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/wire/detail/addresses.hpp>
 
 #include <cstring>
-
-#include <sys/mman.h>
-#include <unistd.h>
 
 namespace covey::detail {
 
@@ -21,20 +19,14 @@ COVEY_INLINE std::string describe_crash(const crash_report& report) {
     return text;
 }
 
-inline bool is_mapped_here(std::uint64_t address) noexcept {
-    const auto page_size = static_cast<std::uint64_t>(::sysconf(_SC_PAGESIZE));
-    unsigned char is_resident = 0;
-    // NOLINTNEXTLINE(performance-no-int-to-ptr): it is not dereferenced
-    return ::mincore(reinterpret_cast<void*>(static_cast<std::uintptr_t>(address - address % page_size)), 1, &is_resident) == 0;
-}
-
 inline crash_error::role role_in(const crash_report& report, const function_entry& function, const call_origin& call, bool is_only_call) {
     using role = crash_error::role;
     const call_origin& culprit = report.culprit;
     if (culprit.generation == 0) return is_only_call ? role::only_call : role::unknown;
     if (culprit.caller != call.caller || culprit.slot != call.slot || culprit.generation != call.generation) return role::bystander;
     // Address spaces are randomized, so an address that is invalid there and valid here has come from here.
-    return function.closure_bytes >= sizeof(void*) && is_mapped_here(report.unmapped_address) ? role::sent_pointer : role::culprit;
+    return function.closure_bytes >= sizeof(void*) && wire::detail::is_mapped_here(report.unmapped_address) ? role::sent_pointer
+                                                                                                            : role::culprit;
 }
 
 COVEY_INLINE void throw_crash_error(const crash_report& report, errc code, const std::string& where, const function_entry& function,

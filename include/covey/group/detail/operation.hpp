@@ -33,7 +33,7 @@ struct operation {
     bool has_counts = false;  // the form whose parts may differ in size
     std::uint32_t element_bytes = 1;
     std::uint32_t root = 0;
-    std::uint32_t counts_hash = 0;  // where all ranks give the same counts; for a serialized value, of its type
+    std::uint32_t counts_hash = 0;  // where all ranks give the same counts; of the type of a serialized value; or a matrix_key
     std::uint64_t count = 0;        // of elements
 
     friend bool operator==(const operation&, const operation&) noexcept = default;

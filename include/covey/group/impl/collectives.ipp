@@ -70,6 +70,8 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
     const task_context& context = co_await get_context();
     if (context.stop.stop_requested()) throw stopped{};
     group.check_intact();
+    if (request.refusal != nullptr) throw error(errc::bad_argument, describe(request.of) + ": " + request.refusal);
+    request.source_sample.check(request.source);
     group_ops::transport& links = group.links();
     spin_wait spin(links);
     const group_ops::shortcut_result shortcut = group_ops::try_shortcut(group, place.number, request);

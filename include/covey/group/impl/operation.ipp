@@ -21,6 +21,11 @@ COVEY_INLINE std::string describe(const operation& o) {
                                elements[static_cast<std::size_t>(o.element) % elements.size()], " of ", o.element_bytes, " bytes",
                                reductions[(how & ~std::size_t{rank_order_mark}) % reductions.size()]});
     if ((how & rank_order_mark) != 0) text += " in rank order";
+    if (!o.has_counts && o.counts_hash >= 2) {
+        const bool is_row_major = o.counts_hash % 2 != 0;
+        text += concat({" in a ", (is_row_major ? "row" : "column"), "-major matrix of ", o.counts_hash / 2 - 1,
+                        (is_row_major ? " columns" : " rows")});
+    }
     if (o.has_counts) text += o.counts_hash == 0 ? " with counts" : concat({" with counts whose hash is ", o.counts_hash});
     if (o.element == element_kind::value) text = concat({name, " of values whose type has the hash ", o.counts_hash});
     if (o.what == collective::broadcast || o.what == collective::scatter) text += concat({" from rank ", o.root});

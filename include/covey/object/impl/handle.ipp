@@ -37,6 +37,10 @@ COVEY_INLINE reading_handles::~reading_handles() { reads_handles = m_outer; }
 
 COVEY_INLINE written_handle write_handle(const std::shared_ptr<object_state>& object) {
     if (object == nullptr || is_measuring) return {};
+    if (copied_handles* const copied = copied_handles::current) {
+        copied->all.push_back(object);
+        return {.about = object->about(), .sender = {}, .number = copied->all.size() - 1};
+    }
     written_handle h{.about = object->about(), .sender = {}, .number = 0};
     if (writes_handles != nullptr) {
         writes_handles->add(object);
@@ -48,6 +52,7 @@ COVEY_INLINE written_handle write_handle(const std::shared_ptr<object_state>& ob
 
 COVEY_INLINE std::shared_ptr<object_state> read_handle(const written_handle& handle) {
     if (handle.about.id.number == 0) return nullptr;
+    if (const copied_handles* const copied = copied_handles::current) return copied->all.at(handle.number);
     call_service* const calls = call_service::receiving();
     if (calls == nullptr)
         throw error(errc::no_peer, "an object handle was deserialized outside a peer: decode it in a coroutine running on one");

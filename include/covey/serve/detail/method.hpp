@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/actor.hpp>
+#include <covey/call/detail/snapshot.hpp>
 #include <covey/call/result.hpp>
 #include <covey/serve/detail/model.hpp>
 #include <covey/wire/held_view.hpp>
@@ -52,7 +53,7 @@ struct call_shape : result_traits<std::decay_t<R>> {
     template <class... Args>
     static arguments own(Args&&... args) {
         wire::detail::refuse_sliced_in(std::type_identity<arguments>(), args...);
-        return arguments(to_owned<std::decay_t<Ps>>(std::forward<Args>(args))...);
+        return covey::detail::values_at_call<arguments>(to_owned<std::decay_t<Ps>>(std::forward<Args>(args))...);
     }
 };
 template <class R, class... Ps>

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <covey/wire/aggregate.hpp>
-#include <covey/wire/detail/inherited.hpp>
 #include <covey/wire/placeholder.hpp>
 
 #include <cereal/cereal.hpp>
@@ -42,11 +41,6 @@ inline constexpr bool has_cereal =
     cereal::traits::is_output_serializable<T, output_archive>::value && cereal::traits::is_input_serializable<T, input_archive>::value;
 // NOLINTEND(misc-redundant-expression)
 
-template <class T>
-concept inherits_cereal = std::is_class_v<T> && !has_layout<T> && has_cereal<T> && loses_members<T>;
-template <class T>
-concept serializes_own_members = !inherits_cereal<T>;
-
 /// True for types that must not use cereal's own functions, whatever headers are included. Its pointer format lets the sender choose
 /// a class, or claim that pointers of different types share one object.
 template <class T>
@@ -80,10 +74,6 @@ void cannot_send() {
         static_assert(never<T>, "covey: a union does not say which member is alive: use std::variant");
     } else if constexpr (is_a<T, cereal::DeferredData>) {
         static_assert(never<T>, "covey: cereal::defer is not supported: pass the value itself");
-    } else if constexpr (inherits_cereal<T>) {
-        static_assert(serializes_own_members<T>,
-                      "covey: this class adds members but inherits its serialize() or load(), so they would be lost. Give it its own: "
-                      "template <class Archive> void serialize(Archive& ar) { base::serialize(ar); ar(own, members); }");
     } else if constexpr (!std::move_constructible<T>) {
         static_assert(never<T>, "covey: this type cannot be sent to another peer, because it cannot be moved: send its data instead");
     } else if constexpr (has_layout<T> || has_cereal<T>) {
@@ -94,7 +84,7 @@ void cannot_send() {
         static_assert(never<T>, "covey: this type needs either one serialize(), or both a const save() and a load()");
     } else if constexpr (requires { T::RowsAtCompileTime; }) {
         static_assert(never<T>,
-                      "covey: to send a dense Eigen Matrix or Array, #include <covey/wire/eigen.hpp>; eval() an expression first");
+                      "covey: to send an Eigen Matrix, Array or SparseMatrix, #include <covey/wire/eigen.hpp>; eval() an expression first");
     } else if constexpr (requires(const T& message) { message.ByteSizeLong(); }) {
         static_assert(never<T>, "covey: to send a protobuf message, #include <covey/wire/protobuf.hpp>");
     } else if constexpr (requires { typename T::json_pointer; }) {

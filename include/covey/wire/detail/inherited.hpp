@@ -1,4 +1,4 @@
-// Finds classes that add members to a base class and inherit its cereal functions, which cannot know those members.
+// Finds classes that add members to a base class and inherit its cereal functions, which may not know those members.
 #pragma once
 
 #include <cereal/cereal.hpp>
@@ -37,11 +37,11 @@ consteval std::size_t data_size() {
     }
 }
 
-/// True if Base is a template that is given T, and can therefore reach its members.
+/// True if Base is a template that is given T and has no data, so that its functions can only be meant for the members of T.
 template <class Base, class T>
 inline constexpr bool knows_derived = false;
 template <template <class...> class Base, class... Ts, class T>
-inline constexpr bool knows_derived<Base<Ts...>, T> = (std::is_same_v<Ts, T> || ...);
+inline constexpr bool knows_derived<Base<Ts...>, T> = (std::is_same_v<Ts, T> || ...) && std::is_empty_v<Base<Ts...>>;
 
 /// True if T has data that Base cannot reach. A pointer to a virtual table is not data.
 template <class T, class Base>
@@ -62,20 +62,29 @@ inline constexpr bool is_of_smaller_base = false;
 template <class T, class Function, class Base>
 inline constexpr bool is_of_smaller_base<T, Function Base::*> = adds_data<T, Base>();
 
-// Only the function that loads matters. A private one cannot be examined.
+/// Gives the type of a pointer to a private member function on GCC, as the plain expression does on Clang.
+template <class Function, class Base>
+auto member_pointer(Function Base::*) -> Function Base::*;
+
+// Only the function that loads matters.
 template <class T>
-concept inherits_member_serialize = (cereal::traits::has_member_serialize<T, input_archive>::value ||
-                                     cereal::traits::has_member_versioned_serialize<T, input_archive>::value) &&
-                                    (is_of_smaller_base<T, decltype(&T::template CEREAL_SERIALIZE_FUNCTION_NAME<input_archive>)> ||
-                                     is_of_smaller_base<T, decltype(&T::CEREAL_SERIALIZE_FUNCTION_NAME)>);
+concept inherits_member_serialize =
+    (cereal::traits::has_member_serialize<T, input_archive>::value ||
+     cereal::traits::has_member_versioned_serialize<T, input_archive>::value) &&
+    (is_of_smaller_base<T, decltype(&T::template CEREAL_SERIALIZE_FUNCTION_NAME<input_archive>)> ||
+     is_of_smaller_base<T, decltype(&T::CEREAL_SERIALIZE_FUNCTION_NAME)> ||
+     is_of_smaller_base<T, decltype(detail::member_pointer(&T::template CEREAL_SERIALIZE_FUNCTION_NAME<input_archive>))>);
 template <class T>
 concept inherits_member_load =
     (cereal::traits::has_member_load<T, input_archive>::value || cereal::traits::has_member_versioned_load<T, input_archive>::value) &&
     (is_of_smaller_base<T, decltype(&T::template CEREAL_LOAD_FUNCTION_NAME<input_archive>)> ||
-     is_of_smaller_base<T, decltype(&T::CEREAL_LOAD_FUNCTION_NAME)>);
+     is_of_smaller_base<T, decltype(&T::CEREAL_LOAD_FUNCTION_NAME)> ||
+     is_of_smaller_base<T, decltype(detail::member_pointer(&T::template CEREAL_LOAD_FUNCTION_NAME<input_archive>))>);
 template <class T>
-concept inherits_member_load_minimal = cereal::traits::has_minimal_input_serialization<T, input_archive>::value &&
-                                       is_of_smaller_base<T, decltype(&T::template CEREAL_LOAD_MINIMAL_FUNCTION_NAME<input_archive>)>;
+concept inherits_member_load_minimal =
+    cereal::traits::has_minimal_input_serialization<T, input_archive>::value &&
+    (is_of_smaller_base<T, decltype(&T::template CEREAL_LOAD_MINIMAL_FUNCTION_NAME<input_archive>)> ||
+     is_of_smaller_base<T, decltype(detail::member_pointer(&T::template CEREAL_LOAD_MINIMAL_FUNCTION_NAME<input_archive>))>);
 
 namespace free_functions {
 

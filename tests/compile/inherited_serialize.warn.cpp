@@ -1,5 +1,4 @@
-// expect: failed: covey: this class adds members but inherits its serialize
-// only error
+// expect: covey: this class adds members but inherits its serialize
 #include <covey/covey.hpp>
 
 struct account {

@@ -1,5 +1,4 @@
 // expect: covey: this class adds members but inherits its serialize
-// only error
 #include <covey/covey.hpp>
 
 struct http_error : std::runtime_error {

@@ -1,0 +1,50 @@
+// What collectives do with their input at the call.
+#include "ranks.hpp"
+
+#include <support/stderr.hpp>
+
+namespace covey_test_group_inputs {
+
+using namespace covey_test_group_model;
+using covey_test_group_model::layout;
+
+task<void> reuse_buffer(cpu_group* g) {
+    std::vector<int> mine(2, 1), gathered(4), exchanged(2), received(2);
+    const std::size_t other = 1 - g->rank();
+    task<void> gathering = g->gather(mine, gathered);
+    mine.assign(2, 2);
+    task<void> exchanging = g->all_to_all(mine, exchanged);
+    mine.assign(2, 3);
+    task<void> sending = g->send(mine, other);
+    mine.assign(2, 4);
+    co_await std::move(gathering);
+    co_await std::move(exchanging);
+    task<void> receiving = g->receive(received, other);
+    co_await std::move(sending);
+    co_await std::move(receiving);
+    require(g->rank() != 0 || gathered == std::vector<int>(4, 1), "gather");
+    require(exchanged == std::vector<int>(2, 2), "all_to_all");
+    require(received == std::vector<int>(2, 3), "send");
+}
+
+TEST_CASE("a collective sends its input as it was at the call", "[group]") {
+    ranks(2, GENERATE(layout::memory, layout::links)).check(reuse_buffer);
+}
+
+struct labelled {
+    double score = 0;
+    std::string_view label;
+};
+
+task<void> broadcast_labels(cpu_group* g) {
+    std::vector<labelled> all(3);
+    if (g->rank() == 0) all[2].label = "last";
+    co_await g->broadcast(all);
+}
+
+TEST_CASE("a collective warns of elements that hold an address", "[group]") {
+    ranks peers(2, layout::memory);
+    CHECK_THAT(covey_test::stderr_of([&] { peers.run(broadcast_labels); }), Catch::Contains("labelled is sent as bytes by a collective"));
+}
+
+}  // namespace covey_test_group_inputs

@@ -1,0 +1,89 @@
+// Collectives on Eigen's matrices.
+#include <covey/wire/eigen.hpp>
+
+#include <group/ranks.hpp>
+
+namespace eigen_collectives {
+
+using namespace covey_test_group_model;
+using covey_test_group_model::layout;
+using by_rows = Eigen::Matrix<double, Eigen::Dynamic, Eigen::Dynamic, Eigen::RowMajor>;
+
+Eigen::MatrixXd numbered(std::size_t factor) {
+    Eigen::MatrixXd all(2, 3);
+    for (Eigen::Index i = 0; i < all.size(); ++i) all(i) = static_cast<double>(i + 1) * static_cast<double>(factor);
+    return all;
+}
+
+task<void> use_matrices(cpu_group* g) {
+    const Eigen::MatrixXd mine = numbered(g->rank() + 1);
+    Eigen::MatrixXd matrix = mine;
+    co_await g->all_reduce(matrix, sum);
+    require(matrix == numbered(3), "all_reduce");
+
+    Eigen::Array<double, 2, 3, Eigen::RowMajor> array = mine.array();
+    co_await g->scan(array, sum);
+    require(array.matrix() == numbered(g->rank() == 0 ? 1 : 3), "scan");
+
+    matrix = mine;
+    Eigen::Map<Eigen::MatrixXd> map(matrix.data(), 2, 3);
+    co_await g->broadcast(map, 1);
+    require(matrix == numbered(2), "broadcast of a map");
+    matrix = mine;
+    auto column = matrix.col(1);
+    co_await g->all_reduce(column, maximum);
+    require(column == numbered(2).col(1) && matrix.col(0) == mine.col(0), "all_reduce of a column");
+
+    Eigen::MatrixXd resized;
+    if (g->rank() == 0) resized = mine;
+    co_await g->broadcast(resized);
+    require(resized == numbered(1), "broadcast");
+
+    Eigen::MatrixXd all = Eigen::MatrixXd::Zero(2, 6);
+    co_await g->gather(mine, all);
+    require(g->rank() != 0 || all.rightCols(3) == numbered(2), "gather");
+    co_await g->scatter(all, matrix);
+    require(matrix == mine, "scatter");
+    std::vector<Eigen::MatrixXd> each;
+    co_await g->all_gather(mine, each);
+    require(each.at(1) == numbered(2), "all_gather of values");
+
+    Eigen::VectorXd vector = Eigen::VectorXd::Ones(4);
+    std::vector<double> plain(4, 1);
+    task<void> mixed = g->rank() == 0 ? g->all_reduce(vector, sum) : g->all_reduce(plain, sum);
+    co_await std::move(mixed);
+    require(vector[3] + plain[3] == 3, "a vector beside a std::vector");
+
+    task<void> message = g->rank() == 0 ? g->send(mine, 1) : g->receive(matrix, 0);
+    co_await std::move(message);
+    require(matrix == numbered(1), "send");
+}
+
+task<void> use_wrongly(cpu_group* g, int how) {
+    Eigen::MatrixXd wide = numbered(1), tall = wide.transpose();
+    by_rows rows = wide, all(4, 3);
+    auto row = wide.row(0);
+    const bool is_first = g->rank() == 0;
+    task<void> running;
+    if (how == 0) running = g->all_reduce(is_first ? wide : tall, sum);
+    if (how == 1) running = is_first ? g->all_reduce(wide, sum) : g->all_reduce(rows, sum);
+    if (how == 2) running = g->all_reduce(row, sum);
+    if (how == 3) running = g->gather(wide, all);
+    if (how == 4) running = is_first ? g->send(wide, 1) : g->receive(tall, 0);
+    co_await std::move(running);
+    co_await g->barrier();
+}
+
+TEST_CASE("collectives take dense Eigen types, and refuse shapes that do not match", "[wire]") {
+    ranks peers(2, GENERATE(layout::memory, layout::links));
+    peers.check(use_matrices);
+    const std::array causes{"column-major matrix of 3 rows", "row-major matrix of 3 columns", "not contiguous", "differ in storage order",
+                            "column-major matrix of 3 rows"};
+    for (int how = 0; how < 5; ++how) {
+        for (const std::string& each : peers.run([how](cpu_group* g) { return use_wrongly(g, how); })) {
+            CHECK_THAT(each, Catch::Contains(causes.at(static_cast<std::size_t>(how))));
+        }
+    }
+}
+
+}  // namespace eigen_collectives
