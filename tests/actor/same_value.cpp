@@ -1,7 +1,8 @@
-// A function sees the value that its caller passed, on the caller's peer and on another one, or the call is refused.
+// A function sees the value that its caller passed, on the caller's peer and on another one, or a warning or an error says why not.
 #include <covey/covey.hpp>
 
 #include <call/support.hpp>
+#include <support/stderr.hpp>
 
 #include <complex>
 #include <deque>
@@ -130,10 +131,6 @@ int price_of_copy(tariff t) { return t.price(); }  // NOLINT(performance-unneces
 int price_for(int /*item*/, const tariff& t) { return t.price(); }
 int price_behind(const std::shared_ptr<const tariff>& t) { return t->price(); }
 std::unique_ptr<tariff> make_not_exposed() { return std::make_unique<not_exposed>(); }
-const tariff& best_tariff() {
-    static const discounted best = with_discount(50);
-    return best;
-}
 void buy() {
     sold_out thrown("no tea");
     thrown.count = 3;
@@ -145,7 +142,6 @@ struct shop {
     explicit shop(const tariff& /*initial*/) {}
     int price(const tariff& t) const { return t.price(); }
     int price_behind(const std::shared_ptr<const tariff>& t) const { return t->price(); }
-    const tariff& best() const { return best_tariff(); }
     std::unique_ptr<tariff> secret() const { return make_not_exposed(); }
 };
 
@@ -176,30 +172,45 @@ TEST_CASE("a function observes the same for each kind of value, locally and remo
     CHECK(observe(*self.run(self.run(covey::put(stored)).get())) == expected);
 }
 
-TEST_CASE("a call that would slice an object is refused", "[actor]") {
+/// A warning comes once for each class, so each check has its own.
+template <int N>
+struct special : tariff {};
+template <int N>
+const tariff& special_tariff() {
+    static const special<N> one;
+    return one;
+}
+struct special_shop {
+    const tariff& best() const { return special_tariff<0>(); }
+};
+
+TEST_CASE("a call that slices an object causes a warning", "[actor]") {
+    using covey_test::stderr_of;
     group peers(2);
     covey::peer& self = peers[0];
-    const tariff& hidden = best_tariff();
-    const auto sliced = Catch::Contains("cannot send a same_value::discounted as a same_value::tariff");
+    const covey::call_options there = on(peers.id(1));
+    const auto sliced = Catch::Contains("> is sent as a same_value::tariff, which slices it");
     const auto generic = [](const auto& t) { return t.price(); };
     const std::vector<int> items{1};
-    for (const covey::peer_id there : {peers.id(0), peers.id(1)}) {
-        CHECK(self.run(remote(on(there), fn<price_of>, tariff())) == 100);
-        CHECK(self.run(remote(on(there), fn<price_of_copy>, hidden)) == price_of_copy(hidden));
-        CHECK_THAT(refusal_of([&] { return self.run(remote(on(there), fn<price_of>, hidden)); }), sliced);
-        CHECK_THAT(refusal_of([&] { return self.run(remote(on(there), fn<price_of>, with_discount(1))); }), sliced);
-        CHECK_THAT(refusal_of([&] { return self.run(remote(on(there), fn<price_of>, std::cref(hidden))); }), sliced);
-        CHECK_THAT(refusal_of([&] { return self.run(remote(on(there), generic, hidden)); }), sliced);
-        CHECK_THAT(refusal_of([&] { return self.run(covey::tell(on(there), fn<price_of>, hidden)); }), sliced);
-        CHECK_THAT(refusal_of([&] { return self.run(remote(on(there), fn<best_tariff>)); }), sliced);
-        CHECK_THAT(refusal_of([&] { return self.run(covey::remote_object(on(there), fn<best_tariff>)); }), sliced);
-        CHECK_THAT(refusal_of([&] { return self.run(covey::spawn_actor<shop>(on(there), hidden)); }), sliced);
-    }
-    CHECK_THAT(refusal_of([&] { return self.run(covey::put(hidden)); }), sliced);
-    CHECK_THAT(refusal_of([&] { return covey::spawn_object(fn<price_of>, hidden); }), sliced);
-    CHECK_THAT(refusal_of([&] { return self.run(covey::on_every(self.members(), fn<price_of>, hidden)); }), sliced);
-    CHECK_THAT(refusal_of([&] { return self.run(covey::map(items, fn<price_for>, hidden)); }), sliced);
-    CHECK_THAT(refusal_of([&] { return self.run(covey::map(std::vector<discounted>(1), fn<price_of>)); }), sliced);
+    const covey::actor<shop> store = self.run(covey::spawn_actor<shop>(there));
+    const covey::actor<special_shop> other = self.run(covey::spawn_actor<special_shop>(there));
+    CHECK(stderr_of([&] { self.run(remote(there, fn<price_of>, tariff())); }).empty());
+    CHECK(stderr_of([&] { self.run(remote(there, fn<price_of_copy>, special_tariff<1>())); }).empty());
+    CHECK_THAT(stderr_of([&] { self.run(remote(there, fn<price_of>, special_tariff<1>())); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(remote(on(peers.id(0)), fn<price_of>, special<2>())); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(remote(there, fn<price_of>, std::cref(special_tariff<3>()))); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(remote(there, generic, special_tariff<4>())); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(covey::tell(there, fn<price_of>, special_tariff<5>())); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(remote(there, fn<special_tariff<6>>)); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(covey::remote_object(there, fn<special_tariff<7>>)); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(covey::spawn_actor<shop>(there, special_tariff<8>())); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(covey::put(special_tariff<9>())); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(covey::on_every(self.members(), fn<price_of>, special_tariff<10>())); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(covey::map(items, fn<price_for>, special_tariff<11>())); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(covey::map(std::vector<special<12>>(1), fn<price_of>)); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(store.call<&shop::price>(special_tariff<13>())); }), sliced);
+    CHECK_THAT(stderr_of([&] { self.run(other.call<&special_shop::best>()); }), sliced);
+    CHECK_THAT(stderr_of([&] { refusal_of([] { return covey::spawn_object(fn<price_of>, special_tariff<15>()); }); }), sliced);
 }
 
 TEST_CASE("functions and methods take exposed classes, and refuse others", "[actor]") {
@@ -218,8 +229,6 @@ TEST_CASE("functions and methods take exposed classes, and refuse others", "[act
             CHECK(self.run(each.call<&shop::price_behind>(known)) == 90);
             CHECK_THAT(refusal_of([&] { return self.run(each.call<&shop::price_behind>(unknown)); }), remedy);
             CHECK_THAT(refusal_of([&] { return self.run(each.call<&shop::secret>()); }), remedy);
-            CHECK_THAT(refusal_of([&] { return self.run(each.call<&shop::price>(best_tariff())); }), Catch::Contains("slice"));
-            CHECK_THAT(refusal_of([&] { return self.run(each.call<&shop::best>()); }), Catch::Contains("slice"));
         }
     }
 }

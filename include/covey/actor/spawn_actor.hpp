@@ -33,7 +33,7 @@ template <class Arg>
 using constructor_argument = std::conditional_t<std::is_convertible_v<Arg, std::string_view> && !std::is_class_v<std::decay_t<Arg>>,
                                                 std::string, typename unmoved<std::decay_t<Arg>>::type>;
 
-/// Copies or moves them. Throws errc::bad_argument for a derived object behind a reference to its base.
+/// Copies or moves them. Warns of a derived object behind a reference to its base.
 template <class... Args>
 std::tuple<constructor_argument<Args>...> constructor_arguments(Args&&... args) {
     (wire::detail::refuse_sliced<constructor_argument<Args>>(args), ...);

@@ -78,10 +78,10 @@ View& given(wire::held_view<View>& kept) noexcept {
 template <class R>
 concept sliceable_result = std::is_reference_v<R> && wire::detail::sliceable<std::remove_cvref_t<R>>;
 
-/// Returns its argument, unless copying that would slice it.
+/// Returns its argument, and warns if copying that slices it.
 template <class R>
 R&& whole_result(R&& result) {
-    if (typeid(result) != typeid(R)) throw refused_result(errc::bad_argument, wire::detail::sliced_message(typeid(result), typeid(R)));
+    if (typeid(result) != typeid(R)) wire::detail::warn_of_slicing(typeid(result), typeid(R));
     return std::forward<R>(result);
 }
 
@@ -179,7 +179,7 @@ struct basic_signature {
     }
     /// Whether an argument may be an object of a class that derives from its parameter's.
     static constexpr bool may_slice = (wire::detail::sliceable<std::decay_t<Ps>> || ...);
-    /// Throws errc::bad_argument if a reference parameter would see only the base of its argument. A parameter by value slices in a direct
+    /// Warns if a reference parameter would see only the base of its argument. A parameter by value slices in a direct
     /// call too. `IsGeneric`: the types were taken from the arguments, and may stand for references.
     template <bool IsGeneric = false, class... Args>
     static void refuse_sliced([[maybe_unused]] const Args&... args) {

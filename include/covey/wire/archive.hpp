@@ -75,7 +75,7 @@ public:
         return (*this)(value);
     }
 
-    /// Writes only the T within an object of a derived class, which is otherwise refused.
+    /// Writes only the T within an object of a derived class, without the usual warning.
     template <class T>
     void base_only(const T& value) {
         m_whole = dynamic_cast<const void*>(std::addressof(value));
@@ -197,7 +197,7 @@ private:
         }
     }
 
-    /// Refuses a part of an object, unless that object is being written and passes its base. Returns the previous `m_whole`.
+    /// Warns of a part of an object, unless that object is being written and passes its base. Returns the previous `m_whole`.
     template <class T>
     const void* enter_polymorphic(const T& value) {
         const void* const whole = dynamic_cast<const void*>(std::addressof(value));
