@@ -33,3 +33,5 @@ endif()
 
 # Frozen at commit 22a8d5b8.
 covey_compat_test(durations covey::covey "durations: 0 wrong")
+# Frozen as release 0.3 accepted it. It causes a warning.
+covey_compat_test(inherited_cache covey::covey "totals: 42 42 42")
