@@ -26,7 +26,7 @@ inline std::string display_name(std::string_view name) {
         bool is_second;           // which argument names the user's code
         std::string_view before, after;
     };
-    static constexpr std::array<wrapper, 11> wrappers{{{"::member_function<", false, "", ""},
+    static constexpr std::array<wrapper, 12> wrappers{{{"::member_function<", false, "", ""},
                                                        {"::named_function<", false, "", ""},
                                                        {"::putting<", false, "", ""},
                                                        {"::flow_runner<", false, "", ""},
@@ -34,6 +34,7 @@ inline std::string display_name(std::string_view name) {
                                                        {"::lambda_entry<", false, "", ""},
                                                        {"::serve_method<", true, "", ""},
                                                        {"::mesh_method<", true, "", ""},
+                                                       {"::streaming_method<", true, "", ""},
                                                        {"::make_actor_there<", false, "spawn_actor<", ">"},
                                                        {"::make_members<", false, "spawn_mesh<", ">"},
                                                        {">::run<", false, "", ""}}};

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/detail/display_name.hpp>
+#include <covey/call/detail/mangled_name.hpp>
 #include <covey/call/function_table.hpp>
 #include <covey/core/error.hpp>
 #include <covey/core/hash.hpp>
@@ -157,6 +158,12 @@ COVEY_INLINE const function_entry* function_table::by_address(void (*address)())
 COVEY_INLINE std::size_t function_table::size() const noexcept { return data().entries.size(); }
 COVEY_INLINE std::uint64_t function_table::digest() const noexcept { return data().digest; }
 
-COVEY_INLINE std::string function_entry::readable_name() const { return detail::display_name(detail::matching_name(name)); }
+COVEY_INLINE std::string function_entry::readable_name() const {
+    std::string text = detail::matching_name(name);
+    if (text != name) return detail::display_name(text);
+    const std::string simpler = detail::without_auto_marks(name);
+    text = detail::matching_name(simpler.c_str());
+    return text != simpler ? detail::display_name(text) : detail::outline_of(name);
+}
 
 }  // namespace covey
