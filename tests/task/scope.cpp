@@ -3,11 +3,13 @@
 #include <task/stage.hpp>
 
 #include <covey/sched/pool.hpp>
+#include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/sync_wait.hpp>
 #include <covey/task/timeout.hpp>
 
 #include <atomic>
+#include <cstdio>
 #include <memory>
 #include <optional>
 #include <stdexcept>
@@ -317,6 +319,36 @@ TEST_CASE("destroying a scope whose tasks still run ends the program and says wh
     CHECK(WIFSIGNALED(status));
     CHECK(WTERMSIG(status) == SIGABRT);
     CHECK_THAT(output, Catch::Contains("covey: a scope was destroyed while its tasks were running") && Catch::Contains("join()"));
+}
+
+task<void> wait_for(event& never_set) { co_await never_set.wait(); }
+
+task<int> throw_past_a_scope(bool catches) {
+    try {
+        event never_set;
+        scope s;
+        s.spawn(wait_for(never_set));
+        co_await schedule_after(1ms);
+        throw std::runtime_error("the input is missing");
+    } catch (const std::exception&) {
+        if (!catches) throw;
+    }
+    co_await schedule_after(1ms);
+    std::fputs("it went on\n", stderr);
+    co_return 0;
+}
+
+TEST_CASE("an exception that passes an unjoined scope shows its message", "[task]") {
+    const std::string uncaught = last_words([] {
+        step_scheduler scheduler;
+        run(scheduler, throw_past_a_scope(false));
+    });
+    CHECK_THAT(uncaught, Catch::Contains("a scope was destroyed") && Catch::Contains("skipped the join: the input is missing"));
+    const std::string caught = last_words([] {
+        step_scheduler scheduler;
+        run(scheduler, throw_past_a_scope(true));
+    });
+    CHECK_THAT(caught, Catch::Contains("a scope was destroyed") && !Catch::Contains("it went on"));
 }
 
 TEST_CASE("destroying a scope whose tasks have ended is fine without join", "[task]") {

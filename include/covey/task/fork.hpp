@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/task/detail/joins.hpp>
+#include <covey/task/detail/unjoined.hpp>
 
 #include <cstdio>
 #include <cstdlib>
@@ -37,10 +38,7 @@ public:
     forked(const forked&) = delete;
     forked& operator=(const forked&) = delete;
     ~forked() {
-        if (!m_joined) {
-            std::fputs("covey: a forked task was not joined; co_await its join() before it is destroyed\n", stderr);
-            std::abort();
-        }
+        if (!m_joined) detail::abort_unjoined("covey: a forked task was not joined; co_await its join() before it is destroyed\n");
     }
 
     class join_awaiter {

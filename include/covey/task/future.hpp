@@ -4,6 +4,7 @@
 #include <covey/core/error.hpp>
 #include <covey/task/claim.hpp>
 #include <covey/task/detail/as_task.hpp>
+#include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
 
@@ -25,7 +26,12 @@ public:
     /// Throws `stopped`, and errc::bad_argument for null.
     static task<void> wait(std::shared_ptr<future_watchers> self);
 
+protected:
+    explicit future_watchers(stop_token parent) noexcept : m_stop(parent) {}
+    awaited_source& source() noexcept { return m_stop; }
+
 private:
+    awaited_source m_stop;
     event m_ready;
     std::atomic<int> m_count{0};
 };
@@ -36,23 +42,26 @@ private:
 template <class T>
 class future_state : public future_watchers {
 public:
-    explicit future_state(const task_context& parent) : m_stop(parent.stop), m_context(parent) { m_context.stop = m_stop.get_token(); }
+    explicit future_state(const task_context& parent) : future_watchers(parent.stop), m_context(parent) {
+        m_context.stop = source().get_token();
+    }
 
     const task_context& context() const noexcept { return m_context; }
-    void request_stop() noexcept { m_stop.request_stop(); }
+    void request_stop() noexcept { source().request_stop(); }
 
     bool is_ready() const noexcept { return m_phase.load(std::memory_order_acquire) == phase::ready; }
     bool is_awaited() const noexcept { return m_phase.load(std::memory_order_relaxed) == phase::waited || any(); }
 
     /// False when the result is already there.
-    COVEY_NOINLINE bool wait(std::coroutine_handle<> waiter, scheduler* resume_on) noexcept {
+    COVEY_NOINLINE bool wait(std::coroutine_handle<> waiter, const task_context& context) noexcept {
         m_waiter = waiter;
-        m_resume_on = resume_on;
+        m_resume_on = context.scheduler;
+        source().set_awaiter(&context);
         phase expected = phase::running;
         return m_phase.compare_exchange_strong(expected, phase::waited, std::memory_order_acq_rel);
     }
     void finish() noexcept {
-        m_stop.leave_parent();  // the future may outlive the scope that the parent belongs to
+        source().leave_parent();  // the future may outlive the scope that the parent belongs to
         if (m_phase.exchange(phase::ready, std::memory_order_acq_rel) == phase::waited) m_resume_on->post(m_waiter);
         notify();
     }
@@ -62,7 +71,6 @@ public:
 private:
     enum class phase : unsigned char { running, waited, ready };
 
-    stop_source m_stop;
     task_context m_context;
     std::coroutine_handle<> m_waiter;
     scheduler* m_resume_on = nullptr;
@@ -121,7 +129,7 @@ public:
             m_context = &detail::context_of(self);
             if (m_context->scheduler == nullptr) throw error(errc::no_peer, "awaiting a future needs a scheduler");
             if (m_context->stop.stop_possible()) m_on_stop.emplace(m_context->stop, on_stop{m_state.get()});
-            return m_state->wait(self, m_context->scheduler);
+            return m_state->wait(self, *m_context);
         }
         T await_resume() {
             m_on_stop.reset();

@@ -2,7 +2,9 @@
 #pragma once
 
 #include <covey/core/error.hpp>
+#include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/detail/ordered_task.hpp>
+#include <covey/task/detail/unjoined.hpp>
 #include <covey/task/future.hpp>
 #include <covey/task/task.hpp>
 
@@ -34,10 +36,8 @@ public:
     scope(const scope&) = delete;
     scope& operator=(const scope&) = delete;
     ~scope() {
-        if (m_state && m_state->left.load(std::memory_order_acquire) > 1) {
-            std::fputs("covey: a scope was destroyed while its tasks were running; co_await scope.join() first\n", stderr);
-            std::abort();
-        }
+        if (m_state && m_state->left.load(std::memory_order_acquire) > 1)
+            detail::abort_unjoined("covey: a scope was destroyed while its tasks were running; co_await scope.join() first\n");
     }
 
     /// Starts a task. Its value, if it has one, is dropped. Throws errc::no_peer when there is no scheduler to run on.
@@ -69,7 +69,7 @@ public:
 
 private:
     struct state {
-        explicit state(const task_context& parent) : stop(parent.stop), context(parent) { context.stop = stop.get_token(); }
+        explicit state(const task_context& parent) : stop(parent.stop, &left), context(parent) { context.stop = stop.get_token(); }
 
         /// Returns what goes on now: join(), after the last on a worker of the joiner's scheduler.
         std::coroutine_handle<> done() noexcept {
@@ -88,9 +88,9 @@ private:
             stop.request_stop();
         }
 
-        stop_source stop;
-        task_context context;
         std::atomic<std::size_t> left{1};  // tasks, and one for join() still to come
+        detail::awaited_source stop;
+        task_context context;
         std::coroutine_handle<> joiner;
         covey::scheduler* join_on = nullptr;  // the joiner's own, which need not be that of the tasks
         std::mutex mutex;
@@ -155,12 +155,14 @@ private:
             m_parent = &detail::context_of(self);
             detail::observed_stop_source::announce_wait(m_parent->stop);
             m_state->joiner = self;
+            m_state->stop.set_awaiter(m_parent);
             m_state->join_on = m_parent->scheduler != nullptr ? m_parent->scheduler : m_state->context.scheduler;
             return m_state->left.fetch_sub(1, std::memory_order_acq_rel) != 1;
         }
         void await_resume() const {
             if (m_state == nullptr) return;
             m_parent->enter();
+            m_state->stop.set_awaiter(nullptr);
             m_state->left.store(1, std::memory_order_relaxed);  // it may be used and joined again
             if (std::exception_ptr e = std::exchange(m_state->first_failure, nullptr)) std::rethrow_exception(e);
         }

@@ -16,6 +16,16 @@ class stop_source;
 namespace detail {
 
 class observed_stop_source;
+struct stop_chain;
+
+/// What a stop source belongs to, which tells deadlock detection who can end the waits below it.
+enum class stop_kind : unsigned char {
+    plain,     ///< unknown: anybody may request a stop
+    observed,  ///< an observed_stop_source
+    join,      ///< the parent waits for everything below
+    awaited,   ///< an awaited_source
+    served,    ///< a call of another peer
+};
 
 struct stop_callback_base {
     using function = void (*)(stop_callback_base&) noexcept;
@@ -47,6 +57,7 @@ public:
 private:
     friend class stop_source;
     friend class detail::observed_stop_source;
+    friend struct detail::stop_chain;
     template <class F>
     friend class stop_callback;
     explicit stop_token(stop_source* source) noexcept : m_source(source) {}
@@ -81,6 +92,8 @@ public:
     stop_source() noexcept {}
     /// Follows `parent`, whose source must outlive it, or see leave_parent().
     explicit stop_source(stop_token parent) noexcept : m_parent(parent) {}
+    /// For the library.
+    stop_source(stop_token parent, detail::stop_kind kind) noexcept : m_kind(kind), m_parent(parent) {}
     stop_source(const stop_source&) = delete;
     stop_source& operator=(const stop_source&) = delete;
     ~stop_source() {
@@ -117,6 +130,7 @@ private:
     template <class F>
     friend class stop_callback;
     friend class detail::observed_stop_source;
+    friend struct detail::stop_chain;
 
     /// What a source registers with its parent.
     struct link : detail::stop_callback_base {
@@ -191,7 +205,7 @@ private:
     mutable std::atomic<bool> m_lock{false};
     std::atomic<bool> m_requested{false};
     std::atomic<bool> m_linked{false};
-    bool m_is_observed = false;
+    detail::stop_kind m_kind = detail::stop_kind::plain;
     [[maybe_unused]] bool m_padding[4] = {};  // lets one store initialize the flags
     detail::stop_callback_base* m_callbacks = nullptr;
     stop_token m_parent;
@@ -209,11 +223,13 @@ class observed_stop_source : public stop_source {
 public:
     using observer = void (*)(observed_stop_source&) noexcept;
 
-    observed_stop_source(stop_token parent, observer on_wait) noexcept : stop_source(parent), m_on_wait(on_wait) { m_is_observed = true; }
+    observed_stop_source(stop_token parent, observer on_wait) noexcept : stop_source(parent, stop_kind::observed), m_on_wait(on_wait) {}
 
     /// Returns null for the token of another source.
     static observed_stop_source* of(stop_token token) noexcept {
-        return token.m_source != nullptr && token.m_source->m_is_observed ? static_cast<observed_stop_source*>(token.m_source) : nullptr;
+        return token.m_source != nullptr && token.m_source->m_kind == stop_kind::observed
+                   ? static_cast<observed_stop_source*>(token.m_source)
+                   : nullptr;
     }
     static stop_token parent_of(stop_token token) noexcept { return token.m_source->m_parent; }
     static void announce_wait(stop_token token) noexcept {
@@ -223,6 +239,13 @@ public:
 
 private:
     const observer m_on_wait;
+};
+
+/// Climbs from a token that has a source.
+struct stop_chain {
+    static const stop_source& source_of(stop_token token) noexcept { return *token.m_source; }
+    static stop_kind kind_of(stop_token token) noexcept { return token.m_source->m_kind; }
+    static stop_token parent_of(stop_token token) noexcept { return token.m_source->m_parent; }
 };
 
 /// A stop callback that passes the request on.

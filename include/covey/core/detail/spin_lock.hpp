@@ -16,6 +16,7 @@ public:
         if (m_locked.exchange(true, std::memory_order_acquire)) [[unlikely]]
             contend();
     }
+    bool try_lock() noexcept { return !m_locked.exchange(true, std::memory_order_acquire); }
     void unlock() noexcept { m_locked.store(false, std::memory_order_release); }
 
 private:

@@ -68,7 +68,9 @@ private:
 class loop_control {
 public:
     explicit loop_control(const task_context& parent) noexcept
-        : m_stop(parent.stop), m_context(parent), m_workers(parent.scheduler != nullptr ? parent.scheduler->concurrency() : 1) {
+        : m_stop(parent.stop, stop_kind::join),
+          m_context(parent),
+          m_workers(parent.scheduler != nullptr ? parent.scheduler->concurrency() : 1) {
         m_context.stop = m_stop.get_token();
     }
     loop_control(const loop_control&) = delete;

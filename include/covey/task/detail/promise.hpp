@@ -158,7 +158,7 @@ public:
           m_children(children),
           m_parent(parent),
           m_parent_context(&context),
-          m_stop(context.stop) {
+          m_stop(context.stop, stop_kind::join) {
         scheduler = alone(context.scheduler);  // one wide load of this and the token would stall on the parent's two recent stores
         stop = m_stop.get_token();
     }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/task/detail/race.hpp>
+#include <covey/task/detail/unjoined.hpp>
 #include <covey/task/frame_pool.hpp>
 
 #include <coroutine>
@@ -14,7 +15,10 @@ class stream_state : public recycled_frame {
 public:
     const task_context& context() const noexcept { return *m_context; }
     std::uint32_t inherited_flags() const noexcept { return m_flags; }
-    void unhandled_exception() noexcept { m_failure = std::current_exception(); }
+    void unhandled_exception() noexcept {
+        abort_if_unjoined();
+        m_failure = std::current_exception();
+    }
 
     /// Whether next() has nothing left to do but report the end.
     bool is_exhausted() const noexcept { return m_ended && !m_failure; }

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <covey/core/detail/spin_lock.hpp>
+#include <covey/task/detail/unjoined.hpp>
 #include <covey/task/schedule.hpp>
 
 #include <atomic>
@@ -35,6 +36,9 @@ public:
     waiter& operator=(const waiter&) = delete;
 
     bool await_ready() const noexcept { return false; }
+
+    /// For one that is in line, with the lock held.
+    const task_context& context() const noexcept { return *m_context; }
 
     /// Makes the coroutine go on. Called once, with no lock held, by who took it out of the line; it may be gone afterwards.
     void wake() noexcept {
@@ -145,7 +149,8 @@ public:
     }
 
 private:
-    [[noreturn]] COVEY_NOINLINE static void destroyed_too_early(const char* owner) noexcept {
+    [[gnu::cold]] COVEY_NOINLINE static void destroyed_too_early(const char* owner) noexcept {
+        if (is_aborting) return;  // the cause is still to be printed
         std::fprintf(stderr, "covey: %s was destroyed while coroutines wait at it; stop or wake them, and await them, first\n", owner);
         std::abort();
     }

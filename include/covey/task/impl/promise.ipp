@@ -2,12 +2,14 @@
 #pragma once
 
 #include <covey/task/detail/promise.hpp>
+#include <covey/task/detail/unjoined.hpp>
 
 #include <exception>
 
 namespace covey::detail {
 
 COVEY_INLINE void promise_base::unhandled_exception() noexcept {
+    abort_if_unjoined();
     if ((own_flags() & in_join) != 0) {
         parent_join().note_failure(index_in_join());
     } else {
