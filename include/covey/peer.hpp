@@ -89,8 +89,10 @@ public:
     task<void> next_change(std::uint64_t seen);
 
     /// Runs a task on this peer and blocks the calling thread, which must be none of its workers, until it has ended.
+    /// On the only worker it throws errc::deadlock_suspected, and on one of several it logs a warning.
     template <class T>
     T run(task<T> t) {
+        check_may_block();
         return sync_wait(root_context(), std::move(t));
     }
     /// As covey::remote, for whoever is no coroutine of this peer: `p.run(...)`, or awaited from anywhere.
@@ -172,6 +174,7 @@ public:
     bool drain(duration limit);
 
 private:
+    void check_may_block();
     template <class T>
     task<T> on_this_peer(task<T> t) {
         const task_context& outer = co_await get_context();

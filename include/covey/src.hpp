@@ -14,6 +14,8 @@
 #include <covey/actor/impl/actor_mesh.ipp>
 #include <covey/actor/impl/actor_shutdown.ipp>
 #include <covey/actor/impl/actor_state.ipp>
+#include <covey/actor/impl/actor_waits.ipp>
+#include <covey/actor/impl/deadlock_watch.ipp>
 #include <covey/actor/impl/deliveries.ipp>
 #include <covey/actor/impl/find_named.ipp>
 #include <covey/actor/impl/lease.ipp>
@@ -39,6 +41,7 @@
 #include <covey/actor/impl/spawn_actor.ipp>
 #include <covey/actor/impl/supervisor.ipp>
 #include <covey/actor/impl/tenure.ipp>
+#include <covey/actor/impl/wait_graph.ipp>
 #include <covey/call/impl/attempts.ipp>
 #include <covey/call/impl/background_reader.ipp>
 #include <covey/call/impl/build.ipp>
@@ -51,6 +54,7 @@
 #include <covey/call/impl/channel.ipp>
 #include <covey/call/impl/channel_parts.ipp>
 #include <covey/call/impl/channel_serving.ipp>
+#include <covey/call/impl/channel_waits.ipp>
 #include <covey/call/impl/chrome_trace.ipp>
 #include <covey/call/impl/counters.ipp>
 #include <covey/call/impl/crash_report.ipp>

@@ -27,7 +27,7 @@ parcel parcel_for(const operation_key& key, std::uint32_t step, parcel_kind kind
 }
 
 task<void> sleep_on(mailbox::reader* reader, bool wants_room = false) {
-    reader->begin_sleep(wants_room);
+    reader->begin_sleep(wants_room, {});
     co_await reader->wait();
     reader->end_sleep();
 }

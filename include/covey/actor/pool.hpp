@@ -34,6 +34,7 @@ struct pooled final : pooled_actor {
     peer_id where() const noexcept override { return handle.where(); }
     task<actor_end> terminated() const override { return handle.terminated(); }
     task<void> stop() const override { return handle.stop(); }
+    const actor_handle& untyped() const noexcept override { return handle.handle(); }
 
     template <class... Args>
     static pool_driver::factory factory(Args... args) {

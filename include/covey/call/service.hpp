@@ -164,6 +164,8 @@ public:
     detail::call_scheduler& call_scheduler() noexcept;
     /// What the calls of this peer, and of others here, wait for; the longest wait first.
     std::vector<waiting_calls> waiting() const;
+    /// For the library: returns the channels of all links.
+    std::vector<std::shared_ptr<call_channel>> channels() const;
     /// What other rooms wait for, so that `waiting()` has it too: said as long as this lives.
     class waiting_note {
     public:
@@ -269,6 +271,7 @@ private:
 #include <covey/call/impl/channel.ipp>
 #include <covey/call/impl/channel_parts.ipp>
 #include <covey/call/impl/channel_serving.ipp>
+#include <covey/call/impl/channel_waits.ipp>
 #include <covey/call/impl/outgoing.ipp>
 #include <covey/call/impl/served.ipp>
 #include <covey/call/impl/service.ipp>

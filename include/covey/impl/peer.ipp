@@ -63,6 +63,17 @@ COVEY_INLINE endpoint peer::bound_address() const noexcept { return m_state->bou
 COVEY_INLINE std::span<const std::string> peer::args() const noexcept { return m_state->config.args; }
 COVEY_INLINE unsigned peer::threads() const noexcept { return m_state->env.concurrency(); }
 COVEY_INLINE environment& peer::env() noexcept { return m_state->env; }
+COVEY_INLINE void peer::check_may_block() {
+    const detail::local_queue* const queue = detail::this_thread_state().queue;
+    if (queue == nullptr || queue->owner != root_context().scheduler) return;
+    if (env().concurrency() == 1)
+        throw error(errc::deadlock_suspected,
+                    "peer::run() would block the peer's only worker, which must run the task: co_await the task instead");
+    static std::atomic<bool> has_warned{false};
+    if (!has_warned.exchange(true))
+        env().log(log_level::warning, "peer::run() blocks one of the peer's workers, and hangs if all do so: co_await the task instead");
+}
+
 COVEY_INLINE const task_context& peer::root_context() const noexcept { return m_state->root; }
 COVEY_INLINE call_service& peer::calls() noexcept { return *m_state->calls; }
 template <>

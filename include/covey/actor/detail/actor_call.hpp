@@ -57,6 +57,9 @@ public:
     /// For who serves it: where it was read nobody else uses it.
     actor_call& mine() const noexcept { return const_cast<actor_call&>(*this); }
 
+    /// For who serves it; see method_title.
+    void set_method(const char* method) noexcept { m_method = method; }
+
     /// Then only `deliver` is to be used.
     bool is_named() const noexcept { return m_number == 0; }
     const std::string& name() const noexcept { return m_extra->name; }
@@ -93,6 +96,7 @@ private:
     std::unique_ptr<const refusal> m_refusal;
     std::unique_ptr<order_gate> m_own_gate;
     order_gate* m_gate = nullptr;
+    const char* m_method = nullptr;
     bool m_has_begun = false;  // from then on the turn is not this one's to end
     bool m_has_own_turn = true;
 };

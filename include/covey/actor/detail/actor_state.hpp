@@ -3,6 +3,7 @@
 
 #include <covey/actor/detail/actor_home.hpp>
 #include <covey/actor/detail/actor_turn.hpp>
+#include <covey/actor/detail/actor_waits.hpp>
 #include <covey/actor/detail/mailbox.hpp>
 #include <covey/call/context.hpp>
 #include <covey/call/detail/call_start.hpp>
@@ -30,6 +31,27 @@ struct actor_link {
     actor_state* previous = nullptr;
 };
 
+/// Shows a method that is a coroutine to deadlock detection and `peerd why`, for as long as this lives.
+class listed_turn {
+public:
+    /// The method runs under `inner`. A concurrent method, whose turn has the number 0, is not listed.
+    listed_turn(actor_state& actor, const actor_turn& of, const task_context& inner) noexcept;
+    listed_turn(const listed_turn&) = delete;
+    listed_turn& operator=(const listed_turn&) = delete;
+    ~listed_turn();
+
+    /// False for a turn that a reentrant actor has admitted into another.
+    bool is_outermost() const noexcept { return m_next == nullptr; }
+
+    const actor_turn& turn;
+    const task_context& context;
+
+private:
+    friend class actor_state;
+    actor_state& m_actor;
+    listed_turn* m_next = nullptr;
+};
+
 /// What all handles at its peer share. The instance is of use to who has the turn only. Thread-safe.
 class actor_state : public std::enable_shared_from_this<actor_state> {
 public:
@@ -55,7 +77,13 @@ public:
     }
     /// True: it is his turn. Throws `stopped`, and errc::deadlock_suspected when the turn he waits for is one that waits for him; then he has left. `is_call`: if the
     /// actor is reentrant that is false instead, and he may use the instance within that turn; if it refuses him, that throws errc::overloaded.
-    task<bool> wait(std::shared_ptr<actor_place> place, bool is_call = false);
+    /// `method`: see method_title. `caller`: the context that waits, if that is not the one of the awaiting coroutine.
+    task<bool> wait(std::shared_ptr<actor_place> place, bool is_call = false, const char* method = nullptr,
+                    const task_context* caller = nullptr);
+    /// For any thread. No turn ends during its visit.
+    void for_each_turn(function_ref<void(const listed_turn&)> visit) const;
+    /// With the turn: names the method that the current message runs.
+    void set_message_method(const char* method) noexcept { m_message_method = method; }
     /// He does not come after all.
     void give_up(actor_place& place) noexcept {
         give_room_back(place);
@@ -107,6 +135,8 @@ public:
 
     /// A handle of it as an object: its number there is its number everywhere.
     std::shared_ptr<object_state> as_object();
+    /// That number, or 0. Only during a visit of `for_each_turn`.
+    std::uint64_t number() const noexcept { return m_number; }
     /// Null: that object is none.
     static std::shared_ptr<actor_state> from_object(const object_state& object) noexcept;
 
@@ -114,7 +144,13 @@ public:
 
     /// It has a name, and outlives its peer if it can; see named_actor.
     bool has_name() const noexcept { return (m_marks.load(std::memory_order_relaxed) & named) != 0; }
-    void set_has_name() noexcept { m_marks.fetch_or(named, std::memory_order_relaxed); }
+    /// Before its first turn.
+    void set_name(std::string name) {
+        m_name = std::make_unique<const std::string>(std::move(name));
+        m_marks.fetch_or(named, std::memory_order_relaxed);
+    }
+    /// Empty without a name.
+    std::string registered_name() const { return m_name != nullptr ? *m_name : std::string(); }
     /// What it takes of its peer as long as it lives.
     void keep(std::shared_ptr<resource_place> resources) noexcept {
         if (resources != nullptr) detach_from_caller(*resources);
@@ -174,6 +210,7 @@ protected:
 
 private:
     friend class actors;
+    friend class listed_turn;
     friend class method_stream;
     void tell_end() noexcept;
     static constexpr std::uint8_t named = 1, watched = 2, ended = 4, reentrant = 8, refusing = 16, stopping = 32, discarding = 64;
@@ -202,7 +239,10 @@ private:
     std::atomic<std::int64_t> m_created_at{0};
     std::uint64_t m_job = 0;     // that it was made in, and to which belongs what it is told
     std::uint64_t m_number = 0;  // that it has or had; 0: no other peer has known it yet
-    mutable spin_lock m_lock;    // of that
+    std::unique_ptr<const std::string> m_name;
+    std::atomic<listed_turn*> m_listed{nullptr};  // innermost first
+    const char* m_message_method = nullptr;
+    mutable spin_lock m_lock;  // of m_object, m_number and m_listed
     std::atomic<std::uint8_t> m_marks{0};
     std::atomic<std::uint16_t> m_company{0};
     std::atomic<std::uint64_t> m_turn{0};  // the last that somebody waited in
@@ -258,4 +298,6 @@ task<void> stop_here(std::shared_ptr<actor_state> a);
 
 #ifndef COVEY_COMPILED
 #include <covey/actor/impl/actor_state.ipp>
+#include <covey/actor/impl/actor_waits.ipp>
+#include <covey/actor/impl/deadlock_watch.ipp>
 #endif

@@ -9,6 +9,8 @@
 
 namespace covey {
 
+struct task_context;
+
 namespace detail {
 
 class actor_state;
@@ -29,6 +31,8 @@ struct actor_turn {
     const detail::actor_state* actor = nullptr;              ///< null: this only says what was before
     std::uint64_t number = 0;                                ///< see actor_state::begin_turn
     const std::vector<detail::turn_mark>* before = nullptr;  ///< those at other peers that this is called from, innermost first; null: none
+    const task_context* caller = nullptr;                    ///< of the coroutine that awaits the method; null: none does
+    const char* method = nullptr;                            ///< see method_title
 };
 
 namespace detail {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/detail/actor_home.hpp>
+#include <covey/actor/detail/actor_waits.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/spin_lock.hpp>
 #include <covey/task/event.hpp>
@@ -18,11 +19,12 @@
 namespace covey::detail {
 
 class actor_state;
+class listed_turn;
 
 /// Handles may outlive their peer: then nothing runs any more. Thread-safe.
 class actors final : public actor_home {
 public:
-    explicit actors(call_service& calls) noexcept : actor_home(calls, calls.self()) {}
+    explicit actors(call_service& calls) : actor_home(calls, calls.self()), m_watch(make_deadlock_watch(calls, m_waits)) {}
     actors(const actors&) = delete;
     actors& operator=(const actors&) = delete;
     ~actors() = default;
@@ -34,6 +36,9 @@ public:
     void set_number(actor_state& a, std::uint64_t number);
     /// Those that are there now.
     std::vector<std::shared_ptr<actor_state>> all() const;
+    /// Visits the methods that are running as coroutines. None ends during its visit.
+    void for_each_turn(function_ref<void(const actor_state&, const listed_turn&)> visit) const;
+    wait_list& waits() noexcept { return m_waits; }
 
     /// Of a message that this thread reads: whether nothing has come yet that its sender has sent after he has lost more links. What comes late would break its order, and its caller has given it
     /// up; see call_service::links_lost.
@@ -73,6 +78,8 @@ private:
     static constexpr std::size_t senders_max = 10'000;
     bool is_newest(peer_id sender, std::uint32_t links_lost) const;
 
+    wait_list m_waits;
+    const std::shared_ptr<deadlock_watch> m_watch;
     mutable spin_lock m_lock;
     actor_state* m_first = nullptr;
     mutable std::atomic<bool> m_has_seen_losses{false};

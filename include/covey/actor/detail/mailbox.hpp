@@ -25,6 +25,13 @@ public:
         m_granted.set();
         return true;
     }
+    /// For deadlock detection: ends the wait without the turn, unless that has been granted.
+    void withdraw() noexcept {
+        state expected = state::stands;
+        if (m_state.compare_exchange_strong(expected, state::left, std::memory_order_acq_rel)) m_granted.set();
+    }
+    /// After `wait`.
+    bool was_withdrawn() const noexcept { return m_state.load(std::memory_order_acquire) == state::left; }
     /// `co_await place.wait()`: until it is his turn. Throws `stopped`; then, too, he has to leave.
     event::wait_awaiter wait() noexcept { return m_granted.wait(); }
     /// He does not wait any more. True: it was his turn, which he has to pass on.

@@ -77,7 +77,8 @@ struct method_parts {
     }
     template <class Actor, auto M>
     static const typename calls::method& describe() noexcept {
-        static constexpr typename calls::method one{{&typeid(Actor), is_const<Actor, M>, runs_beside<Actor, M>}, &thunk<Actor, M>};
+        static constexpr
+            typename calls::method one{{&typeid(Actor), is_const<Actor, M>, runs_beside<Actor, M>, raw_method_name<M>()}, &thunk<Actor, M>};
         return one;
     }
 

@@ -92,6 +92,7 @@ public:
         auto kept = written_letter<letter_values<values>>::take(message);
         if (actor == nullptr) return {};
         if constexpr (Signature::is_coroutine) {
+            actor->set_message_method(what.traits.name);
             return run_message(&what, actor, std::move(kept));
         } else {
             context about(actor->home().self(), actor->home().self(), actor->home().calls()->root_context());
@@ -140,7 +141,7 @@ private:
         bool has_own_turn = true;
         std::shared_ptr<actor_place> place = actor->enter_call();
         ticket.leave();
-        if (place != nullptr) has_own_turn = co_await actor->wait(std::move(place), true);
+        if (place != nullptr) has_own_turn = co_await actor->wait(std::move(place), true, what->traits.name);
         const method_access access(*actor, has_own_turn, what->traits);
         const peer_id self = actor->home().self();
         if constexpr (Signature::is_coroutine) {

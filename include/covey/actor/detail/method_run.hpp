@@ -23,6 +23,7 @@ struct method_traits {
     const std::type_info* actor_type;
     bool is_const;
     bool is_concurrent;  ///< see covey::methods
+    const char* name;    ///< see method_title
 };
 
 /// Holds an actor while a method runs: exclusively, unless the method is concurrent. The call must be at the front of the queue.

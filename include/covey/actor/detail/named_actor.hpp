@@ -117,8 +117,8 @@ private:
     /// Until `wanted` keepers have this version, or all if there are fewer. An actor that pauses while the mesh is cut waits for those that are missed, too.
     /// Throws errc::actor_lost once the actor is over here, unless `is_last` says that this version reports its end.
     task<void> spread(std::uint64_t version, std::size_t wanted, bool is_last = false);
-    /// The same for what calls have changed until then.
-    task<void> keep(std::uint64_t changes);
+    /// The same for what calls have changed until then. `caller`: see actor_state::wait.
+    task<void> keep(std::uint64_t changes, const task_context* caller);
     task<void> run(peer_id caller, delivery_number call, method_kind kind, const named_method& method, method_outcome& how,
                    std::uint64_t& generation, bool has_own_turn);
     /// Under which it runs, if it is to have one. Throws errc::timed_out for a new actor, whose maker waits; after a restart it waits longer.

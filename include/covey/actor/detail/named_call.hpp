@@ -5,6 +5,7 @@
 #include <covey/call/detail/crash_policy.hpp>
 #include <covey/call/options.hpp>
 #include <covey/core/error.hpp>
+#include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/detail/outcome.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/semaphore.hpp>
@@ -37,13 +38,17 @@ template <class R>
 struct attempt_here {
     event has_ended;
     outcome<R> ended;
+    awaited_source stop;
 
     static task<void> run(std::shared_ptr<attempt_here> self, task<R> attempt) {
+        task_context context = co_await get_context();
+        const stop_callback forward(context.stop, stop_forwarder<stop_source>{&self->stop});
+        context.stop = self->stop.get_token();
         try {
             if constexpr (std::is_void_v<R>) {
-                co_await std::move(attempt);
+                co_await with_context(attempt, context);
             } else {
-                self->ended.set(co_await std::move(attempt));
+                self->ended.set(co_await with_context(attempt, context));
             }
         } catch (...) {
             self->ended.failure = std::current_exception();
@@ -54,6 +59,8 @@ struct attempt_here {
 template <class R>
 task<R> apart(std::shared_ptr<named_handle> to, task<R> attempt) {
     const auto here = std::make_shared<attempt_here<R>>();
+    const task_context& caller = co_await get_context();
+    const awaited_source::awaiting awaiting(here->stop, caller);
     run_beside(*to, attempt_here<R>::run(here, std::move(attempt)));
     co_await here->has_ended.wait();
     // The other one may still be going away, and no two threads should have a part in one exception.

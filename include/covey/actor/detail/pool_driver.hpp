@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/actor_end.hpp>
+#include <covey/actor/detail/actor_handle.hpp>
 #include <covey/actor/detail/pool_policy.hpp>
 #include <covey/call/captured_error.hpp>
 #include <covey/call/detail/request_ptr.hpp>
@@ -26,10 +27,11 @@ public:
     virtual peer_id where() const noexcept = 0;
     virtual task<actor_end> terminated() const = 0;
     virtual task<void> stop() const = 0;
+    virtual const actor_handle& untyped() const noexcept = 0;
 };
 
 /// Thread-safe. Runs as control work, so it scales while instances hold every worker. It may outlive its peer, and is closed then.
-class pool_driver {
+class pool_driver final : public awaited_pool {
 public:
     using factory = unique_function<task<std::shared_ptr<const pooled_actor>>(const call_options&, request_ptr)>;
     /// See managed_pool. Each may be empty.
@@ -92,6 +94,7 @@ private:
         event retired;
     };
 
+    std::size_t visit_instances(function_ref<void(const actor_state*, object_id)> visit) const override;
     static task<void> run(std::shared_ptr<pool_driver> self);
     static task<void> run_instance(std::shared_ptr<pool_driver> self, pool_policy::id number, instance_state* state);
     /// Stops an instance that could not be reached, if its peer returns. Other handles would keep it and its resources.

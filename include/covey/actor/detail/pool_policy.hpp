@@ -58,6 +58,7 @@ public:
     bool should_scale() const noexcept;
     decisions scale(time_point now);
 
+    std::size_t max_instances() const noexcept { return m_max; }
     bool is_ready(id instance) const noexcept;
     bool has_min_instances() const noexcept { return count(state::ready) >= m_min; }
     /// Returns true between attempts to start an instance, once several in a row have failed.

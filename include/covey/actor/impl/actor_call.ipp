@@ -94,7 +94,9 @@ COVEY_INLINE task<method_outcome> actor_call::deliver_here(peer_id caller, const
     if (of_caller.deadline != never) calls.records().running.clear_deadline(of_caller.ancestry.call);
     context.job = of_caller.job;
     context.ancestry = of_caller.ancestry;
-    const actor_turn outer = before();
+    actor_turn outer = before();
+    outer.caller = &of_caller;
+    outer.method = m_method;
     context.turn = &outer;
     task<method_outcome> running = to->deliver(caller, m_extra->number, type, kind, method);
     co_return co_await with_context(running, context);
@@ -104,7 +106,7 @@ COVEY_INLINE task<void> actor_call::wait() {
     task_context context = co_await get_context();
     const actor_turn outer = before();
     context.turn = &outer;
-    task<bool> waits = m_actor->wait(m_place, true);
+    task<bool> waits = m_actor->wait(m_place, true, m_method);
     m_has_own_turn = co_await with_context(waits, context);
     m_place = nullptr;
 }

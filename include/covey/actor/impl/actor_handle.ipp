@@ -2,7 +2,9 @@
 
 #include <covey/actor/detail/actor_ends.hpp>
 #include <covey/actor/detail/actor_handle.hpp>
+#include <covey/actor/detail/actors.hpp>
 #include <covey/call/detail/exception_table.hpp>
+#include <covey/task/detail/race.hpp>
 #include <covey/task/shield.hpp>
 
 #include <memory>
@@ -80,7 +82,17 @@ inline task<void> queue_named_call(std::shared_ptr<named_handle> to, std::unique
     request->unshare();
     order_gate& gate = request->gate();
     if (!gate.try_start()) co_await gate.wait();
-    co_await room_of(*to).acquire();
+    const task_context& sender = co_await get_context();
+    // A sender that is stopped, or races in a when_any, must not take a permit without asking.
+    const bool is_plain = !sender.stop.stop_requested() && wait_source::contender_of(sender.stop) == nullptr;
+    if (!is_plain || !room_of(*to).try_acquire()) {
+        const wait_subject subject{.handle = to.get()};
+        if (sender.peer != nullptr) {
+            co_await wait_for_mailbox(&actors_of(calls_of(sender))->waits(), &room_of(*to), subject);
+        } else {
+            co_await room_of(*to).acquire();
+        }
+    }
     named_call call(to, {});
     call.begin();
     gate.ticket().leave();

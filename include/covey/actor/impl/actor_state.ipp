@@ -74,6 +74,12 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> actors::all() const {
     }
 }
 
+COVEY_INLINE void actors::for_each_turn(function_ref<void(const actor_state&, const listed_turn&)> visit) const {
+    const std::lock_guard lock(m_lock);
+    for (const actor_state* each = m_first; each != nullptr; each = each->m_link.next)
+        each->for_each_turn([&](const listed_turn& turn) { visit(*each, turn); });
+}
+
 COVEY_INLINE std::uint64_t actors::pending_stops() const noexcept {
     std::uint64_t released = 0;
     const std::lock_guard lock(m_lock);
@@ -126,11 +132,12 @@ COVEY_INLINE std::shared_ptr<event> actor_state::watch_end() {
 
 COVEY_INLINE void actors::on_close() noexcept {
     m_calls.store(nullptr, std::memory_order_release);
+    m_waits.set_timer(nullptr);
     for (const std::shared_ptr<actor_state>& each : all()) each->destroy();
 }
 
 COVEY_INLINE task<void> stop_here(std::shared_ptr<actor_state> a) {
-    if (std::shared_ptr<actor_place> place = a->enter()) co_await a->wait(std::move(place));
+    if (std::shared_ptr<actor_place> place = a->enter()) co_await a->wait(std::move(place), false, "stop");
     const held_turn turn(*a);
     co_await a->wait_for_company();
     if (!a->has_ended()) co_await a->stop();
@@ -183,11 +190,45 @@ COVEY_INLINE bool actor_state::awaits_stop() const noexcept {
 
 COVEY_INLINE pending_stop actor_state::count_stop() const noexcept { return pending_stop(std::static_pointer_cast<actors>(m_home)); }
 
+COVEY_INLINE listed_turn::listed_turn(actor_state& actor, const actor_turn& of, const task_context& inner) noexcept
+    : turn(of), context(inner), m_actor(actor) {
+    if (turn.number == 0) return;
+    if (!actor.is_reentrant()) [[likely]] {
+        actor.m_listed.store(this, std::memory_order_release);
+        return;
+    }
+    const std::lock_guard lock(actor.m_lock);
+    m_next = actor.m_listed.exchange(this, std::memory_order_release);
+}
+
+COVEY_INLINE listed_turn::~listed_turn() {
+    if (turn.number == 0) return;
+    const std::lock_guard lock(m_actor.m_lock);
+    listed_turn* inner = m_actor.m_listed.load(std::memory_order_relaxed);
+    if (inner == this) {
+        m_actor.m_listed.store(m_next, std::memory_order_relaxed);
+        return;
+    }
+    while (inner->m_next != this) inner = inner->m_next;
+    inner->m_next = m_next;
+}
+
+COVEY_INLINE void actor_state::for_each_turn(function_ref<void(const listed_turn&)> visit) const {
+    if (m_listed.load(std::memory_order_relaxed) == nullptr) return;
+    const std::lock_guard lock(m_lock);
+    for (const listed_turn* each = m_listed.load(std::memory_order_acquire); each != nullptr; each = each->m_next) visit(*each);
+}
+
+inline std::string name_in_turn(const actor_state& actor, const char* method) {
+    return method != nullptr ? concat({actor.name(), " (", method_title(method), ")"}) : actor.name();
+}
+
 COVEY_INLINE std::vector<turn_mark> marks_of(const actor_turn* innermost) {
     std::vector<turn_mark> marks;
     for (; innermost != nullptr && marks.size() < turn_marks_max; innermost = innermost->outer) {
         if (const actor_state* const a = innermost->actor)
-            marks.push_back({a->home().self(), reinterpret_cast<std::uintptr_t>(a), innermost->number, a->name()});
+            marks.push_back(
+                {a->home().self(), reinterpret_cast<std::uintptr_t>(a), innermost->number, name_in_turn(*a, innermost->method)});
         if (innermost->before == nullptr) continue;
         const std::size_t n = std::min(innermost->before->size(), turn_marks_max - marks.size());
         marks.insert(marks.end(), innermost->before->begin(), innermost->before->begin() + static_cast<std::ptrdiff_t>(n));
@@ -209,7 +250,8 @@ COVEY_INLINE bool actor_state::is_waited_for_by(const actor_turn* innermost) con
 
 inline task<void> wait_in_line(actor_place& place) { co_await place.wait(); }
 
-COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bool is_call) {
+COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bool is_call, const char* method,
+                                          const task_context* caller) {
     struct giving_up {
         ~giving_up() {
             if (has_turn) {
@@ -238,7 +280,7 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
             if (e.code() != errc::timed_out) throw;
         }
         if (!is_waited_for_by(context.turn)) continue;
-        std::string chain = name();
+        std::string chain = name_in_turn(*this, method);
         for (const turn_mark& m : marks_of(context.turn)) {
             chain = concat({m.name, " calls ", chain});
             if (m.actor == reinterpret_cast<std::uintptr_t>(this) && m.peer == m_home->self()) break;
@@ -246,7 +288,17 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
         const std::string why = concat({chain, ", which runs one method at a time: use tell() for one of these calls"});
         throw refusal(errc::deadlock_suspected, why, m_home->self());
     }
+    const wait_subject subject{.is = is_call ? wait_subject::kind::call : wait_subject::kind::access,
+                               .waiter = caller != nullptr ? caller : &context,
+                               .actor = this,
+                               .method = method,
+                               .place = place.get()};
+    const listed_wait listed(all_at(*m_home).waits(), subject);
     co_await place->wait();
+    if (place->was_withdrawn()) [[unlikely]] {
+        if (is_reentrant()) co_return false;
+        throw refusal(errc::deadlock_suspected, listed.cycle(), m_home->self());
+    }
     guard.has_turn = true;
     co_return true;
 }
@@ -270,7 +322,8 @@ COVEY_INLINE task<void> actor_state::wait_for_room() {
             concat({name(), " would deadlock: it calls tell() on itself with a full mailbox; raise actor_options::mailbox"});
         throw refusal(errc::deadlock_suspected, why, m_home->self());
     }
-    co_await room().acquire();
+    const wait_subject subject{.actor = this};
+    co_await wait_for_mailbox(&all_at(*m_home).waits(), &room(), subject);
 }
 
 COVEY_INLINE void actor_state::work(letter* first) noexcept {
@@ -300,6 +353,8 @@ COVEY_INLINE task<void> actor_state::run(std::shared_ptr<actor_state> self, lett
         try {
             if (task<void> rest = next->open(*next, is_over ? nullptr : self.get())) {
                 turn.number = self->begin_turn();
+                turn.method = self->m_message_method;
+                const listed_turn listed(*self, turn, context);
                 co_await with_context(rest, context);
             }
             if (n % letters_in_a_row == 0) co_await schedule();

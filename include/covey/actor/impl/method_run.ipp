@@ -11,12 +11,19 @@ namespace covey::detail {
 COVEY_INLINE task<void> run_in_turn(actor_state* actor, void* instance, method_run* run, const actor_turn* outer, peer_id caller,
                                     bool is_local) {
     const bool has_turn = !run->traits().is_concurrent;
-    const actor_turn turn{.outer = outer, .actor = actor, .number = has_turn ? actor->begin_turn() : 0, .before = nullptr};
-    task_context inner = co_await get_context();
+    const task_context& around = co_await get_context();
+    const actor_turn turn{.outer = outer,
+                          .actor = actor,
+                          .number = has_turn ? actor->begin_turn() : 0,
+                          .before = nullptr,
+                          .caller = &around,
+                          .method = run->traits().name};
+    task_context inner = around;
     inner.turn = has_turn ? &turn : outer;
     context about(caller, actor->home().self(), inner);
     actor->show_resources(about);
     const std::optional<core_loan> loan = actor->nest_calls(inner);
+    const listed_turn listed(*actor, turn, inner);
     try {
         untyped_task running = run->start(instance, about);
         co_await running.under(inner);
@@ -77,6 +84,7 @@ inline task<void> serve_queued_call(context* about, actor_call* call, method_run
 }
 
 COVEY_INLINE task<void> serve_actor_call(context& about, actor_call& call, method_run& run, bool is_coroutine) {
+    call.set_method(run.traits().name);
     if (call.is_named()) return serve_named_call(about.caller(), &call, &run);
     if (is_coroutine || call.has_to_wait()) return serve_queued_call(&about, &call, &run, is_coroutine);
     serve_plain_method(about, call, run);

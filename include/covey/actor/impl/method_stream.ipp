@@ -114,8 +114,10 @@ COVEY_INLINE task<bool> method_stream::step_in_turn() {
     if (!m_is_open) throw refusal(errc::actor_lost, concat({at.name(), " ended or restarted during a stream"}), at.home().self());
     if (m_named != nullptr) m_named->begin_item(!m_is_const);
     void* const instance = at.instance();
-    m_task = co_await get_context();
-    const actor_turn mine{.outer = m_task.turn, .actor = &at, .number = m_is_concurrent ? 0 : at.begin_turn(), .before = nullptr};
+    const task_context& reader = co_await get_context();
+    m_task = reader;
+    const actor_turn mine{
+        .outer = m_task.turn, .actor = &at, .number = m_is_concurrent ? 0 : at.begin_turn(), .before = nullptr, .caller = &reader};
     std::optional<company> concurrent;
     if (m_is_concurrent) {
         concurrent.emplace(at, turn);
@@ -126,6 +128,7 @@ COVEY_INLINE task<bool> method_stream::step_in_turn() {
     std::exception_ptr failure;
     std::string why;
     try {
+        const listed_turn listed(at, mine, m_task);
         task<void> running = advance(instance, &*m_context);
         co_await with_context(running, m_task);
         co_return has_own_turn;

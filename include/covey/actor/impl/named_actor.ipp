@@ -234,7 +234,7 @@ COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t w
 
 // ---- calls
 
-COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes) {
+COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes, const task_context* caller) {
     const auto guard = co_await m_keeping.lock();
     std::size_t replicas = 0;
     bool lacks_keepers = false;
@@ -250,7 +250,7 @@ COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes) {
         call_service& calls = calls_of(co_await get_context());
         if (const std::shared_ptr<names>& all = names::of(calls); all->is_open()) all->update_keepers(calls, *this);
     }
-    if (std::shared_ptr<actor_place> place = m_instance->enter()) co_await m_instance->wait(std::move(place));
+    if (std::shared_ptr<actor_place> place = m_instance->enter()) co_await m_instance->wait(std::move(place), false, "replication", caller);
     std::uint64_t version = 0;
     std::uint64_t kept = 0;
     {
@@ -319,8 +319,12 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     void* const instance = m_instance->instance();
     std::optional<company> beside;
     if (kind == method_kind::reads_beside) beside.emplace(*m_instance, turn);
-    const actor_turn mine{
-        .outer = around.turn, .actor = m_instance.get(), .number = beside ? 0 : m_instance->begin_turn(), .before = nullptr};
+    const actor_turn mine{.outer = around.turn,
+                          .actor = m_instance.get(),
+                          .number = beside ? 0 : m_instance->begin_turn(),
+                          .before = nullptr,
+                          .caller = around.turn->caller,
+                          .method = around.turn->method};
     task_context inner = around;
     if (!beside) inner.turn = &mine;
     context about(caller, m_instance->home().self(), inner);
@@ -328,6 +332,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     const std::optional<core_loan> loan = m_instance->nest_calls(inner);
     encoded_value result;
     try {
+        const listed_turn listed(*m_instance, mine, inner);
         task<void> running = method(instance, about, result);
         co_await with_context(running, inner);
         how.bytes = as_text(result.bytes.view());
@@ -426,7 +431,8 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
     if (runs) {
         wake_next_call(call.sender);
         try {
-            if (place != nullptr) has_own_turn = co_await m_instance->wait(std::move(place), true);
+            if (place != nullptr)
+                has_own_turn = co_await m_instance->wait(std::move(place), true, around.turn->method, around.turn->caller);
         } catch (const refusal& e) {
             how = {method_outcome::outcome::refusal, static_cast<std::uint16_t>(e.code().value()), e.what(), {}};
             const std::lock_guard lock(m_mutex);
@@ -446,7 +452,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
     }
     task_context after_turn = around;
     after_turn.turn = nullptr;
-    task<void> keeping = keep(seen);
+    task<void> keeping = keep(seen, around.turn->caller);
     co_await with_context(keeping, after_turn);
     if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
     const std::lock_guard lock(m_mutex);
@@ -496,7 +502,7 @@ COVEY_INLINE task<void> named_actor::commit_item(std::uint64_t generation) {
         if (m_record->plan.replicas == 0) co_return;
         changes = m_changes;
     }
-    co_await keep(changes);
+    co_await keep(changes, nullptr);
     const std::lock_guard lock(m_mutex);
     check_generation(generation);
     check_lease();

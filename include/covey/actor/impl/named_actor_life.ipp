@@ -42,7 +42,7 @@ COVEY_INLINE task<void> named_actor::begin(std::shared_ptr<actors> home) {
     kept_state before = load_state(*about);
     const std::shared_ptr<actor_state> made = m_maker.make(std::move(home), about->plan.mailbox);
     m_maker.fill(*made, as_bytes_view(about->plan.arguments), as_bytes_view(before.instance));
-    made->set_has_name();
+    made->set_name(record()->name);
     static_cast<void>(made->enter());  // nobody else knows it yet
     const held_turn turn(*made);
     const task_context& around = co_await get_context();
@@ -77,12 +77,14 @@ COVEY_INLINE task<void> named_actor::wait_for_instance() {
 
 COVEY_INLINE task<void> named_actor::start_in_turn() {
     if (m_maker.start == nullptr) co_return;
-    const actor_turn mine{.outer = nullptr, .actor = m_instance.get(), .number = m_instance->begin_turn(), .before = nullptr};
+    const actor_turn mine{
+        .outer = nullptr, .actor = m_instance.get(), .number = m_instance->begin_turn(), .before = nullptr, .method = "on_start"};
     task_context inner = co_await get_context();
     inner.turn = &mine;
     context about(m_instance->home().self(), m_instance->home().self(), inner);
     m_instance->show_resources(about);
     const std::optional<core_loan> loan = m_instance->nest_calls(inner);
+    const listed_turn listed(*m_instance, mine, inner);
     task<void> starting = m_maker.start(m_instance->instance(), about, m_lease.token());
     co_await with_context(starting, inner);
 }

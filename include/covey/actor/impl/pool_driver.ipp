@@ -32,8 +32,27 @@ COVEY_INLINE pool_driver::ticket::~ticket() {
     m_pool->dispatch();
 }
 
+inline task<void> wait_until_set(event* flag) { co_await flag->wait(); }
+
+COVEY_INLINE std::size_t pool_driver::visit_instances(function_ref<void(const actor_state*, object_id)> visit) const {
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [number, each] : m_instances) {
+        if (!m_policy.is_ready(number)) continue;
+        const actor_handle& handle = each.actor->untyped();
+        if (handle.named == nullptr) visit(handle.local.get(), handle.remote != nullptr ? id_of(*handle.remote) : object_id{});
+    }
+    return m_policy.max_instances();
+}
+
 COVEY_INLINE task<void> pool_driver::ticket::wait() {
-    co_await m_decided.wait();
+    const task_context& caller = co_await get_context();
+    if (m_decided.is_set() || caller.peer == nullptr) {
+        co_await m_decided.wait();
+    } else {
+        const wait_subject subject{.is = wait_subject::kind::pool, .pool = m_pool.get()};
+        task<void> waiting = wait_unless_deadlocked(&actors_of(calls_of(caller))->waits(), wait_until_set(&m_decided), subject);
+        co_await std::move(waiting);
+    }
     if (m_actor != nullptr) co_return;
     const std::lock_guard lock(m_pool->m_mutex);
     m_pool->throw_unavailable();
@@ -206,7 +225,6 @@ COVEY_INLINE task<void> pool_driver::stop(std::shared_ptr<pool_driver> self) {
     co_await self->m_ended.wait();
 }
 
-inline task<void> wait_until_set(event* flag) { co_await flag->wait(); }
 inline task<void> wait_until_time(time_point when) { co_await schedule_at(when); }
 
 COVEY_INLINE task<void> pool_driver::run(std::shared_ptr<pool_driver> self) {

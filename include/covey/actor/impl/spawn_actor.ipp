@@ -94,7 +94,7 @@ COVEY_INLINE task<void> start_actor(actor_state* made, actor_maker::start_functi
     using hook = actor_maker::start_function;
     static_cast<void>(made->enter());  // nobody else knows it yet
     const held_turn turn(*made);
-    const method_traits traits{.actor_type = &made->type(), .is_const = false, .is_concurrent = false};
+    const method_traits traits{.actor_type = &made->type(), .is_const = false, .is_concurrent = false, .name = "on_start"};
     const auto call = [](void* instance, context& about, const hook& start) { return start(instance, about, 0); };
     typed_method_run<signature<task<void>>, const hook&> run(traits, call, on_start);
     co_await run_in_turn(made, made->instance(), &run, nullptr, made->home().self(), false);

@@ -3,6 +3,7 @@
 
 #include <covey/call/trace.hpp>
 #include <covey/core/detail/spin_lock.hpp>
+#include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
@@ -55,7 +56,7 @@ private:
     const bool m_may_reenter;
     bool m_is_attached = false;  // the step runs under the reader's own stop token
     bool m_is_supervised = false;
-    stop_source m_stop;
+    awaited_source m_stop;
     task_context m_context;
     trace_context m_trace;
     std::unique_ptr<saved_turn> m_turn;

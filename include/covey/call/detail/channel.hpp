@@ -11,6 +11,7 @@
 #include <covey/call/function_table.hpp>
 #include <covey/core/detail/spin_lock.hpp>
 #include <covey/core/environment.hpp>
+#include <covey/core/function.hpp>
 #include <covey/net/link.hpp>
 #include <covey/task/work.hpp>
 
@@ -85,6 +86,20 @@ public:
             look(call.m_function, call.m_begun, false);
         });
     }
+    /// A call in flight, or one that waits to be sent.
+    struct call_view {
+        std::uint32_t slot = 0;
+        std::uint32_t generation = 0;              ///< 0: it has not been sent
+        const task_context* waiter = nullptr;      ///< null: nobody waits for it now, and the members below mean nothing
+        const function_entry* function = nullptr;  ///< what it calls
+        time_point deadline = never;               ///< of this attempt
+        time_point since{};                        ///< may be unknown
+        std::uint64_t id = 0;                      ///< of one that was not sent; it changes whenever any call is sent
+    };
+    /// Visits the calls, none of which ends meanwhile.
+    void inspect(function_ref<void(const call_view&)> visit) const;
+    /// Ends the call with this call_view::id, if there is one.
+    void fail_unsent(std::uint64_t id, const error& why);
     /// Returns the number of one-way messages to actors that were sent and have not finished.
     std::size_t unanswered_ordered_tells() const noexcept;
     /// Sends waiting calls while there are slots and room.
@@ -139,6 +154,8 @@ private:
     detail::waiting_line& line_of(const outgoing_call& call) noexcept {
         return call.m_function.is_control.load(std::memory_order_relaxed) ? m_control_line : m_line;
     }
+    /// Returns a number that changes whenever a call is sent.
+    std::uint64_t sending_stamp() const noexcept;
     bool has_waiting() const noexcept { return !m_line.empty() || !m_control_line.empty(); }
     /// There is a slot: makes it if none is free. False: there is no memory for it.
     bool make_slot() noexcept;

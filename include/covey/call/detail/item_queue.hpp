@@ -65,6 +65,13 @@ public:
     /// Nothing is granted any more.
     bool has_ended() const noexcept;
 
+    /// For any thread: calls `look` with the context of the reader while that waits for an item, and otherwise with null.
+    template <class Look>
+    void with_reader(Look look) const {
+        const std::lock_guard lock(m_lock);
+        look(m_waiters.empty() ? nullptr : &m_waiters.first()->context());
+    }
+
     // For the writer.
 
     enum class taken : unsigned char { good, no_credit, ended };

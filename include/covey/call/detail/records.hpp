@@ -11,6 +11,7 @@
 #include <covey/call/detail/serving_count.hpp>
 #include <covey/call/detail/span_log.hpp>
 #include <covey/call/detail/told_log.hpp>
+#include <covey/call/detail/wait_reporters.hpp>
 #include <covey/net/link.hpp>
 #include <covey/task/stop.hpp>
 
@@ -43,6 +44,7 @@ struct call_records {
     running_calls running;
     std::unique_ptr<span_log> spans;  ///< null: none are kept; set before the first call
     demand_board demand;
+    wait_reporters reporters;
     std::atomic<time_point> leave_by{never};  ///< when the drain hooks must have ended
     stop_source eviction;                     ///< requested when this peer is leaving and has no more time for calls
 

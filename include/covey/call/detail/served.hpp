@@ -47,7 +47,14 @@ public:
     served_call& operator=(const served_call&) = delete;
     ~served_call();
 
+    /// The stop source of a served call.
+    struct cancellation : stop_source {
+        cancellation(stop_token parent, const served_call& of) noexcept : stop_source(parent, detail::stop_kind::served), call(of) {}
+        const served_call& call;
+    };
+
     const function_entry& function() const noexcept { return m_function; }
+    detail::call_origin origin() const noexcept { return {m_context.caller(), m_slot, m_generation}; }
     /// Closure and arguments, undecoded. Valid until `begin` is awaited.
     bytes_view arguments() const noexcept { return m_arguments; }
     /// Of large arguments, which follow in parts; 0: none does.
@@ -201,7 +208,7 @@ private:
     std::unique_ptr<detail::stolen_call> m_stolen;
     enum : unsigned { has_argument = 1, is_stopped = 2 };
     std::atomic<unsigned> m_argument_state{0};  // who stops the call looks at m_argument only once it is there
-    stop_source m_stop;
+    cancellation m_stop;
     task_context m_task;
     trace_context m_trace;            // within the caller's span; none: the call is not traced
     std::uint64_t m_parent_span = 0;  // the caller's

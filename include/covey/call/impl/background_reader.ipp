@@ -77,6 +77,7 @@ COVEY_INLINE task<bool> background_reader::wait() {
         co_return true;
     }
     try {
+        const awaited_source::awaiting awaiting(m_stop, reader);
         co_await m_idle.wait();
         co_return true;
     } catch (const stopped&) {}

@@ -8,6 +8,7 @@
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
@@ -129,7 +130,7 @@ struct detached_run {
     std::unique_ptr<function_run> run;
     call_terms terms;
     trace_context trace;
-    stop_source stop;
+    awaited_source stop;
     event ended;
     std::exception_ptr failure;
     bool is_late = false;
@@ -163,6 +164,7 @@ COVEY_INLINE task<std::unique_ptr<function_run>> run_here_until_deadline(call_se
 
     // A stop request is passed on, and the caller waits for the function to honour it until the deadline.
     const stop_callback forward_stop(caller.stop, [source = &shared->stop] { source->request_stop(); });
+    const awaited_source::awaiting awaiting(shared->stop, caller);
     task_context unstoppable = co_await get_context();
     unstoppable.stop = {};
     task<void> waiting = timeout(shared->wait(), terms.deadline - service.env().now());

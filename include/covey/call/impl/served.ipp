@@ -134,7 +134,7 @@ COVEY_INLINE served_call::served_call(call_channel& channel, const wire::frame_h
       m_arguments(arguments),
       m_once(once.entry),
       m_is_first(once.is_first),
-      m_stop(once.is_first ? once.entry->stop.get_token() : stop_token{}),
+      m_stop(once.is_first ? once.entry->stop.get_token() : stop_token{}, *this),
       m_task(context),
       m_context(channel.link().peer(), channel.m_self, m_task, channel.link().remote_role()),
       m_function(function),

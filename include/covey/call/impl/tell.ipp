@@ -20,7 +20,13 @@ COVEY_INLINE task<span_list> tell_spans() {
 
 COVEY_INLINE task<std::vector<waiting_calls>> tell_waiting() {
     const task_context& here = co_await get_context();
-    co_return service_of<call_service>(*here.peer).waiting();
+    call_service& calls = service_of<call_service>(*here.peer);
+    const std::vector<wait_reporter*> reporters = calls.records().reporters.all();
+    for (wait_reporter* each : reporters) {
+        task<void> inquiry = each->inquire();
+        if (inquiry) co_await std::move(inquiry);
+    }
+    co_return calls.waiting();
 }
 
 COVEY_INLINE task<std::vector<running_call>> tell_running() {

@@ -64,6 +64,11 @@ COVEY_INLINE void call_service::waiting_note::set(waiting_calls::reason why, std
     m_what.text = std::move(text);
 }
 
+COVEY_INLINE std::vector<std::shared_ptr<call_channel>> call_service::channels() const {
+    const std::lock_guard lock(m_state->mutex);
+    return m_state->channels;
+}
+
 COVEY_INLINE std::vector<waiting_calls> call_service::waiting() const {
     using reason = waiting_calls::reason;
     constexpr std::size_t most = 4096;  // of each kind, for whoever wants to know holds up the others
@@ -72,6 +77,7 @@ COVEY_INLINE std::vector<waiting_calls> call_service::waiting() const {
     const std::shared_ptr<const mesh::view> members = m_state->view();
 
     if (m_state->records->placement != nullptr) m_state->records->placement->describe_waiting(all);
+    for (detail::wait_reporter* each : m_state->records->reporters.all()) each->describe_waits(all);
 
     const std::vector<detail::resource_ledger::entry> entries = m_state->records->resources.entries();
     for (const detail::resource_ledger::entry& each : entries) {
@@ -80,10 +86,8 @@ COVEY_INLINE std::vector<waiting_calls> call_service::waiting() const {
                 detail::describe_shortage(m_state->records->resources, each.what, entries, *members));
     }
 
-    std::vector<std::shared_ptr<call_channel>> channels;
     {
         const std::lock_guard lock(m_state->mutex);
-        channels = m_state->channels;
         for (const waiting_note* each : m_state->notes) {
             if (each->m_what.text.empty()) continue;
             all.push_back(each->m_what);
@@ -96,7 +100,7 @@ COVEY_INLINE std::vector<waiting_calls> call_service::waiting() const {
         time_point since;
         bool is_sent;
     };
-    for (const std::shared_ptr<call_channel>& channel : channels) {
+    for (const std::shared_ptr<call_channel>& channel : channels()) {
         std::vector<pending> some;
         some.reserve(most);
         channel->for_each_waiting(most, [&](const function_entry& f, time_point since, bool sent) { some.push_back({&f, since, sent}); });

@@ -77,7 +77,8 @@ public:
 
     /// All ranks number their collective operations alike, for they begin them in the same order.
     place_in_line next_collective() { return {m_collectives.fetch_add(1, std::memory_order_relaxed), m_collectives_line->take()}; }
-    /// The same for the messages from one rank to another. The receiver's message_matcher counts them too.
+    std::uint64_t collectives_called() const noexcept { return m_collectives.load(std::memory_order_relaxed); }
+    /// Numbers the messages from one rank to another. The receiver's message_matcher counts them too.
     place_in_line next_message_to(std::uint32_t rank, std::uint16_t tag);
 
     group_ops::transport& links() const noexcept { return *m_links; }

@@ -1,6 +1,8 @@
 // Holds parcels until their operation takes them, and wakes operations that sleep.
 #pragma once
 
+#include <covey/core/time.hpp>
+#include <covey/group/detail/operation.hpp>
 #include <covey/group/detail/parcel.hpp>
 #include <covey/task/event.hpp>
 
@@ -16,6 +18,12 @@ namespace covey::detail::group_ops {
 class mailbox {
 public:
     class reader;
+    /// What a sleeping operation waits for. The key is not always that of its reader.
+    struct sleeper {
+        operation of;
+        operation_key key;
+        time_point since = never;
+    };
 
 private:
     struct slot {
@@ -37,8 +45,8 @@ public:
         /// Returns the parcels that have arrived since the last call.
         std::vector<parcel> take();
 
-        /// `wants_room`: it waits for room in a ring.
-        void begin_sleep(bool wants_room) noexcept;
+        /// `wants_room`: it waits for room in a ring. `why` counts only the first time.
+        void begin_sleep(bool wants_room, const sleeper& why) noexcept;
         event::wait_awaiter wait() noexcept { return m_wake.wait(); }
         void end_sleep() noexcept;
 
@@ -49,6 +57,7 @@ public:
         slots::iterator m_slot;
         std::atomic<bool> m_has_mail{false};
         bool m_is_asleep = false, m_wants_room = false;  // guarded by the mailbox's mutex
+        sleeper m_why;                                   // likewise
         event m_wake;
     };
 
@@ -59,6 +68,8 @@ public:
     bool has_unclaimed() const noexcept { return m_unclaimed.load() != 0; }
     std::size_t readers() const noexcept { return m_readers.load(std::memory_order_relaxed); }
     std::size_t sleepers() const noexcept { return m_sleepers.load(); }
+
+    std::vector<sleeper> sleeping();
 
     /// Wakes one sleeper, which reads the rings for all, and every one that waits for room.
     void ring_doorbell() noexcept;

@@ -95,7 +95,7 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
             co_await schedule();
         }
         if (then == spin_wait::next::sleep) {
-            now = run.begin_sleep();
+            now = run.begin_sleep(context.scheduler->now());
             if (now == state::blocked) {
                 links.stage_if_waiting();
                 co_await run.wait();
@@ -134,7 +134,7 @@ COVEY_INLINE task<void> wait_for_message(group_state& group, group_ops::message_
                 co_await schedule();
                 continue;
             }
-            reader->begin_sleep(false);
+            reader->begin_sleep(false, {receive->of, {0, receive->from, receive->tag, receive->waiter.is}, context.scheduler->now()});
             if (group_ops::must_wait_for_message(group, receive)) {
                 co_await reader->wait();
                 spin.note_suspension();

@@ -84,8 +84,8 @@ public:
     bool awaits_only_rings() const noexcept { return m_awaits_ring && !m_awaits_link; }
 
     /// Returns the state after one more attempt. If that is `blocked`, `wait` ends when there is news.
-    state begin_sleep() {
-        reader().begin_sleep(m_wants_room);
+    state begin_sleep(time_point time) {
+        reader().begin_sleep(m_wants_room, {m_request.of, m_key, time});
         m_links.prepare_sleep();
         m_asks_for_room = true;
         const state now = advance();

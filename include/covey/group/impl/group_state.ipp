@@ -11,6 +11,7 @@
 #include <covey/group/impl/bulletin.hpp>
 #include <covey/group/impl/enlisting.hpp>
 #include <covey/group/impl/group_table.hpp>
+#include <covey/group/impl/group_waits.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_any.hpp>
@@ -107,7 +108,9 @@ COVEY_INLINE group_state::group_state(std::string name, roster who, call_service
       m_ranks(sorted_ranks(m_who.members)),
       m_rank(rank_of(service.self())),
       m_left_as(m_who.members.size()),
-      m_links(std::make_unique<group_ops::transport>(*this, service)) {}
+      m_links(std::make_unique<group_ops::transport>(*this, service)) {
+    service.services().get<group_waits>();
+}
 
 COVEY_INLINE group_state::~group_state() = default;
 

@@ -58,6 +58,14 @@ struct groups {
         const auto at = all.find(token);
         return at != all.end() ? at->second.lock() : nullptr;
     }
+    std::vector<std::shared_ptr<group_state>> list() {
+        std::vector<std::shared_ptr<group_state>> alive;
+        const std::lock_guard lock(mutex);
+        for (const auto& each : all) {
+            if (std::shared_ptr<group_state> group = each.second.lock()) alive.push_back(std::move(group));
+        }
+        return alive;
+    }
     void add(const std::shared_ptr<group_state>& group) {
         const std::lock_guard lock(mutex);
         std::erase_if(all, [](const auto& each) { return each.second.expired(); });

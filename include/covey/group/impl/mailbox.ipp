@@ -30,8 +30,9 @@ COVEY_INLINE std::vector<parcel> mailbox::reader::take() {
     return std::exchange(m_slot->second.parcels, {});
 }
 
-COVEY_INLINE void mailbox::reader::begin_sleep(bool wants_room) noexcept {
+COVEY_INLINE void mailbox::reader::begin_sleep(bool wants_room, const sleeper& why) noexcept {
     const std::lock_guard lock(m_box.m_mutex);
+    if (m_why.since == never) m_why = why;
     m_wake.reset();
     m_wants_room = wants_room;
     if (!std::exchange(m_is_asleep, true)) ++m_box.m_sleepers;
@@ -60,6 +61,15 @@ COVEY_INLINE bool mailbox::is_running(const operation_key& key) {
     const std::lock_guard lock(m_mutex);
     const auto at = m_slots.find(key);
     return at != m_slots.end() && at->second.owner != nullptr;
+}
+
+COVEY_INLINE std::vector<mailbox::sleeper> mailbox::sleeping() {
+    std::vector<sleeper> all;
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [key, each] : m_slots) {
+        if (each.owner != nullptr && each.owner->m_is_asleep) all.push_back(each.owner->m_why);
+    }
+    return all;
 }
 
 COVEY_INLINE void mailbox::ring_doorbell() noexcept {
