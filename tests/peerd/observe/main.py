@@ -4,6 +4,7 @@ import sys
 
 import cluster_views
 import footprint
+import hangs
 import views
 from harness import run_case
 
@@ -21,6 +22,12 @@ CASES = {
     "access": (cluster_views.access, "[waits]"),
     "faults": (cluster_views.faults, "[busy]"),
     "pages": (cluster_views.pages, "[busy]"),
+    "busy_actor": (hangs.busy_actor, "[waits]"),
+    "full_mailbox": (hangs.full_mailbox, "[waits]"),
+    "missing_rank": (hangs.missing_rank, "[waits]"),
+    "wrong_tag": (hangs.wrong_tag, "[waits]"),
+    "cycle": (hangs.cycle, "[waits]"),
+    "blocked_worker": (hangs.blocked_worker, "[waits]"),
     "size": (footprint.size, "[waits]"),
     "memory": (footprint.memory, "[waits]"),
     "libraries": (footprint.libraries, "[waits]"),

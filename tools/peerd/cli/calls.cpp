@@ -2,6 +2,7 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/observe/job_sources.hpp>
+#include <peerd/observe/local_jobs.hpp>
 
 #include <covey/call/chrome_trace.hpp>
 #include <covey/covey.hpp>
@@ -46,8 +47,27 @@ nlohmann::json json_of(const call_counts& counts) {
             {"longest_ns", counts.latency.longest().count()}};
 }
 
-int run_calls(const mesh_options& options) {
-    observer looking(options, "peerd-calls");
+struct calls_options {
+    mesh_options mesh;
+    int pid = 0;
+};
+
+/// Returns the mesh of this user's local job, unless there is none or an address was given.
+mesh_options choose_mesh(const calls_options& options, bool has_address) {
+    if (has_address && options.pid == 0) return options.mesh;
+    const std::vector<local_job> jobs = select_local_jobs(options.pid);
+    if (jobs.empty()) return options.mesh;
+    if (jobs.size() > 1) {
+        std::string pids;
+        for (const local_job& job : jobs) pids += " " + std::to_string(job.pid);
+        std::fprintf(stderr, "peerd: showing the job of process %d; --pid chooses one of%s\n", jobs.back().pid, pids.c_str());
+    }
+    return jobs.back().mesh;
+}
+
+int run_calls(const calls_options& chosen, bool has_address) {
+    const mesh_options& options = chosen.mesh;
+    observer looking(choose_mesh(chosen, has_address), "peerd-calls");
     const covey::peer_id id = looking.view().members.front().id();
     covey::peer& self = looking.self();
     looking.wait_for(id);
@@ -141,8 +161,13 @@ int run_trace(const view_options& options) {
 }  // namespace
 
 void add_calls(command_line& line) {
-    auto [command, mesh] = line.add<mesh_options>("calls", "Show a member's call counts, latencies and errors by function", run_calls);
-    add_mesh_options(command, mesh, "an object");
+    const auto run = [&line](const calls_options& chosen) {
+        return run_calls(chosen, line.app.get_subcommand("calls")->count("--address") != 0);
+    };
+    auto [command, options] = line.add<calls_options>("calls", "Show a member's call counts, latencies and errors by function", run);
+    command.footer("Without --address or COVEY_ADDRESS it shows the job that you have started on this machine with `peerd run`, if any.");
+    command.add_option("--pid", options.pid, "The job of this `peerd run` process")->check(CLI::PositiveNumber)->type_name("PID");
+    add_mesh_options(command, options.mesh, "an object");
 
     auto [why, view] = line.add<view_options>("why", "List the waiting calls of all members and jobs, and what they wait for", run_why);
     add_view_options(why, view);

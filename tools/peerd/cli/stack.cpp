@@ -1,4 +1,4 @@
-// `peerd stack`: what every worker is running, and for how long.
+// `peerd stack`: what every worker is running, for how long, and what it waits for.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
@@ -8,7 +8,6 @@
 
 #include <algorithm>
 #include <cstdio>
-#include <stdexcept>
 
 namespace peerd {
 
@@ -39,13 +38,27 @@ void add_running_calls(result_table& all, const covey::member& member, const std
     all.objects.push_back({{"member", member.name()}, {"id", to_string(member.id())}, {"calls", std::move(listed)}});
 }
 
+/// Adds to the member that `add_running_calls` has added last.
+void add_waits(result_table& all, const covey::member& member, const std::vector<covey::waiting_calls>& waits) {
+    constexpr std::size_t max_rows = 10;
+    const std::string name = printable(member.name());
+    nlohmann::json listed = nlohmann::json::array();
+    for (const covey::waiting_calls& each : waits) {
+        if (each.function.starts_with("peerd::")) continue;
+        listed.push_back({{"function", each.function}, {"calls", each.count}, {"longest_ns", each.longest_ns}, {"why", each.text}});
+        if (listed.size() > max_rows) continue;
+        const std::string count = each.count > 1 ? " (" + std::to_string(each.count) + " calls)" : "";
+        all.rows.push_back({name, "waiting", each.longest_ns != 0 ? time_text(covey::duration(each.longest_ns)) : "-", "-",
+                            printable(each.function + count + ": " + each.text)});
+    }
+    if (listed.size() > max_rows)
+        all.rows.push_back({name, "waiting", "-", "-", std::to_string(listed.size() - max_rows) + " more; see --json"});
+    all.objects.back()["waits"] = std::move(listed);
+}
+
 int run_stack(const stack_options& options, bool has_address) {
     std::vector<local_job> jobs;
-    if (!has_address || options.pid != 0) jobs = find_local_jobs();
-    if (options.pid != 0) {
-        std::erase_if(jobs, [&options](const local_job& job) { return job.pid != options.pid; });
-        if (jobs.empty()) throw std::runtime_error("process " + std::to_string(options.pid) + " is not a `peerd run` of this user");
-    }
+    if (!has_address || options.pid != 0) jobs = select_local_jobs(options.pid);
     result_table all({"MEMBER", "STATE", "TIME", "CALLER", "FUNCTION"});
     int code = worked;
     const auto report = [&code](const std::string& who, const covey::error& failure) {
@@ -62,6 +75,7 @@ int run_stack(const stack_options& options, bool has_address) {
             try {
                 client.wait_for(each.id());
                 add_running_calls(all, each, client.self().run(client.self().running_at(each.id())), view);
+                add_waits(all, each, client.self().run(client.self().why_at(each.id())));
             } catch (const covey::error& e) {
                 report(each.name(), e);
             }

@@ -9,6 +9,7 @@
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
+#include <stdexcept>
 
 #include <sys/socket.h>
 
@@ -55,6 +56,14 @@ std::vector<local_job> find_local_jobs() {
         }
     }
     std::sort(jobs.begin(), jobs.end(), [](const local_job& a, const local_job& b) { return a.pid < b.pid; });
+    return jobs;
+}
+
+std::vector<local_job> select_local_jobs(int pid) {
+    std::vector<local_job> jobs = find_local_jobs();
+    if (pid == 0) return jobs;
+    std::erase_if(jobs, [pid](const local_job& job) { return job.pid != pid; });
+    if (jobs.empty()) throw std::runtime_error("process " + std::to_string(pid) + " is not a `peerd run` of this user");
     return jobs;
 }
 

@@ -18,6 +18,8 @@ struct local_job {
 
 /// Returns the listed jobs by pid, and removes the files of launchers that were killed.
 std::vector<local_job> find_local_jobs();
+/// The same, but only the job of this `peerd run`, unless `pid` is 0. Throws std::runtime_error if that is none.
+std::vector<local_job> select_local_jobs(int pid);
 /// Returns nothing if the launcher does not answer within a second.
 std::optional<job_report> ask_launcher(const local_job& job);
 
