@@ -3,6 +3,7 @@
 
 #include <covey/call/trace.hpp>
 #include <covey/core/detail/spin_lock.hpp>
+#include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/detail/race.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/stream.hpp>
@@ -56,7 +57,8 @@ private:
     const bool m_may_reenter;
     bool m_is_attached = false;  // the step runs under the reader's own stop token
     bool m_is_supervised = false;
-    wait_source m_stop{stop_token(), nullptr};
+    wait_source m_keeping{stop_token(), nullptr};  // holds the reader's call_keeper
+    awaited_source m_stop{m_keeping.get_token()};
     task_context m_context;
     trace_context m_trace;
     std::unique_ptr<saved_turn> m_turn;

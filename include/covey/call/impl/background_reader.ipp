@@ -24,7 +24,7 @@ COVEY_INLINE void background_reader::start(const task_context& reader) {
     }
     if (!m_is_attached) m_context.stop = m_stop.get_token();
     m_context.deadline = never;  // the stream may outlive this reader
-    m_stop.keeper = keeper_of(reader.stop);
+    m_keeping.keeper = keeper_of(reader.stop);
     if (reader.trace != nullptr) m_context.trace = &(m_trace = *reader.trace);
     m_step.emplace(step());
     m_idle.reset();
@@ -38,7 +38,7 @@ COVEY_INLINE void background_reader::start(const task_context& reader) {
 
 COVEY_INLINE void background_reader::on_step_end(work_item* item) {
     auto& self = *static_cast<background_reader*>(item);
-    self.m_stop.keeper = nullptr;
+    self.m_keeping.keeper = nullptr;
     self.m_lock.lock();
     const std::shared_ptr<background_reader> alive = std::move(self.m_running);
     const bool is_closed = self.m_is_closed;
@@ -79,6 +79,7 @@ COVEY_INLINE task<bool> background_reader::wait() {
         co_return true;
     }
     try {
+        const awaited_source::awaiting awaiting(m_stop, reader);
         co_await m_idle.wait();
         co_return true;
     } catch (const stopped&) {}
