@@ -43,17 +43,20 @@ using history = std::vector<std::vector<operation>>;
 struct model {
     int instance = 0;  ///< 0: none
     int count = 0;
+    std::array<int, 6> handles{};  ///< the instance that each client's handle refers to
 
     /// Returns false if the operation cannot have this result now.
-    bool apply(const operation& op) {
+    bool apply(const operation& op, std::size_t client) {
         const bool exists = instance != 0;
+        const bool reaches = exists && handles.at(client) == instance;
         if (op.what == action::stop) {
-            *this = {};
+            if (reaches) instance = count = 0;
             return true;
         }
         if (op.what == action::find) return op.succeeded == exists;
-        if (op.what == action::call) return op.succeeded ? op.instance == instance && op.count == ++count : !exists;
+        if (op.what == action::call) return op.succeeded ? reaches && op.instance == instance && op.count == ++count : !reaches;
         if (op.succeeded) instance = op.start;
+        if (op.succeeded || op.what == action::get_or_spawn) handles.at(client) = instance;
         return op.succeeded != exists;
     }
     auto operator<=>(const model&) const = default;
@@ -76,7 +79,7 @@ bool is_linearizable(const history& clients) {
             if (std::ranges::any_of(active, [&](std::size_t k) { return clients[k][at.first[k]].end < op.start; })) continue;
             position next = at;
             ++next.first[i];
-            if (next.second.apply(op) && visited.insert(next).second) pending.push_back(std::move(next));
+            if (next.second.apply(op, i) && visited.insert(next).second) pending.push_back(std::move(next));
         }
     }
     return false;
@@ -183,10 +186,12 @@ TEST_CASE("operations on a name are linearizable in a stable mesh", "[sim][actor
 
 TEST_CASE("the history check rejects duplicate actors and stale answers", "[sim][actor][names]") {
     const operation spawn{action::spawn, 1, 4};
-    CHECK(is_linearizable({{spawn}, {{action::find, 2, 3, false}, {action::call, 5, 6, true, 1, 1}}}));
+    const operation get{action::get_or_spawn, 5, 6, false};
+    CHECK(is_linearizable({{spawn}, {{action::find, 2, 3, false}, get, {action::call, 7, 8, true, 1, 1}}}));
     CHECK_FALSE(is_linearizable({{spawn}, {{action::get_or_spawn, 2, 3}}}));
     CHECK_FALSE(is_linearizable({{spawn}, {{action::find, 5, 6, false}}}));
-    CHECK_FALSE(is_linearizable({{spawn}, {{action::call, 5, 6, true, 1, 2}}}));
+    CHECK_FALSE(is_linearizable({{spawn}, {get, {action::call, 7, 8, true, 1, 2}}}));
+    CHECK_FALSE(is_linearizable({{spawn, {action::stop, 7, 8}, {action::spawn, 9, 10}}, {get, {action::call, 11, 12, true, 9, 1}}}));
     CHECK_FALSE(is_linearizable({{spawn, {action::stop, 5, 6}}, {{action::find, 7, 8}}}));
 }
 

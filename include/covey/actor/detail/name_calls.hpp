@@ -9,11 +9,14 @@
 #include <covey/task/task.hpp>
 
 #include <cstdint>
+#include <memory>
 #include <string>
 #include <utility>
 #include <vector>
 
 namespace covey::detail {
+
+class named_actor;
 
 // Of a keeper.
 
@@ -35,6 +38,9 @@ task<void> take_over_name(context& ctx, name_record last, std::uint64_t term);
 task<bool> end_held(std::string name, std::uint64_t id);
 /// Gives those that are not there.
 task<std::vector<std::string>> need_names(std::vector<std::string> all);
+
+/// Applies named_actor::wait_for_replicas to each that is still here.
+task<void> wait_for_replicas_of(std::vector<std::shared_ptr<named_actor>> actors);
 
 // Of a caller.
 

@@ -85,7 +85,7 @@ public:
     void set_keepers(call_service& calls, std::span<const located_peer> all, std::uint64_t host, std::size_t missed, bool may_run);
     /// Returns true if its keepers are on fewer other hosts than it has replicas.
     bool lacks_hosts() const;
-    /// Waits until enough of its current keepers have the record. Throws errc::actor_lost.
+    /// Waits until enough of its current keepers have the record, or all of them after `hand_over`. Throws errc::actor_lost.
     task<void> wait_for_replicas();
     /// Returns the peer to whose independently created instance it has lost the name, if it has.
     peer_id rival() const;
@@ -173,6 +173,7 @@ private:
     bool m_may_run = true;
     bool m_is_over = false;
     bool m_is_stopped = false;
+    bool m_is_handing_over = false;  // it is over, but still needs keepers
 };
 
 }  // namespace covey::detail

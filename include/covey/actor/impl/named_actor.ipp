@@ -137,7 +137,9 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
             {
                 const std::lock_guard lock(self->m_mutex);
                 const auto at = self->m_keepers.find(keeper);
-                if (said.is == name_answer::state::held && said.held == news->held) {
+                // After a handoff, a keeper that knows the successor needs nothing more.
+                const bool is_superseded = self->m_is_handing_over && said.is != name_answer::state::wanted;
+                if (is_superseded || (said.is == name_answer::state::held && said.held == news->held)) {
                     if (at != self->m_keepers.end()) at->second.version = std::max(at->second.version, news->version);
                 } else {
                     self->read(said, news->held);
@@ -185,10 +187,10 @@ COVEY_INLINE void named_actor::set_keepers(call_service& calls, std::span<const 
     const std::vector<peer_id> all = ids_of(located);
     {
         const std::lock_guard lock(m_mutex);
-        if (m_is_over) return;
+        if (m_is_over && !m_is_handing_over) return;
         m_missed = m_record->plan.on_split == split_policy::keep_running ? 0 : missed;
         m_may_run = may_run;
-        if (!may_run && m_record->plan.on_split == split_policy::end) {
+        if (!may_run && !m_is_over && m_record->plan.on_split == split_policy::end) {
             // For when more is seen.
             change([](name_record& r) {
                 r.vacant = name_record::vacancy::left;
@@ -221,8 +223,9 @@ COVEY_INLINE bool named_actor::lacks_hosts() const {
 }
 
 COVEY_INLINE task<void> named_actor::wait_for_replicas() {
-    const std::shared_ptr<const name_record> now = record();
-    return spread(now->version, std::max<std::size_t>(now->plan.replicas, 1));
+    const std::lock_guard lock(m_mutex);
+    if (m_is_handing_over) return spread(m_record->version, keepers_most, true);
+    return spread(m_record->version, std::max<std::size_t>(m_record->plan.replicas, 1));
 }
 
 COVEY_INLINE peer_id named_actor::rival() const {
@@ -269,7 +272,7 @@ COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t w
             tell_keepers(calls);
             const auto has_it = [version](const auto& each) { return each.second.version >= version; };
             const auto n = static_cast<std::size_t>(std::count_if(m_keepers.begin(), m_keepers.end(), has_it));
-            const bool has_hosts = hosts_with(version) >= std::min(wanted, hosts_with(0));
+            const bool has_hosts = is_last || hosts_with(version) >= std::min(wanted, hosts_with(0));
             if (n >= std::min(wanted, m_keepers.size() + m_missed) && has_hosts && (m_may_run || m_is_over)) co_return;
             change = next_change();
         }

@@ -3,6 +3,7 @@
 
 #include <covey/actor/detail/name_calls.hpp>
 #include <covey/actor/detail/named_actor.hpp>
+#include <covey/actor/detail/names.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -342,7 +343,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
     encoded_value saved;
     const auto leave = [&] {
         const std::lock_guard lock(m_mutex);
-        m_is_over = true;
+        m_is_over = m_is_handing_over = true;
         return change([&](name_record& r) {
             r.vacant = name_record::vacancy::left;
             r.why = "its peer has left";
@@ -363,13 +364,16 @@ COVEY_INLINE task<void> named_actor::hand_over() {
     give_resources_back();
     has_changed();
     co_await give_lease_back();
-    try {
-        co_await timeout(spread(version, keepers_most, true), std::chrono::seconds(2));  // this peer's copy is about to go
-        co_return;
-    } catch (const error& e) {
-        if (e.code() != errc::timed_out) throw;
+    call_service& calls = calls_of(co_await get_context());
+    for (;;) {
+        try {
+            co_await timeout(spread(version, 1, true), std::chrono::milliseconds(500));
+            co_return;
+        } catch (const error& e) {
+            if (e.code() != errc::timed_out) throw;
+        }
+        names::of(calls)->update_keepers(calls, *this);  // they may be dead, and the maintenance no longer sees this actor
     }
-    co_await spread(version, 1, true);
 }
 
 COVEY_INLINE void named_actor::store_state(name_record& to, const encoded_value& instance) const {

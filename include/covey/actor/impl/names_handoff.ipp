@@ -45,6 +45,16 @@ COVEY_INLINE void names::note_leaving(call_service& calls, peer_id who) {
     see_members(calls);
 }
 
+COVEY_INLINE task<void> wait_for_replicas_of(std::vector<std::shared_ptr<named_actor>> actors) {
+    for (const std::shared_ptr<named_actor>& each : actors) {
+        try {
+            co_await each->wait_for_replicas();
+        } catch (const error& e) {
+            if (e.code() != errc::actor_lost) throw;
+        }
+    }
+}
+
 /// Runs at a holder. Returns when its actors no longer depend on the caller's copies.
 inline task<void> replace_name_keeper(peer_id leaving) {
     call_service& calls = calls_of(co_await get_context());
@@ -52,13 +62,7 @@ inline task<void> replace_name_keeper(peer_id leaving) {
     all->note_leaving(calls, leaving);
     const std::vector<std::shared_ptr<named_actor>> hosted = all->all_here();
     for (const std::shared_ptr<named_actor>& each : hosted) all->update_keepers(calls, *each);
-    for (const std::shared_ptr<named_actor>& each : hosted) {
-        try {
-            co_await each->wait_for_replicas();
-        } catch (const error& e) {
-            if (e.code() != errc::actor_lost) throw;
-        }
-    }
+    co_await wait_for_replicas_of(hosted);
 }
 
 COVEY_INLINE task<void> names::hand_over_records(std::shared_ptr<names> self) {

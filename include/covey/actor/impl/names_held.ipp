@@ -11,6 +11,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/task/timeout.hpp>
 #include <covey/task/when_all.hpp>
 
 #include <algorithm>
@@ -363,21 +364,26 @@ inline task<void> hand_over_one(std::shared_ptr<names> all, std::shared_ptr<name
     }
 }
 
-COVEY_INLINE task<void> names::hand_over(std::shared_ptr<names> self) {
+inline task<void> hand_over_all(std::shared_ptr<names> self, std::vector<std::shared_ptr<named_actor>> all) {
     constexpr std::size_t at_once = 16;
-    call_service& calls = calls_of(co_await get_context());
-    self->note_leaving(calls, self->m_here);
-    std::vector<std::shared_ptr<named_actor>> all;
-    {
-        const std::lock_guard lock(self->m_mutex);
-        for (const auto& [name, each] : self->m_hosted) all.push_back(each.actor);
-    }
     for (std::size_t i = 0; i < all.size(); i += at_once) {
         std::vector<task<void>> some;
         for (std::size_t k = i; k < std::min(i + at_once, all.size()); ++k) some.push_back(hand_over_one(self, all[k]));
         co_await when_all(std::move(some));
     }
-    co_await hand_over_records(self);
+    // One keeper has each final state by now. The others get a moment too, because this peer's copy is about to go.
+    try {
+        co_await timeout(wait_for_replicas_of(std::move(all)), std::chrono::seconds(2));
+    } catch (const error& e) {
+        if (e.code() != errc::timed_out) throw;
+    }
+}
+
+COVEY_INLINE task<void> names::hand_over(std::shared_ptr<names> self) {
+    call_service& calls = calls_of(co_await get_context());
+    self->note_leaving(calls, self->m_here);
+    const std::vector<std::shared_ptr<named_actor>> all = self->all_here();
+    co_await when_all(hand_over_all(self, all), hand_over_records(self));
     // The objects may have been handed off before other peers referred to those in the final states.
     const bool has_objects = std::any_of(all.begin(), all.end(), [](const auto& each) { return !each->record()->objects.empty(); });
     if (has_objects) co_await objects::of(calls)->on_drain();
