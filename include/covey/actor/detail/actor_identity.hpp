@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
+#include <covey/core/id.hpp>
 
 #include <algorithm>
 #include <cstddef>
@@ -13,20 +14,21 @@ namespace covey::detail {
 /// Stays the same across restarts. A handle stores the `id` of its actor, or 0 if it stands for whichever actor has the name.
 struct actor_identity {
     static constexpr std::size_t max_aliases = 64;
-    static constexpr int job_shift = 40;
+    static constexpr int creator_shift = 36;
 
     std::uint64_t id = 0;
     /// Instances that were created independently, as in a partition, and ended when they met this one. Their handles lead here.
     std::vector<std::uint64_t> aliases{};
 
-    /// The high bits identify the mesh by its lineage.
-    static actor_identity make(std::uint64_t lineage, std::uint64_t random) {
-        return {(mix64(lineage) << job_shift) | (random >> (64 - job_shift)) | 1};
+    /// The high bits of the id are a hash of the peer that creates the actor.
+    static actor_identity make(peer_id creator, std::uint64_t random) {
+        return {(mix64(creator.value) << creator_shift) | (random >> (64 - creator_shift)) | 1};
     }
+    static bool is_created_by(std::uint64_t id, peer_id peer) noexcept { return (id ^ make(peer, 0).id) >> creator_shift == 0; }
 
-    /// Returns true if a handle with this id refers to the actor. One that an earlier job has stored refers to the name.
+    /// Returns true if a handle with this id refers to the actor.
     bool answers_to(std::uint64_t handle) const noexcept {
-        if (handle == 0 || id == 0 || handle == id || handle >> job_shift != id >> job_shift) return true;
+        if (handle == 0 || id == 0 || handle == id) return true;
         return std::find(aliases.begin(), aliases.end(), handle) != aliases.end();
     }
 

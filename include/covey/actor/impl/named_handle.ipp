@@ -7,6 +7,8 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/mesh/view.hpp>
+#include <covey/object/detail/objects.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/util/hex.hpp>
@@ -269,7 +271,14 @@ COVEY_INLINE std::shared_ptr<named_handle> read_named(const std::string& text) {
     const std::size_t end = text.rfind(handle_id_separator);
     const std::string_view digits = end != std::string::npos ? std::string_view(text).substr(end + handle_id_separator.size()) : "";
     const std::optional<std::uint64_t> id = digits.size() == 16 ? util::from_hex(digits) : std::nullopt;
-    return names::of(*calls)->handle_of(id ? text.substr(0, end) : text, {}, id.value_or(0));
+    if (!id) return names::of(*calls)->handle_of(text);
+    // Bytes that are neither a message nor an object may be a checkpoint of an earlier job, whose handle stands for the name.
+    bool is_of_this_job = call_service::sender() || is_reading_handles();
+    if (!is_of_this_job) {
+        const std::shared_ptr<const mesh::view> view = calls->members();
+        is_of_this_job = std::ranges::any_of(view->members, [&id](const member& m) { return actor_identity::is_created_by(*id, m.id()); });
+    }
+    return names::of(*calls)->handle_of(text.substr(0, end), {}, is_of_this_job ? *id : 0);
 }
 
 COVEY_INLINE const std::string& name_of(const named_handle& to) noexcept { return to.name(); }

@@ -79,7 +79,7 @@ COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string nam
     about.name = name;
     about.version = 1;
     about.identity.id = plan.id;
-    if (plan.has_given_name && plan.id == 0) about.identity = actor_identity::make(calls.members()->lineage, calls.env().random());
+    if (plan.has_given_name && plan.id == 0) about.identity = actor_identity::make(calls.self(), calls.env().random());
     about.plan = std::move(plan);
     co_await begin(self, std::move(about), true, std::move(resources));
 }

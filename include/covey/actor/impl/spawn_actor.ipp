@@ -3,11 +3,9 @@
 #include <covey/actor/detail/names.hpp>
 #include <covey/actor/lease.hpp>
 #include <covey/actor/spawn_actor.hpp>
-#include <covey/call/detail/pending_join.hpp>
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/keep_until_ended.hpp>
 #include <covey/core/detail/concat.hpp>
-#include <covey/mesh/view.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_any.hpp>
 
@@ -96,8 +94,7 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
     call_service& calls = calls_of(co_await get_context());
     const std::shared_ptr<names> all = names::of(calls);
     if (name.empty()) name = concat({"~", to_string(calls.self()), "/", calls.env().random()});
-    co_await pending_join::wait();
-    if (plan.has_given_name) plan.id = actor_identity::make(calls.members()->lineage, calls.env().random()).id;
+    if (plan.has_given_name) plan.id = actor_identity::make(calls.self(), calls.env().random()).id;
     call_options where;
     std::optional<held_place> place;
     if (plan.request.empty()) {

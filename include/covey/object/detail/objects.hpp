@@ -161,6 +161,9 @@ private:
     maintenance_timer& m_maintenance;  // valid while m_calls is set
 };
 
+/// Returns true while this thread has a `reading_handles`.
+bool is_reading_handles() noexcept;
+
 }  // namespace covey::detail
 
 #ifndef COVEY_COMPILED
