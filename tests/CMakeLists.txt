@@ -137,6 +137,8 @@ foreach(room IN LISTS covey_rooms)
   endforeach()
 endforeach()
 add_dependencies(test_hosts cluster_agent)
+add_test(NAME cluster.lost_host COMMAND cluster_lost_host)
+set_tests_properties(cluster.lost_host PROPERTIES LABELS "cluster;test_cluster" TIMEOUT 300 PROCESSORS 4)
 if(TARGET peerd-run)
   # The suite `crowd` runs the same with 200 peers.
   add_dependencies(cluster_crowd peerd-run)
