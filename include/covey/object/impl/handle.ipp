@@ -37,7 +37,7 @@ COVEY_INLINE reading_handles::reading_handles(std::shared_ptr<const void> within
     : m_outer(std::exchange(reads_handles, this)), m_within(std::move(within)) {}
 COVEY_INLINE reading_handles::~reading_handles() { reads_handles = m_outer; }
 
-COVEY_INLINE bool is_reading_handles() noexcept { return reads_handles != nullptr; }
+COVEY_INLINE bool is_reading_handles() noexcept { return reads_handles != nullptr || copied_handles::current != nullptr; }
 
 COVEY_INLINE written_handle write_handle(const std::shared_ptr<object_state>& object) {
     if (object == nullptr || is_measuring) return {};
