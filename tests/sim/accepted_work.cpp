@@ -2,7 +2,7 @@
 #include <covey/actor/names.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/tell.hpp>
-#include <covey/task/when_all.hpp>
+#include <covey/task/timeout.hpp>
 #include <covey/wire/codec.hpp>
 
 #include "driven_mesh.hpp"
@@ -123,6 +123,41 @@ TEST_CASE("a one-way call outlives its sender, and stops with its own peer", "[s
     mesh.peers[1]->close();
     mesh.sim.run_for(1s);
     CHECK(cancelled == 1);
+}
+
+TEST_CASE("a leaving peer finishes the one-way calls that it has received", "[sim][call]") {
+    const std::size_t sender = GENERATE(1U, 2U);
+    finished = cancelled = 0;
+    driven_mesh mesh(1, 3);
+    for (int i = 0; i < 10; ++i) mesh.run(sender, tell(on(mesh.id(1)), fn<sleep_and_count>, 5));
+    mesh.sim.run_for(10ms);
+    const time_point begin = mesh.sim.now();
+    end_peer(mesh, 1, exit_kind::graceful);
+    CHECK(finished == 10);
+    CHECK(mesh.sim.now() - begin < 10s);
+}
+
+struct slow_start {
+    int value = 0;
+    task<void> on_start() { co_await busy_host->compute(600ms); }
+    int add(int n) { return value += n; }
+};
+
+TEST_CASE("a cancelled creation does not end an actor that another caller has found", "[sim][actor][names]") {
+    const std::uint32_t replicas = GENERATE(0U, 1U);
+    const std::size_t caller = GENERATE(0U, 1U, 2U);
+    for (duration pause = 0ms; pause <= 520ms; pause += pause < 495ms ? 99ms : 1ms) {
+        CAPTURE(replicas, caller, pause.count());
+        driven_mesh mesh(1, 3);
+        busy_host = &mesh.sim.at(1);
+        const actor_options options{.target = mesh.id(1), .name = "slow", .replicas = replicas};
+        CHECK(mesh.run(0, error_of(timeout(get_or_spawn<slow_start>(options), 100ms))) == errc::timed_out);
+        mesh.sim.run_for(pause);
+        const actor<slow_start> a = mesh.run(caller, get_or_spawn<slow_start>(options));
+        CHECK(mesh.run(caller, a.call<&slow_start::add>(1)) == 1);
+        mesh.sim.run_for(5s);
+        CHECK(mesh.run(caller, a.call<&slow_start::add>(1)) == 2);
+    }
 }
 
 TEST_CASE("the handle of a stopped actor does not reach its successor", "[sim][actor][names]") {

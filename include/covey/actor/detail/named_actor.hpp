@@ -13,6 +13,7 @@
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -87,6 +88,11 @@ public:
     bool lacks_hosts() const;
     /// Waits until enough of its current keepers have the record, or all of them after `hand_over`. Throws errc::actor_lost.
     task<void> wait_for_replicas();
+    /// Exclude each other: somebody is about to get a handle from `find`, or the creator has stopped waiting and wants the actor ended.
+    /// Each returns false if the other came first. @{
+    bool mark_found() noexcept { return settle(interest::found); }
+    bool mark_abandoned() noexcept { return settle(interest::abandoned); }
+    /// @}
     /// Returns the peer to whose independently created instance it has lost the name, if it has.
     peer_id rival() const;
     /// Makes the handles of an instance that has lost the name lead here.
@@ -97,6 +103,12 @@ public:
     void has_lasted();
 
 private:
+    enum class interest : std::uint8_t { open, found, abandoned };
+    bool settle(interest wanted) noexcept {
+        interest before = interest::open;
+        return m_interest.compare_exchange_strong(before, wanted) || before == wanted;
+    }
+
     /// What one of the keepers has.
     struct copy {
         std::uint64_t version = 0;
@@ -169,6 +181,7 @@ private:
     std::uint64_t m_host = 0;
     std::uint64_t m_keepers_view = 0;  // the view in which a call last looked for more keepers
     peer_id m_rival;
+    std::atomic<interest> m_interest{interest::open};
     std::size_t m_missed = 0;
     bool m_may_run = true;
     bool m_is_over = false;

@@ -90,7 +90,7 @@ COVEY_INLINE task<name_news> next_news(std::shared_ptr<named_handle> a, std::uin
         // An instance that has just lost the name to another needs a moment to redirect its handles.
         const bool is_replaced = !said.identity.answers_to(a->id());
         replaced_since = is_replaced ? std::min(replaced_since, calls.env().now()) : never;
-        if (is_replaced && after(replaced_since, std::chrono::seconds(3)) <= calls.env().now()) {
+        if (is_replaced && (!a->home()->may_be_merging() || after(replaced_since, std::chrono::seconds(3)) <= calls.env().now())) {
             news.has_ended = true;
             news.end = {actor_end::reason::stopped, "another actor has its name now"};
             co_return news;

@@ -11,14 +11,31 @@
 
 namespace covey::detail {
 
+/// Runs at the holder. Returns false if the actor is being ended because its creation was cancelled.
+inline task<bool> mark_actor_found(std::string name, std::uint64_t id) {
+    const std::shared_ptr<named_actor> here = names::of(calls_of(co_await get_context()))->find_here(name);
+    co_return here == nullptr || !here->record()->identity.answers_to(id) || here->mark_found();
+}
+
+inline task<bool> confirm_found(std::string name, name_answer said) {
+    const call_options soon = on(said.held.holder, {.deadline = std::chrono::seconds(1)});
+    try {
+        co_return co_await remote(soon, control_fn<mark_actor_found>(), name, said.identity.id);
+    } catch (const error&) {
+        co_return true;  // the handle follows the actor if it restarts
+    }
+}
+
 COVEY_INLINE task<std::shared_ptr<named_handle>> find_named(std::string name) {
     call_service& calls = calls_of(co_await get_context());
     const std::shared_ptr<names> all = names::of(calls);
     const time_point limit = after(calls.env().now(), named_handle::patience);
     for (int attempt = 1;; ++attempt) {
         const name_answer said = co_await names::locate(all, name);
-        if (said.is == name_answer::state::held)
-            co_return all->handle_of(name, said.held.holder, actor_maker::is_virtual(name) ? 0 : said.identity.id);
+        if (said.is == name_answer::state::held) {
+            const bool stays = co_await confirm_found(name, said);
+            if (stays) co_return all->handle_of(name, said.held.holder, actor_maker::is_virtual(name) ? 0 : said.identity.id);
+        }
         const bool is_none = said.has_ended() || (said.is == name_answer::state::unknown && said.is_settled);
         if (is_none || calls.env().now() >= limit) co_return nullptr;
         co_await schedule_after(retry_pause(std::min(attempt, 4), calls.env().random()));

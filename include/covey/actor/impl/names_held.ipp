@@ -302,7 +302,10 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             co_await begin(self, std::move(last), false, std::move(resources));
         }
     } catch (const std::exception& e) {
-        calls.env().log(log_level::warning, concat({"the actor \"", name, "\" could not restart here: ", e.what()}));
+        const auto* const refused = dynamic_cast<const refusal*>(&e);
+        const bool has_lost_race = refused != nullptr && refused->code() == errc::actor_lost;  // another keeper has restarted it
+        calls.env().log(has_lost_race ? log_level::info : log_level::warning,
+                        concat({"the actor \"", name, "\" could not restart here: ", e.what()}));
     } catch (...) {
         // This peer closes, or it threw no std::exception, which its record says.
     }

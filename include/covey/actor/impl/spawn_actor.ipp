@@ -1,5 +1,7 @@
 #pragma once
 
+#include <covey/actor/detail/name_calls.hpp>
+#include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
 #include <covey/actor/lease.hpp>
 #include <covey/actor/spawn_actor.hpp>
@@ -58,18 +60,29 @@ inline task<void> throw_when_taken(std::shared_ptr<names> all, std::string name)
     }
 }
 
+/// Runs at the holder. Ends the actor unless another caller has found it.
+inline task<void> end_abandoned_actor(std::string name, std::uint64_t id) {
+    const std::shared_ptr<named_actor> here = names::of(calls_of(co_await get_context()))->find_here(name);
+    if (here != nullptr && here->record()->identity.answers_to(id) && here->mark_abandoned()) co_await end_held(name, id);
+}
+
 /// Ends an actor whose creation succeeded after its creator had stopped waiting. It would keep its name and resources without a handle.
 struct named_creation : call_keeper {
-    named_creation(call_service& service, std::string of, std::uint64_t actor) noexcept
-        : call_keeper(nullptr), calls(service), name(std::move(of)), id(actor) {}
+    named_creation(call_service& service, peer_id at, std::string of, std::uint64_t actor) noexcept
+        : call_keeper(nullptr), calls(service), holder(at), name(std::move(of)), id(actor) {}
     named_creation(const named_creation&) = delete;
     named_creation& operator=(const named_creation&) = delete;
     ~named_creation() {
         if (!has_late_result || calls.is_closed()) return;
-        static_cast<void>(caught([this] { calls.services().spawn_control(names::end(names::of(calls), std::move(name), id)); }));
+        static_cast<void>(caught([this] { calls.services().spawn_control(end(holder, std::move(name), id)); }));
+    }
+
+    static task<void> end(peer_id at, std::string of, std::uint64_t actor) {
+        co_await remote(on(at, {.retries = 3}), fn<end_abandoned_actor>, of, actor);
     }
 
     call_service& calls;
+    peer_id holder;
     std::string name;
     std::uint64_t id;
 };
@@ -77,7 +90,7 @@ struct named_creation : call_keeper {
 inline task<void> create_named(call_options where, std::string name, actor_plan plan) {
     task_context context = co_await get_context();
     call_service& calls = calls_of(context);
-    const auto creation = std::make_shared<named_creation>(calls, name, plan.id);
+    const auto creation = std::make_shared<named_creation>(calls, where.target, name, plan.id);
     task<void> creating = remote(where, fn<hold_name>, name, plan);
     if (where.target == calls.self()) {
         context.deadline = never;  // at a deadline, a local call would continue unobserved

@@ -27,14 +27,15 @@ class call_scheduler;
 /// Shared by the peer's channels, so that a call that ends last may still touch it. Thread-safe.
 struct call_records {
     serving_count serving;
-    std::atomic<bool> refuses{false};                ///< all calls of others from now on, for this peer is about to end
-    std::atomic<bool> leaves{false};                 ///< this peer hands over what it has, and begins nothing that lasts
-    std::atomic<bool> has_actor_traffic{false};      ///< a one-way message to an actor was sent or begun since this was cleared
-    std::atomic<std::size_t> asked_for{0};           ///< of those, calls that this peer has asked for
-    std::atomic<std::uint64_t> retries{0};           ///< attempts after the first, of calls made here
-    std::atomic<std::uint64_t> detached_tells{0};    ///< one-way calls that are being served although their link has ended
-    std::atomic<std::uint64_t> unanswered_tells{0};  ///< one-way messages that this peer has accepted for named actors
-    call_scheduler* placement = nullptr;             ///< the peer's own; it lives as long as it serves anything
+    std::atomic<bool> refuses{false};            ///< all calls of others from now on, for this peer is about to end
+    std::atomic<bool> leaves{false};             ///< this peer hands over what it has, and begins nothing that lasts
+    std::atomic<bool> has_actor_traffic{false};  ///< a one-way message to an actor was sent or begun since this was cleared
+    std::atomic<std::size_t> asked_for{0};       ///< of those, calls that this peer has asked for
+    std::atomic<std::uint64_t> retries{0};       ///< attempts after the first, of calls made here
+    std::atomic<std::uint64_t> tells_received{0}, tells_finished{0};  ///< one-way calls that this peer serves, also for itself
+    std::atomic<std::uint64_t> detached_tells{0};                     ///< one-way calls that are being served although their link has ended
+    std::atomic<std::uint64_t> unanswered_tells{0};                   ///< one-way messages that this peer has accepted for named actors
+    call_scheduler* placement = nullptr;                              ///< the peer's own; it lives as long as it serves anything
     const std::shared_ptr<resource_ledger> all_resources =
         std::make_shared<resource_ledger>();  ///< who has taken some may outlive the peer
     resource_ledger& resources = *all_resources;

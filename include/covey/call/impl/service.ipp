@@ -240,9 +240,10 @@ inline detached run_detached(std::shared_ptr<call_records>, task_context, task<v
 }
 
 /// The room is given back before anybody may think that nothing runs any more.
-inline detached run_told(std::shared_ptr<call_records>, task_context, task<void> t, call_service::told_room room) {
+inline detached run_told(std::shared_ptr<call_records> records, task_context, task<void> t, call_service::told_room room) {
     co_await std::move(t);
     t = {};
+    records->tells_finished.fetch_add(1, std::memory_order_relaxed);
     room.give_back();
 }
 
@@ -270,6 +271,7 @@ COVEY_INLINE void call_service::run_told(told_room room, task<void> t, time_poin
     task_context context = m_context;
     context.deadline = deadline;
     context.job = job;
+    m_state->records->tells_received.fetch_add(1, std::memory_order_relaxed);
     context.scheduler->post(detail::run_told(m_state->records, context, std::move(t), std::move(room)).handle);
 }
 
@@ -282,13 +284,18 @@ COVEY_INLINE task<void> call_service::hand_over() {
     co_await m_services.drain();
     // Last, because the hooks run on_stop. A message to a named actor is repeated by its sender until it is answered.
     const std::atomic<std::uint64_t>& unanswered = records().unanswered_tells;
+    const std::atomic<std::uint64_t>& finished = records().tells_finished;
+    const std::uint64_t received = records().tells_received;  // later ones cannot keep this peer here
     const time_point leave_by = records().leave_by.load(std::memory_order_relaxed) - std::chrono::milliseconds(50);
     const time_point end = std::min(after(m_env.now(), hand_over_limit), leave_by);
     try {
-        while (unanswered != 0 && m_env.now() < end && !is_closed()) co_await schedule_after(std::chrono::milliseconds(5));
+        while ((unanswered != 0 || finished < received) && m_env.now() < end && !is_closed())
+            co_await schedule_after(std::chrono::milliseconds(5));
     } catch (const stopped&) {
         co_return;
     }
+    if (const std::uint64_t done = finished, count = records().tells_received - done; count != 0 && !is_closed())
+        m_env.log(log_level::warning, detail::concat({"leaving the mesh with ", count, " unfinished one-way calls, which are cancelled"}));
     if (const std::uint64_t count = unanswered; count != 0 && !is_closed()) {
         m_env.log(log_level::warning,
                   detail::concat({"leaving the mesh with ", count, " unanswered one-way messages to named actors; those ",
