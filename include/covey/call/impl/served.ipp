@@ -147,14 +147,14 @@ COVEY_INLINE served_call::served_call(call_channel& channel, const wire::frame_h
     if (context.trace != nullptr) m_parent_span = context.trace->span;
     if (m_trace) m_task.trace = &m_trace;
     if (channel.m_records->keeps(m_trace)) m_worker = static_cast<std::uint8_t>(detail::thread_number());
-    if (m_is_told) m_channel->m_records->tells_received.fetch_add(1, std::memory_order_relaxed);
+    if (m_is_told && !function.is_control) m_channel->m_records->tells_received.fetch_add(1, std::memory_order_relaxed);
     m_channel->m_records->serving.begin();
 }
 
 COVEY_INLINE served_call::~served_call() {
     if (m_held != 0) m_channel->m_held.fetch_sub(m_held, std::memory_order_relaxed);
     detail::call_records& records = *m_channel->m_records;
-    if (m_is_told) records.tells_finished.fetch_add(1, std::memory_order_relaxed);
+    if (m_is_told && !m_function.is_control) records.tells_finished.fetch_add(1, std::memory_order_relaxed);
     if (m_on_peer_stop != nullptr) [[unlikely]] {
         m_on_peer_stop.reset();  // while the peer still waits for this call
         --records.detached_tells;
