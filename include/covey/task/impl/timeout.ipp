@@ -30,7 +30,7 @@ COVEY_INLINE task<void> run_with_timeout(untyped_task inner, duration limit, boo
         failure = std::current_exception();
     }
     co_await watchdog.join();
-    if (failure) rethrow_as_timeout(failure, watchdog.has_fired() && !outer.stop.stop_requested(), limit);
+    if (failure) rethrow_as_timeout(failure, watchdog.has_fired() && !outer.stop.stop_requested(), std::max(limit, duration::zero()));
 }
 
 }  // namespace covey::detail
