@@ -48,8 +48,15 @@ def full_mailbox():
 
 def missing_rank():
     with hung("collective", 3) as job:
-        missing = rf"all_reduce|for rank 1 \({MEMBER}\) to reach collective \d"
+        missing = rf"all_reduce|for rank 1 \({MEMBER}\) to reach collective 1"
         shows(job, "why", *(f'{missing}; this is rank {rank} of the group "ranks"' for rank in (0, 2)))
+        assert "covey::detail" not in peerd("why")
+
+
+def missing_member():
+    with hung("join", 2) as job:
+        shows(job, "why", *(f'observe_hangs-{each}|1|{TIME}|join|for the ranks of the group "ranks": 2 of 3 have joined' for each in (0, 1)))
+        assert "covey::detail" not in peerd("why")
 
 
 def wrong_tag():
@@ -69,6 +76,7 @@ def cycle():
     calls = "calls account::add, which waits for"
     output = failure_of("cycle")
     assert any(f"deadlock suspected: {a} {calls} {b}, which {calls} {a}; " in output for a, b in ((near, far), (far, near))), output
+    assert "deadlock suspected: deadlock suspected" not in output, output
 
 
 def blocked_worker():

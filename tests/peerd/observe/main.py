@@ -25,6 +25,7 @@ CASES = {
     "busy_actor": (hangs.busy_actor, "[waits]"),
     "full_mailbox": (hangs.full_mailbox, "[waits]"),
     "missing_rank": (hangs.missing_rank, "[waits]"),
+    "missing_member": (hangs.missing_member, "[waits]"),
     "wrong_tag": (hangs.wrong_tag, "[waits]"),
     "cycle": (hangs.cycle, "[waits]"),
     "blocked_worker": (hangs.blocked_worker, "[waits]"),

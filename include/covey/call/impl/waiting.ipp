@@ -77,7 +77,6 @@ COVEY_INLINE std::vector<waiting_calls> call_service::waiting() const {
     const std::shared_ptr<const mesh::view> members = m_state->view();
 
     if (m_state->records->placement != nullptr) m_state->records->placement->describe_waiting(all);
-    for (detail::wait_reporter* each : m_state->records->reporters.all()) each->describe_waits(all);
 
     const std::vector<detail::resource_ledger::entry> entries = m_state->records->resources.entries();
     for (const detail::resource_ledger::entry& each : entries) {
@@ -119,6 +118,8 @@ COVEY_INLINE std::vector<waiting_calls> call_service::waiting() const {
             sum.add(*each.function, each.since, each.is_sent ? reason::answer : reason::slot, who, each.is_sent ? answer : slot);
         }
     }
+    // They come last, so that they can replace the rows of their own remote functions.
+    for (detail::wait_reporter* each : m_state->records->reporters.all()) each->describe_waits(all);
     std::sort(all.begin(), all.end(), [](const auto& a, const auto& b) { return a.longest_ns > b.longest_ns; });
     return all;
 }

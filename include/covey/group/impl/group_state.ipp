@@ -251,6 +251,7 @@ COVEY_INLINE void group_state::end_flight() noexcept {
 
 COVEY_INLINE void group_state::has_formed(call_service& service) {
     note_formed();
+    m_home->end_setup(*this);
     task_context context = service.services().control_context();
     context.stop = m_stop.get_token();
     if (ranks() > 1) service.run_detached(watch(shared_from_this(), service), context);
@@ -351,6 +352,10 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
     } failed;
     std::string trouble;
     std::uint32_t here = 0;
+    service.services().get<group_waits>();
+    call_service::waiting_note note(service, "join");
+    const std::string awaited = concat({"for the ranks of the group \"", name, "\""});
+    note.set(waiting_calls::reason::answer, awaited);
     for (int failures = 0;;) {
         const duration left = end - service.env().now();
         if (left <= duration::zero()) {
@@ -371,7 +376,12 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
         }
         if (!answer.refusal.empty()) throw error(errc::bad_argument, concat({"group \"", name, "\": ", answer.refusal}));
         here = std::max(here, answer.here);
+        if (answer.here != 0) {
+            const std::string expected = expected_ranks(me) != 0 ? concat({" of ", expected_ranks(me)}) : "";
+            note.set(waiting_calls::reason::answer, concat({awaited, ": ", answer.here, expected, " have joined"}));
+        }
         if (answer.who) {
+            note.set(waiting_calls::reason::answer, awaited + " to connect");
             const auto group = std::make_shared<group_state>(name, std::move(*answer.who), service);
             mine.add(group);
             failed.all.push_back(group);

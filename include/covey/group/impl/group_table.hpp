@@ -69,8 +69,20 @@ struct groups {
     void add(const std::shared_ptr<group_state>& group) {
         const std::lock_guard lock(mutex);
         std::erase_if(all, [](const auto& each) { return each.second.expired(); });
+        std::erase_if(setup_collectives, [this](const auto& each) { return !all.contains(each.first); });
         all[group->who().token] = group;
         std::exchange(added, std::make_shared<event>())->set();
+    }
+    /// Notes that the collectives so far were the library's own.
+    void end_setup(const group_state& group) {
+        const std::lock_guard lock(mutex);
+        setup_collectives[group.who().token] = group.collectives_called();
+    }
+    /// Returns the program's number of a collective, which counts from 1, or 0 for one that sets the group up.
+    std::uint64_t ordinal_of(const group_state& group, std::uint64_t number) {
+        const std::lock_guard lock(mutex);
+        const auto at = setup_collectives.find(group.who().token);
+        return at != setup_collectives.end() && number >= at->second ? number - at->second + 1 : 0;
     }
     /// Returns an event that the next `add` sets.
     std::shared_ptr<event> next_addition() {
@@ -95,7 +107,8 @@ struct groups {
 
     std::mutex mutex;
     std::deque<std::pair<std::uint64_t, group_state::failure>> failures;
-    std::map<std::uint64_t, std::weak_ptr<group_state>> all;  // by token
+    std::map<std::uint64_t, std::weak_ptr<group_state>> all;   // by token
+    std::map<std::uint64_t, std::uint64_t> setup_collectives;  // their number, by token
     std::shared_ptr<event> added = std::make_shared<event>();
     std::set<std::string, std::less<>> being_joined;
     std::map<std::string, forming, std::less<>> candidates;  // bounded by the calls that wait

@@ -46,6 +46,7 @@ public:
     }
 
     void describe_waits(std::vector<waiting_calls>& to) override {
+        std::erase_if(to, is_internal);
         for (const std::shared_ptr<group_state>& group : m_calls.part<groups>().list()) {
             for (const sleeper& each : group->links().box().sleeping()) {
                 const bool is_message = each.of.what == collective::message;
@@ -70,6 +71,13 @@ private:
     static constexpr duration min_wait = std::chrono::seconds(1);  // shorter waits cause no messages
     /// In a larger group each rank asks so many of its successors, which keeps the number of messages linear.
     static constexpr std::uint32_t max_asked = 64;
+
+    /// Ranks watch each other permanently, and a join has a row of its own.
+    static bool is_internal(const waiting_calls& row) {
+        const std::string function = row.function.substr(0, row.function.find('('));
+        return function == "covey::detail::group_watch" || function == "covey::detail::group_enlist" ||
+               function == "covey::detail::group_relay_enlistment";
+    }
 
     struct progress {
         time_point asked{};
@@ -103,6 +111,7 @@ private:
     }
 
     std::string describe_collective(const group_state& group, const sleeper& each) const {
+        const std::uint64_t ordinal = m_calls.part<groups>().ordinal_of(group, each.key.number);
         std::string missing;
         const std::lock_guard lock(m_mutex);
         const auto known = m_progress.find(group.who().token);
@@ -112,7 +121,7 @@ private:
                 missing += concat({missing.empty() ? "" : ", ", describe_rank(group, rank), called ? "" : ", which does not answer,"});
             }
         }
-        const std::string which = concat({"collective ", each.key.number + 1});
+        const std::string which = ordinal != 0 ? concat({"collective ", ordinal}) : "the setup of the group";
         return missing.empty() ? "for the other ranks in " + which : concat({"for ", missing, " to reach ", which});
     }
 

@@ -32,7 +32,7 @@ covey::task<void> be_rank(std::string mode) {
 covey::task<int> app(covey::peer& self) {
     const std::string mode = self.args()[1];
     if (mode == "run") co_return self.run(covey::remote([] { return 0; }));
-    if (mode == "collective" || mode == "tag") co_await covey::on_every(self.members(), covey::fn<be_rank>, mode);
+    if (mode == "collective" || mode == "tag" || mode == "join") co_await covey::on_every(self.members(), covey::fn<be_rank>, mode);
 
     const covey::actor_options here{.target = self.id()}, there{.target = self.members().back().id(), .name = "bank"};
     const auto near = co_await covey::spawn_actor<account>(here);
