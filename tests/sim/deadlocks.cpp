@@ -302,6 +302,123 @@ TEST_CASE("reentrant actors admit the call that closes a cycle", "[sim][actor][d
     CHECK(mesh.finish(first) + mesh.finish(second) == 2);
 }
 
+enum class ending : std::uint8_t { stop, terminated, remote_terminated, either_end, either_call, timed_terminated, raced_terminated, call };
+
+struct closer;
+task<void> await_end(actor<closer> other);
+
+struct closer {
+    int one() const { return 1; }
+    task<void> sleep() { co_await schedule_after(patience); }
+    task<void> wait_for(actor<closer> other, ending how) {
+        co_await schedule_after(500ms);
+        if (how == ending::stop) co_await other.stop();
+        if (how == ending::terminated) co_await other.terminated();
+        if (how == ending::remote_terminated) co_await remote(on(other.where()), fn<await_end>, other);
+        if (how == ending::either_end) co_await when_any(other.terminated(), other.terminated());
+        if (how == ending::either_call) co_await when_any(other.call<&closer::one>(), other.call<&closer::one>());
+        if (how == ending::timed_terminated) co_await timeout(other.terminated(), patience);
+        if (how == ending::raced_terminated) co_await when_any(other.terminated(), pause(patience));
+        if (how == ending::call) co_await other.call<&closer::one>();
+    }
+};
+
+/// Returns the text of the error, if there is one.
+task<std::string> failure_of(task<void> work) {
+    try {
+        co_await std::move(work);
+    } catch (const std::exception& e) {
+        co_return e.what();
+    }
+    co_return "";
+}
+
+task<void> await_end(actor<closer> other) { co_await other.terminated(); }
+
+/// Two actors, on one peer or two.
+struct closers {
+    closers(kind is, std::size_t second) : a(make(is, 0, "a")), b(make(is, second, "b")) {}
+
+    actor<closer> make(kind is, std::size_t at, const std::string& name) {
+        actor_options options{.target = mesh.id(at)};
+        if (is != kind::unnamed) options.name = name;
+        if (is == kind::replicated) options.replicas = 1;
+        return mesh.run(0, spawn_actor<closer>(options));
+    }
+    sim_test::started<std::string>& start(const actor<closer>& from, const actor<closer>& to, ending how) {
+        return mesh.start(0, failure_of(from.call<&closer::wait_for>(to, how)));
+    }
+    /// Returns the rows of all peers, one on each line.
+    std::string why() const {
+        std::string text;
+        for (const auto& each : mesh.peers) {
+            for (const waiting_calls& row : each->why()) text += row.function + "|" + row.text + "\n";
+        }
+        return text;
+    }
+
+    driven_mesh mesh{1, 2};
+    actor<closer> a, b;
+};
+
+TEST_CASE("cycles through stop, terminated and when_any are reported", "[sim][actor][deadlock]") {
+    const auto is = GENERATE(kind::unnamed, kind::named, kind::replicated);
+    const std::size_t second = GENERATE(0U, 1U);
+    const auto how = GENERATE(ending::stop, ending::terminated, ending::remote_terminated, ending::either_end, ending::either_call);
+    INFO("kind " << static_cast<int>(is) << ", peer " << second << ", way " << static_cast<int>(how));
+    closers two(is, second);
+    auto &of_a = two.start(two.a, two.b, how), &of_b = two.start(two.b, two.a, how);
+    two.mesh.sim.run_for(1200ms);
+    const std::string rows = two.why();
+    CHECK_THAT(rows, !Contains("covey::detail") && !Contains("a method"));
+    if (is != kind::unnamed) CHECK_THAT(rows, Contains("the actor \"a\"") && Contains("the actor \"b\""));
+    if (is != kind::unnamed && how == ending::terminated) CHECK_THAT(rows, Contains("wait_for|for the end of the actor \"a\" on h0"));
+    if (is != kind::unnamed && how == ending::stop) CHECK_THAT(rows, Contains("stop|for the actor \"a\", which is running"));
+
+    REQUIRE(two.mesh.sim.run_until([&] { return of_a.done() || of_b.done(); }, 10s));
+    two.mesh.sim.run_for(10s);
+    // The victim's actor goes on, and the other method ends with it at the latest.
+    const bool is_a_waiting = !of_a.done(), is_b_waiting = !of_b.done();
+    if (is_a_waiting || is_b_waiting) two.mesh.run(0, (is_a_waiting ? two.b : two.a).stop());
+    const std::string first = two.mesh.finish(of_a), last = two.mesh.finish(of_b);
+    INFO(first << last);
+    CHECK(first.empty() != last.empty());
+    CHECK(is_report(first + last));
+    CHECK_THAT(first + last, !Contains("deadlock suspected: deadlock suspected"));
+}
+
+TEST_CASE("a cycle of a call and a stop fails the call", "[sim][actor][deadlock]") {
+    closers two(GENERATE(kind::unnamed, kind::named), 1);
+    if (GENERATE(false, true)) std::swap(two.a, two.b);
+    auto &stopping = two.start(two.a, two.b, ending::stop), &calling = two.start(two.b, two.a, ending::call);
+    CHECK(is_report(two.mesh.finish(calling)));
+    CHECK(two.mesh.finish(stopping).empty());
+}
+
+TEST_CASE("a wait for an actor that can still end is no deadlock", "[sim][actor][deadlock]") {
+    const auto is = GENERATE(kind::unnamed, kind::named);
+    closers two(is, 1);
+    for (const ending how : {ending::timed_terminated, ending::raced_terminated}) {
+        auto &watching = two.start(two.a, two.b, how), &calling = two.start(two.b, two.a, ending::call);
+        CHECK(!is_report(two.mesh.finish(watching)));
+        CHECK(two.mesh.finish(calling).empty());
+    }
+    two.mesh.run(0, two.b.tell<&closer::sleep>());
+    auto& watching = two.start(two.a, two.b, ending::terminated);
+    two.mesh.sim.run_for(GENERATE(3s, 20s));
+    if (is == kind::unnamed && GENERATE(false, true)) {
+        two.mesh.kill(1);
+    } else {
+        two.mesh.run(0, two.b.stop());
+    }
+    CHECK(two.mesh.finish(watching).empty());
+}
+
+TEST_CASE("a timeout with a negative limit reports zero", "[sim][task]") {
+    driven_mesh mesh(1, 1);
+    CHECK_THROWS_WITH(mesh.run(0, timeout(pause(1s), duration::min())), Contains("no result within 0 ms"));
+}
+
 struct worker {
     int one() const { return 1; }
     task<int> use_own_pool();

@@ -74,7 +74,10 @@ COVEY_INLINE void actor_call::arrive(std::uint32_t links_lost) {
 COVEY_INLINE task<method_outcome> actor_call::deliver(peer_id caller, const std::type_info& type, method_kind kind, named_method method) {
     method_outcome how = co_await deliver_here(caller, &type, kind, method);
     if (how.how == method_outcome::outcome::exception) throw carried_exception(how.type, how.bytes);
-    if (how.how == method_outcome::outcome::refusal) throw refusal(errc_from(how.code, errc::deadlock_suspected), how.bytes);
+    if (how.how == method_outcome::outcome::refusal) {
+        const errc code = errc_from(how.code, errc::deadlock_suspected);
+        throw refusal(code, without_code(make_error_code(code), how.bytes));
+    }
     co_return how;
 }
 

@@ -5,15 +5,46 @@
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/named_call.hpp>
 #include <covey/actor/detail/named_handle.hpp>
+#include <covey/actor/impl/end_waits.hpp>
+#include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/hash.hpp>
 #include <covey/object/detail/objects.hpp>
+#include <covey/task/detail/race.hpp>
 #include <covey/task/schedule.hpp>
 
 #include <algorithm>
 #include <utility>
 
 namespace covey::detail {
+
+/// Returns whether a method may be waiting for the coroutine. The library's own watches of actors are part of no call.
+inline bool is_part_of_call(const task_context& context) noexcept {
+    for (stop_token token = context.stop; token.stop_possible(); token = stop_chain::parent_of(token)) {
+        if (stop_chain::kind_of(token) == stop_kind::served) return true;
+    }
+    return context.turn != nullptr;
+}
+
+/// Awaits `waiting`, which lasts until the actor ends. Throws errc::deadlock_suspected if that is part of a cycle.
+template <class T>
+task<T> wait_for_end(task<T> waiting, awaited_end end) {
+    const task_context& waiter = co_await get_context();
+    if (waiter.peer == nullptr || calls_of(waiter).is_closed()) co_return co_await std::move(waiting);
+    const std::shared_ptr<actors> home = actors_of(calls_of(waiter));  // it also keeps the remote call out of `peerd why`
+    if (!is_part_of_call(waiter)) co_return co_await std::move(waiting);
+    wait_source cancel(waiter.stop, wait_source::contender_of(waiter.stop));
+    task_context inner = waiter;
+    inner.stop = cancel.get_token();
+    const listed_end listed(home->waits(), std::move(end), waiter, &cancel);
+    try {
+        co_return co_await with_context(waiting, inner);
+    } catch (const stopped&) {
+        if (const std::string cycle = listed.cycle(); !cycle.empty()) throw refusal(errc::deadlock_suspected, cycle);
+        throw;
+    }
+}
 
 // ---- without a name
 
@@ -27,7 +58,7 @@ COVEY_INLINE task<void> stop_there(std::shared_ptr<object_state> a) {
     co_await remote(on(a->id().owner), fn<serve_stop>, a->id().number);
 }
 
-COVEY_INLINE task<actor_end> terminated_here(std::shared_ptr<actor_state> a) {
+inline task<actor_end> local_end(std::shared_ptr<actor_state> a) {
     const std::shared_ptr<event> end = a->watch_end();
     co_await end->wait();
     actor_end how;
@@ -35,10 +66,15 @@ COVEY_INLINE task<actor_end> terminated_here(std::shared_ptr<actor_state> a) {
     co_return how;
 }
 
+COVEY_INLINE task<actor_end> terminated_here(std::shared_ptr<actor_state> a) {
+    task<actor_end> waiting = wait_for_end(local_end(a), {.local = a.get()});
+    co_return co_await std::move(waiting);
+}
+
 inline task<actor_end> serve_terminated(std::uint64_t number) {
     const std::shared_ptr<actor_state> a = actors_of(calls_of(co_await get_context()))->find(number);
     if (a == nullptr) co_return actor_end{};
-    co_return co_await terminated_here(a);
+    co_return co_await local_end(a);
 }
 
 COVEY_INLINE task<actor_end> terminated_there(std::shared_ptr<object_state> a) {
@@ -48,9 +84,11 @@ COVEY_INLINE task<actor_end> terminated_there(std::shared_ptr<object_state> a) {
     for (int attempt = 1;; ++attempt) {
         actor_end how;
         try {
-            co_return co_await remote(on(home), fn<serve_terminated>, a->id().number);
+            task<actor_end> waiting = wait_for_end<actor_end>(remote(on(home), fn<serve_terminated>, a->id().number),
+                                                              {.node = {home, wait_node::kind::number, a->id().number, 0}});
+            co_return co_await std::move(waiting);
         } catch (const error& e) {
-            if (calls.is_closed()) throw;
+            if (calls.is_closed() || e.code() == errc::deadlock_suspected) throw;
             how = {e.code() == errc::shut_down ? actor_end::reason::left : actor_end::reason::unreachable, e.what()};
         }
         if (calls.members()->find(home) == nullptr) co_return how;
@@ -97,10 +135,13 @@ COVEY_INLINE task<name_news> next_news(std::shared_ptr<named_handle> a, std::uin
         }
         if (said.is == name_answer::state::held && !is_replaced) {
             try {
-                news.starts = co_await remote(on(said.held.holder), fn<serve_news>, a->name(), seen);
+                const awaited_end end{.node = {said.held.holder, wait_node::kind::name, fnv1a(a->name()), 0}, .name = a->name()};
+                task<std::uint64_t> waiting =
+                    wait_for_end<std::uint64_t>(remote(on(said.held.holder), fn<serve_news>, a->name(), seen), end);
+                news.starts = co_await std::move(waiting);
                 attempt = 1;
             } catch (const error& e) {
-                if (calls.is_closed()) throw;  // otherwise somebody goes on with it
+                if (calls.is_closed() || e.code() == errc::deadlock_suspected) throw;  // otherwise somebody goes on with it
             }
             if (news.starts > seen) co_return news;
         }

@@ -3,6 +3,7 @@
 #include <covey/actor/detail/actor_cell.hpp>
 #include <covey/actor/detail/actor_state.hpp>
 #include <covey/actor/detail/actors.hpp>
+#include <covey/actor/impl/end_waits.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
@@ -137,7 +138,7 @@ COVEY_INLINE void actors::on_close() noexcept {
 }
 
 COVEY_INLINE task<void> stop_here(std::shared_ptr<actor_state> a) {
-    if (std::shared_ptr<actor_place> place = a->enter()) co_await a->wait(std::move(place), false, "stop");
+    if (std::shared_ptr<actor_place> place = a->enter()) co_await a->wait(std::move(place), false, stop_method);
     const held_turn turn(*a);
     co_await a->wait_for_company();
     if (!a->has_ended()) co_await a->stop();
@@ -296,7 +297,7 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
     const listed_wait listed(all_at(*m_home).waits(), subject);
     co_await place->wait();
     if (place->was_withdrawn()) [[unlikely]] {
-        if (is_reentrant()) co_return false;
+        if (is_call && is_reentrant()) co_return false;
         throw refusal(errc::deadlock_suspected, listed.cycle(), m_home->self());
     }
     guard.has_turn = true;

@@ -2,6 +2,7 @@
 
 #include <covey/actor/detail/actor_waits.hpp>
 #include <covey/actor/detail/mailbox.hpp>
+#include <covey/actor/impl/end_waits.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/service_host.hpp>
 #include <covey/task/detail/race.hpp>
@@ -58,7 +59,9 @@ COVEY_INLINE void wait_list::end_wait(std::uint64_t id, const std::string& cycle
     const std::lock_guard lock(home.lock);
     listed_wait* wait = home.first;
     while (wait != nullptr && wait->id != id) wait = wait->m_next;
-    if (wait == nullptr || wait->subject.is == wait_subject::kind::access) return;
+    if (wait == nullptr) return;
+    const bool awaits_end = wait->subject.method == stop_method || wait->subject.method == terminated_method;
+    if (wait->subject.is == wait_subject::kind::access && !awaits_end) return;
     wait->m_cycle = std::make_unique<std::string>(cycle);
     if (wait->subject.place != nullptr) wait->subject.place->withdraw();
     if (wait->subject.cancel != nullptr) wait->subject.cancel->request_stop();

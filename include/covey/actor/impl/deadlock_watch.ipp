@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/impl/wait_collector.hpp>
+#include <covey/actor/impl/wait_graph.ipp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/on_every.hpp>
@@ -29,8 +30,13 @@ inline task<std::vector<wait_edge>> report_wait_edges(context& about) {
 inline task<void> break_deadlock(context& about, wait_edge victim, std::string cycle) {
     require_member(about);
     call_service& calls = calls_of(co_await get_context());
-    cycle += victim.remedy == wait_remedy::fail_send ? "; send fewer messages from one method, or send them from a task outside the actor"
-                                                     : "; an actor runs one method at a time, so use tell() for one of these calls";
+    if (victim.remedy == wait_remedy::fail_send) {
+        cycle += "; send fewer messages from one method, or send them from a task outside the actor";
+    } else if (wait_graphs::awaits_end(victim)) {
+        cycle += "; an actor ends only after its running method, so await its end from a task outside these actors";
+    } else {
+        cycle += "; an actor runs one method at a time, so use tell() for one of these calls";
+    }
     if (victim.to.is != wait_node::kind::link) co_return actors_of(calls)->waits().end_wait(victim.id, cycle);
     for (const std::shared_ptr<call_channel>& channel : calls.channels()) {
         if (channel->link().peer().value == victim.to.first) channel->fail_unsent(victim.id, error(errc::deadlock_suspected, cycle));
@@ -38,8 +44,8 @@ inline task<void> break_deadlock(context& about, wait_edge victim, std::string c
 }
 // NOLINTEND(cppcoreguidelines-avoid-reference-coroutine-parameters)
 
-/// Every cycle has a call that waits for an actor's turn or a pool, so the peer of that one searches. It sends nothing until a turn has lasted for
-/// a period with calls behind it, and then asks only the peers that this turn waits for.
+/// Every cycle has a call that waits for an actor's turn or a pool, or a wait for its end, so the peer of that one searches. It sends
+/// nothing until such a wait has lasted for a period, and then asks only the peers that it depends on.
 class deadlock_watch final : public wait_reporter {
 public:
     deadlock_watch(call_service& calls, wait_list& list) : m_calls(calls), m_list(list) {
@@ -60,6 +66,8 @@ private:
             is_empty = false;
             if (wait.subject.pool != nullptr && wait.since != never)
                 awaited.insert(wait_collector::pool_node(m_calls.self(), *wait.subject.pool));
+            const awaited_end* const end = listed_end::of(wait);
+            if (end != nullptr && end->local == nullptr && wait.since != never) awaited.insert(end->node);
             wait.since = std::min(wait.since, now);
             const actor_state* const actor = wait.subject.actor;
             if (actor == nullptr || std::exchange(last, actor) == actor) return;
@@ -107,7 +115,7 @@ private:
 
     call_service& m_calls;
     wait_list& m_list;
-    std::set<wait_node> m_awaited;  // the turns and pools that had waiters at the last timer
+    std::set<wait_node> m_awaited;  // the turns, pools and remote actors that had waiters at the last timer
     std::atomic<bool> m_is_searching{false};
     deadlock_search m_search;
 };

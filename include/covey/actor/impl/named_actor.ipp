@@ -502,7 +502,13 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
     task_context after_turn = around;
     after_turn.turn = nullptr;
     task<void> keeping = keep(seen, around.turn->caller);
-    co_await with_context(keeping, after_turn);
+    try {
+        co_await with_context(keeping, after_turn);
+    } catch (const refusal&) {
+        // A stop that was queued behind the method has come first. An exception promises no state, and says more than this one.
+        if (how.how == method_outcome::outcome::exception && is_stopped()) co_return how;
+        throw;
+    }
     if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
     const std::lock_guard lock(m_mutex);
     check_generation(generation);

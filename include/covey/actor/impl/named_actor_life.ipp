@@ -4,6 +4,7 @@
 #include <covey/actor/detail/name_calls.hpp>
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/actor/impl/end_waits.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -279,7 +280,7 @@ COVEY_INLINE task<void> named_actor::end(std::string why) {
         instance = m_instance;
     }
     if (instance != nullptr) {
-        if (std::shared_ptr<actor_place> place = instance->enter()) co_await instance->wait(std::move(place));
+        if (std::shared_ptr<actor_place> place = instance->enter()) co_await instance->wait(std::move(place), false, stop_method);
         const held_turn turn(*instance);
         co_await instance->wait_for_company();
         if (!instance->has_ended()) co_await instance->stop();

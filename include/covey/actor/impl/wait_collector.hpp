@@ -4,6 +4,7 @@
 #include <covey/actor/detail/actor_state.hpp>
 #include <covey/actor/detail/actors.hpp>
 #include <covey/actor/detail/wait_graph.hpp>
+#include <covey/actor/impl/end_waits.hpp>
 #include <covey/call/detail/channel.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -11,6 +12,7 @@
 #include <covey/mesh/view.hpp>
 #include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/detail/race.hpp>
+#include <covey/task/impl/race_entry.hpp>
 #include <covey/wire/demangle.hpp>
 
 #include <algorithm>
@@ -40,8 +42,13 @@ public:
     }
 
     std::vector<wait_edge> take_edges() { return std::move(m_edges); }
-    /// Appends the waits for actors and those of their methods, including the ones that are no edges.
+    /// Appends the waits for actors and those of their methods, including the ones that are no edges. Of the rows that are there, it removes
+    /// the watches of actors, which pools and supervisors keep permanently.
     void append_rows(std::vector<waiting_calls>& to) const {
+        std::erase_if(to, [](const waiting_calls& row) { return public_name_of(row.function) == terminated_method; });
+        for (waiting_calls& row : to) {
+            if (public_name_of(row.function) == stop_method) row.function = stop_method;
+        }
         for (const auto& each : m_rows) to.push_back(each.second);
     }
 
@@ -83,6 +90,13 @@ private:
     static std::string title_of(std::string_view name) {
         return concat({"the actor \"", name.starts_with('@') ? name.substr(name.find('/') + 1) : name, "\""});
     }
+    /// Returns the method of `actor` that one of the library's remote functions serves, or null.
+    static const char* public_name_of(std::string_view function) noexcept {
+        function = function.substr(0, function.find('('));
+        if (function == "covey::detail::serve_stop" || function == "covey::detail::end_held") return stop_method;
+        if (function == "covey::detail::serve_terminated" || function == "covey::detail::serve_news") return terminated_method;
+        return nullptr;
+    }
     /// As method_title gives it for a method.
     const std::string& title_of(const function_entry& function) {
         const auto [at, is_new] = m_functions.try_emplace(&function);
@@ -90,6 +104,7 @@ private:
         at->second = function.readable_name();
         const std::size_t parameters = at->second.find('(', 1);
         if (parameters != std::string::npos && at->second.find("::", parameters) > at->second.rfind(')')) at->second.resize(parameters);
+        if (const char* const method = public_name_of(at->second)) at->second = method;
         return at->second;
     }
     static wait_node call_node(peer_id callee, const call_origin& origin) noexcept {
@@ -120,7 +135,11 @@ private:
         if (listed != m_turns.end()) found.turn = &listed->second;
         // Nothing can cancel what is shielded without a grace period.
         if (found.turn != nullptr && is_certain && !context.stop.stop_possible() && deadline == never) found.node = found.turn->node;
-        for (stop_token token = context.stop; token.stop_possible(); token = stop_chain::parent_of(token)) {
+        return climb(context.stop, found, deadline, is_certain);
+    }
+    /// Continues `owner_of` at a token.
+    owner climb(stop_token token, owner found, time_point deadline, bool is_certain) {
+        for (; token.stop_possible(); token = stop_chain::parent_of(token)) {
             if (found.turn != nullptr && token == found.turn->stop) {
                 if (is_certain && deadline >= found.turn->deadline) found.node = found.turn->node;
                 break;
@@ -130,7 +149,8 @@ private:
                 case stop_kind::join: break;
                 case stop_kind::plain: is_certain = false; break;
                 case stop_kind::observed:  // timeout() shares the contender of its parent
-                    if (wait_source::contender_of(token) != wait_source::contender_of(stop_chain::parent_of(token))) is_certain = false;
+                    if (wait_source::contender_of(token) != wait_source::contender_of(stop_chain::parent_of(token)))
+                        return alternative_of(token, found, deadline, is_certain);
                     break;
                 case stop_kind::served: {
                     const served_call& call = static_cast<const served_call::cancellation&>(source).call;
@@ -141,6 +161,23 @@ private:
                 case stop_kind::awaited: return awaiter_of(token, deadline, is_certain);
             }
         }
+        return found;
+    }
+
+    /// Continues `owner_of` at the token of an alternative of when_any, which is stuck only if all of its alternatives are.
+    owner alternative_of(stop_token token, owner found, time_point deadline, bool is_certain) {
+        const auto* const entry = static_cast<const race_entry*>(wait_source::contender_of(token));
+        if (m_depth == max_depth) return found;
+        ++m_depth;
+        found = climb(stop_chain::parent_of(token), found, deadline, is_certain && entry != nullptr);
+        --m_depth;
+        if (entry == nullptr || !found.node) return found;
+        const wait_node all{m_self, wait_node::kind::scope, reinterpret_cast<std::uintptr_t>(entry->owner), 1};
+        const wait_node one{m_self, wait_node::kind::scope, reinterpret_cast<std::uintptr_t>(entry), 2};
+        add_edge(found, all, {});
+        add_edge({all, entry->alternatives}, one, {});
+        found.node = one;
+        found.needed = 1;
         return found;
     }
 
@@ -203,6 +240,7 @@ private:
         const wait_subject& what = wait.subject;
         const owner from = owner_of(*what.waiter, never);
         if (what.pool != nullptr) return add_pool_wait(wait, from);
+        if (const awaited_end* const end = listed_end::of(wait)) return add_end_wait(wait, *end, from);
         const wait_node to = what.actor != nullptr
                                  ? actor_node(*what.actor)
                                  : wait_node{holder_of(*what.handle), wait_node::kind::name, fnv1a(name_of(*what.handle)), 0};
@@ -216,8 +254,8 @@ private:
         std::string method = method_title(what.method);
         wait_remedy remedy = what.waiter->deadline != never ? wait_remedy::fail_timed : wait_remedy::fail_call;
         if (what.actor->is_reentrant()) remedy = wait_remedy::admit;
-        if (what.is == wait_subject::kind::access) remedy = wait_remedy::none;
-        add_edge(from, to, what.is == wait_subject::kind::call ? "calls " + method : std::string(), wait.id, remedy);
+        if (what.is == wait_subject::kind::access) remedy = what.method == stop_method ? wait_remedy::fail_call : wait_remedy::none;
+        add_edge(from, to, remedy != wait_remedy::none ? "calls " + method : std::string(), wait.id, remedy);
         const auto running = m_running.find(what.actor);
         const std::string caller =
             from.turn != nullptr ? "by " + from.turn->method : "from " + member_name(from.caller ? from.caller : m_self);
@@ -225,6 +263,15 @@ private:
                 concat({"for ", actor, ", which is running ", running != m_running.end() ? running->second : "another method", "; called ",
                         caller}),
                 m_self, wait.since);
+    }
+
+    void add_end_wait(const listed_wait& wait, const awaited_end& end, const owner& from) {
+        const wait_node to = end.local != nullptr ? actor_node(*end.local) : end.node;
+        add_edge(from, to, concat({"calls ", wait.subject.method}), wait.id, wait_remedy::fail_call);
+        std::string actor = end.name.empty() ? concat({"actor ", to.first}) : title_of(end.name);
+        if (end.local != nullptr) actor = title_of(*end.local);
+        if (from.turn != nullptr) return add_held_row(from, "the end of " + actor, to.at, wait.since);
+        add_row(terminated_method, concat({"for the end of ", actor, " on ", member_name(to.at)}), to.at, wait.since);
     }
 
     void add_pool_wait(const listed_wait& wait, const owner& from) {
@@ -256,6 +303,7 @@ private:
             if (!from.node && from.turn == nullptr) return;
             const std::string& function = title_of(*call.function);
             if (is_sent) {
+                if (function == terminated_method) return;  // see add_end_wait
                 add_edge(from, to, "calls " + function);
                 if (from.turn != nullptr) add_held_row(from, function, callee, call.since);
                 return;

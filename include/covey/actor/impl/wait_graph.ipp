@@ -13,6 +13,9 @@ using graph = std::map<wait_node, std::vector<wait_edge>>;
 /// For each node that was reached, the edge that led there; null for a start.
 using paths = std::map<wait_node, const wait_edge*>;
 
+/// Returns whether the edge is the wait of stop() or terminated().
+inline bool awaits_end(const wait_edge& edge) noexcept { return edge.text == "calls stop" || edge.text == "calls terminated"; }
+
 /// Searches breadth first, so the paths are the shortest.
 inline paths reach(const graph& edges, std::vector<wait_node> queue) {
     paths reached;
@@ -122,7 +125,8 @@ COVEY_INLINE std::vector<deadlock> deadlock_search::finish() {
         }
     }
     const auto is_better = [](const wait_edge* a, const wait_edge* b) {
-        return std::pair(a->remedy, a->key()) < std::pair(b->remedy, b->key());
+        // If a call fails instead, the actor can still end.
+        return std::tuple(a->remedy, wait_graphs::awaits_end(*a), a->key()) < std::tuple(b->remedy, wait_graphs::awaits_end(*b), b->key());
     };
     std::sort(candidates.begin(), candidates.end(), is_better);
     std::vector<deadlock> found;

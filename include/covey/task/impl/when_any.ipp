@@ -2,6 +2,7 @@
 
 #include <covey/task/detail/joins.hpp>
 #include <covey/task/detail/race.hpp>
+#include <covey/task/impl/race_entry.hpp>
 #include <covey/task/when_any.hpp>
 
 #include <exception>
@@ -67,11 +68,6 @@ private:
     late_join m_join;
 };
 
-struct race_entry : contender {
-    std::exception_ptr failure;
-    bool was_stopped = false;
-};
-
 inline task<void> contend(untyped_task* work, race_entry* self) {
     task_context context = co_await get_context();
     wait_source source(context.stop, self);
@@ -94,6 +90,7 @@ COVEY_INLINE task<std::size_t> run_race(std::span<untyped_task> alternatives) {
     const std::span<race_entry> entries = entry_storage.items();
     for (std::size_t i = 0; i < entries.size(); ++i) {
         entries[i].owner = &shared;
+        entries[i].alternatives = entries.size();
         entries[i].frame = alternatives[i].frame();
         running.items()[i] = contend(&alternatives[i], &entries[i]);
     }
