@@ -406,7 +406,7 @@ TEST_CASE("a wait for an actor that can still end is no deadlock", "[sim][actor]
     two.mesh.run(0, two.b.tell<&closer::sleep>());
     auto& watching = two.start(two.a, two.b, ending::terminated);
     two.mesh.sim.run_for(GENERATE(3s, 20s));
-    if (is == kind::unnamed && GENERATE(false, true)) {
+    if (GENERATE(false, true)) {
         two.mesh.kill(1);
     } else {
         two.mesh.run(0, two.b.stop());

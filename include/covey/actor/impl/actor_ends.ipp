@@ -116,13 +116,21 @@ inline task<void> serve_restart(std::string name, std::uint64_t id, std::string 
 
 COVEY_INLINE task<name_news> next_news(std::shared_ptr<named_handle> a, std::uint64_t seen) {
     call_service& calls = calls_of(co_await get_context());
-    time_point replaced_since = never;
+    time_point replaced_since = never, unknown_since = never;
     for (int attempt = 1;; ++attempt) {
         name_news news;
         const name_answer said = co_await names::locate(a->home(), a->name());
         if (said.has_ended()) {
             news.has_ended = true;
             news.end = {said.is == name_answer::state::failed ? actor_end::reason::failed : actor_end::reason::stopped, said.why};
+            co_return news;
+        }
+        // Without restarts or replicas, the last record of a name can go with its peer. A virtual actor may not have started yet.
+        const bool is_unknown = said.is == name_answer::state::unknown && said.is_settled && !actor_maker::is_virtual(a->name());
+        unknown_since = is_unknown ? std::min(unknown_since, calls.env().now()) : never;
+        if (is_unknown && after(unknown_since, std::chrono::seconds(5)) <= calls.env().now()) {
+            news.has_ended = true;
+            news.end = {actor_end::reason::unreachable, "no peer knows its name"};
             co_return news;
         }
         // An instance that has just lost the name to another needs a moment to redirect its handles.

@@ -209,7 +209,8 @@ COVEY_INLINE bool name_keeper::is_due(entry& e, peer_id self, time_point now) {
         if (e.is_over && m_has_majority) end_absentees(e.record.name, e.record.held, "its peer was declared dead for too long");
         return false;
     }
-    const std::vector<peer_id> best = ids_of(keepers_of(e.record.name, m_may_keep, keepers_most + 1));
+    std::vector<peer_id> best = ids_of(keepers_of(e.record.name, m_may_keep, keepers_most + 1));
+    if (has_left) std::erase(best, e.record.held.holder);  // it is still a member, but its turn would pass unused
     const auto rank = std::find(best.begin(), best.end(), self) - best.begin();
     const std::uint32_t before = std::min(plan.restarts - std::min(plan.restarts, plan.restarts_left), 6u);
     const duration pause = before == 0 || has_left ? duration{} : patience * (1 << before);
