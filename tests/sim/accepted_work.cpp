@@ -248,6 +248,7 @@ TEST_CASE("once a job has its members, each of them knows all", "[sim][mesh]") {
             config.bind = "127.0.0.1:7400";
             config.membership = mesh::profile::lan();
             config.join = {"10.0.0.1:7400"};
+            config.role = member_role::serve;
             mesh.peers.push_back(std::make_unique<peer>(mesh.sim.add_host(), config));
             if (i + 1 < size) mesh.sim.run_for(20ms);
         }

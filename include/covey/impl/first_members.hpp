@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/pending_join.hpp>
 #include <covey/call/on_every.hpp>
+#include <covey/call/trace.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/peer.hpp>
@@ -47,16 +48,20 @@ inline task<void> await_first_members(context& about, std::vector<peer_id> membe
     return learn_members(std::move(members), source);
 }
 
-/// Returns when the other peers of this program know all that this one knows of it.
+/// Returns when the serving peers of this program know all that this one knows of it. The others wait for their members themselves.
 inline task<void> share_first_members(peer* self) {
     const std::vector<peer_id> members = self->services().calls().in_reach();
     const std::shared_ptr<const mesh::view> view = self->mesh_view();
     const member& own = view->members.front();
     std::vector<peer_id> others = members;
-    std::erase(others, self->id());
+    std::erase_if(others, [&](peer_id id) {
+        const member* const other = view->find(id);
+        return id == self->id() || other == nullptr || other->role() != member_role::serve;
+    });
     if (others.empty() || own.role() == member_role::observer) co_return;
     const call_options options{.deadline = first_members_timeout};
-    const auto answers = co_await on_every(options, others, control_fn<await_first_members>(), members, own.address());
+    const trace_context unsampled = trace_context{}.child(self->env());  // keeps these calls out of the program's trace
+    const auto answers = co_await traced(on_every(options, others, control_fn<await_first_members>(), members, own.address()), unsampled);
     for (const auto& each : answers) {
         if (each.has_value() || self->mesh_view()->find(each.peer) == nullptr) continue;
         self->env().log(log_level::info, concat({"peer ", to_string(each.peer), " has not confirmed that it knows the job's members"}));
