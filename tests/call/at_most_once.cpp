@@ -161,7 +161,7 @@ TEST_CASE("a caller that gives up stops the call", "[call][once]") {
     CHECK(asked_to_stop.reaches(started_to_wait.value()));
 }
 
-TEST_CASE("what is told at most once goes on when its link is lost, and other told functions stop", "[call][once][tell]") {
+TEST_CASE("what is told goes on when its link is lost, and runs once", "[call][once][tell]") {
     group peers(2);
     peer& a = peers[0];
     const peer_id b = peers.id(1);
@@ -172,13 +172,11 @@ TEST_CASE("what is told at most once goes on when its link is lost, and other to
     a.run(tell({.retries = 3, .target = b, .at_most_once = once}, waits, 11u));
     REQUIRE(started_to_wait.reaches(1));
     a.run(break_link(b));
-    if (once) {
-        // Over another link; by then the other side has seen the end of the first.
-        CHECK(a.run(remote(on(b, {.retries = 3}), counted, 12u, 0u)) == 36);
-        CHECK(asked_to_stop.value() == 0);
-        CHECK_FALSE(peers[1].drain(0s));
-        peers[1].close();
-    }
+    // Over another link; by then the other side has seen the end of the first.
+    CHECK(a.run(remote(on(b, {.retries = 3}), counted, 12u, 0u)) == 36);
+    CHECK(asked_to_stop.value() == 0);
+    CHECK_FALSE(peers[1].drain(0s));
+    peers[1].close();
     CHECK(asked_to_stop.reaches(1));
     CHECK(peers[1].drain(patience));
     CHECK(all_runs.of(11) == 1);

@@ -326,7 +326,7 @@ TEST_CASE("what cannot be told is thrown at who tells it", "[call][tell]") {
     CHECK(outcome_of(a, tell(on(a.id()), write_line, "x")).code == errc::shut_down);
 }
 
-TEST_CASE("what is told runs though the teller leaves at once, and stops with its link", "[call][tell]") {
+TEST_CASE("what is told runs though the teller leaves at once, and goes on without its link", "[call][tell]") {
     group peers(2);
     taken_lines();
     held.reset();
@@ -337,6 +337,9 @@ TEST_CASE("what is told runs though the teller leaves at once, and stops with it
     for (int i = 0; i < 50; ++i) peers[0].run(tell(on(b), write_line, "goodbye"));
     peers.destroy(0);
     CHECK(written.reaches(50));
+    CHECK_FALSE(peers[1].drain(100ms));
+    CHECK(held.value() == 1);
+    let_go.add();
     CHECK(held.sinks_to(0));
     CHECK(peers[1].drain(patience));
     CHECK(counts(peers[1]).told == 51);
