@@ -4,7 +4,7 @@
 #include <covey/call/result.hpp>
 #include <covey/data/detail/plan.hpp>
 #include <covey/data/rows.hpp>
-#include <covey/wire/detail/addresses.hpp>
+#include <covey/object/object.hpp>
 
 #include <array>
 #include <bit>

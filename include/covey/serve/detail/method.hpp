@@ -2,7 +2,7 @@
 #pragma once
 
 #include <covey/actor/actor.hpp>
-#include <covey/call/detail/snapshot.hpp>
+#include <covey/call/remote.hpp>
 #include <covey/call/result.hpp>
 #include <covey/serve/detail/model.hpp>
 #include <covey/wire/held_view.hpp>
