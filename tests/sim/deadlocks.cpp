@@ -87,7 +87,10 @@ task<void> wait_in_scope(actor<node> other, way how) {
 
 task<void> wait_for_future(actor<node> other, way how, peer_id helper) {
     future<int> result = spawn(on(helper), fn<relay>, other);
-    if (how == way::spawn) co_await std::move(result);
+    if (how == way::spawn) {
+        co_await std::move(result);
+        co_return;
+    }
     if (how == way::named_future) co_await result;
     if (how == way::timed_future) co_await timeout(result, patience);
     if (how == way::unawaited) co_await pause(patience);
@@ -150,9 +153,11 @@ struct step {
 /// All actors take their step at once. Returns what each ends with.
 std::vector<std::string> play(driven_mesh& mesh, const std::vector<actor<node>>& nodes, const std::vector<step>& steps) {
     std::vector<sim_test::started<std::string>*> running;
+    running.reserve(steps.size());
     for (std::size_t i = 0; i < steps.size(); ++i)
         running.push_back(&mesh.start(0, nodes[i].call<&node::wait_for>(nodes[steps[i].to], steps[i].how, mesh.id(steps[i].helper))));
     std::vector<std::string> ends;
+    ends.reserve(running.size());
     for (auto* each : running) ends.push_back(mesh.finish(*each));
     return ends;
 }

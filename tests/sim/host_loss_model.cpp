@@ -200,7 +200,9 @@ private:
 TEST_CASE("nothing acknowledged is lost while machines are lost and peers leave and join", "[sim][actor][names][object]") {
     sim_test::run_seeds(12, [](std::uint64_t seed) {
         INFO("COVEY_SIM_SEED=" << seed);
-        CHECK(model(seed, true).run() == "");
+        const std::string lost = model(seed, true).run();
+        INFO(lost);
+        CHECK(lost.empty());
     });
 }
 

@@ -100,7 +100,7 @@ concept span_and_base = !std::is_same_v<A, B> && std::is_same_v<plain_duration<A
 /// @cond
 // Options were plain durations before version 0.5. These functions deduce one type from all their arguments, so a program that passes them
 // an option and a duration needs overloads. Each accepts only calls that would otherwise not compile, or returns the same result.
-// NOLINTBEGIN(cert-dcl58-cpp)
+// NOLINTBEGIN(cert-dcl58-cpp,bugprone-return-const-ref-from-parameter)
 namespace std {
 
 template <int = 0, class A, covey::detail::span_and_base<A> B>
@@ -137,5 +137,5 @@ constexpr chrono::nanoseconds max(initializer_list<chrono::nanoseconds> all) noe
 }
 
 }  // namespace std
-// NOLINTEND(cert-dcl58-cpp)
+// NOLINTEND(cert-dcl58-cpp,bugprone-return-const-ref-from-parameter)
 /// @endcond

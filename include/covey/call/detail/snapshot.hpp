@@ -58,7 +58,7 @@ void snapshot([[maybe_unused]] Ts&... values) {
 
 template <class Values>
 inline constexpr bool needs_snapshot = false;
-template <class... Ts>
+template <class... Ts>  // NOLINTNEXTLINE(misc-redundant-expression): types may repeat
 inline constexpr bool needs_snapshot<std::tuple<Ts...>> = ((wire::detail::may_share<Ts> || wire::detail::is_a<Ts, wire::held_view>) || ...);
 
 /// Converts the arguments of a call to the tuple `Values`, and takes their snapshot.

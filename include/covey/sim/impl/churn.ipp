@@ -29,7 +29,8 @@ public:
         for (std::uint64_t left = 1 + m_random.below(m_shape.max_changes); left != 0; --left) {
             m_now += pause();
             const std::uint64_t kind = m_random.below(3);
-            const bool is_done = kind == 0 ? leave() : kind == 1 && losses < m_shape.max_losses && lose() && ++losses != 0;
+            const bool is_done = kind == 0 ? leave() : kind == 1 && losses < m_shape.max_losses && lose();
+            if (is_done && kind == 1) ++losses;
             if (!is_done) join();
         }
         m_drawn.length = m_now + m_shape.recovery;
