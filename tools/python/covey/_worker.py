@@ -205,6 +205,7 @@ def main() -> None:
     with _session.peer_environment(variables, " companion" if is_companion else ""):
         native, lane = _native.start_worker(_serve)
         _session.set_worker(_session.Session(native))
+    _native.let_worker_join()
     faulthandler.enable()
     _output.install()
     _is_ready.set()

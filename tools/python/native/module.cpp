@@ -429,6 +429,7 @@ void bind_worker(nb::module_& m) {
                nb::handle version) { answer_cpp(self, is, returned, {type, text, traceback, version}); },
             "status"_a, "value"_a.none(), "type"_a, "text"_a, "traceback"_a, "version"_a);
     m.def("start_worker", &start_worker);
+    m.def("let_worker_join", &let_worker_join);
     m.def("worker_exit_code", &worker_exit_code);
     m.def("print_for_job", &print_for_job);
     m.def("is_job_for_python", [] { return !is_forked && lane::of_this_thread() != nullptr && lane::of_this_thread()->what.printer; });

@@ -21,13 +21,21 @@ std::promise<std::shared_ptr<session>>& started_session() {
     return *one;
 }
 
+std::promise<void>& permission_to_join() {
+    static auto* const one = new std::promise<void>;
+    return *one;
+}
+
 covey::task<int> never_main(covey::peer* /*self*/) { co_return 2; }
 
 [[noreturn]] void run_worker() {
     std::string name = "covey";
     std::array<char*, 2> arguments{name.data(), nullptr};
     covey::peer_config defaults;
-    defaults.on_start = [](covey::peer& self) { started_session().set_value(self.services().get<session>()); };
+    defaults.on_start = [](covey::peer& self) {
+        started_session().set_value(self.services().get<session>());
+        permission_to_join().get_future().wait();
+    };
     exit_code = covey::run(1, arguments.data(), [](covey::peer& self) { return never_main(&self); }, defaults);
     lanes::of_process().close();
     std::this_thread::sleep_for(std::chrono::seconds(2));
@@ -58,6 +66,8 @@ std::shared_ptr<session> start_worker_peer() {
     std::thread(&run_worker).detach();
     return started.get();
 }
+
+void let_worker_join() { permission_to_join().set_value(); }
 
 int worker_exit_code() noexcept { return exit_code; }
 

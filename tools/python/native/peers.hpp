@@ -28,6 +28,8 @@ private:
 /// Runs covey::run on another thread, and returns once its peer exists. When that ends, it closes the main lane, and ends the process
 /// unless Python does so within two seconds.
 std::shared_ptr<session> start_worker_peer();
+/// The peer waits for this before it joins, so that Python can change the environment while no other thread reads it.
+void let_worker_join();
 /// Returns what covey::run has returned.
 int worker_exit_code() noexcept;
 
