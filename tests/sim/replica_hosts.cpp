@@ -209,6 +209,34 @@ TEST_CASE("an actor that starts again without its state says so", "[sim][actor]"
     CHECK(series("covey_actor_state_lost_total") == before + 1);
 }
 
+/// Its state cannot be handed off.
+struct unsaved_counter {
+    int add() { return ++count; }
+    int count = 0;
+
+private:
+    [[maybe_unused]] bool m_prevents_serialization = true;
+};
+
+TEST_CASE("state that a handoff loses is reported unless the other peers leave too", "[sim][actor]") {
+    const bool all_leave = GENERATE(true, false);
+    const double before = series("covey_actor_state_lost_total");
+    machines world(1, 2, 3);
+    world.join({0, 1, 2, 3});
+    const actor_options restartable{.target = world.mesh.id(0), .restarts = 1};
+    const actor<unsaved_counter> a = world.run(spawn_actor<unsaved_counter>(restartable));
+    world.run(a.call<&unsaved_counter::add>());
+    world.leave_now(0);
+    CHECK(world.run(a.call<&unsaved_counter::add>()) == 1);
+    if (all_leave) {
+        for (const auto& each : world.mesh.peers) {
+            if (each != nullptr) each->close();
+        }
+    }
+    world.mesh.sim.run_for(5s);
+    CHECK(series("covey_actor_state_lost_total") == before + (all_leave ? 0 : 1));
+}
+
 TEST_CASE("a virtual actor that was stopped or has moved has lost nothing", "[sim][actor]") {
     const double before = series("covey_actor_state_lost_total");
     machines world(1, 4, 1);

@@ -180,6 +180,13 @@ COVEY_INLINE bool names::has_crashed(call_service& calls, const name_record& las
     return known && known->report.cause != crash_cause::killed;
 }
 
+/// Reports state that a handoff has lost. When a job ends, its peers leave together, and nobody misses that state.
+inline task<void> report_if_staying(std::shared_ptr<names> all, std::string name, std::string cause) {
+    co_await schedule_after(std::chrono::seconds(2));
+    call_service& calls = calls_of(co_await get_context());
+    if (!calls.is_closed() && !calls.records().leaves) all->report_lost_state(calls, name, cause);
+}
+
 COVEY_INLINE bool names::may_restart_here(call_service& calls, bool is_main, const name_record& last) {
     return !is_main || (!calls.records().crashes.is_isolated && !has_crashed(calls, last));
 }
@@ -294,7 +301,12 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             calls.env().log(log_level::info,
                             concat({"the actor \"", name, "\" restarts here: peer ", to_string(last.held.holder), " is gone"}));
             if (last.plan.replicas == 0 && (last.state.empty() || last.vacant == name_record::vacancy::none)) {
-                self->report_lost_state(calls, name, concat({"peer ", to_string(last.held.holder), " is gone, and it has no replicas"}));
+                std::string cause = concat({"peer ", to_string(last.held.holder), " is gone, and it has no replicas"});
+                if (last.vacant == name_record::vacancy::left) {
+                    calls.services().spawn_control(report_if_staying(self, name, std::move(cause)));
+                } else {
+                    self->report_lost_state(calls, name, cause);
+                }
             }
             last.held = wanted;
             last.version = 1;
