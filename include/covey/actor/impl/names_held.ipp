@@ -180,7 +180,7 @@ COVEY_INLINE bool names::has_crashed(call_service& calls, const name_record& las
     return known && known->report.cause != crash_cause::killed;
 }
 
-/// Reports state that a handoff has lost. When a job ends, its peers leave together, and nobody misses that state.
+/// Reports lost state unless this peer leaves soon. When a job ends, its peers leave together, and nobody misses that state.
 inline task<void> report_if_staying(std::shared_ptr<names> all, std::string name, std::string cause) {
     co_await schedule_after(std::chrono::seconds(2));
     call_service& calls = calls_of(co_await get_context());
@@ -302,7 +302,9 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
                             concat({"the actor \"", name, "\" restarts here: peer ", to_string(last.held.holder), " is gone"}));
             if (last.plan.replicas == 0 && (last.state.empty() || last.vacant == name_record::vacancy::none)) {
                 std::string cause = concat({"peer ", to_string(last.held.holder), " is gone, and it has no replicas"});
-                if (last.vacant == name_record::vacancy::left) {
+                const std::shared_ptr<const mesh::view> current = calls.members();
+                const bool has_main = std::ranges::any_of(current->members, [](const member& m) { return m.role() == member_role::main; });
+                if (last.vacant == name_record::vacancy::left || !has_main) {
                     calls.services().spawn_control(report_if_staying(self, name, std::move(cause)));
                 } else {
                     self->report_lost_state(calls, name, cause);
