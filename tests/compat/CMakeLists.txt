@@ -33,5 +33,6 @@ endif()
 
 # Frozen at commit 22a8d5b8.
 covey_compat_test(durations covey::covey "durations: 0 wrong")
+covey_compat_test(duration_options covey::covey "options: 0 wrong")
 # Frozen as release 0.3 accepted it. It causes a warning.
 covey_compat_test(inherited_cache covey::covey "totals: 42 42 42")

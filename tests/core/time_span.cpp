@@ -22,7 +22,6 @@ TEST_CASE("a time_span saturates", "[core][time]") {
     STATIC_REQUIRE(time_span(std::chrono::duration<std::uint64_t, std::nano>::max()) == covey::duration::max());
     STATIC_REQUIRE(time_span(9'223'372'036s) == 9'223'372'036s);
     STATIC_REQUIRE(time_span(9'223'372'037s) == covey::duration::max());
-    STATIC_REQUIRE(time_span(basic_time_span<milliseconds>(hours::max())) == covey::duration::max());
 }
 
 TEST_CASE("a time_span rounds fractions, and never to zero", "[core][time]") {
@@ -31,7 +30,6 @@ TEST_CASE("a time_span rounds fractions, and never to zero", "[core][time]") {
     STATIC_REQUIRE(time_span(0.0s) == 0s);
     STATIC_REQUIRE(time_span(1e-30s) == 1ns);
     STATIC_REQUIRE(time_span(-1e-30s) == -1ns);
-    STATIC_REQUIRE(basic_time_span<std::chrono::milliseconds>(1us) == 1ms);
     CHECK(time_span(real_seconds(std::numeric_limits<double>::infinity())).count() == duration::max().count());
     CHECK(time_span(real_seconds(std::numeric_limits<double>::quiet_NaN())).count() == duration::min().count());
 }

@@ -170,7 +170,7 @@ TEST_CASE("an abandoned creation gives back what it took", "[sim][time]") {
 template <class Pool>
 void check_routing(scene& s, const Pool& pool, bool is_stream) {
     for (int round = 0; round < 3; ++round) {
-        const call_options soon{.deadline = 0.5s};
+        const call_options soon{.deadline = time_span(0.5s)};
         task<std::error_code> slow = is_stream ? error_of(read_one(pool.template call_with<&stubborn::items>(soon, 20s)))
                                                : error_of(pool.template call_with<&stubborn::work>(soon, 20s));
         const std::error_code late = s.run(0, std::move(slow));
@@ -229,7 +229,8 @@ TEST_CASE("every kind of call obeys huge and negative deadlines", "[sim][time]")
     };
     for (const time_span ample : {time_span(1.5s), time_span(std::chrono::seconds::max()), time_span(24h * 365 * 290), time_span()})
         check_all(ample, {});
-    for (const time_span spent : {time_span(-1ms), time_span(std::chrono::hours::min())}) check_all(spent, errc::timed_out);
+    for (const duration overflowed_max : {duration(-1s), duration(-1h)}) check_all(overflowed_max, {});
+    for (const time_span spent : {time_span(-1ms), time_span(-2s), time_span(std::chrono::hours::min())}) check_all(spent, errc::timed_out);
 }
 
 task<void> wait_in_every_way() {

@@ -40,7 +40,7 @@ struct actor_options {
     /// class has `S snapshot() const` and `static T restore(S)`, or can travel itself. With any `restarts` are 3 at least.
     std::uint32_t replicas = 0;
     /// When nobody has called it for so long `on_stop` runs, and only its state is kept, until somebody does. For classes that can have replicas, and actors that take nothing; zero: never.
-    time_span rests_after{};
+    duration rests_after{};
     /// It also begins anew when a method throws, from what was kept last; the exception still goes to who has called. For objects that may be broken then. Calls
     /// that have no answer yet run again.
     bool fails_on_exception = false;

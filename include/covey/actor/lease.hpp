@@ -23,10 +23,10 @@ struct resumable_lease;
 /// How long a lease is, and how long to wait for it.
 struct lease_options {
     /// For getting it; zero: waits as long as it takes.
-    time_span deadline{};
+    duration deadline{};
     /// It is renewed after a third of that. If its holder dies the next one gets it after about that time. From 100 ms to a minute; it should be long beside
     /// what a call to a voter takes at the worst.
-    time_span length = std::chrono::seconds(5);
+    duration length = std::chrono::seconds(5);
 };
 static_assert(std::is_trivially_destructible_v<lease_options>);
 

@@ -14,11 +14,11 @@ namespace covey {
 
 /// Options of `spawn_pool`.
 struct actor_pool_options {
-    std::uint32_t min_instances = 1;                    ///< kept even when idle; 0 scales to zero
-    std::uint32_t max_instances = 0;                    ///< at most 4,096; 0: `min_instances`, or 1 if that is 0
-    std::uint32_t max_concurrency = 1;                  ///< requests assigned to one instance at a time
-    std::uint32_t max_queued = 10'000;                  ///< requests beyond the capacity of `max_instances`; more throw errc::overloaded
-    time_span idle_timeout = std::chrono::seconds(60);  ///< how long an instance must be unneeded before it is stopped
+    std::uint32_t min_instances = 1;                   ///< kept even when idle; 0 scales to zero
+    std::uint32_t max_instances = 0;                   ///< at most 4,096; 0: `min_instances`, or 1 if that is 0
+    std::uint32_t max_concurrency = 1;                 ///< requests assigned to one instance at a time
+    std::uint32_t max_queued = 10'000;                 ///< requests beyond the capacity of `max_instances`; more throw errc::overloaded
+    duration idle_timeout = std::chrono::seconds(60);  ///< how long an instance must be unneeded before it is stopped
     /// Resources and labels of each instance; see call_options. `spawn_pool` copies the strings. @{
     double gpus = 0;
     double cores = 0;

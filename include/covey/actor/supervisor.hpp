@@ -24,7 +24,7 @@ struct supervision {
     restart_strategy strategy = restart_strategy::one_for_one;  ///< which ones begin anew
     /// So many failures of all together, within that time, and not more.
     std::uint32_t restarts = 3;
-    time_span within = std::chrono::seconds(5);  ///< failures that are longer ago do not count
+    duration within = std::chrono::seconds(5);  ///< failures that are longer ago do not count
 };
 
 /// Looks after actors, as a supervisor of Erlang/OTP does:

@@ -17,7 +17,7 @@ struct client_options {
     /// `call` may run the function again after a lost connection or status 502 or 503.
     bool idempotent = false;
     /// How long requests are tried again after a failure. Every address is tried at least once.
-    time_span retry_timeout = std::chrono::seconds(60);
+    duration retry_timeout = std::chrono::seconds(60);
     /// A PEM file with the authorities that may sign the certificate of an https address. Empty: the system's, or SSL_CERT_FILE.
     option_text ca_file{};
 };
@@ -33,9 +33,9 @@ struct spawn_options {
     /// A call fails after it has been lost with so many replicas. The last attempt runs without other spawned calls.
     std::uint32_t max_attempts = 4;
     /// A call runs again when its replica has been silent for this time.
-    time_span lease_timeout = std::chrono::seconds(15);
+    duration lease_timeout = std::chrono::seconds(15);
     /// How long a result is kept at least.
-    time_span retention = std::chrono::hours(7 * 24);
+    duration retention = std::chrono::hours(7 * 24);
 };
 
 }  // namespace covey::app

@@ -40,7 +40,7 @@ struct map_options {
     error_set retry_on = call_options().retry_on;            ///< after which errors an input is tried again; see call_options
     bool (*retry_if)(const remote_error& thrown) = nullptr;  ///< see call_options
     /// For each input, retries and the wait for a thread included; zero: none.
-    time_span deadline{};
+    duration deadline{};
     /// Called when one has finished, by whatever thread, perhaps by several at a time.
     progress_callback progress{};
     /// Only on these peers; empty: on all. A named list must outlive the map.

@@ -27,7 +27,7 @@ inline constexpr error_set has_not_run{errc::unreachable,      errc::unknown_pee
 struct call_options {
     /// For the whole call, retries included; zero: none of its own; negative: already over, so the call is not made.
     /// A deadline of the calling coroutine counts as well.
-    time_span deadline{};
+    duration deadline{};
     /// How often the call is made again after an error of `retry_on`, on another peer unless one was named, after a pause of 10 ms that
     /// doubles up to 1 s. After peer_lost and link_lost the function may have run, and runs again then, unless `at_most_once`. By default
     /// (negative): 3 times where the library chose the peer, for the caller is not to be concerned that it chose one that died; never where

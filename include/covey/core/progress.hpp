@@ -43,7 +43,7 @@ struct progress_options {
     option_text label{};                               ///< Name of the job.
     std::optional<std::uint64_t> total{};              ///< Number of items, if known.
     progress_style style = progress_style::automatic;  ///< How updates are written.
-    time_span interval{};                              ///< Time between updates. Zero: 100 ms for `terminal`, 5 s for `lines`.
+    duration interval{};                               ///< Time between updates. Zero: 100 ms for `terminal`, 5 s for `lines`.
     std::FILE* output = nullptr;                       ///< Must outlive the bar. Null: standard error.
 };
 static_assert(std::is_trivially_destructible_v<progress_options>);

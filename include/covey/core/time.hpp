@@ -13,7 +13,7 @@
 
 namespace covey {
 
-/// All spans of time in covey are of nanoseconds. Parameters and options take them as `time_span`.
+/// All spans of time in covey are of nanoseconds. Parameters take them as `time_span`.
 using duration = std::chrono::nanoseconds;
 
 /// The clock of an environment. It has no now(): ask the environment, so that a simulated one can answer.

@@ -1,4 +1,4 @@
-// time_span: the type of every parameter and option that takes a length of time.
+// time_span: the type of every parameter that takes a length of time.
 #pragma once
 
 // See core/time.hpp.
@@ -9,7 +9,6 @@
 #endif
 
 #include <concepts>
-#include <initializer_list>
 #include <ratio>
 #include <type_traits>
 #include <utility>
@@ -54,88 +53,22 @@ concept duration_wrapper = !chrono_duration<T> && std::is_convertible_v<const T&
 
 }  // namespace detail
 
-/// A `Duration` to which every `std::chrono::duration` converts, including `1.5s`. A value that is too large or too small becomes `max()`
-/// or `min()`, and NaN becomes `min()`: a time that has already passed.
-template <detail::chrono_duration Duration>
-class basic_time_span : public Duration {
+/// A `covey::duration` to which every `std::chrono::duration` converts, including `1.5s`. A value that is too large or too small becomes
+/// `max()` or `min()`, and NaN becomes `min()`: a time that has already passed. It also sets an option: `.deadline = time_span(1.5s)`.
+class time_span : public std::chrono::nanoseconds {
+    using base = std::chrono::nanoseconds;
+
 public:
     /// Creates zero.
-    constexpr basic_time_span() noexcept : Duration(0) {}
-    /// Creates that many ticks.
-    constexpr explicit basic_time_span(typename Duration::rep ticks) noexcept : Duration(ticks) {}
+    constexpr time_span() noexcept : base(0) {}
+    /// Creates that many nanoseconds.
+    constexpr explicit time_span(rep ticks) noexcept : base(ticks) {}
     /// Converts any duration.
     template <class Rep, class Period>
-    constexpr basic_time_span(const std::chrono::duration<Rep, Period>& length) noexcept
-        : Duration(detail::saturating_cast<Duration>(length)) {}
-    /// Converts what holds a `Duration`.
-    template <detail::duration_wrapper<Duration> T>
-    constexpr basic_time_span(const T& holder) : Duration(static_cast<Duration>(holder)) {}
+    constexpr time_span(const std::chrono::duration<Rep, Period>& length) noexcept : base(detail::saturating_cast<base>(length)) {}
+    /// Converts what holds a `covey::duration`.
+    template <detail::duration_wrapper<base> T>
+    constexpr time_span(const T& holder) : base(static_cast<base>(holder)) {}
 };
-
-/// A `covey::duration` that accepts every `std::chrono::duration`; see basic_time_span.
-using time_span = basic_time_span<std::chrono::nanoseconds>;
-
-namespace detail {
-
-template <class T>
-struct plain_duration_of {
-    using type = T;
-};
-template <class Duration>
-struct plain_duration_of<basic_time_span<Duration>> {
-    using type = Duration;
-};
-/// The base of a basic_time_span, and otherwise T.
-template <class T>
-using plain_duration = typename plain_duration_of<T>::type;
-
-/// A basic_time_span and its base, in either order.
-template <class A, class B>
-concept span_and_base = !std::is_same_v<A, B> && std::is_same_v<plain_duration<A>, plain_duration<B>>;
-
-}  // namespace detail
 
 }  // namespace covey
-
-/// @cond
-// Options were plain durations before version 0.5. These functions deduce one type from all their arguments, so a program that passes them
-// an option and a duration needs overloads. Each accepts only calls that would otherwise not compile, or returns the same result.
-// NOLINTBEGIN(cert-dcl58-cpp,bugprone-return-const-ref-from-parameter)
-namespace std {
-
-template <int = 0, class A, covey::detail::span_and_base<A> B>
-constexpr const covey::detail::plain_duration<A>& min(const A& a, const B& b) noexcept {
-    if (b < a) return b;
-    return a;
-}
-template <int = 0, class A, covey::detail::span_and_base<A> B>
-constexpr const covey::detail::plain_duration<A>& max(const A& a, const B& b) noexcept {
-    if (a < b) return b;
-    return a;
-}
-template <int = 0, class A, class B, class C>
-    requires(covey::detail::span_and_base<A, B> || covey::detail::span_and_base<A, C>)
-constexpr const covey::detail::plain_duration<A>& clamp(const A& value, const B& low, const C& high) noexcept {
-    static_assert(is_same_v<covey::detail::plain_duration<B>, covey::detail::plain_duration<C>>, "std::clamp needs arguments of one type");
-    if (value < low) return low;
-    if (high < value) return high;
-    return value;
-}
-template <int = 0, class A, covey::detail::span_and_base<A> B>
-constexpr void swap(A& a, B& b) noexcept {
-    a = std::exchange(b, a);
-}
-constexpr chrono::nanoseconds min(initializer_list<chrono::nanoseconds> all) noexcept {
-    chrono::nanoseconds result = chrono::nanoseconds::max();
-    for (const chrono::nanoseconds each : all) result = each < result ? each : result;
-    return result;
-}
-constexpr chrono::nanoseconds max(initializer_list<chrono::nanoseconds> all) noexcept {
-    chrono::nanoseconds result = chrono::nanoseconds::min();
-    for (const chrono::nanoseconds each : all) result = result < each ? each : result;
-    return result;
-}
-
-}  // namespace std
-// NOLINTEND(cert-dcl58-cpp,bugprone-return-const-ref-from-parameter)
-/// @endcond

@@ -32,12 +32,12 @@ struct step_options {
     /// How often a failed attempt is repeated. Within an attempt, a call whose peer is lost is repeated as by `remote`.
     unsigned retries = 0;
     /// The pause before the first retry. It doubles up to `max_backoff`.
-    time_span backoff = std::chrono::milliseconds(100);
-    time_span max_backoff = std::chrono::minutes(1);  ///< the longest pause between attempts
+    duration backoff = std::chrono::milliseconds(100);
+    duration max_backoff = std::chrono::minutes(1);  ///< the longest pause between attempts
     /// Selects the failures to retry. Null: all. It must not block.
     bool (*retry_if)(const std::exception& failure) = nullptr;
     /// The limit of one attempt, including its wait for a worker. Zero: none.
-    time_span timeout{};
+    duration timeout{};
     /// What the call takes of its peer, and where it may run; see call_options. @{
     double gpus = 0;
     double cores = 0;

@@ -21,12 +21,12 @@ struct server_limits {
     std::uint32_t max_json_depth = 64;                        ///< Nested arrays and objects (400). At most 256.
     std::uint32_t max_connections = 16'384;                   ///< Open connections (429).
     std::uint32_t max_in_flight = 16'384;                     ///< Requests that are being handled, streams included (503).
-    time_span read_timeout = std::chrono::seconds(10);        ///< For the TLS handshake, all headers, and a gap in the body (408).
+    duration read_timeout = std::chrono::seconds(10);         ///< For the TLS handshake, all headers, and a gap in the body (408).
     std::uint32_t min_bytes_per_second = 1024;                ///< A body may lag by `read_timeout` (408) or `write_timeout`.
-    time_span write_timeout = std::chrono::seconds(60);       ///< A client that reads nothing for this long is disconnected.
-    time_span idle_timeout = std::chrono::seconds(75);        ///< A connection without a request is closed after this.
-    time_span request_timeout = std::chrono::minutes(5);      ///< For a handler whose route has no timeout, except streams (504).
-    time_span drain_timeout = std::chrono::seconds(20);       ///< A stopping server cancels its handlers after this (503).
+    duration write_timeout = std::chrono::seconds(60);        ///< A client that reads nothing for this long is disconnected.
+    duration idle_timeout = std::chrono::seconds(75);         ///< A connection without a request is closed after this.
+    duration request_timeout = std::chrono::minutes(5);       ///< For a handler whose route has no timeout, except streams (504).
+    duration drain_timeout = std::chrono::seconds(20);        ///< A stopping server cancels its handlers after this (503).
 };
 
 /// The options of `start` and `listen`.

@@ -13,7 +13,7 @@ struct route_options {
     /// A method call that is lost with its instance may run again. GET, PUT and DELETE routes are always idempotent.
     bool idempotent = false;
     /// The deadline of the handler and its whole stream (504). Zero means server_limits::request_timeout.
-    time_span timeout{};
+    duration timeout{};
     /// The route needs no token, and accepts requests from pages of any origin.
     bool is_public = false;
     /// Runs the function as control work, so it answers while user code holds every worker. It must be short and must not block.

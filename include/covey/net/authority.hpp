@@ -1,7 +1,6 @@
 // An authority that makes certificates for the peers of one cluster: what `peerd certs` uses. Peers do not need it.
 #pragma once
 
-#include <covey/core/time.hpp>
 #include <covey/net/certificate.hpp>
 
 #include <chrono>
@@ -12,8 +11,8 @@ namespace covey::net {
 
 /// From and until when a certificate is valid, from now on; negative: in the past. By the system's clock.
 struct validity {
-    basic_time_span<std::chrono::seconds> from = std::chrono::minutes(-5);       ///< for clocks that are behind
-    basic_time_span<std::chrono::seconds> until = std::chrono::hours(24 * 365);  ///< a year, if nothing else is said
+    std::chrono::seconds from = std::chrono::minutes(-5);       ///< for clocks that are behind
+    std::chrono::seconds until = std::chrono::hours(24 * 365);  ///< a year, if nothing else is said
 };
 
 /// A private key (P-256) with a certificate that signs others. Whoever has it makes peers: keep its key off their machines. Not thread-safe.

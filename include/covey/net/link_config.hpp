@@ -13,11 +13,11 @@ namespace covey::net {
 
 /// Every member has a default that suits a cluster in one room.
 struct link_config {
-    time_span handshake_timeout = std::chrono::seconds(2);  ///< from the connection to both hellos
-    time_span ping_after = std::chrono::seconds(5);         ///< nothing received for so long: ask whether it is alive
-    time_span silence_max = std::chrono::seconds(20);       ///< nothing received for so long: the link is lost
+    duration handshake_timeout = std::chrono::seconds(2);   ///< from the connection to both hellos
+    duration ping_after = std::chrono::seconds(5);          ///< nothing received for so long: ask whether it is alive
+    duration silence_max = std::chrono::seconds(20);        ///< nothing received for so long: the link is lost
     unsigned membership_patience = 12;                      ///< times both on a link for the membership, which has its own probes
-    time_span goodbye_timeout = std::chrono::seconds(1);    ///< how long a goodbye may wait behind what is still to be sent
+    duration goodbye_timeout = std::chrono::seconds(1);     ///< how long a goodbye may wait behind what is still to be sent
     std::uint32_t body_bytes_max = 128u * 1024u * 1024u;    ///< the largest message that this side takes, but see message_bytes_max
     std::size_t handshake_bytes_max = 4096;                 ///< bytes read from a side that has not introduced itself; where
                                                             ///< certificates are shown, tls_context::certificates_bytes_max more
@@ -48,12 +48,12 @@ struct link_limits {
     std::size_t handshakes_max = 128;  ///< accepted connections that have not introduced themselves; above: the oldest is closed
     std::size_t waiting_max = 4096;    ///< callers of `connect` that wait; above: errc::overloaded
     std::size_t failures_max = 1024;   ///< endpoints whose last dial failed that are remembered; above: the oldest is forgotten
-    time_span backoff_min = std::chrono::milliseconds(50);  ///< an endpoint is not dialled again before this, doubled each time,
-    time_span backoff_max = std::chrono::seconds(2);        ///< at most this; jittered to between half and the whole
-    time_span retire_after = std::chrono::seconds(10);      ///< a second link to the same peer is closed when unused for so long,
-                                                            ///< and one for the membership, unless it is the newest we made
-    time_span replace_within = std::chrono::seconds(60);    ///< a link that proved a key since removed, or came by an authority no longer
-                                                            ///< believed, takes no new calls, and is closed when it has none or after this
+    duration backoff_min = std::chrono::milliseconds(50);  ///< an endpoint is not dialled again before this, doubled each time,
+    duration backoff_max = std::chrono::seconds(2);        ///< at most this; jittered to between half and the whole
+    duration retire_after = std::chrono::seconds(10);      ///< a second link to the same peer is closed when unused for so long,
+                                                           ///< and one for the membership, unless it is the newest we made
+    duration replace_within = std::chrono::seconds(60);    ///< a link that proved a key since removed, or came by an authority no longer
+                                                           ///< believed, takes no new calls, and is closed when it has none or after this
 };
 
 /// A moment's reading of a link's counters. Bytes are those on the network, encryption included.

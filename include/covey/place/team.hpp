@@ -34,9 +34,9 @@ struct team_options {
     std::size_t most = 0;
     /// How long it waits for `least` places, at the beginning and whenever it has fewer. At the beginning it waits for peers that are busy, and not for
     /// some that may come. The wait for new nodes (see peer::set_node_types) does not count.
-    time_span patience = std::chrono::seconds(60);
+    duration patience = std::chrono::seconds(60);
     /// How long it waits, when one is lost, for as many places as there were before it goes on with fewer. Zero: it goes on at once.
-    time_span refill{};
+    duration refill{};
     /// See call_options. A place that names nothing takes one core. @{
     double gpus = 0;
     double cores = 0;

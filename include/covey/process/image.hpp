@@ -2,7 +2,6 @@
 #pragma once
 
 #include <covey/core/error.hpp>
-#include <covey/core/time.hpp>
 #include <covey/task/stop.hpp>
 
 #include <chrono>
@@ -96,13 +95,13 @@ void serialize(Archive& archive, step& value) {
 
 /// How prepare_image works.
 struct prepare_options {
-    std::string cache_directory{};  ///< empty: covey/images in $XDG_CACHE_HOME or ~/.cache
-    int progress_fd = -1;           ///< receives the output of each step that runs; 2 is stderr
-    bool checks_registry = false;   ///< ask what a tag names now, even if this host has pulled it
-    bool rebuilds = false;          ///< repeat the cached steps, to get newer packages
-    basic_time_span<std::chrono::milliseconds> timeout = std::chrono::hours(2);  ///< for the whole call
-    stop_token stop{};                                                           ///< ends the build, which then throws `stopped`
-    std::uint64_t max_unused_bytes = std::uint64_t{10} << 30;  ///< of layers that nobody holds, and as much of such root file systems
+    std::string cache_directory{};                              ///< empty: covey/images in $XDG_CACHE_HOME or ~/.cache
+    int progress_fd = -1;                                       ///< receives the output of each step that runs; 2 is stderr
+    bool checks_registry = false;                               ///< ask what a tag names now, even if this host has pulled it
+    bool rebuilds = false;                                      ///< repeat the cached steps, to get newer packages
+    std::chrono::milliseconds timeout = std::chrono::hours(2);  ///< for the whole call
+    stop_token stop{};                                          ///< ends the build, which then throws `stopped`
+    std::uint64_t max_unused_bytes = std::uint64_t{10} << 30;   ///< of layers that nobody holds, and as much of such root file systems
 };
 
 /// An image that is ready on this host.

@@ -24,11 +24,11 @@ struct sandbox_options {
     /// The memory beyond which it ends, which is also reserved on its peer. Needs a cgroup, or `allow_sampled_memory`. Zero stands for
     /// 1,024 MiB that are not reserved, and are sampled on a host without a cgroup.
     std::uint32_t memory_mib = 0;
-    option_text resources{};                      ///< custom resources to reserve, as for a call
-    option_text where{};                          ///< labels of its peer, as for a call
-    time_span timeout = std::chrono::minutes(5);  ///< its lifetime, not counting the build of its image
-    std::uint32_t max_processes = 256;            ///< processes and threads, beyond which starting another fails
-    std::uint32_t disk_mib = 256;                 ///< the size of its writable files, which are kept in memory
+    option_text resources{};                     ///< custom resources to reserve, as for a call
+    option_text where{};                         ///< labels of its peer, as for a call
+    duration timeout = std::chrono::minutes(5);  ///< its lifetime, not counting the build of its image
+    std::uint32_t max_processes = 256;           ///< processes and threads, beyond which starting another fails
+    std::uint32_t disk_mib = 256;                ///< the size of its writable files, which are kept in memory
     /// Accepts a host without a cgroup for `memory_mib`. The sandbox then measures its processes ten times a second, which stops a
     /// careless program but not a hostile one.
     bool allow_sampled_memory = false;

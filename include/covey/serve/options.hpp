@@ -21,7 +21,7 @@ struct options {
     std::uint32_t max_concurrency = 0;     ///< requests that an instance accepts at a time; 0: two batches, or 8 without batching
     std::uint32_t target_concurrency = 0;  ///< requests per instance above which another starts; 0: `max_concurrency`
     std::uint32_t max_queued = 10'000;     ///< per calling peer, beyond the capacity of `max_instances`
-    time_span idle_timeout = std::chrono::seconds(60);  ///< how long an instance must be unneeded before it is stopped
+    duration idle_timeout = std::chrono::seconds(60);  ///< how long an instance must be unneeded before it is stopped
     /// Resources and labels of each instance; see call_options. @{
     double gpus = 0;
     double cores = 0;
@@ -29,14 +29,14 @@ struct options {
     option_text resources{};
     option_text where{};
     /// @}
-    std::uint32_t max_batch_size = 32;                        ///< requests in one call of a batched method
-    time_span max_batch_wait = std::chrono::milliseconds(2);  ///< how long a request waits for its batch to fill
-    bool idempotent = false;                                  ///< any request may run again if its instance is lost
-    time_span health_period = std::chrono::seconds(5);        ///< between health checks
-    time_span health_timeout = std::chrono::seconds(60);      ///< how long one call or check may occupy an instance
-    time_span start_timeout = std::chrono::minutes(10);       ///< for the constructor and `on_start`
-    time_span drain_timeout = std::chrono::minutes(10);       ///< how long a stopping instance waits for its requests
-    time_span rollback_window = std::chrono::seconds(1);      ///< how long an update watches its instances after the last has started
+    std::uint32_t max_batch_size = 32;                       ///< requests in one call of a batched method
+    duration max_batch_wait = std::chrono::milliseconds(2);  ///< how long a request waits for its batch to fill
+    bool idempotent = false;                                 ///< any request may run again if its instance is lost
+    duration health_period = std::chrono::seconds(5);        ///< between health checks
+    duration health_timeout = std::chrono::seconds(60);      ///< how long one call or check may occupy an instance
+    duration start_timeout = std::chrono::minutes(10);       ///< for the constructor and `on_start`
+    duration drain_timeout = std::chrono::minutes(10);       ///< how long a stopping instance waits for its requests
+    duration rollback_window = std::chrono::seconds(1);      ///< how long an update watches its instances after the last has started
 };
 static_assert(std::is_trivially_destructible_v<options>);
 

@@ -2,7 +2,6 @@
 #pragma once
 
 #include <covey/core/option_text.hpp>
-#include <covey/core/time.hpp>
 
 #include <chrono>
 #include <concepts>
@@ -22,7 +21,7 @@ struct metrics_options {
     /// Whether to print lines to standard error.
     bool terminal = true;
     /// The minimum time between those lines. A line has the latest value of each name that was logged since the previous line.
-    basic_time_span<std::chrono::milliseconds> terminal_interval{1000};
+    std::chrono::milliseconds terminal_interval{1000};
 };
 
 /// A named number.

@@ -29,7 +29,7 @@ struct run_options {
     /// Where rank 0 records metrics.
     metrics_options metrics{};
     /// How long a rank may wait for the others before the run fails with `stalled`. Zero means no limit.
-    time_span stall_timeout = std::chrono::minutes(10);
+    duration stall_timeout = std::chrono::minutes(10);
 };
 static_assert(std::is_trivially_destructible_v<run_options>);
 

@@ -143,7 +143,7 @@ struct options {
     std::size_t ranks = 1;      ///< Peers per trial, for a function that takes a `team&`.
     sampler sample = tpe();     ///< Chooses the parameters.
     scheduler prune{};          ///< Stops or redirects trials. By default all run to their end.
-    time_span timeout{};        ///< A trial fails if one attempt takes longer. Zero: no limit.
+    duration timeout{};         ///< A trial fails if one attempt takes longer. Zero: no limit.
     std::uint32_t retries = 3;  ///< How often a trial restarts from its last commit after losing its process.
     bool use_main = false;      ///< Run trials on this peer even if there are workers. A crash there ends the program.
     option_text study{};        ///< The SQLite file to create or resume. Empty: the study is kept in memory.
@@ -157,7 +157,7 @@ struct options {
     /// A trial that throws, crashes, returns NaN or times out restarts from its last commit, until it has restarted this often.
     std::uint32_t retry_failed = 0;
     /// No new trial starts after this time from the start of the run. Those that have started finish. Zero: no limit.
-    time_span time_limit{};
+    duration time_limit{};
     /// Whether a resumed study runs earlier trials again, under their own numbers, to find parameters that were appended or removed. Most
     /// run until their first report.
     bool find_appended = false;

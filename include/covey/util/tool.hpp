@@ -21,11 +21,11 @@ int spawn(const std::string& file, std::vector<std::string> arguments, std::vect
 
 /// How a tool runs.
 struct tool_options {
-    std::vector<std::string> variables{};       ///< changes to this process's: "NAME=value" sets, "NAME" removes
-    std::string directory = ".";                ///< in which it starts
-    time_span timeout = std::chrono::hours(1);  ///< after which `step` gives up
-    std::size_t max_output = 1 << 20;           ///< of each stream; the rest is dropped
-    bool merges_output = false;                 ///< its standard output goes to `errors` too
+    std::vector<std::string> variables{};      ///< changes to this process's: "NAME=value" sets, "NAME" removes
+    std::string directory = ".";               ///< in which it starts
+    duration timeout = std::chrono::hours(1);  ///< after which `step` gives up
+    std::size_t max_output = 1 << 20;          ///< of each stream; the rest is dropped
+    bool merges_output = false;                ///< its standard output goes to `errors` too
 };
 
 /// A helper program without input or terminal. It ends with its process group when the object is destroyed or this process dies: by

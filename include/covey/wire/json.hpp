@@ -50,7 +50,7 @@ nlohmann::json write_json(const T& value, const json_path& path) {
     } else if constexpr (std::is_floating_point_v<T>) {
         if (!std::isfinite(value)) path.fail("JSON has no NaN or infinity: use std::optional");
         json = value;
-    } else if constexpr (is_a<covey::detail::plain_duration<T>, std::chrono::duration>) {
+    } else if constexpr (is_a<T, std::chrono::duration>) {
         json = detail::write_json(value.count(), path);
     } else if constexpr (nullable<T>) {
         if (value) json = detail::write_json(*value, path);
@@ -115,7 +115,7 @@ private:
             value = m_json.get_ref<const std::string&>();
         } else if constexpr (std::same_as<T, std::monostate>) {
             expect(m_json.is_null(), "null");
-        } else if constexpr (is_a<covey::detail::plain_duration<T>, std::chrono::duration>) {
+        } else if constexpr (is_a<T, std::chrono::duration>) {
             value = T(get<typename T::rep>());
         } else if constexpr (nullable<T>) {
             read_nullable(value);

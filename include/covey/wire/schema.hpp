@@ -2,7 +2,6 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
-#include <covey/core/time_span.hpp>
 #include <covey/wire/serializable.hpp>
 
 #include <cstdint>
@@ -61,9 +60,7 @@ template <class T, class Parts = decltype(schema_parts<T>())>
 struct schema_of;
 template <class T, class... Parts>
 struct schema_of<T, type_list<Parts...>> {
-    static std::uint64_t hash(const schema_scope* outer) {
-        return hash_schema(typeid(covey::detail::plain_duration<T>), outer, {&schema_of<Parts>::hash...});
-    }
+    static std::uint64_t hash(const schema_scope* outer) { return hash_schema(typeid(T), outer, {&schema_of<Parts>::hash...}); }
 };
 
 }  // namespace detail

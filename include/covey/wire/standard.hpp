@@ -4,7 +4,6 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/throw_error.hpp>
 #include <covey/core/time.hpp>
-#include <covey/core/time_span.hpp>
 #include <covey/wire/layout.hpp>
 #include <covey/wire/placeholder.hpp>
 
@@ -458,9 +457,6 @@ struct layout<std::chrono::duration<Rep, Period>> {
         d = duration(count);
     }
 };
-
-template <class Duration>
-struct layout<basic_time_span<Duration>> : layout<Duration> {};
 
 /// Only the wall clock: what a steady clock shows means nothing to another machine.
 template <class D>

@@ -94,7 +94,7 @@ py_options make_options(double cores, double gpus, std::uint32_t memory_mib, con
     made.for_call.where = made.for_actor.where = where;
     made.for_call.retries = retries;
     if (retries_exceptions) made.for_call.retry_if = covey::threw<pickled_exception>;
-    made.for_call.deadline = std::chrono::duration<double>(timeout);
+    made.for_call.deadline = covey::time_span(std::chrono::duration<double>(timeout));
     made.for_actor.name = name;
     made.for_actor.restarts = restarts;
     return made;

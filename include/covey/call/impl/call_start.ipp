@@ -6,6 +6,7 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/limit_option.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/util/backoff.hpp>
 
@@ -19,8 +20,9 @@ COVEY_INLINE call_service& calls_of(const task_context& context) {
 COVEY_INLINE call_start::call_start(const task_context& context, const attempt_options& options)
     : service(calls_of(context)), terms{.deadline = context.deadline, .priority = options.priority} {
     if (options.deadline == duration::zero()) return;
-    if (options.deadline < duration::zero()) throw_spent_deadline();
-    terms.deadline = std::min(terms.deadline, after(service.env().now(), options.deadline));
+    const duration limit = limit_option(options.deadline);
+    if (limit < duration::zero()) throw_spent_deadline();
+    terms.deadline = std::min(terms.deadline, after(service.env().now(), limit));
 }
 
 COVEY_INLINE single_start::single_start(const task_context& context, const call_options& options, const resource_request* what,

@@ -27,7 +27,7 @@ public:
             return simple("string");
         } else if constexpr (std::same_as<T, std::monostate>) {
             return simple("null");
-        } else if constexpr (form::is_a<covey::detail::plain_duration<T>, std::chrono::duration>) {
+        } else if constexpr (form::is_a<T, std::chrono::duration>) {
             return of<typename T::rep>();
         } else if constexpr (form::nullable<T>) {
             return or_null(of<std::remove_cvref_t<decltype(*std::declval<T>())>>());
