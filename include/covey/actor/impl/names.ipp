@@ -392,8 +392,12 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
         if (known.is == name_answer::state::held || known.is == name_answer::state::vacant) throw_name_taken(name, known.held.holder);
         if (known.has_ended()) term = known.held.term;
     }
-    for (int attempt = 1; attempt <= attempts_most; ++attempt) {
+    // Keepers that do not answer are replaced once they are declared dead, which can take longer than those attempts.
+    const time_point limit = after(calls.env().now(), named_handle::patience);
+    bool are_keepers_silent = false;
+    for (int attempt = 1; attempt <= attempts_most || (are_keepers_silent && calls.env().now() < limit); ++attempt) {
         const tenure wanted{++term, self->m_here};
+        self->see_members(calls);
         std::vector<peer_id> keepers;
         {
             const std::lock_guard lock(self->m_mutex);
@@ -423,6 +427,7 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
         }
         if (!full.empty()) throw refusal(errc::overloaded, full.front());
         term = std::max(term, refused.held.term);
+        are_keepers_silent = refused.is == name_answer::state::unknown;
         if (!refused.has_ended()) co_await schedule_after(retry_pause(std::min(attempt, 5), calls.env().random()));
     }
     throw_name_contended(name);

@@ -4,6 +4,7 @@
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
 #include <covey/actor/lease.hpp>
+#include <covey/actor/names.hpp>
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/keep_until_ended.hpp>
@@ -104,16 +105,16 @@ inline task<void> create_named(call_options where, std::string name, actor_plan 
     throw stopped{};
 }
 
-COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, actor_plan plan, peer_id target) {
+/// One attempt, on a peer that is not among `lost` while there is another.
+inline task<std::shared_ptr<named_handle>> place_named(std::string name, actor_plan plan, peer_id target, std::vector<peer_id> lost) {
     call_service& calls = calls_of(co_await get_context());
     const std::shared_ptr<names> all = names::of(calls);
     if (name.empty()) name = concat({"~", to_string(calls.self()), "/", calls.env().random()});
-    if (plan.has_given_name) plan.id = actor_identity::make(calls.self(), calls.env().random()).id;
     call_options where;
     std::optional<held_place> place;
     if (plan.request.empty()) {
         if (!target) co_await calls.wait_for_member(nullptr);
-        where.target = target ? target : calls.choose({});
+        where.target = target ? target : calls.choose(lost);
     } else if (plan.has_given_name) {
         // What it takes may be in use by the very actor that has the name.
         auto first = co_await when_any(find_place_for(plan.request, target, {}, {}), throw_when_taken(all, name));
@@ -129,6 +130,66 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
     task<void> creating = create_named(where, name, std::move(plan));
     co_await std::move(creating);
     co_return all->handle_of(name, where.target, id);
+}
+
+/// Runs at the holder. Returns whether the actor runs, once it has begun or failed to; its keepers have its record then.
+inline task<bool> await_actor_start(std::string name) {
+    const std::shared_ptr<named_actor> here = names::of(calls_of(co_await get_context()))->find_here(name);
+    if (here == nullptr) co_return false;
+    co_await here->wait_for_instance();
+    co_return !here->is_over();
+}
+
+/// Follows the actor until it runs somewhere. Returns false if it is gone.
+inline task<bool> has_started(std::shared_ptr<named_handle> found) {
+    environment& env = calls_of(co_await get_context()).env();
+    const time_point limit = after(env.now(), named_handle::patience);
+    for (int attempt = 1; env.now() < limit; ++attempt) {
+        peer_id holder;
+        try {
+            holder = co_await named_handle::find_holder(found, limit);
+            const bool runs = co_await remote(on(holder), fn<await_actor_start>, found->name());
+            if (runs) co_return true;
+        } catch (const error&) {
+            if (!holder) co_return false;
+        }
+        found->forget_holder(holder);
+        co_await schedule_after(retry_pause(std::min(attempt, 4), env.random()));
+    }
+    co_return false;
+}
+
+/// An actor that would restart after the loss of its peer also starts elsewhere if that peer is lost while it is created.
+COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, actor_plan plan, peer_id target) {
+    constexpr error_set losses{errc::unreachable, errc::unknown_peer, errc::peer_lost, errc::link_lost, errc::shut_down, errc::actor_lost};
+    constexpr unsigned max_retries = 3;
+    call_service& calls = calls_of(co_await get_context());
+    if (plan.has_given_name) plan.id = actor_identity::make(calls.self(), calls.env().random()).id;
+    std::vector<peer_id> lost;
+    for (unsigned retries = 0;; ++retries) {
+        std::exception_ptr taken;
+        try {
+            co_return co_await place_named(name, plan, target, lost);
+        } catch (const error& e) {
+            const bool may_retry = !target && plan.restarts != 0 && retries < max_retries && !calls.is_closed();
+            if (e.code() == errc::name_taken && !lost.empty()) {
+                taken = std::current_exception();
+            } else if (may_retry && losses.contains(e.code())) {
+                lost.push_back(e.peer());
+            } else {
+                throw;
+            }
+        }
+        if (!taken) continue;
+        // The attempt that was lost may have got far enough for its keepers to restart the actor.
+        std::shared_ptr<named_handle> found = co_await find_named(name);
+        if (found != nullptr && found->id() != plan.id) std::rethrow_exception(taken);
+        if (found != nullptr) {
+            const bool runs = co_await has_started(found);
+            if (runs) co_return found;
+        }
+        if (retries >= max_retries) std::rethrow_exception(taken);
+    }
 }
 
 COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(const actor_options& options, const std::string& name, const actor_maker& how,
