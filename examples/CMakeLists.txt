@@ -32,7 +32,7 @@ if(NOT TARGET ZLIB::ZLIB)
   list(FILTER entries EXCLUDE REGEX "fashion_mnist")
 endif()
 # These spend their time in their own code. The others compile without optimization, in half the time.
-set(computing batch_inference bigfile cholesky collatz data_parallel embed_documents kmeans mandelbrot primes search_service
+set(computing batch_inference bigfile cholesky collatz data_parallel embed_documents kmeans mandelbrot parameter_server primes search_service
   serve_onnx train_xgboost uts wordcount)
 foreach(entry IN LISTS entries)
   if(IS_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}/${entry})

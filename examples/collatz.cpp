@@ -59,8 +59,12 @@ covey::task<int> run(covey::peer& self) {
     const auto members = self.members();
     for (const covey::member& m : members) {
         if (m.id() == self.id()) continue;
-        const int pid = co_await covey::remote(covey::on(m.id()), process_id);
-        std::printf("worker: pid %d\n", pid);
+        try {
+            const int pid = co_await covey::remote(covey::on(m.id()), process_id);
+            std::printf("worker: pid %d\n", pid);
+        } catch (const covey::error& e) {
+            std::printf("a worker is already gone: %s\n", e.what());
+        }
     }
     std::puts("started");
     std::fflush(stdout);

@@ -95,7 +95,7 @@ covey::task<bool> serve(covey::peer& self, options o) {
 
     const std::vector<float> known = draw_pictures();
     const auto weights = co_await covey::put(known);
-    o.servers.min_instances = count_workers(members);
+    // It begins with one instance, because `deploy` would wait for that of a peer which dies meanwhile.
     const auto servers = co_await covey::serve::deploy<server>(o.servers, weights, o.launch);
 
     const auto begin = std::chrono::steady_clock::now();
