@@ -75,7 +75,7 @@ tests_beside_busy_loop() {
 
 long_simulations() {
     export COVEY_SIM_SEEDS=${COVEY_SIM_SEEDS:-500} COVEY_TEST_TIME_FACTOR=30
-    tools/test --only sim,place
+    tools/test --only sim,simulate,place
 }
 
 mixed_releases() {

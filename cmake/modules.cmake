@@ -6,6 +6,7 @@
 #   runtime      part of covey::covey
 #   headers      templates only
 #   component    cmake/NAME.cmake defines covey::NAME, if its dependencies are found
+#   part         compiled into the target of the component that it needs
 #   SMALL        control code, optimized for size and compile time
 #   PUBLIC_ONLY  includes no private header of another module
 #   NOT_LEAN     a folder in the module's impl/ that only covey::covey compiles
@@ -58,3 +59,4 @@ covey_module(python   component PUBLIC_ONLY NEEDS process)
 covey_module(sim      component)
 # The files directly below covey/ and in covey/impl, which put the modules together.
 covey_module(peer     lean      SMALL)
+covey_module(simulate part      NEEDS sim)

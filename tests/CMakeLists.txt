@@ -96,6 +96,7 @@ file(GLOB covey_rooms CONFIGURE_DEPENDS LIST_DIRECTORIES ON RELATIVE ${CMAKE_CUR
 # The tests of components depend on what is installed, and have CMake files of their own.
 set(covey_test_folders ${covey_component_modules} operator compat transfer)
 list(REMOVE_ITEM covey_test_folders sim)
+list(APPEND covey_test_folders simulate)
 list(REMOVE_ITEM covey_rooms support compile consume ${covey_test_folders})
 foreach(room IN LISTS covey_rooms)
   file(GLOB sources CONFIGURE_DEPENDS ${room}/*.cpp)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds tests/consume/project as a user outside the tree would, and runs it.
-#   consume.sh fetch_content|no_peerd|installed|debian|source_header COMPILER SOURCE_DIR BINARY_DIR WORK_DIR
+#   consume.sh fetch_content|no_peerd|installed|tutorial|debian|source_header COMPILER SOURCE_DIR BINARY_DIR WORK_DIR
 # BINARY_DIR is a finished build of covey; what is installed comes from there.
 set -euo pipefail
 way=$1 compiler=$2 source_dir=$3 binary_dir=$4 work_dir=$5
@@ -116,6 +116,12 @@ case $way in
         PKG_CONFIG_PATH=$(dirname "$(find "$work_dir/moved" -name covey.pc)")
         use_flags covey header_only
         use_flags covey-compiled compiled
+        ;;
+    tutorial) # as typed, with the same fingerprint from every compiler
+        install_covey
+        "$cmake" --install "$binary_dir" --prefix "$work_dir/moved" --component peerd >> "$work_dir/install.log"
+        CXX=$compiler CMAKE_PREFIX_PATH=$work_dir/moved PATH=$work_dir/moved/bin:$PATH CMAKE_CXX_COMPILER_LAUNCHER=${LAUNCHER:-} \
+            python3 -B "$here/tutorial.py" "$source_dir/docs/simulation.md" "$binary_dir/bin/docs_payroll"
         ;;
     *)
         echo "consume.sh: unknown way \"$way\"" >&2

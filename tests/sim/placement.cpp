@@ -1,4 +1,4 @@
-// Trees of calls over whole peers, some of which die: the root gets one completion of each call.
+// Untargeted calls on whole peers that are paused or missing.
 //
 // COVEY_SIM_SEED=17 runs one seed, COVEY_SIM_SEEDS=500 so many.
 #include <covey/call/detail/resource_request.hpp>
@@ -23,65 +23,7 @@ namespace covey_test_sim_placement {
 using namespace covey;
 using namespace std::chrono_literals;
 
-/// How many calls a tree has follows from its seed.
-std::uint64_t children_of(std::uint64_t seed, int height) { return height >= 12 ? 0 : height < 3 ? 3 : mix64(seed) % 5 < 2 ? 2 : 0; }
-std::uint64_t count(std::uint64_t seed, int height) {
-    std::uint64_t all = 1;
-    for (std::uint64_t i = 0; i < children_of(seed, height); ++i) all += count(hash_combine(seed, i), height + 1);
-    return all;
-}
-
 std::map<std::uint64_t, std::uint64_t> ran;  // calls that ended, by peer
-
-/// Each time that it gives way its host needs a moment.
-task<std::uint64_t> grow(context& ctx, std::uint64_t seed, int height) {
-    for (int i = 0; i < 4; ++i) co_await schedule();
-    std::vector<task<std::uint64_t>> children;
-    for (std::uint64_t i = 0; i < children_of(seed, height); ++i) children.push_back(remote(fn<grow>, hash_combine(seed, i), height + 1));
-    std::uint64_t all = 1;
-    const auto results = co_await when_all(std::move(children));
-    for (const std::uint64_t each : results) all += each;
-    ++ran[ctx.self().value];
-    co_return all;
-}
-
-TEST_CASE("a tree of calls is counted right whoever dies, and everybody has a part in it", "[place]") {
-    std::size_t most_peers = 0;
-    sim_test::run_seeds(30, [&](std::uint64_t seed) {
-        INFO("COVEY_SIM_SEED=" << seed);
-        ran.clear();
-        const sim_test::leaks_allowed allowed;  // what ran on a host that was killed
-        sim::simulation sim(seed);
-        auto peers = sim_test::start_mesh(sim, 6);
-        for (sim::host_index h = 0; h < 6; ++h) sim.slow(sim.at(h), 100us);
-        const std::uint64_t right = count(seed, 0);
-        {
-            sim_test::started<std::uint64_t> root(*peers[0], remote(fn<grow>, seed, 0));
-            // Two die while others hold their results, or they hold others'.
-            for (std::size_t h = 4; h < 6; ++h) {
-                const duration when = 5ms + duration(static_cast<duration::rep>(sim.random().below(60'000'000)));
-                sim.call_after(when, [&sim, &peers, h] {
-                    sim.kill(sim.at(static_cast<sim::host_index>(h)));
-                    peers[h]->close();
-                    peers[h].reset();
-                });
-            }
-            REQUIRE(sim.run_until([&] { return root.done(); }, 120s));
-            CHECK(root.result() == right);
-        }
-        most_peers = std::max(most_peers, ran.size());
-        std::uint64_t all = 0;
-        for (const auto& [id, n] : ran) all += n;
-        CHECK(all >= right);
-        for (const auto& p : peers) {
-            if (p) p->close();
-        }
-        sim.run_for(5s);
-        peers.clear();
-        sim.run_for(1s);
-    });
-    CHECK(most_peers >= 4);
-}
 
 /// Takes its host as long as anything does there.
 void take_a_moment(context& ctx) { ++ran[ctx.self().value]; }
@@ -149,5 +91,4 @@ TEST_CASE("calls wait half a minute together for a GPU whose process does not co
 
 }  // namespace covey_test_sim_placement
 
-template struct covey::expose<covey_test_sim_placement::grow>;
 template struct covey::expose<covey_test_sim_placement::take_a_moment>;

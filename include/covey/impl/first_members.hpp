@@ -1,7 +1,8 @@
-// Makes sure that every peer of a job knows the others before the job begins.
+// Makes sure that every peer of a job knows the others, and then begins the job.
 #pragma once
 
 #include <covey/call/detail/pending_join.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/call/trace.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -66,6 +67,15 @@ inline task<void> share_first_members(peer* self) {
         if (each.has_value() || self->mesh_view()->find(each.peer) == nullptr) continue;
         self->env().log(log_level::info, concat({"peer ", to_string(each.peer), " has not confirmed that it knows the job's members"}));
     }
+}
+
+/// Runs a job's main coroutine, which the peer lists among its running calls.
+inline task<int> run_main_coroutine(peer* self, function_ref<task<int>(peer&)> main) {
+    task_context context = co_await get_context();
+    running_calls::entry running;
+    running.begin(self->services().calls().records().running, nullptr, context, {self->id()});
+    task<int> body = main(*self);
+    co_return co_await with_context(body, context);
 }
 
 }  // namespace covey::detail

@@ -160,29 +160,29 @@ private:
 };
 
 /// Blocks until it is over, or the peer is asked to stop.
-inline void run_job_end(peer& self, job_end& ending) {
+inline void run_job_end(peer& self, task<void> ending) {
     try {
         if (!self.services().calls().is_closed() && !self.root_context().stop.stop_requested())
-            sync_wait(self.services().control_context(), ending.run());
+            sync_wait(self.services().control_context(), std::move(ending));
     } catch (const stopped&) {
         return;  // that is no normal end
     }
 }
 
 /// For the main peer, after its coroutine has returned.
-inline void finish_job_actors(peer& self, duration limit) {
-    if (actor_shutdown.load() == nullptr) return;
-    std::vector<peer_id> others = self.services().calls().in_reach();
-    std::erase(others, self.id());
-    job_end ending(self.services().calls(), std::move(others), false, limit);
-    run_job_end(self, ending);
+inline task<void> end_job_actors(call_service* calls, duration limit) {
+    if (actor_shutdown.load() == nullptr) co_return;
+    std::vector<peer_id> others = calls->in_reach();
+    std::erase(others, calls->self());
+    job_end ending(*calls, std::move(others), false, limit);
+    co_await ending.run();
 }
 
 /// For a serving peer whose main peer has left without doing that, as an embedded one does. Launchers wait only three seconds for it.
 inline void finish_own_actors(peer& self) {
     if (actor_shutdown.load() == nullptr || self.services().get<job_membership>()->was_asked) return;
     job_end ending(self.services().calls(), {}, self.services().calls().in_reach().size() > 1, std::chrono::seconds(1));
-    run_job_end(self, ending);
+    run_job_end(self, ending.run());
 }
 
 }  // namespace covey::detail

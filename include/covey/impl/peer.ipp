@@ -8,6 +8,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/pause_file.hpp>
 #include <covey/core/metrics.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/impl/demand_metrics.hpp>
 #include <covey/impl/first_members.hpp>
 #include <covey/impl/peer_state.hpp>
@@ -27,6 +28,7 @@ namespace covey {
 COVEY_INLINE peer::peer(peer_config config) : peer(std::move(config), [](peer&) {}) {}
 
 COVEY_INLINE peer::peer(peer_config config, function_ref<void(peer&)> before_joining) {
+    refuse_if_simulated("construct another peer, which would use real sockets");
     detail::apply_process_limits(config);  // the workers' stacks follow one of them
     auto runtime = std::make_unique<state::own_runtime>();
     runtime->workers = std::make_unique<pool>(
@@ -65,6 +67,7 @@ COVEY_INLINE std::span<const std::string> peer::args() const noexcept { return m
 COVEY_INLINE unsigned peer::threads() const noexcept { return m_state->env.concurrency(); }
 COVEY_INLINE environment& peer::env() noexcept { return m_state->env; }
 COVEY_INLINE void peer::check_may_block() {
+    refuse_if_simulated("block in peer::run(): co_await the task instead");
     const detail::local_queue* const queue = detail::this_thread_state().queue;
     if (queue == nullptr || queue->owner != root_context().scheduler) return;
     if (env().concurrency() == 1)
@@ -80,6 +83,10 @@ COVEY_INLINE call_service& peer::calls() noexcept { return *m_state->calls; }
 template <>
 COVEY_INLINE call_service& service_of<call_service>(peer& self) noexcept {
     return self.calls();
+}
+template <>
+COVEY_INLINE net::link_table& service_of<net::link_table>(peer& self) noexcept {
+    return *self.m_state->links;
 }
 COVEY_INLINE void peer::request_stop() noexcept { m_state->stop.request_stop(); }
 COVEY_INLINE std::vector<member> peer::members() const { return m_state->select(true); }

@@ -8,6 +8,7 @@
 #include <covey/impl/gpu_processes.hpp>
 #include <covey/impl/job_end.hpp>
 #include <covey/impl/scaling_agent.hpp>
+#include <covey/impl/simulate_flag.hpp>
 #include <covey/run.hpp>
 #include <covey/sched/compute_threads.hpp>
 #include <covey/sched/concurrency.hpp>
@@ -140,6 +141,7 @@ inline constexpr const char* flags_help =
     "  --covey-limit NAME=V      one limit, e.g. message_bytes_max=8GiB; may be repeated\n"
     "  --covey-profile NAME      membership timing: local, lan or wan (default: local on loopback, else lan)\n"
     "  --covey-membership S=V    one setting, e.g. probe_interval=200ms; may be repeated (see peerd settings)\n"
+    "  --covey-simulate[=S=V,…]  check the program under simulated faults; needs covey::sim (see --covey-simulate=help)\n"
     "  --covey-serve             serve calls instead of running the main coroutine\n";
 
 /// Takes the library's flags out of the arguments.
@@ -325,15 +327,43 @@ inline task<int> main_job(peer& self, unique_function<task<int>(peer&)>& main_ta
                                                            " members (including GPU processes) joined within 30 s"}));
     }
     co_await share_first_members(&self);
-    task_context context = co_await get_context();
-    running_calls::entry running;
-    running.begin(service_of<call_service>(self).records().running, nullptr, context, {self.id()});
-    task<int> body = main_task(self);
-    co_return co_await with_context(body, context);
+    co_return co_await run_main_coroutine(&self, main_task);
+}
+
+/// Returns the exit code of the simulation that the arguments ask for, or nothing if they ask for none.
+inline std::optional<int> simulate_if_asked(int argc, char** argv, unique_function<task<int>(peer&)>& main_task, peer_config defaults,
+                                            bool has_main_function) {
+    std::optional<std::string> settings;
+    std::vector<char*> others;
+    bool takes_flags = true;
+    for (int i = 0; i < argc; ++i) {
+        const std::string_view argument = argv[i], flag = argument.substr(0, argument.find('='));
+        takes_flags = takes_flags && argument != "--";
+        if (i != 0 && takes_flags && folded_name(flag, '-') == simulate_flag) {
+            settings = argument.substr(std::min(flag.size() + 1, argument.size()));
+        } else {
+            others.push_back(argv[i]);
+        }
+    }
+    if (!settings) return std::nullopt;
+    try {
+        if (&covey_simulate_program == nullptr)
+            throw error(errc::bad_argument, "--covey-simulate needs the simulator: link the program with the CMake target covey::sim");
+        if (has_main_function)
+            throw error(errc::bad_argument, "--covey-simulate cannot run a main function that blocks: give covey::run a coroutine");
+        if (defaults.memory_mib == 0) defaults.memory_mib = 16384;  // the same on every machine
+        const simulated_program program{main_task, parse_program_arguments(static_cast<int>(others.size()), others.data(), defaults),
+                                        *settings, std::vector<std::string>(others.begin(), others.end())};
+        return covey_simulate_program(&program);
+    } catch (const std::exception& e) {
+        std::fprintf(stderr, "%s: %s\n", argv[0], e.what());
+        return 2;
+    }
 }
 
 COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_task, const peer_config& defaults,
                              unique_function<int(peer&)> main_function) {
+    if (const auto code = simulate_if_asked(argc, argv, main_task, defaults, static_cast<bool>(main_function))) return *code;
     const char* const name = argc > 0 ? argv[0] : "covey";
     const std::optional<std::string> parent = begin_gpu_process();
     launcher_socket launcher = launcher_socket::inherit();
@@ -389,7 +419,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
             } else {
                 code = self->run(main_job(*self, main_task));
                 if (main_function) code = main_function(*self);
-                if (signals->received() == 0) finish_job_actors(*self, actor_end_timeout);
+                if (signals->received() == 0) run_job_end(*self, end_job_actors(&self->services().calls(), actor_end_timeout));
             }
         } catch (const stopped&) {
             code = 1;

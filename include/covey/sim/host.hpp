@@ -28,7 +28,7 @@ class connecting;
 
 /// A simulated process, on a machine of its own unless simulation::add_process made it.
 /// Everything is used from the simulation's thread alone; `arm` and `post`
-/// check that by assertion. Its address is 10.x.y.z; binding to that, to 0.0.0.0 or to 127.0.0.1 (or to :: and ::1)
+/// check that. Its address is 10.x.y.z; binding to that, to 0.0.0.0 or to 127.0.0.1 (or to :: and ::1)
 /// all mean this host. While it is switched off (`simulation::kill`) work and timers are discarded (`cancel` is true for
 /// those: they were armed and will never fire), what is sent goes nowhere, and opening sockets throws errc::shut_down.
 class host final : public environment {
@@ -92,6 +92,9 @@ public:
     /// Holds the worker for `span`. Posted work waits; timers, sockets and control work continue, as on a pool's standby thread.
     void hold_worker(duration span) noexcept;
 
+    /// Sets the number of workers that it reports. Their work still runs one piece at a time.
+    void set_concurrency(unsigned workers) noexcept { m_concurrency = workers; }
+
     // scheduler
     scheduler& control() noexcept override { return m_control; }
     void post(std::coroutine_handle<> work) noexcept override;
@@ -101,7 +104,7 @@ public:
     void arm_real(timer& t, time_point when) override;
     bool cancel(timer& t) noexcept override;
     std::uint64_t random() noexcept override { return m_random.next(); }
-    unsigned concurrency() const noexcept override { return 1; }
+    unsigned concurrency() const noexcept override { return m_concurrency; }
 
     // environment
     duration skipped_time() const noexcept override { return real_now() - now(); }
@@ -158,6 +161,7 @@ private:
     host* m_next_on_machine = nullptr;
     std::string m_name;
     random_source m_random{0};
+    unsigned m_concurrency = 1;
     bool m_on = true;
     std::uint32_t m_lives_lost = 0;
     time_point m_paused_until{};

@@ -6,6 +6,7 @@
 #include <covey/sim/network.hpp>
 #include <covey/sim/trace.hpp>
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -80,8 +81,12 @@ public:
 
     /// Faults, partitions, clogs.
     network& net() noexcept { return m_network; }
-    /// What has happened so far.
+    /// What has happened so far. @{
     const event_trace& trace() const noexcept { return m_trace; }
+    event_trace& trace() noexcept { return m_trace; }
+    /// @}
+    /// Returns whether another thread has given a host work or a timer. That is dropped, and `step` throws errc::bad_argument.
+    bool was_used_by_other_thread() const noexcept { return m_was_used_by_other_thread.load(std::memory_order_relaxed); }
     /// For the test's own choices: a stream of its own, so that drawing from it changes nothing else.
     random_source& random() noexcept { return m_random; }
     /// How many events have run.
@@ -100,6 +105,7 @@ private:
     time_point admit(host& h) noexcept;
     void put_off(host& h, time_point until);
     bool on_this_thread() const noexcept { return std::this_thread::get_id() == m_thread; }
+    bool refuses_this_thread() noexcept;
     byte_buffer take_buffer();
 
     std::uint64_t m_seed;
@@ -116,6 +122,7 @@ private:
     std::uint64_t m_events = 0;
     std::uint64_t m_events_max = 200'000'000;
     bool m_over_full = false;
+    std::atomic<bool> m_was_used_by_other_thread{false};
 };
 
 }  // namespace covey::sim

@@ -3,6 +3,7 @@
 
 #include <covey/core/bytes.hpp>
 #include <covey/core/config.hpp>
+#include <covey/core/function.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/core/time.hpp>
 
@@ -53,6 +54,16 @@ std::string_view to_string(trace_kind kind) noexcept;
 /// Hash of a message's contents: eight bytes a step, because every datagram of a simulation passes here.
 std::uint64_t content_hash(bytes_view bytes) noexcept;
 
+/// One event, as event_trace::add gets it.
+struct traced_event {
+    time_point when;             ///< on the simulation's clock
+    host_index host = no_host;   ///< where it happens
+    trace_kind kind{};           ///< what it is
+    std::uint64_t value = 0;     ///< see trace_kind
+    std::uint64_t contents = 0;  ///< a hash of a message's bytes
+    std::string_view text;       ///< of a log line
+};
+
 /// Hash and ring. Two runs with the same seed must end with equal hashes; where they do not, something in the program
 /// depends on an address, on an unordered container, or on the machine's clock. One thread.
 class event_trace {
@@ -63,6 +74,9 @@ public:
     /// `value`: see trace_kind. `contents`: a hash of what was in it. `text`: for tail().
     void add(time_point when, host_index host, trace_kind kind, std::uint64_t value = 0, std::uint64_t contents = 0,
              std::string_view text = {});
+
+    /// Calls `observer` for each later event, before its host handles it.
+    void observe(unique_function<void(const traced_event&)> observer) noexcept { m_observer = std::move(observer); }
 
     /// Of everything that was added: equal for two runs in which the same happened.
     std::uint64_t hash() const noexcept { return m_hash; }
@@ -82,6 +96,7 @@ private:
 
     std::size_t m_kept_max;
     std::vector<entry> m_kept;  // a ring once it is full: the next one overwrites m_count % m_kept_max
+    unique_function<void(const traced_event&)> m_observer;
     std::uint64_t m_hash = 0;
     std::uint64_t m_count = 0;
 };

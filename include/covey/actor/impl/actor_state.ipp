@@ -8,6 +8,7 @@
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
@@ -179,8 +180,7 @@ COVEY_INLINE void actor_state::throw_discarded() const {
 }
 
 COVEY_INLINE void actor_state::set_has_stop_hook() noexcept {
-    const auto now = std::chrono::duration_cast<std::chrono::nanoseconds>(std::chrono::system_clock::now().time_since_epoch());
-    if (created_at() == 0) m_created_at.store(now.count(), std::memory_order_relaxed);
+    if (created_at() == 0) m_created_at.store(simulated_system::wall_clock().count(), std::memory_order_relaxed);
 }
 
 COVEY_INLINE bool actor_state::awaits_stop() const noexcept {
@@ -228,8 +228,7 @@ COVEY_INLINE std::vector<turn_mark> marks_of(const actor_turn* innermost) {
     std::vector<turn_mark> marks;
     for (; innermost != nullptr && marks.size() < turn_marks_max; innermost = innermost->outer) {
         if (const actor_state* const a = innermost->actor)
-            marks.push_back(
-                {a->home().self(), reinterpret_cast<std::uintptr_t>(a), innermost->number, name_in_turn(*a, innermost->method)});
+            marks.push_back({a->home().self(), simulated_system::identity_of(a), innermost->number, name_in_turn(*a, innermost->method)});
         if (innermost->before == nullptr) continue;
         const std::size_t n = std::min(innermost->before->size(), turn_marks_max - marks.size());
         marks.insert(marks.end(), innermost->before->begin(), innermost->before->begin() + static_cast<std::ptrdiff_t>(n));
@@ -239,7 +238,7 @@ COVEY_INLINE std::vector<turn_mark> marks_of(const actor_turn* innermost) {
 
 COVEY_INLINE bool actor_state::is_waited_for_by(const actor_turn* innermost) const noexcept {
     const auto is_this = [this](const turn_mark& m) {
-        return m.turn == m_turn.load(std::memory_order_relaxed) && m.actor == reinterpret_cast<std::uintptr_t>(this) &&
+        return m.turn == m_turn.load(std::memory_order_relaxed) && m.actor == simulated_system::identity_of(this) &&
                m.peer == m_home->self();
     };
     for (; innermost != nullptr; innermost = innermost->outer) {
@@ -284,7 +283,7 @@ COVEY_INLINE task<bool> actor_state::wait(std::shared_ptr<actor_place> place, bo
         std::string chain = name_in_turn(*this, method);
         for (const turn_mark& m : marks_of(context.turn)) {
             chain = concat({m.name, " calls ", chain});
-            if (m.actor == reinterpret_cast<std::uintptr_t>(this) && m.peer == m_home->self()) break;
+            if (m.actor == simulated_system::identity_of(this) && m.peer == m_home->self()) break;
         }
         const std::string why = concat({chain, ", which runs one method at a time: use tell() for one of these calls"});
         throw refusal(errc::deadlock_suspected, why, m_home->self());

@@ -5,6 +5,7 @@
 #include <covey/actor/impl/end_waits.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/service_host.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/task/detail/race.hpp>
 
 #include <string_view>
@@ -13,7 +14,7 @@
 namespace covey::detail {
 
 COVEY_INLINE listed_wait::listed_wait(wait_list& list, const wait_subject& what) noexcept : subject(what), m_list(list) {
-    const std::size_t index = ((reinterpret_cast<std::uintptr_t>(what.actor) * 0x9e3779b97f4a7c15U) >> 32) % wait_list::shard_count;
+    const std::size_t index = ((simulated_system::identity_of(what.actor) * 0x9e3779b97f4a7c15U) >> 32) % wait_list::shard_count;
     wait_list::shard& home = list.m_shards[index];
     {
         const std::lock_guard lock(home.lock);

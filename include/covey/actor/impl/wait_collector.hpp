@@ -9,6 +9,7 @@
 #include <covey/call/detail/served.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/hash.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/detail/race.hpp>
@@ -53,10 +54,10 @@ public:
     }
 
     static wait_node turn_node(const actor_state& actor, std::uint64_t number) noexcept {
-        return {actor.home().self(), wait_node::kind::turn, reinterpret_cast<std::uintptr_t>(&actor), number};
+        return {actor.home().self(), wait_node::kind::turn, simulated_system::identity_of(&actor), number};
     }
     static wait_node pool_node(peer_id at, const awaited_pool& pool) noexcept {
-        return {at, wait_node::kind::pool, reinterpret_cast<std::uintptr_t>(&pool), 0};
+        return {at, wait_node::kind::pool, simulated_system::identity_of(&pool), 0};
     }
 
 private:
@@ -111,7 +112,7 @@ private:
         return {callee, wait_node::kind::call, origin.caller.value, std::uint64_t{origin.slot} << 32 | origin.generation};
     }
     wait_node actor_node(const actor_state& actor) const noexcept {
-        return {m_self, wait_node::kind::actor, reinterpret_cast<std::uintptr_t>(&actor), 0};
+        return {m_self, wait_node::kind::actor, simulated_system::identity_of(&actor), 0};
     }
 
     void add_edge(const owner& from, const wait_node& to, std::string text, std::uint64_t id = 0, wait_remedy remedy = wait_remedy::none) {
@@ -172,8 +173,8 @@ private:
         found = climb(stop_chain::parent_of(token), found, deadline, is_certain && entry != nullptr);
         --m_depth;
         if (entry == nullptr || !found.node) return found;
-        const wait_node all{m_self, wait_node::kind::scope, reinterpret_cast<std::uintptr_t>(entry->owner), 1};
-        const wait_node one{m_self, wait_node::kind::scope, reinterpret_cast<std::uintptr_t>(entry), 2};
+        const wait_node all{m_self, wait_node::kind::scope, simulated_system::identity_of(entry->owner), 1};
+        const wait_node one{m_self, wait_node::kind::scope, simulated_system::identity_of(entry), 2};
         add_edge(found, all, {});
         add_edge({all, entry->alternatives}, one, {});
         found.node = one;
@@ -202,7 +203,7 @@ private:
         --m_depth;
         if (source.tasks() == nullptr || !found.node) return found;
         // Any task of a scope that still runs may cancel the others.
-        const wait_node tasks{m_self, wait_node::kind::scope, reinterpret_cast<std::uintptr_t>(&source), 0};
+        const wait_node tasks{m_self, wait_node::kind::scope, simulated_system::identity_of(&source), 0};
         add_edge(found, tasks, {});
         found.node = tasks;
         found.needed = source.tasks()->load(std::memory_order_relaxed);

@@ -1,5 +1,6 @@
 // Finds an app's addresses, and sends a request to the first that answers.
 #include <covey/app/impl/connection.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/http/message.hpp>
 #include <covey/util/backoff.hpp>
 #include <covey/util/text.hpp>
@@ -73,7 +74,10 @@ public:
     }
 
     /// Returns the body of a successful response.
-    task<std::string> send() { return starts_on(io_thread(), send_with_retries()); }
+    task<std::string> send() {
+        refuse_if_simulated("call the app " + m_app + " over HTTP");
+        return starts_on(io_thread(), send_with_retries());
+    }
 
 private:
     std::vector<app_address> addresses() const {

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/core/simulated_system.hpp>
 #include <covey/data/detail/execution.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/sched/machine.hpp>
@@ -29,6 +30,7 @@ COVEY_INLINE execution::execution(const task_context& here, physical_plan planne
       pools(what, members),
       m_statistics{.operators = what.operators},
       m_report_to(options.statistics) {
+    refuse_if_simulated("run a dataset, which uses real files and Arrow's threads");
     constexpr std::int64_t mib = 1 << 20;
     std::int64_t threads_max = 1;
     for (const member& each : members) {

@@ -7,6 +7,7 @@
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/hash.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/group/detail/collectives.hpp>
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/detail/transport.hpp>
@@ -361,7 +362,7 @@ COVEY_INLINE task<void> transport::map_segment() {
     std::vector<segment_address> addresses(m_group.ranks());
     if (self == 0 && process != 0) attempt([&] { return shared_rings::create(neighbours.size()); });
     if (rings != nullptr) addresses[rank] = rings->address();
-    addresses[rank].process = ::getpid();
+    addresses[rank].process = simulated_system::current() != nullptr ? 0 : ::getpid();
     co_await share_with_all(addresses);
     if (std::all_of(addresses.begin(), addresses.end(), [](const segment_address& each) { return each.descriptor < 0; })) co_return;
 

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/call/detail/records.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/http/detail/access.hpp>
 #include <covey/http/impl/connection.hpp>
 #include <covey/http/impl/lifetime.hpp>
@@ -85,6 +86,7 @@ private:
 class server_state final : public protocol_host {
 public:
     static server start(service_host& host, const settings& from, routes table) {
+        refuse_if_simulated("serve HTTP, which needs real sockets");
         const service_host::shutdown_guard is_open(host);
         if (!is_open) throw error(errc::shut_down, "http::start: the peer has left; start the server before leave()");
         auto state = std::make_unique<server_state>(host.calls(), from, std::move(table));

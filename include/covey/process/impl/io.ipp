@@ -1,3 +1,4 @@
+#include <covey/core/simulated_system.hpp>
 #include <covey/process/impl/io.hpp>
 #include <covey/process/status.hpp>
 #include <covey/sched/pool.hpp>
@@ -46,7 +47,10 @@ void block_sigpipe() noexcept {
 
 }  // namespace
 
-scheduler& io_thread() { return io().thread; }
+scheduler& io_thread() {
+    refuse_if_simulated("run commands, sandboxes or Python, which are real processes");
+    return io().thread;
+}
 
 void in_background(task<void> work) { io().background.spawn(ignoring_errors(std::move(work))); }
 

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/detail/monitored_thread.hpp>
 #include <covey/sched/detail/side_pool.hpp>
@@ -53,6 +54,7 @@ COVEY_INLINE void side_pool::unlink(side_request& request) noexcept {
 }
 
 COVEY_INLINE void side_pool::submit(side_request& request) {
+    if (simulated_system* const system = simulated_system::current()) return system->run_blocking([&request] { request.m_run(request); });
     const std::lock_guard lock(m_mutex);
     if (m_closed) std::rethrow_exception(side_pool_closed());
     push(request);

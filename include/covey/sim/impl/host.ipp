@@ -219,8 +219,8 @@ COVEY_SIM_INLINE void host::hold_worker(duration span) noexcept {
 }
 
 COVEY_SIM_INLINE void host::post_at(time_point when, std::coroutine_handle<> work, bool needs_worker) noexcept {
-    assert(m_sim.on_this_thread() && work);
-    if (!m_on) return;
+    assert(work);
+    if (m_sim.refuses_this_thread() || !m_on) return;
     event e;
     e.kind = event_kind::work;
     e.host = m_index;
@@ -244,8 +244,8 @@ COVEY_SIM_INLINE void host::on_timer(timer& t) {
 }
 
 COVEY_SIM_INLINE void host::queue_timer(timer& t, time_point real, time_point not_before) {
-    assert(m_sim.on_this_thread() && (t.slot.index == 0 || t.slot.index == detail::dead_timer) && "the timer is armed already");
-    if (!m_on) {
+    assert((t.slot.index == 0 || t.slot.index == detail::dead_timer) && "the timer is armed already");
+    if (m_sim.refuses_this_thread() || !m_on) {
         t.slot.index = detail::dead_timer;
         return;
     }
@@ -258,8 +258,7 @@ COVEY_SIM_INLINE void host::queue_timer(timer& t, time_point real, time_point no
 }
 
 COVEY_SIM_INLINE bool host::cancel(timer& t) noexcept {
-    assert(m_sim.on_this_thread());
-    if (t.slot.index == 0) return false;
+    if (m_sim.refuses_this_thread() || t.slot.index == 0) return false;
     if (t.slot.index == detail::dead_timer) {
         t.slot.index = 0;
         return true;  // it was armed and will never fire

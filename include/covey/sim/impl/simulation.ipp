@@ -63,8 +63,15 @@ COVEY_SIM_INLINE event_queue::ticket simulation::schedule(time_point when, event
     return m_queue.add(std::max(when, m_now), std::move(what));
 }
 
+COVEY_SIM_INLINE bool simulation::refuses_this_thread() noexcept {
+    if (on_this_thread()) return false;
+    m_was_used_by_other_thread.store(true, std::memory_order_relaxed);
+    return true;
+}
+
 COVEY_SIM_INLINE bool simulation::step() {
     assert(on_this_thread());
+    if (was_used_by_other_thread()) throw error(errc::bad_argument, "a simulated peer was used from another thread");
     const time_point when = m_queue.next_time();
     if (when == never) return false;
     if (m_over_full || m_events >= m_events_max) {

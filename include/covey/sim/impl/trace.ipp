@@ -65,6 +65,7 @@ COVEY_SIM_INLINE void event_trace::add(time_point when, host_index host, trace_k
         e.text.assign(text.substr(0, text_bytes_max));
     }
     ++m_count;
+    if (m_observer) m_observer({when, host, kind, value, contents, text});
 }
 
 COVEY_SIM_INLINE std::string event_trace::tail(std::size_t lines) const {

@@ -23,8 +23,9 @@ std::shared_ptr<backend> open_bucket(std::string_view path) {
 
 }  // namespace
 
-std::shared_ptr<backend> open_s3_backend([[maybe_unused]] std::string_view bucket, [[maybe_unused]] std::string_view prefix,
-                                         [[maybe_unused]] const s3_session& session) {
+std::shared_ptr<backend> open_s3_backend(std::string_view bucket, std::string_view prefix, [[maybe_unused]] const s3_session& session) {
+    if (auto simulated = detail::open_simulated(std::string("s3://").append(bucket).append(prefix.empty() ? "" : "/").append(prefix)))
+        return simulated;
 #ifdef COVEY_STORAGE_S3
     return detail::open_s3(std::string(bucket), std::string(prefix), session);
 #else
@@ -39,7 +40,9 @@ std::shared_ptr<backend> open_backend(std::string_view location) {
     if (location.empty() || is_uri || location.find('\0') != location.npos) {
         throw error(errc::bad_argument, "invalid storage location: give a directory or s3://bucket/prefix");
     }
-    return detail::open_directory(location);
+    std::shared_ptr<backend> directory = detail::open_directory(location);
+    std::shared_ptr<backend> simulated = detail::open_simulated(directory->location());
+    return simulated != nullptr ? simulated : directory;
 }
 
 }  // namespace covey::storage

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/core/detail/child_process.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/util/tool.hpp>
 
 #include <cerrno>
@@ -32,6 +33,7 @@ namespace covey::util {
 
 COVEY_INLINE int spawn(const std::string& file, std::vector<std::string> arguments, std::vector<std::string> variables,
                        std::initializer_list<int> descriptors) {
+    refuse_if_simulated("start the program " + file);
     const std::vector<char*> argv = covey::detail::pointers_to(arguments), envp = covey::detail::pointers_to(variables);
     posix_spawn_file_actions_t files;
     ::posix_spawn_file_actions_init(&files);

@@ -1,7 +1,7 @@
+#include <covey/core/simulated_system.hpp>
 #include <covey/durable/detail/journal_io.hpp>
 #include <covey/durable/detail/support.hpp>
 
-#include <chrono>
 #include <utility>
 
 namespace covey::durable::detail {
@@ -34,9 +34,7 @@ public:
     task<void> remove(std::string key) override { return m_store.remove(key); }
     std::string location() const override { return m_store.location(); }
 
-    std::uint64_t wall_time() override {
-        return static_cast<std::uint64_t>(std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count());
-    }
+    std::uint64_t wall_time() override { return static_cast<std::uint64_t>(simulated_system::wall_clock().count()); }
     std::uint64_t random() override { return sortable_at(random_bytes(8)); }
 
 private:

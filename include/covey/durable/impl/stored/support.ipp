@@ -1,4 +1,5 @@
 #include <covey/call/exception.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/durable/detail/support.hpp>
 #include <covey/durable/error.hpp>
 #include <covey/storage/error.hpp>
@@ -35,7 +36,11 @@ std::string sha256(bytes_view data) {
 
 std::string random_bytes(std::size_t count) {
     std::string bytes(count, '\0');
-    if (::getentropy(bytes.data(), count) != 0) throw storage::storage_error("the system has no random numbers");
+    if (simulated_system* const system = simulated_system::current()) {
+        for (char& each : bytes) each = static_cast<char>(system->random());
+    } else if (::getentropy(bytes.data(), count) != 0) {
+        throw storage::storage_error("the system has no random numbers");
+    }
     return bytes;
 }
 

@@ -1,3 +1,4 @@
+#include <covey/core/simulated_system.hpp>
 #include <covey/durable/detail/support.hpp>
 #include <covey/durable/detail/volume_store.hpp>
 #include <covey/durable/error.hpp>
@@ -140,7 +141,7 @@ task<bool> volume_store::publish(const file_changes* changes, const std::functio
         const bool exists = co_await m_store.exists(numbered_key(version_prefix, m_version));
         if (!exists) throw storage::storage_error("cannot commit to " + m_store.location() + ": the volume has been deleted");
     }
-    const auto now = std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::system_clock::now().time_since_epoch());
+    const auto now = std::chrono::duration_cast<std::chrono::milliseconds>(simulated_system::wall_clock());
     const version_note note{now.count(), m_writer.by, changes->size()};
     byte_buffer encoded;
     std::optional<manifest> whole;

@@ -1,0 +1,201 @@
+#include <covey/core/detail/concat.hpp>
+#include <covey/core/progress.hpp>
+#include <covey/core/random.hpp>
+#include <covey/sim/minimise.hpp>
+#include <covey/simulate/check.hpp>
+#include <covey/simulate/detail/run.hpp>
+#include <covey/simulate/detail/settings.hpp>
+#include <covey/simulate/impl/report.hpp>
+
+#include <algorithm>
+#include <chrono>
+#include <cstdio>
+#include <cstdlib>
+#include <fstream>
+#include <optional>
+#include <utility>
+
+namespace covey::sim::detail {
+namespace {
+
+class job_check {
+public:
+    job_check(main_coroutine main, const check_options& options, const std::string& command)
+        : m_main(main), m_options(&options), m_command(&command) {}
+
+    check_result run() {
+        if (!m_options->replay.empty()) return replay(parse_replay(m_options->replay));
+        const run_request calm{.trace_file = m_options->trace_file, .keeps_marks = true};
+        const run_outcome first = attempt(calm);
+        if (first.end != verdict::passed) return fail(calm, first);
+        calibrate(first);
+        std::uint64_t fingerprint = first.fingerprint, faults = 0;
+        for (; m_passed < m_options->seeds; ++m_passed) {
+            constexpr std::uint64_t first_repeated = 4, repeat_period = 32;
+            run_request request = drawn(m_options->first_seed + m_passed);
+            request.keeps_marks = m_passed < first_repeated || m_passed % repeat_period == 0;
+            const run_outcome outcome = attempt(request);
+            if (outcome.end != verdict::passed) return fail(request, outcome);
+            if (auto differing = request.keeps_marks ? repeat(request, outcome) : std::nullopt) return std::move(*differing);
+            fingerprint = hash_combine(fingerprint, outcome.fingerprint);
+            faults += outcome.faults.size();
+        }
+        // Last, so that a clock with a resolution of seconds has had the most time to change.
+        if (auto differing = repeat({.keeps_marks = true}, first)) return std::move(*differing);
+        const std::string summary = concat(
+            {counted(m_passed, "seed"), " passed on ", counted(m_options->peers, "peer"), ", with ", counted(faults, "fault"), " in all"});
+        return {.report = print(summary), .fingerprint = fingerprint};
+    }
+
+private:
+    using clock = std::chrono::steady_clock;
+
+    /// The run without faults says over how many steps faults are spread.
+    void calibrate(const run_outcome& calm) {
+        m_steps = calm.steps;
+        m_max_events = 5'000'000 + (100 * calm.events);
+    }
+    run_request drawn(std::uint64_t seed) const {
+        return {.seed = seed, .faults = draw_job_faults(seed, *m_options, m_steps), .max_events = m_max_events};
+    }
+
+    static std::string replay_of(const run_request& request) {
+        const bool is_resolved =
+            std::ranges::none_of(request.faults, [](const job_fault& each) { return each.target == job_fault::active; });
+        return concat({"seed=", request.seed, is_resolved ? ",faults=" + to_string(request.faults) : ""});
+    }
+
+    run_outcome attempt(const run_request& request) {
+        show_progress();
+        if (m_options->forks) return run_forked(m_main, *m_options, request, [this] { show_progress(); });
+        const std::string last_words = "covey: the process ends in a simulation." + replay_advice(*m_command, replay_of(request)) + "\n";
+        return run_watched(m_main, *m_options, request, last_words);
+    }
+
+    void show_progress() {
+        const clock::time_point now = clock::now();
+        if (now - m_shown < std::chrono::seconds(5)) return;
+        m_shown = now;
+        const progress_snapshot seeds{.label = "seeds", .done = m_passed, .total = m_options->seeds, .elapsed = now - m_start};
+        print(m_failing_seed ? concat({"seed ", *m_failing_seed, " fails; reducing its faults"}) : format_progress(seeds));
+    }
+
+    /// Runs it again, and returns a result if the two runs differ.
+    std::optional<check_result> repeat(const run_request& request, const run_outcome& first) {
+        if (!m_options->checks_reproducibility) return std::nullopt;
+        const run_outcome second = attempt(request);
+        const bool has_other_events = second.fingerprint != first.fingerprint;
+        if (second.end != first.end || (has_other_events && first.end == verdict::passed)) {
+            return check_result{.outcome = verdict::irreproducible,
+                                .seed = request.seed,
+                                .report = print(difference_report(request.seed, first, second, m_options->forks))};
+        }
+        // Faults leave addresses in the library's own messages, so only the run without any has its data compared.
+        const bool has_other_data = request.faults.empty() && second.contents != first.contents;
+        if (has_other_events) {
+            print(difference_warning(request.seed, "fail after different events"));
+        } else if (has_other_data || (request.faults.empty() && second.output_hash != first.output_hash)) {
+            print(difference_warning(request.seed, has_other_data ? "send different data" : "print different output"));
+        }
+        return std::nullopt;
+    }
+
+    check_result fail(run_request request, run_outcome outcome) {
+        m_failing_seed = request.seed;
+        request.trace_file.clear();
+        if (outcome.end != verdict::refused) {
+            if (auto differing = outcome.has_stalled ? std::nullopt : repeat(request, outcome)) return std::move(*differing);
+            reduce(request, outcome);
+        }
+        request.faults = outcome.faults;
+        if (!m_options->trace_file.empty() && outcome.end != verdict::refused) {
+            request.trace_file = m_options->trace_file;
+            attempt(request);
+        }
+        const std::string advice = outcome.end == verdict::refused ? "" : replay_advice(*m_command, replay_of(request));
+        return result_of(request, outcome, failure_report(request.seed, outcome) + advice);
+    }
+
+    static check_result result_of(const run_request& request, const run_outcome& outcome, const std::string& report) {
+        return {outcome.end, request.seed, outcome.faults, replay_of(request), print(report), outcome.fingerprint};
+    }
+
+    /// Replaces the outcome with one that fails in the same way after as few faults as can be found.
+    void reduce(run_request request, run_outcome& outcome) {
+        constexpr std::uint64_t max_events = 30'000'000;
+        std::uint64_t events = 0;
+        unsigned tries_left = 120;
+        request.keeps_marks = false;
+        const auto fails = [&](const std::vector<job_fault>& faults) {
+            if (tries_left == 0 || events > max_events) return false;
+            --tries_left;
+            request.faults = faults;
+            run_outcome tried = attempt(request);
+            events += tried.has_stalled ? max_events / 2 : tried.events;
+            if (tried.end != outcome.end) return false;
+            outcome = std::move(tried);
+            return true;
+        };
+        minimise(outcome.faults, fails);
+        // Any fault shifts the steps after it, so one that does not matter can still seem needed. Leave one out, and move the others.
+        random_source random(hash_combine(request.seed, 10));
+        while (outcome.faults.size() > 1 && tries_left != 0 && events <= max_events) {
+            std::vector<job_fault> fewer = outcome.faults;
+            fewer.erase(fewer.begin() + static_cast<std::ptrdiff_t>(random.below(fewer.size())));
+            const std::uint64_t first = fewer.front().step;
+            const std::uint64_t moved = random.chance(0.5) ? random.below(m_steps) : first - std::min(first, random.below(32));
+            for (job_fault& each : fewer) {
+                each.step = each.step - first + moved;
+                const bool hits_one = each.kind <= job_fault_kind::pause || each.kind == job_fault_kind::leave;
+                if (hits_one && random.chance(0.5)) each.target = job_fault::active;
+            }
+            fails(fewer);
+        }
+    }
+
+    /// Runs on this thread and without a watchdog, so that a debugger can stop it.
+    check_result replay(const replayed_run& replayed) {
+        run_request request{.seed = replayed.seed, .faults = replayed.faults.value_or(std::vector<job_fault>())};
+        if (!replayed.faults) {
+            const run_outcome calm = attempt({});
+            if (calm.end != verdict::passed) return fail({}, calm);
+            calibrate(calm);
+            request = drawn(replayed.seed);
+        }
+        if (m_options->forks) request.self_kills = run_forked(m_main, *m_options, request, [] {}).self_kills;
+        request.trace_file = m_options->trace_file;
+        request.is_shown = true;
+        run_pulse pulse;
+        const run_outcome outcome = run_job(m_main, *m_options, request, pulse);
+        if (replayed.faults && outcome.faults.size() != replayed.faults->size())
+            print("warning: not all of these faults have happened, so the program or its settings differ from those of the report");
+        request.faults = outcome.faults;
+        return result_of(request, outcome, replay_report(request.seed, outcome));
+    }
+
+    main_coroutine m_main;
+    const check_options* m_options;
+    const std::string* m_command;
+    std::uint64_t m_steps = 0;
+    std::uint64_t m_max_events = 0;
+    std::uint64_t m_passed = 0;
+    std::optional<std::uint64_t> m_failing_seed;
+    clock::time_point m_start = clock::now();
+    clock::time_point m_shown = m_start;
+};
+
+}  // namespace
+
+check_result check_job(main_coroutine main, const check_options& options, const std::string& command) {
+    validate(options);
+    if (!options.trace_file.empty() && !std::ofstream(options.trace_file))
+        throw error(errc::bad_argument, "simulation: cannot write the trace file " + options.trace_file);
+    return job_check(main, options, command).run();
+}
+
+check_result check_in_test(main_coroutine main, check_options options) {
+    if (const char* const settings = std::getenv("COVEY_SIMULATE")) options.apply(settings);  // NOLINT(concurrency-mt-unsafe)
+    return check_job(main, options);
+}
+
+}  // namespace covey::sim::detail
