@@ -148,7 +148,53 @@ TEST_CASE("only what does not end with the job is a leak", "[simulate]") {
     const auto running = [](peer& self) { return leave_running<ignore_stop>(&self); };
     CHECK_THAT(check(running, calm).report, Contains("ignore_stop still runs on peer-"));
     CHECK(check(running, {.seeds = 1, .faults = {}, .checks_leaks = false}));
-    CHECK_THAT(check([](peer& self) { return leave_an_actor(&self, true); }, calm).report, Contains("a handle of an actor of peer-0"));
+    CHECK_THAT(check([](peer& self) { return leave_an_actor(&self, true); }, calm).report,
+               Contains("a handle of an object or actor outlives peer-0"));
+}
+
+struct partner {
+    covey::actor<partner> other;
+    void meet(covey::actor<partner> given) { other = std::move(given); }
+    task<void> sleep() const { return obey_stop(); }
+};
+
+task<void> leave_a_cycle(peer* self) {
+    const auto one = co_await covey::spawn_actor<partner>({.target = self->id()});
+    const auto two = co_await covey::spawn_actor<partner>({.target = self->members().back().id()});
+    co_await one.call<&partner::meet>(two);
+    co_await two.call<&partner::meet>(one);
+}
+
+task<void> leave_a_gang() {
+    static std::vector<covey::gang> gangs;
+    gangs.push_back(co_await covey::make_gang(2, {.cores = 1}));
+}
+
+task<void> leave_a_message(peer* self) {
+    const auto one = co_await covey::spawn_actor<partner>({.target = self->id()});
+    co_await one.tell<&partner::sleep>();
+}
+
+TEST_CASE("cycles, reservations and unfinished messages are leaks", "[simulate]") {
+    const check_options calm{.seeds = 1, .faults = {}};
+    CHECK_THAT(check([](peer& self) { return leave_a_cycle(&self); }, calm).report, Contains("leaks: it never releases"));
+    CHECK_THAT(check([](peer&) { return leave_a_gang(); }, calm).report, Contains("never releases 1 core on peer-"));
+    CHECK_THAT(check([](peer& self) { return leave_a_message(&self); }, calm).report, Contains("leaks: an actor does not finish"));
+}
+
+task<void> yield_for_ever() {
+    for (;;) co_await covey::schedule();
+}
+
+TEST_CASE("a loop that hardly moves the clock is a hang", "[simulate]") {
+    CHECK_THAT(check([](peer&) { return yield_for_ever(); }, {.max_events = 50'000}).report, Contains("still busy after 50000 events"));
+}
+
+task<int> fail_from_the_second_run() { co_return ++runs == 1 ? 0 : 1; }
+
+TEST_CASE("a failure that an earlier run has caused is not blamed on the seed", "[simulate]") {
+    runs = 0;
+    CHECK(check([](peer&) { return fail_from_the_second_run(); }).outcome == verdict::irreproducible);
 }
 
 task<void> wait_for_ever(peer* self) { co_await covey::remote(covey::on(self->members().back().id()), fn<obey_stop>); }

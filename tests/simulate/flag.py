@@ -139,6 +139,7 @@ class Flag(unittest.TestCase):
 
     def test_each_run_has_its_own_globals_and_storage(self):
         self.trap(0, "5 seeds passed", "global")
+        self.trap(0, "5 seeds passed", "file")
         self.trap(0, "5 seeds passed", "storage", self.folder / "blobs")
         self.trap(0, "5 seeds passed", "storage", "s3://bucket/prefix")
         self.assertEqual(list(self.folder.iterdir()), [])
@@ -164,6 +165,40 @@ class Flag(unittest.TestCase):
             r"peer-\d kills itself\nthe peer is gone",
             "kill",
             settings="seed=1,faults=none",
+        )
+
+    def test_a_crash_has_a_trace(self):
+        trace = self.folder / "trace.json"
+        self.trap(1, "crashes", "abort", settings=f"trace={trace}")
+        self.assertIn("peer-0 still runs the main coroutine", trace.read_text())
+
+    def test_the_end_of_a_test_process_names_the_seed(self):
+        self.expect(
+            1,
+            "the process ends in a simulation(.*\n)+  COVEY_SIMULATE=seed=0",
+            BIN / "simulate_traps",
+            "in_test",
+            "exit",
+        )
+        self.expect(
+            -6, "COVEY_SIMULATE=seed=[1-9]", BIN / "simulate_traps", "in_test", "abort"
+        )
+
+    def test_the_flag_keeps_its_place(self):
+        self.expect(
+            1,
+            r"simulate_traps exit --covey-simulate=seed=0,faults=none x\n",
+            BIN / "simulate_traps",
+            "exit",
+            "--covey-simulate",
+            "x",
+        )
+        self.expect(
+            0,
+            "write --covey-simulate=seeds=3(.*\n)+.*no fault has happened",
+            BIN / "simulate_traps",
+            "--covey-simulate",
+            "seeds=3",
         )
 
     def test_settings(self):

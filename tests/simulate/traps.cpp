@@ -1,12 +1,14 @@
 // A program for --covey-simulate. Its argument chooses what it does wrong, or what the simulator has to notice.
 #include <covey/covey.hpp>
 #include <covey/process.hpp>
+#include <covey/sim.hpp>
 #include <covey/storage.hpp>
 
 #include <chrono>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
+#include <filesystem>
 #include <random>
 #include <string>
 #include <thread>
@@ -60,7 +62,8 @@ task<int> end_badly(covey::peer* self, std::string mode) {
     const covey::call_options other = covey::on(self->members().back().id());
     if (mode == "global") co_return ++runs == 1 ? 0 : 1;
     if (mode == "spin") std::this_thread::sleep_for(1h);
-    if (mode == "exit") std::_Exit(0);
+    if (mode == "exit") std::exit(0);  // NOLINT(concurrency-mt-unsafe)
+    if (mode == "file") co_return std::filesystem::create_directory(std::filesystem::temp_directory_path() / "new") ? 0 : 1;
     if (mode == "kill_main") kill_own_peer();
     try {
         if (mode == "kill") co_await covey::remote(other, fn<kill_own_peer>);
@@ -83,5 +86,7 @@ task<int> trap(covey::peer* self) {
 
 int main(int argc, char** argv) {
     if (std::string(argv[argc - 1]) == "function") return covey::run(argc, argv, [](covey::peer&) { return 0; });
-    return covey::run(argc, argv, [](covey::peer& self) { return trap(&self); });
+    const auto job = [](covey::peer& self) { return trap(&self); };
+    if (argc == 3 && std::string(argv[1]) == "in_test") return covey::sim::check(job, {.peer = {.args = {argv[0], argv[2]}}}) ? 0 : 1;
+    return covey::run(argc, argv, job);
 }

@@ -85,6 +85,8 @@ public:
         if (!is_settled(m_last)) co_await poll_until(is_settled, end - now());
         warn_of_losses();
     }
+    /// After `run`.
+    bool has_ended_all() const noexcept { return !m_step.discards && m_last.is_quiet() && m_last.unstopped == 0; }
 
 private:
     using condition = bool (*)(const shutdown_report&);
@@ -160,22 +162,24 @@ private:
 };
 
 /// Blocks until it is over, or the peer is asked to stop.
-inline void run_job_end(peer& self, task<void> ending) {
+template <class Result>
+void run_job_end(peer& self, task<Result> ending) {
     try {
         if (!self.services().calls().is_closed() && !self.root_context().stop.stop_requested())
-            sync_wait(self.services().control_context(), std::move(ending));
+            static_cast<void>(sync_wait(self.services().control_context(), std::move(ending)));
     } catch (const stopped&) {
         return;  // that is no normal end
     }
 }
 
-/// For the main peer, after its coroutine has returned.
-inline task<void> end_job_actors(call_service* calls, duration limit) {
-    if (actor_shutdown.load() == nullptr) co_return;
+/// For the main peer, after its coroutine has returned. Returns whether all actors have finished in time.
+inline task<bool> end_job_actors(call_service* calls, duration limit) {
+    if (actor_shutdown.load() == nullptr) co_return true;
     std::vector<peer_id> others = calls->in_reach();
     std::erase(others, calls->self());
     job_end ending(*calls, std::move(others), false, limit);
     co_await ending.run();
+    co_return ending.has_ended_all();
 }
 
 /// For a serving peer whose main peer has left without doing that, as an embedded one does. Launchers wait only three seconds for it.

@@ -335,12 +335,14 @@ inline std::optional<int> simulate_if_asked(int argc, char** argv, unique_functi
                                             bool has_main_function) {
     std::optional<std::string> settings;
     std::vector<char*> others;
+    std::size_t position = 0;
     bool takes_flags = true;
     for (int i = 0; i < argc; ++i) {
         const std::string_view argument = argv[i], flag = argument.substr(0, argument.find('='));
         takes_flags = takes_flags && argument != "--";
         if (i != 0 && takes_flags && folded_name(flag, '-') == simulate_flag) {
             settings = argument.substr(std::min(flag.size() + 1, argument.size()));
+            position = others.size();
         } else {
             others.push_back(argv[i]);
         }
@@ -353,7 +355,7 @@ inline std::optional<int> simulate_if_asked(int argc, char** argv, unique_functi
             throw error(errc::bad_argument, "--covey-simulate cannot run a main function that blocks: give covey::run a coroutine");
         if (defaults.memory_mib == 0) defaults.memory_mib = 16384;  // the same on every machine
         const simulated_program program{main_task, parse_program_arguments(static_cast<int>(others.size()), others.data(), defaults),
-                                        *settings, std::vector<std::string>(others.begin(), others.end())};
+                                        *settings, std::vector<std::string>(others.begin(), others.end()), position};
         return covey_simulate_program(&program);
     } catch (const std::exception& e) {
         std::fprintf(stderr, "%s: %s\n", argv[0], e.what());

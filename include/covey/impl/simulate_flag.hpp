@@ -16,6 +16,7 @@ struct simulated_program {
     peer_config config;
     std::string settings;              ///< the flag's value
     std::vector<std::string> command;  ///< all other arguments, the program first
+    std::size_t flag_position = 1;     ///< how many of them came before the flag
 };
 
 }  // namespace covey::detail

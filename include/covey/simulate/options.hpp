@@ -35,6 +35,7 @@ struct check_options {
     duration max_fault_length = std::chrono::seconds(60);  ///< of a pause, partition or delay
     duration time_limit = std::chrono::minutes(10);        ///< a job hangs if it runs this long after the end of the last fault
     duration max_blocking = std::chrono::seconds(60);      ///< a job hangs if it holds the thread for this much real time
+    std::uint64_t max_events = 20'000'000;                 ///< a job hangs if one run takes more, as a loop without a pause does
     unsigned max_restarts = 0;                             ///< restarts of a job that has failed, as with `peerd submit`
     bool checks_leaks = true;                              ///< fail if a call or a handle outlives the job
     bool checks_reproducibility = true;                    ///< run some seeds twice, and fail if the runs differ

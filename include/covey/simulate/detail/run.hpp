@@ -21,7 +21,8 @@ struct run_request {
     std::uint64_t seed = 0;
     std::vector<job_fault> faults{};
     std::vector<self_kill> self_kills{};
-    std::uint64_t max_events = 200'000'000;
+    std::uint64_t max_events = ~std::uint64_t{0};  ///< beside the limit of the options
+    std::uint64_t last_event = ~std::uint64_t{0};  ///< ends the run before this one, to write the trace of a crash
     std::string trace_file{};
     bool keeps_marks = false;
     bool is_shown = false;  ///< print faults and log lines as they happen
@@ -47,7 +48,7 @@ struct run_outcome {
     std::uint64_t fingerprint = 0;  ///< leaves out the contents of messages, which name functions as the compiler does
     std::uint64_t contents = 0;
     std::uint64_t output_hash = 0;
-    bool has_stalled = false;  ///< it has exceeded `max_blocking`, so another attempt takes as long
+    bool has_stalled = false;  ///< it has exceeded `max_blocking` or `max_events`, so another attempt takes as long
 };
 
 /// What another thread or the parent process can see of a run.

@@ -5,18 +5,47 @@
 #include <covey/simulate/check.hpp>
 #include <covey/simulate/detail/run.hpp>
 #include <covey/simulate/detail/settings.hpp>
+#include <covey/simulate/impl/changed_variables.hpp>
 #include <covey/simulate/impl/report.hpp>
 
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
 #include <cstdlib>
+#include <filesystem>
 #include <fstream>
 #include <optional>
 #include <utility>
 
 namespace covey::sim::detail {
 namespace {
+
+/// Gives one run an empty TMPDIR, because a killed peer removes no files.
+class temporary_folder {
+public:
+    /// Sets `path` if it is empty, so that all runs of a check can have the same.
+    explicit temporary_folder(std::string& path) {
+        std::error_code failure;
+        if (path.empty() || !std::filesystem::create_directory(path, failure)) {
+            path = (std::filesystem::temp_directory_path(failure) / "covey-simulation-XXXXXX").string();
+            if (failure || ::mkdtemp(path.data()) == nullptr) path.clear();
+        }
+        m_path = path;
+        if (path.empty()) return;  // the job finds out, if it needs the folder
+        std::filesystem::permissions(path, std::filesystem::perms::owner_all, failure);
+        m_variables.set("TMPDIR", path);
+    }
+    temporary_folder(const temporary_folder&) = delete;
+    temporary_folder& operator=(const temporary_folder&) = delete;
+    ~temporary_folder() {
+        std::error_code ignored;
+        if (!m_path.empty()) std::filesystem::remove_all(m_path, ignored);
+    }
+
+private:
+    std::filesystem::path m_path;
+    changed_variables m_variables;
+};
 
 class job_check {
 public:
@@ -35,13 +64,20 @@ public:
             run_request request = drawn(m_options->first_seed + m_passed);
             request.keeps_marks = m_passed < first_repeated || m_passed % repeat_period == 0;
             const run_outcome outcome = attempt(request);
-            if (outcome.end != verdict::passed) return fail(request, outcome);
+            if (outcome.end != verdict::passed) {
+                // If the run without faults has changed too, earlier runs have left something behind.
+                auto differing = m_options->forks ? std::nullopt : repeat({.keeps_marks = true}, first);
+                return differing ? std::move(*differing) : fail(request, outcome);
+            }
             if (auto differing = request.keeps_marks ? repeat(request, outcome) : std::nullopt) return std::move(*differing);
             fingerprint = hash_combine(fingerprint, outcome.fingerprint);
             faults += outcome.faults.size();
         }
         // Last, so that a clock with a resolution of seconds has had the most time to change.
         if (auto differing = repeat({.keeps_marks = true}, first)) return std::move(*differing);
+        if (!first.warnings.empty()) print(section("without any fault, the peers warn:", first.warnings).substr(1));
+        if (faults == 0 && !drawn(m_options->first_seed).faults.empty())
+            print("warning: no fault has happened, because the main coroutine returns too soon. Let it await the work that it starts");
         const std::string summary = concat(
             {counted(m_passed, "seed"), " passed on ", counted(m_options->peers, "peer"), ", with ", counted(faults, "fault"), " in all"});
         return {.report = print(summary), .fingerprint = fingerprint};
@@ -67,6 +103,7 @@ private:
 
     run_outcome attempt(const run_request& request) {
         show_progress();
+        const temporary_folder files(m_folder);
         if (m_options->forks) return run_forked(m_main, *m_options, request, [this] { show_progress(); });
         const std::string last_words = "covey: the process ends in a simulation." + replay_advice(*m_command, replay_of(request)) + "\n";
         return run_watched(m_main, *m_options, request, last_words);
@@ -162,8 +199,9 @@ private:
             calibrate(calm);
             request = drawn(replayed.seed);
         }
-        if (m_options->forks) request.self_kills = run_forked(m_main, *m_options, request, [] {}).self_kills;
         request.trace_file = m_options->trace_file;
+        if (m_options->forks) request.self_kills = attempt(request).self_kills;  // which also writes the trace of a crash
+        const temporary_folder files(m_folder);
         request.is_shown = true;
         run_pulse pulse;
         const run_outcome outcome = run_job(m_main, *m_options, request, pulse);
@@ -176,8 +214,9 @@ private:
     main_coroutine m_main;
     const check_options* m_options;
     const std::string* m_command;
+    std::string m_folder;
     std::uint64_t m_steps = 0;
-    std::uint64_t m_max_events = 0;
+    std::uint64_t m_max_events = ~std::uint64_t{0};
     std::uint64_t m_passed = 0;
     std::optional<std::uint64_t> m_failing_seed;
     clock::time_point m_start = clock::now();

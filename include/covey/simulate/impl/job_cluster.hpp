@@ -2,7 +2,9 @@
 #pragma once
 
 #include <covey/actor/detail/actor_home.hpp>
+#include <covey/actor/detail/names.hpp>
 #include <covey/call/detail/records.hpp>
+#include <covey/call/detail/resource_ledger.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/simulated_system.hpp>
 #include <covey/impl/job_end.hpp>
@@ -111,6 +113,27 @@ public:
         for (const job_process& each : processes) sim.kill(*each.on);
     }
 
+    /// Returns the objects, actors and resources that stay held for minutes after the job has returned. A named actor and a call that
+    /// still runs may hold anything, so there is no answer while one exists.
+    std::string wait_until_released() {
+        std::string held;
+        for (const time_point limit = sim.now() + m_options->max_fault_length + std::chrono::minutes(5); sim.now() < limit;) {
+            held.clear();
+            for (const job_process& each : processes) {
+                if (!each.on->on() || each.is_leaving) continue;
+                if (each.self->mesh_view()->is_split_suspected) return {};  // it keeps what the other side may refer to
+                if (!each.running().empty() || !covey::detail::names::of(each.calls())->all_here().empty()) return {};
+                for (const auto& taken : each.calls().records().resources.entries())
+                    held += concat({", ", taken.what.text(), " on ", each.name()});
+                if (const std::size_t count = covey::detail::objects::of(each.calls())->size())
+                    held += concat({", ", count, count == 1 ? " object or actor on " : " objects or actors on ", each.name()});
+            }
+            if (held.empty()) return held;
+            sim.run_for(std::chrono::seconds(1));
+        }
+        return concat({"it never releases", held.substr(1), ". ", leak_advice});
+    }
+
     /// Closes all peers. Returns what has outlived the job on those that still ran; nothing may be destroyed then.
     std::string shut_down() {
         std::vector<job_process*> survivors;
@@ -133,13 +156,13 @@ public:
             const std::weak_ptr<const void> objects = covey::detail::objects::of(each->calls());
             const std::weak_ptr<const void> actors = covey::detail::actors_of(each->calls());
             each->self.reset();
-            m_tables.push_back({objects, concat({"an object of ", each->name()})});
-            m_tables.push_back({actors, concat({"an actor of ", each->name()})});
+            m_tables.emplace_back(objects, each->name());
+            m_tables.emplace_back(actors, each->name());
         }
         sim.run_for(std::chrono::seconds(1));
         const auto held = std::ranges::find_if(m_tables, [](const auto& each) { return !each.first.expired(); });
         if (held == m_tables.end()) return {};
-        return "a handle of " + held->second + " outlives the job, as one in a global, in leaked memory or in a cycle does";
+        return concat({"a handle of an object or actor outlives ", held->second, ". ", leak_advice});
     }
 
     /// After shut_down. The frames of a killed peer's coroutines are never freed.
@@ -171,6 +194,8 @@ public:
     }
 
 private:
+    static constexpr const char* leak_advice = "Look for a handle in a global, in leaked memory, or in a cycle of actors";
+
     struct delayed_work : timer {
         delayed_work() noexcept : timer(&on_due) {}
         static void on_due(timer& due) noexcept {

@@ -19,6 +19,7 @@ constexpr const char* settings_help =
     "  max_fault_length=TIME     of a pause, partition or delay (60s)\n"
     "  time_limit=TIME           simulated time after the last fault, after which the job hangs (10min)\n"
     "  max_blocking=TIME         real time that one function may compute or block (60s)\n"
+    "  max_events=N              of one run, after which the job hangs (20000000)\n"
     "  max_restarts=N            restarts of a job that fails, as with `peerd submit` (0)\n"
     "  checks_leaks=0            allow calls and handles to outlive the job\n"
     "  checks_reproducibility=0  do not run seeds twice\n"
@@ -29,9 +30,24 @@ constexpr const char* settings_help =
 /// Returns the command line, with settings_mark at the end of the flag.
 std::string command_of(const covey::detail::simulated_program& program) {
     const std::string flag = concat({covey::detail::simulate_flag, "=", settings_to_repeat(program.settings)});
-    std::string command = shell_word(program.command.front()) + " " + shell_word(flag) + settings_mark;
-    for (std::size_t i = 1; i < program.command.size(); ++i) command += " " + shell_word(program.command[i]);
+    std::string command;
+    for (std::size_t i = 0; i < program.command.size(); ++i) {
+        command += (i == 0 ? "" : " ") + shell_word(program.command[i]);
+        if (i + 1 == program.flag_position) command += " " + shell_word(flag) + settings_mark;
+    }
     return command;
+}
+
+void warn_of_stray_settings(const covey::detail::simulated_program& program) {
+    if (!program.settings.empty() || program.flag_position == program.command.size()) return;
+    const std::string& next = program.command[program.flag_position];
+    try {
+        check_options().apply(next);
+    } catch (const error&) {
+        return;
+    }
+    if (next.find('=') != std::string::npos)
+        print(concat({"warning: ", next, " is an argument of the program. For a setting, write --covey-simulate=", next}));
 }
 
 }  // namespace
@@ -42,6 +58,7 @@ int covey_simulate_program(const covey::detail::simulated_program* program) {
     if (program->settings == "help") return std::fputs(sim::detail::settings_help, stdout) < 0 ? 2 : 0;
     sim::check_options options{.forks = true, .peer = program->config};
     options.apply(program->settings);
+    sim::detail::warn_of_stray_settings(*program);
     const sim::check_result result = sim::detail::check_job(program->main, options, sim::detail::command_of(*program));
     return result ? 0 : result.outcome == sim::verdict::refused ? 2 : 1;
 }

@@ -1,4 +1,5 @@
 #include <covey/impl/first_members.hpp>
+#include <covey/simulate/impl/changed_variables.hpp>
 #include <covey/simulate/impl/fault_injector.hpp>
 #include <covey/simulate/impl/run_record.hpp>
 #include <covey/task/work.hpp>
@@ -22,7 +23,7 @@ std::size_t count_threads() {
     return static_cast<std::size_t>(std::distance(std::filesystem::directory_iterator("/proc/self/task", ignored), {}));
 }
 
-/// Gives this thread the simulated system, and the process the variables of a submitted job, for as long as it lives.
+/// Gives this thread the simulated system for as long as it lives.
 class job_surroundings {
 public:
     /// LeakSanitizer cannot tell the frames of a killed peer from leaks, so it checks only runs without faults.
@@ -33,23 +34,13 @@ public:
     }
     job_surroundings(const job_surroundings&) = delete;
     job_surroundings& operator=(const job_surroundings&) = delete;
-    // NOLINTBEGIN(concurrency-mt-unsafe): the job's own code must see them, and it has one thread
     ~job_surroundings() {
-        for (const auto& [name, value] : m_before) value ? ::setenv(name.c_str(), value->c_str(), 1) : ::unsetenv(name.c_str());
         if (m_hides_leaks) __lsan_enable();
         simulated_system::current() = nullptr;
     }
 
-    void set(const char* name, const std::string& value) {
-        const char* const before = std::getenv(name);
-        m_before.try_emplace(name, before != nullptr ? std::optional<std::string>(before) : std::nullopt);
-        ::setenv(name, value.c_str(), 1);
-    }
-    // NOLINTEND(concurrency-mt-unsafe)
-
 private:
     bool m_hides_leaks;
-    std::map<std::string, std::optional<std::string>> m_before;
 };
 
 /// One start of the job's main coroutine.
@@ -71,26 +62,28 @@ public:
           m_request(request),
           m_pulse(&pulse),
           m_injector(cluster) {
-        cluster.sim.set_events_max(request.max_events);
+        m_request.max_events = std::min(request.max_events, options.max_events);
+        cluster.sim.set_events_max(m_request.max_events);
         cluster.sim.trace().observe([this](const traced_event& event) { on_event(event); });
     }
 
     /// Returns whether everything has ended, so that it can be destroyed.
     bool run() {
-        job_surroundings surroundings(cluster, !m_request.faults.empty() || !m_request.self_kills.empty());
-        surroundings.set("COVEY_JOB_ID", "simulated");
-        surroundings.set("COVEY_JOB_INSTANCE", "1");
-        surroundings.set("COVEY_JOB_STORAGE", "/simulated");
+        const job_surroundings surroundings(cluster, !m_request.faults.empty() || !m_request.self_kills.empty());
+        changed_variables variables;
+        variables.set("COVEY_JOB_ID", "simulated");
+        variables.set("COVEY_JOB_INSTANCE", "1");
+        variables.set("COVEY_JOB_STORAGE", "/simulated");
         const std::size_t threads = count_threads();
         std::string leak;
         try {
             for (std::uint64_t token = 1; !m_is_over; ++token) {
-                surroundings.set("COVEY_JOB_TOKEN", std::to_string(token));
+                variables.set("COVEY_JOB_TOKEN", std::to_string(token));
                 run_start();
             }
             record.outcome.events = cluster.sim.events();
             record.close(cluster);
-            if (end() == verdict::passed) leak = cluster.shut_down();
+            if (end() == verdict::passed) leak = find_leak();
         } catch (const std::exception& e) {
             explain_interruption(e);
         }
@@ -119,9 +112,20 @@ private:
         m_is_over = true;
     }
 
+    std::string find_leak() {
+        if (!m_options->checks_leaks) return cluster.shut_down();
+        // After a fault, the time may have gone on a peer that is silent.
+        if (!m_have_actors_ended && record.outcome.story.empty()) return "an actor does not finish its messages or its on_stop";
+        const std::string held = cluster.wait_until_released();
+        return held.empty() ? cluster.shut_down() : held;
+    }
+
     void explain_interruption(const std::exception& e) {
-        if (cluster.sim.events() >= m_request.max_events)
-            return conclude(verdict::hung, concat({"the job is still busy after ", m_request.max_events, " events", what_runs()}));
+        if (cluster.sim.events() >= m_request.max_events) {
+            record.outcome.has_stalled = m_request.max_events == m_options->max_events;
+            return conclude(verdict::hung, concat({"the job is still busy after ", m_request.max_events, " events", what_runs(),
+                                                   record.outcome.has_stalled ? "\n  If it needs more, raise max_events." : ""}));
+        }
         if (!cluster.sim.was_used_by_other_thread()) conclude(verdict::threw, concat({"the job cannot run: ", e.what()}));
     }
 
@@ -154,7 +158,8 @@ private:
         const int code = co_await covey::detail::run_main_coroutine(self, m_main);
         m_has_returned = true;
         record.outcome.steps = cluster.steps;
-        co_await covey::detail::end_job_actors(&self->services().calls(), covey::detail::actor_end_timeout_from_environment());
+        m_have_actors_ended =
+            co_await covey::detail::end_job_actors(&self->services().calls(), covey::detail::actor_end_timeout_from_environment());
         co_return code;
     }
 
@@ -169,7 +174,10 @@ private:
         main.on->post(m_start->root.bind(m_start->handle(), main.self->root_context()));
         extend_time_limit({});
         while (!m_start->is_done && main.on->on() && cluster.refusal.empty()) {
-            if (!step()) return conclude(verdict::hung, "the job hangs" + what_runs());
+            if (step()) continue;
+            return conclude(verdict::hung,
+                            concat({"the job hangs", what_runs(), "\n  If it needs more than ", time_text(m_options->time_limit),
+                                    " of simulated time, as for a long sleep, raise time_limit."}));
         }
         if (!cluster.refusal.empty()) return conclude(verdict::refused, cluster.refusal);
         if (!m_restart_delay && !judge_end()) return;
@@ -222,7 +230,7 @@ private:
             cluster.sim.kill(*process.on);
             return true;
         }
-        return cluster.sim.now() <= m_limit && cluster.sim.step();
+        return cluster.sim.now() <= m_limit && cluster.sim.events() + 1 < m_request.last_event && cluster.sim.step();
     }
 
     void inject(job_fault fault) {
@@ -245,7 +253,7 @@ private:
             waits.resize(std::min(waits.size(), max_waits));
             for (const waiting_calls& wait : waits) text += concat({"\n  on ", each.name(), ", ", wait.function, " waits: ", wait.text});
         }
-        return concat({text, "\n  If the job needs more than ", time_text(m_options->time_limit), " of simulated time, raise time_limit."});
+        return text;
     }
 
     main_coroutine m_main;
@@ -262,6 +270,7 @@ private:
     time_point m_limit{};
     bool m_has_begun = false;
     bool m_has_returned = false;
+    bool m_have_actors_ended = true;
     bool m_is_over = false;
 };
 

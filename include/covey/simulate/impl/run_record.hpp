@@ -44,6 +44,10 @@ public:
     void close(const job_cluster& cluster) {
         if (std::exchange(m_is_closed, true) || m_trace_file.empty()) return;
         static_cast<void>(::truncate(m_trace_file.c_str(), 0) == 0);  // writing reports a failure that matters
+        for (const job_process& each : cluster.processes) {
+            const std::string running = each.on->on() && each.self != nullptr ? each.running() : "";
+            if (!running.empty()) add_span(cluster.sim.now(), concat({each.name(), " still runs ", running}));
+        }
         // One list at a time, because all hosts have the same clock and need no offsets.
         append_chrome_trace(m_trace_file, {&m_spans, 1});
         for (const job_process& each : cluster.processes) {

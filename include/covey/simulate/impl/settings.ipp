@@ -59,6 +59,8 @@ void apply_other(check_options& options, const setting& given) {
         options.time_limit = given.length();
     } else if (name == "max_blocking") {
         options.max_blocking = given.length();
+    } else if (name == "max_events") {
+        options.max_events = given.number();
     } else if (name == "max_restarts") {
         options.max_restarts = given.count();
     } else if (name == "checks_leaks") {

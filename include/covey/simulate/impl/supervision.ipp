@@ -1,6 +1,7 @@
 // Runs that may crash or block: in a child process, or with a watchdog.
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/hash.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/simulate/detail/run.hpp>
 #include <covey/simulate/detail/settings.hpp>
 #include <covey/util/files.hpp>
@@ -13,6 +14,7 @@
 #include <condition_variable>
 #include <csignal>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <iostream>
 #include <mutex>
@@ -50,8 +52,10 @@ public:
         return m_stalled >= m_limit;
     }
     std::string cause() const {
-        return covey::detail::concat({culprit(*m_pulse), " computes or blocks for more than ", time_text(m_limit),
-                                      " of real time, during which no other peer can run. If it needs longer, raise max_blocking"});
+        return covey::detail::concat(
+            {culprit(*m_pulse), " computes or blocks for more than ", time_text(m_limit),
+             " of real time. If it needs longer, raise max_blocking. Nothing else runs meanwhile, and simulated time stands still, "
+             "so a function that waits for a deadline or another thread without co_await never ends"});
     }
     static std::string culprit(const run_pulse& pulse) {
         const std::uint64_t index = pulse.peer.load(std::memory_order_relaxed);
@@ -108,11 +112,14 @@ public:
             outcome.self_kills = request.self_kills;
             outcome.fingerprint = outcome.events = m_pulse->event.load();
             outcome.has_stalled = has_stalled;
+            m_has_died = true;
             m_pulse->load_story(outcome);
         }
         read_output(outcome);
         return outcome;
     }
+
+    bool has_died() const noexcept { return m_has_died; }
 
 private:
     static void flush_output() {
@@ -191,6 +198,7 @@ private:
 
     util::descriptor m_output;
     run_pulse* m_pulse = nullptr;
+    bool m_has_died = false;
 };
 
 /// Aborts the process if a run stalls, because nothing else gets its thread back.
@@ -225,12 +233,13 @@ private:
     std::thread m_thread;
 };
 
-/// Prints some text before a fatal signal reaches its earlier handler.
+/// Prints some text before a fatal signal reaches its earlier handler, and makes a call of `exit` fail the process.
 class crash_notice {
 public:
     explicit crash_notice(const std::string& text) noexcept : m_text(&text) {
         crash_notice* none = nullptr;
         if (!installed().compare_exchange_strong(none, this)) return;  // a check on another thread has the handlers
+        [[maybe_unused]] static const int is_registered = std::atexit(&on_exit_call);
         struct sigaction action{};
         action.sa_handler = &on_signal;
         action.sa_flags = SA_ONSTACK;
@@ -253,6 +262,13 @@ private:
     }
     void restore() const noexcept {
         for (std::size_t i = 0; i < signals.size(); ++i) ::sigaction(signals.at(i), &m_before.at(i), nullptr);
+    }
+    static void on_exit_call() {
+        const crash_notice* const self = installed().load();
+        if (self == nullptr || simulated_system::current() == nullptr) return;
+        static_cast<void>(std::fputs(self->m_text->c_str(), stderr));
+        static_cast<void>(std::fflush(nullptr));
+        ::_exit(1);
     }
     static void on_signal(int number) {
         if (const crash_notice* const self = installed().load()) {
@@ -283,7 +299,13 @@ void run_pulse::load_story(run_outcome& to) const {
 run_outcome run_forked(main_coroutine main, const check_options& options, run_request request, function_ref<void()> on_wait) {
     for (;;) {
         forked_run attempt;
-        if (std::optional<run_outcome> outcome = attempt.run(main, options, request, on_wait)) return std::move(*outcome);
+        std::optional<run_outcome> outcome = attempt.run(main, options, request, on_wait);
+        if (!outcome) continue;
+        if (attempt.has_died() && !request.trace_file.empty()) {
+            request.last_event = outcome->events;
+            forked_run().run(main, options, request, on_wait);
+        }
+        return std::move(*outcome);
     }
 }
 
