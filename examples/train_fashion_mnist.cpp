@@ -65,7 +65,8 @@ covey::task<double> fit(train::session& run, std::uint64_t epochs) {
 
         if (now.step % 10 == 0) run.log(now.step, {{"loss", loss.item<double>()}});
         if (now.offset == 0 && run.rank() == 0) run.log(now.step, {{"test accuracy", test.accuracy(model)}});
-        if (now.step % 47 == 0) {
+        const bool is_preempted = co_await run.is_preempted();
+        if (now.step % 47 == 0 || is_preempted) {
             train::checkpoint checkpoint(now.step);
             replicas.save(checkpoint, optimizer);
             checkpoint.put("position", now);

@@ -1,6 +1,6 @@
 // A program whose optimizer differs from the one in its checkpoint. The random loops cover that too.
 #include <libtorch/support.hpp>
-#include <libtorch/warnings.hpp>
+#include <train/warnings.hpp>
 
 #include <torch/optim/adam.h>
 #include <torch/optim/rmsprop.h>
@@ -128,6 +128,31 @@ TEST_CASE("an option that needs more state can be turned on at a resume", "[libt
     const temporary_directory folder;
     for (const bool has_more_state : {false, true})
         CHECK(peers[0].run(train::run(on_ranks(1, folder.path()), fn<step_rmsprop>, has_more_state)));
+}
+
+task<void> drop_layer(train::session& run) {
+    const train::saved_checkpoint saved = co_await run.restore();
+    network model;
+    if (saved) model.rare.set_requires_grad(false);
+    if (!saved) model.register_parameter("head", pattern(2, 8, 1));
+    auto replicas = co_await libtorch::data_parallel::create(run, model, {.shard_parameters = !saved});
+    optim::Adam optimizer(replicas.parameters());
+    if (saved) co_await replicas.load(saved, optimizer);
+    train::checkpoint to(1);
+    replicas.save(to, optimizer);
+    co_await run.save(std::move(to));
+}
+
+TEST_CASE("a warning names the tensors and states that a resumed model does not use", "[libtorch]") {
+    group peers(2);
+    const temporary_directory folder;
+    const auto run = [&] { return warnings_of([&] { peers[0].run(train::run(on_ranks(2, folder.path()), fn<drop_layer>)); }); };
+    CHECK(run().empty());
+    const std::string said = run();
+    CHECK_THAT(said, Contains("has \"model/head\", which the model does not have"));
+    CHECK_THAT(said, Contains("has \"model.optimizer/head\", \"model.optimizer/rare\", which the model does not train"));
+    CHECK(std::count(said.begin(), said.end(), '\n') == 2);
+    CHECK(run().empty());
 }
 
 /// The peers of a test share one generator, so they take turns.

@@ -27,7 +27,7 @@ namespace covey::libtorch {
 /// trainable one that has an infinity, so that a model that has diverged does not replace a good checkpoint.
 void save_model(train::checkpoint& to, const torch::nn::Module& model, std::string_view name = "model");
 /// Overwrites the parameters and buffers in place, on their devices. Throws errc::bad_argument, naming it, for one that is missing or has
-/// another shape, and for tied ones that have different values in the checkpoint.
+/// another shape, and for tied ones that have different values in the checkpoint. Warns of saved tensors that the model lacks.
 task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name = "model");
 
 /// Adds the state and the settings of each parameter under that parameter's name in `model`. With `is_sharded`, each rank's optimizer
@@ -37,7 +37,7 @@ void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const
                     bool is_sharded = false, std::string_view name = "optimizer");
 /// Restores the learning rate and the state of each of this optimizer's parameters, however they were grouped or sharded. Other settings
 /// stay as the program has set them. Prints a warning for each setting that differs, which says whose is used. Throws errc::bad_argument
-/// if the parameters of one group had different learning rates.
+/// if the parameters of one group had different learning rates. Also warns of the state of parameters that are now frozen or removed.
 task<void> load_optimizer(const train::saved_checkpoint& from, const torch::nn::Module& model, torch::optim::Optimizer& optimizer,
                           std::string_view name = "optimizer");
 

@@ -104,7 +104,8 @@ private:
     std::shared_ptr<detail::checkpoint_reader> m_reader;
 };
 
-/// Which checkpoints are kept. One is removed when neither rule covers it and a newer one is complete.
+/// Which checkpoints are kept. One is removed when neither rule covers it and a newer one is complete. With `best` or `maximize`, each
+/// checkpoint stores how it is ranked, and a later run that ranks the other way leaves the best of them.
 struct retention {
     std::uint32_t last = 2;  ///< how many of the newest; at least 1
     std::uint32_t best = 0;  ///< how many with the best scores; a missing score or NaN is never among them
@@ -113,7 +114,10 @@ struct retention {
 
 /// Returns the complete checkpoints in a store, newest first. Omits those whose manifest is damaged.
 task<std::vector<saved_checkpoint>> list_checkpoints(storage::store from);
-/// Returns the checkpoint with the lowest score, or the highest with `maximize`. It is empty if none has a score.
-task<saved_checkpoint> best_checkpoint(storage::store from, bool maximize = false);
+/// Returns the checkpoint with the best score, as the `retention` of its run ranks them. It is empty if none has a score. If the
+/// checkpoints do not store a ranking, it takes the lowest and warns.
+task<saved_checkpoint> best_checkpoint(storage::store from);
+/// Returns the one with the lowest score, or the highest with `maximize`. Warns if the run kept its checkpoints the other way.
+task<saved_checkpoint> best_checkpoint(storage::store from, bool maximize);
 
 }  // namespace covey::train

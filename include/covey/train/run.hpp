@@ -28,7 +28,8 @@ struct run_options {
     retention keep{};
     /// Where rank 0 records metrics.
     metrics_options metrics{};
-    /// How long a rank may wait for the others before the run fails with `stalled`. Zero means no limit.
+    /// How long a rank may wait for the others before the run fails with `stalled`. Zero means no limit. A stop request waits
+    /// as long for the checkpoint that follows `session::is_preempted`.
     duration stall_timeout = std::chrono::minutes(10);
 };
 static_assert(std::is_trivially_destructible_v<run_options>);

@@ -9,6 +9,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <initializer_list>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -51,7 +52,11 @@ public:
     const std::vector<std::string>& damaged() const noexcept;
     /// Waits for the previous checkpoint, and starts writing this one in the background. Waiting peers join the team here.
     /// Throws storage::storage_error if the previous write failed, and errc::bad_argument without `run_options::checkpoints`.
+    /// After `is_preempted` has returned true, it waits until this checkpoint is durable, and then ends the function with an exception.
     task<void> save(checkpoint contents);
+    /// Returns true, on all ranks at once, if the peer of any rank is draining or the run has been asked to stop. Call it after each step,
+    /// and `save` if it is true. From its first call on, those peers and the stop request wait for that checkpoint.
+    task<bool> is_preempted();
     /// Waits until the last checkpoint is durable. It happens by itself when the function ends.
     task<void> flush();
 
@@ -75,14 +80,15 @@ public:
     /// Returns how many operations this rank has passed to `watch`, which includes the collectives above.
     std::uint64_t operations() const noexcept;
 
-    /// Records metrics on rank 0, and does nothing on other ranks; see `metrics::log`.
+    /// Records metrics on rank 0; see `metrics::log`. If only another rank logs a name at some step, a warning follows at the next `save`
+    /// or at the end.
     template <std::integral Step>
     void log(Step step, std::initializer_list<scalar> values) {
-        recorder().log(step, values);
+        record(static_cast<std::int64_t>(step), {values.begin(), values.size()});
     }
 
 private:
-    metrics& recorder() noexcept;
+    void record(std::int64_t step, std::span<const scalar> values);
 
     detail::session_state* m_state;
 };

@@ -1,6 +1,6 @@
 // Training on GPUs. These tests run on the stand-in, and through tools/gpu-check on real devices.
 #include <libtorch/gpu/support.hpp>
-#include <libtorch/warnings.hpp>
+#include <train/warnings.hpp>
 
 #include <covey/place/gang.hpp>
 

@@ -276,7 +276,7 @@ COVEY_INLINE void parallel_strategy::save(train::checkpoint& to, const torch::op
 
 COVEY_INLINE task<void> parallel_strategy::load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer) {
     const std::string optimizer_name = m_name + ".optimizer";
-    co_await load_model(from, *m_model, m_name);
+    co_await load_model_with(from, *m_model, m_name, m_run->rank() == 0);
     restore_options how{.reports = has_owners() || m_run->rank() == 0};
     if (has_owners()) how.has_common_groups = co_await agree(hash_of_rates(*optimizer));
     co_await load_optimizer_with(from, *m_model, *optimizer, optimizer_name, how);

@@ -4,6 +4,7 @@
 #include <covey/libtorch/detail/sharded_tensor.hpp>
 #include <covey/libtorch/detail/stored_state.hpp>
 #include <covey/libtorch/detail/stream_order.hpp>
+#include <covey/libtorch/detail/warning.hpp>
 #include <covey/libtorch/state.hpp>
 #include <covey/libtorch/tensor.hpp>
 
@@ -17,6 +18,7 @@
 #include <torch/optim/sgd.h>
 
 #include <algorithm>
+#include <set>
 #include <unordered_map>
 #include <unordered_set>
 
@@ -257,9 +259,41 @@ inline task<void> load_states(train::saved_checkpoint from, torch::optim::Optimi
     complete_states(*optimizer);
 }
 
+/// Warns of the tensors or states below `prefix` that are not among `used`, because the next checkpoint will not have them.
+inline void warn_of_unused(const train::saved_checkpoint& from, std::string_view prefix, const std::vector<named_tensor>& used,
+                           const char* reason) {
+    constexpr std::size_t max_listed = 8;
+    const std::string folder = std::string(prefix) + "/";
+    std::set<std::string> unused;
+    for (const std::string& name : from.names()) {
+        if (name.starts_with(folder)) unused.insert(name.substr(0, name.find('#', folder.size())));
+    }
+    for (const named_tensor& each : used) unused.erase(each.name.substr(0, each.name.find('#', folder.size())));
+    if (unused.empty()) return;
+    std::string list;
+    std::size_t count = 0;
+    for (const std::string& name : unused) {
+        if (count++ < max_listed) list.append(list.empty() ? "\"" : ", \"").append(name).append("\"");
+    }
+    if (count > max_listed) list += " and " + std::to_string(count - max_listed) + " more";
+    warn("load: the checkpoint has " + list + ", which " + reason + "; later checkpoints will lack that, so copy this one if it is needed");
+}
+
+COVEY_INLINE task<void> load_model_with(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name,
+                                        bool reports) {
+    std::vector<named_tensor> targets = model_tensors(model, name);
+    if (reports && from) warn_of_unused(from, name, targets, "the model does not have");
+    return load_values(from, std::move(targets));
+}
+
 COVEY_INLINE task<void> load_optimizer_with(const train::saved_checkpoint& from, const torch::nn::Module& model,
                                             torch::optim::Optimizer& optimizer, std::string_view name, restore_options how) {
-    return load_states(from, &optimizer, optimizer_parameters(model, optimizer, name), std::string(name), how);
+    std::vector<named_tensor> parameters = optimizer_parameters(model, optimizer, name);
+    std::vector<named_tensor> trained = model_tensors(model, name);  // perhaps by the optimizer of another rank
+    std::erase_if(trained, [](const named_tensor& each) { return !each.tensor.defined() || !each.tensor.requires_grad(); });
+    trained.insert(trained.end(), parameters.begin(), parameters.end());
+    if (how.reports && from) warn_of_unused(from, name, trained, "the model does not train");
+    return load_states(from, &optimizer, std::move(parameters), std::string(name), how);
 }
 
 /// Returns whether the values may be saved, on their device, or nothing if they always may. Constants such as attention masks may hold
@@ -387,7 +421,7 @@ COVEY_INLINE void save_model(train::checkpoint& to, const torch::nn::Module& mod
 }
 
 COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name) {
-    return detail::load_values(from, detail::model_tensors(model, name));
+    return detail::load_model_with(from, model, name, true);
 }
 
 COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const torch::optim::Optimizer& optimizer,

@@ -40,7 +40,8 @@ private:
     storage::store m_root;
     retention m_keep;
     std::uint64_t m_generation = 0;
-    std::map<std::string, std::optional<double>> m_scores;
+    std::map<std::string, std::pair<std::optional<double>, std::optional<ranking>>> m_scores;
+    bool m_has_warned = false;
     std::set<std::string> m_damaged;
 };
 

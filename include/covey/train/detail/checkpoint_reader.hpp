@@ -43,5 +43,7 @@ private:
 
 /// Returns the checkpoint folders of a store, newest first, without their scores.
 task<std::vector<checkpoint_folder>> list_folders(storage::store root);
+/// Returns how a checkpoint is ranked, or nothing if that is not stored or is damaged.
+task<std::optional<ranking>> read_ranking(storage::store root, std::string name);
 
 }  // namespace covey::train::detail

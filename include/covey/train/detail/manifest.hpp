@@ -42,18 +42,25 @@ std::string generation_key(std::uint64_t generation);
 /// Returns the generation of a generation marker or of a key in a checkpoint's folder, and 0 for any other key.
 std::uint64_t generation_of(std::string_view key) noexcept;
 
+/// The blob `ranking` in a checkpoint's folder. It is optional, and readers of format 1 need not know it.
+struct ranking {
+    bool maximize = false;
+    std::uint32_t best = 0;  ///< how many its run kept
+};
+
 struct checkpoint_folder {
     std::string name;
     std::vector<std::string> keys;  ///< all but the manifest
     bool is_complete = false;
     std::optional<double> score;
+    std::optional<ranking> ranked{};
 };
 
 /// Groups sorted keys by checkpoint, newest first. Ignores keys that are not ours.
 std::vector<checkpoint_folder> group_by_checkpoint(std::span<const std::string> keys);
 /// Returns the indices of the complete checkpoints that have a score, best first. Among equals the newest comes first.
 std::vector<std::size_t> rank_by_score(std::span<const checkpoint_folder> newest_first, bool maximize);
-/// Returns the checkpoints that `keep` does not cover, including all incomplete ones.
+/// Returns the checkpoints that `keep` does not cover, including all incomplete ones, except the best of those that are ranked the other way.
 std::vector<checkpoint_folder> select_expired(std::vector<checkpoint_folder> newest_first, const retention& keep);
 
 }  // namespace covey::train::detail

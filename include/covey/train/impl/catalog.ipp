@@ -5,6 +5,8 @@
 #include <covey/train/detail/checkpoint_reader.hpp>
 
 #include <algorithm>
+#include <cstdio>
+#include <tuple>
 
 namespace covey::train::detail {
 
@@ -56,10 +58,18 @@ COVEY_INLINE task<void> catalog::check_ownership() const {
 
 COVEY_INLINE task<void> catalog::publish(std::string name, manifest contents) {
     co_await check_ownership();
+    std::optional<ranking> ranked;
+    if (contents.score && (m_keep.best != 0 || m_keep.maximize)) {
+        ranked = ranking{m_keep.maximize, m_keep.best};
+        byte_buffer encoded;
+        wire::encode(encoded, *ranked);
+        const std::string ranking_key = name + "/ranking";
+        co_await m_root.put(ranking_key, encoded.view());
+    }
     const std::string key = name + "/manifest";
     const storage::bytes bytes = encode_manifest(contents);
     co_await m_root.put(key, bytes);
-    m_scores[name] = contents.score;
+    m_scores[name] = {contents.score, ranked};
     // A later generation that this check misses will see the new checkpoint, so it cannot be reading one that is pruned below.
     co_await check_ownership();
     co_await prune();
@@ -69,13 +79,20 @@ COVEY_INLINE task<void> catalog::read_score(checkpoint_folder* folder) {
     if (folder->is_complete && !m_scores.contains(folder->name)) {
         try {
             const std::shared_ptr<checkpoint_reader> reader = co_await checkpoint_reader::open(m_root, folder->name);
-            m_scores[folder->name] = reader->contents().score;
+            const std::optional<ranking> ranked = co_await read_ranking(m_root, folder->name);
+            m_scores[folder->name] = {reader->contents().score, ranked};
         } catch (const storage::corrupt&) {
             mark_damaged(folder->name);
         }
     }
     if (m_damaged.contains(folder->name)) folder->is_complete = false;
-    if (folder->is_complete) folder->score = m_scores[folder->name];
+    if (folder->is_complete) std::tie(folder->score, folder->ranked) = m_scores[folder->name];
+    if (folder->ranked && folder->ranked->maximize != m_keep.maximize && !std::exchange(m_has_warned, true)) {
+        static_cast<void>(std::fprintf(stderr,
+                                       "covey: warning: `keep.maximize` differs from that of an earlier run in %s, whose best checkpoints "
+                                       "stay; remove them if they are not needed\n",
+                                       m_root.location().c_str()));
+    }
 }
 
 COVEY_INLINE task<void> catalog::prune() {

@@ -4,6 +4,9 @@
 #include <covey/train/checkpoint.hpp>
 #include <covey/train/detail/checkpoint_reader.hpp>
 
+#include <algorithm>
+#include <cstdio>
+
 namespace covey::train {
 
 namespace detail {
@@ -15,6 +18,23 @@ COVEY_INLINE void throw_wrong_type(const std::string& name, const error& cause) 
 COVEY_INLINE task<std::vector<checkpoint_folder>> list_folders(storage::store root) {
     const std::vector<std::string> keys = co_await root.list("checkpoint-");
     co_return group_by_checkpoint(keys);
+}
+
+COVEY_INLINE task<std::optional<ranking>> read_ranking(storage::store root, std::string name) {
+    const std::string key = name + "/ranking";
+    std::optional<storage::bytes> bytes;
+    try {
+        bytes = co_await root.get(key);
+    } catch (const storage::corrupt&) {
+        co_return std::nullopt;
+    }
+    std::optional<ranking> found;
+    try {
+        if (bytes) found = wire::decode<ranking>(*bytes);
+    } catch (const error&) {
+        // It counts as absent.
+    }
+    co_return found;
 }
 
 COVEY_INLINE task<std::shared_ptr<checkpoint_reader>> checkpoint_reader::open(storage::store root, std::string name) {
@@ -108,13 +128,40 @@ COVEY_INLINE task<std::vector<saved_checkpoint>> list_checkpoints(storage::store
     co_return complete;
 }
 
-COVEY_INLINE task<saved_checkpoint> best_checkpoint(storage::store from, bool maximize) {
-    const std::vector<saved_checkpoint> all = co_await list_checkpoints(std::move(from));
-    std::vector<detail::checkpoint_folder> scores;
+namespace detail {
+
+inline task<saved_checkpoint> find_best(storage::store from, std::optional<bool> wants_highest) {
+    const std::vector<saved_checkpoint> all = co_await list_checkpoints(from);
+    std::vector<checkpoint_folder> scores;
     scores.reserve(all.size());
-    for (const saved_checkpoint& each : all) scores.push_back({each.name(), {}, true, each.score()});
-    const std::vector<std::size_t> order = detail::rank_by_score(scores, maximize);
-    co_return order.empty() ? saved_checkpoint() : all[order.front()];
+    std::optional<bool> stored;  // by the newest that says
+    for (const saved_checkpoint& each : all) {
+        const std::optional<ranking> ranked = co_await read_ranking(from, each.name());
+        if (ranked && !stored) stored = ranked->maximize;
+        scores.push_back({each.name(), {}, true, each.score(), ranked});
+    }
+    const bool maximize = wants_highest.value_or(stored.value_or(false));
+    const std::vector<std::size_t> order = rank_by_score(scores, maximize);
+    if (order.empty()) co_return saved_checkpoint();
+
+    const auto is_opposite = [maximize](const checkpoint_folder& each) { return each.ranked && each.ranked->maximize != maximize; };
+    const char* doubt = nullptr;
+    if (!wants_highest && !stored) doubt = "they do not store how they are ranked; pass `maximize`, or set `keep.best` in the run";
+    if (std::any_of(scores.begin(), scores.end(), is_opposite))
+        doubt = "a run ranked them the other way, and may have removed a better one";
+    if (doubt != nullptr && scores[order.front()].score != scores[order.back()].score) {
+        static_cast<void>(std::fprintf(stderr, "covey: warning: best_checkpoint takes the %s score of the checkpoints in %s, but %s\n",
+                                       maximize ? "highest" : "lowest", from.location().c_str(), doubt));
+    }
+    co_return all[order.front()];
+}
+
+}  // namespace detail
+
+COVEY_INLINE task<saved_checkpoint> best_checkpoint(storage::store from) { return detail::find_best(std::move(from), std::nullopt); }
+
+COVEY_INLINE task<saved_checkpoint> best_checkpoint(storage::store from, bool maximize) {
+    return detail::find_best(std::move(from), maximize);
 }
 
 }  // namespace covey::train

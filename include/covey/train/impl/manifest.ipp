@@ -86,6 +86,11 @@ COVEY_INLINE std::vector<std::size_t> rank_by_score(std::span<const checkpoint_f
 COVEY_INLINE std::vector<checkpoint_folder> select_expired(std::vector<checkpoint_folder> newest_first, const retention& keep) {
     std::vector<std::size_t> best = rank_by_score(newest_first, keep.maximize);
     best.resize(std::min<std::size_t>(best.size(), keep.best));
+    std::size_t opposite = 0;
+    for (const std::size_t i : rank_by_score(newest_first, !keep.maximize)) {
+        const std::optional<ranking>& ranked = newest_first[i].ranked;
+        if (ranked && ranked->maximize != keep.maximize && opposite++ < ranked->best) best.push_back(i);
+    }
     std::vector<checkpoint_folder> expired;
     std::size_t complete = 0;
     for (std::size_t i = 0; i < newest_first.size(); ++i) {

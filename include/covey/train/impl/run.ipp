@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/call/leaving.hpp>
 #include <covey/call/service_host.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/sched/blocking.hpp>
@@ -86,6 +87,7 @@ inline task<void> run_function(session_state* state, job* what) {
         co_await remote(on(state->team->call().caller(), {.idempotent = true}), fn<deliver_result>, what->id, covey::moved(result));
     }
     co_await wait_for_all_ranks(state);
+    co_await state->logged.compare(&state->group);
 }
 
 inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-avoid-reference-coroutine-parameters)
@@ -93,13 +95,15 @@ inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-
     session_state state;
     state.team = &mine;
     state.cores = what.cores;
+    state.preemptions.emplace(mine.call().caller(), what.id, token);
     const task_context& here = co_await get_context();
     publish_activity(here, token, state.current);
     state.group = co_await mine.join();
     if (what.checkpoints) {
         std::string name = "checkpoints " + std::to_string(token);
         cpu_group writers = co_await cpu_group::join(std::move(name), mine.size(), std::chrono::minutes(10));
-        const task_context& context = service_host::of(here).control_context();
+        task_context context = service_host::of(here).control_context();
+        context.stop = {};  // a process that is told to end still saves; `close` stops the writer
         state.writer =
             std::make_unique<checkpoint_writer>(*what.checkpoints, what.keep, std::move(writers), context, state.current->is_in_io());
     }
@@ -113,7 +117,14 @@ inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-
         failure = std::current_exception();
     }
     if (state.writer != nullptr) co_await state.writer->close();
-    if (failure != nullptr) std::rethrow_exception(failure);
+    if (failure == nullptr) co_return;
+    try {
+        std::rethrow_exception(failure);
+    } catch (const error& cause) {
+        if (cause.code() != errc::group_broken || !state.is_preempted || !is_leaving(here)) throw;
+    }
+    // This is the one code with which a rank makes its team go on without a peer that is still a member.
+    throw error(errc::gpu_context_lost, "a peer drains");
 }
 
 inline task<packed> collect_result(std::uint64_t id, task<void> running) {
@@ -146,7 +157,7 @@ COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function f
     what.stall_timeout = options.stall_timeout;
     if (options.team.cores > 1) what.cores = static_cast<unsigned>(std::min(options.team.cores, 1e6));
     const std::uint64_t id = what.id;
-    return collect_result(id, run_team(options.team, fn<run_rank>, moved(what)));
+    return collect_result(id, stop_after_saving(id, run_team(options.team, fn<run_rank>, moved(what)), options.stall_timeout));
 }
 
 }  // namespace covey::train::detail

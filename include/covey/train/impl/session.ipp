@@ -3,16 +3,38 @@
 #include <covey/place/team.hpp>
 #include <covey/train/detail/session_state.hpp>
 
+#include <array>
 #include <cstdio>
 #include <exception>
 
 namespace covey::train {
 
+namespace detail {
+
+inline task<void> agree_on_preemption(session_state* state, preemption* agreed) {
+    const preemption own = co_await state->preemptions->poll(state->group.rank() == 0);
+    std::array<std::int32_t, 1> highest{static_cast<std::int32_t>(own)};
+    co_await state->group.all_reduce(highest, maximum);
+    *agreed = static_cast<preemption>(highest[0]);
+}
+
+inline task<void> start_saving(session_state* state, task<void> starting) {
+    co_await std::move(starting);
+    co_await state->logged.compare(&state->group);
+    if (state->is_preempted) co_await state->writer->flush();
+}
+
+}  // namespace detail
+
 COVEY_INLINE unsigned session::cores() const noexcept { return m_state->cores; }
 COVEY_INLINE const team& session::team() const noexcept { return *m_state->team; }
 COVEY_INLINE const cpu_group& session::group() const noexcept { return m_state->group; }
 COVEY_INLINE const std::vector<std::string>& session::damaged() const noexcept { return m_state->damaged; }
-COVEY_INLINE metrics& session::recorder() noexcept { return m_state->recorder; }
+
+COVEY_INLINE void session::record(std::int64_t step, std::span<const scalar> values) {
+    m_state->recorder.log(step, values);
+    m_state->logged.add(step, values);
+}
 
 COVEY_INLINE task<void> session::watch(task<void> operation, std::string_view name) {
     m_state->operations.fetch_add(1, std::memory_order_relaxed);
@@ -40,10 +62,24 @@ COVEY_INLINE task<saved_checkpoint> session::restore() {
 
 COVEY_INLINE task<void> session::save(checkpoint contents) {
     if (m_state->writer == nullptr) throw error(errc::bad_argument, "save: set `checkpoints` in train::run_options to a directory or URI");
-    co_await watch(m_state->writer->start(std::move(contents)), "save");
+    co_await watch(detail::start_saving(m_state, m_state->writer->start(std::move(contents))), "save");
     // The commit lets the team grow. It then throws, and the rank completes the write before it restarts.
     const bool no_state = true;
     co_await watch(m_state->team->commit(m_state->group, no_state), "save");
+    if (!m_state->is_preempted) co_return;
+    detail::preemption cause{};
+    co_await watch(detail::agree_on_preemption(m_state, &cause), "save");  // the whole job may be ending by now
+    if (cause != detail::preemption::run_stops) throw error(errc::group_broken, "the team is restarting without a peer that drains");
+    m_state->preemptions->release();
+    event never_set;
+    co_await never_set.wait();  // until the leader stops the team
+}
+
+COVEY_INLINE task<bool> session::is_preempted() {
+    detail::preemption cause{};
+    co_await watch(detail::agree_on_preemption(m_state, &cause), "is_preempted");
+    m_state->is_preempted = cause != detail::preemption::none;
+    co_return m_state->is_preempted;
 }
 
 COVEY_INLINE task<void> session::flush() {

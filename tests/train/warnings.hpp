@@ -10,7 +10,7 @@
 #include <iterator>
 #include <string>
 
-namespace covey_test_libtorch {
+namespace covey_test_train {
 
 /// Returns what all threads write to standard error while the function runs.
 template <class F>
@@ -38,4 +38,4 @@ std::string warnings_of(const F& action) {
     return {std::istreambuf_iterator<char>(file), {}};
 }
 
-}  // namespace covey_test_libtorch
+}  // namespace covey_test_train
