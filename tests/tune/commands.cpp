@@ -136,6 +136,89 @@ TEST_CASE("the best checkpoint of a command is kept, whether it saves or prints 
     CHECK((count_files(on.file(0, "out")) == 2 && fs::exists(on.file(0, "out/at-06"))));
 }
 
+TEST_CASE("a checkpoint that a restarted command has replaced loses its earlier value", "[tune]") {
+    bench on;
+    const auto failing = shell(
+        "test -e again && losses='4 5 3 6' || losses='2 1 3'; i=0; for loss in $losses; do i=$((i + 1));"
+        "echo $loss >at-$i; echo epoch $i loss $loss; done; sleep 0.1; ! mkdir again");
+    const tune::results again = on.run({.trials = 1, .retry_failed = 1}, failing.step("epoch").checkpoints("at-{step}").result_of_best());
+    CHECK((again.best().value() == 3 && read_file(on.file(0, "best")) == "3\n"));
+    CHECK_FALSE(fs::exists(on.file(0, "at-2")));
+}
+
+TEST_CASE("a command that has run to its end keeps its result, although a report would have pruned it", "[tune]") {
+    bench on;
+    const std::string lines = "printf 'epoch 1 loss %d\\nepoch 2 loss {x}\\n' $((10 - {x}))";
+    const bool has_file = GENERATE(false, true);
+    auto what = shell(lines).choice("x", 3, 2, 1).step("epoch");
+    if (has_file)
+        what = shell("printf 'epoch,loss\\n1,%d\\n2,{x}' $((10 - {x})) >m.csv").choice("x", 3, 2, 1).step("epoch").metrics_file("m.csv");
+    const tune::results found = on.run({.concurrency = 1, .sample = tune::grid(), .prune = tune::asha(2)}, what);
+    CHECK(summary(found.best()) == "complete x=1 value 1 1:9 2:1");
+    CHECK(summaries(tune::results::load(on.study_file).trials()) == summaries(found.trials()));
+}
+
+TEST_CASE("a command that is pruned at its last step may end by itself", "[tune]") {
+    study running({.trials = 3, .prune = tune::asha(2)}, {}, true);
+    for (const double loss : {1.0, 2.0, 3.0}) {
+        const attempt_id attempt = start(running);
+        CHECK(running.report(attempt, {1, loss}) == (loss == 1));
+        running.end(attempt, loss == 3 ? outcome{outcome::type::failed} : returned(loss));
+    }
+    CHECK(summaries(records(running)) == std::vector<std::string>{"complete value 1 1:1", "complete value 2 1:2", "pruned 1:3"});
+    CHECK(running.earliest_end() == 1);
+}
+
+TEST_CASE("a study stops when its first trials fail alike, and runs them again", "[tune]") {
+    bench on;
+    const auto what = shell("echo epoch 1 loss 9; cat {folder}/../loss || { echo no file for {x} at $$; false; }").uniform("x", 0, 1);
+    CHECK_THROWS_WITH(on.run({.concurrency = 1}, what), Contains("all failed in the same way") && Contains("no file for"));
+    CHECK(tune::results::load(on.study_file).trials().size() == 5);
+    CHECK(on.run({.trials = 7, .max_initial_failures = 0}, what).count(trial_state::failed) == 7);
+    on.folder.write("study.trials/loss", "loss 1\n");
+    CHECK(on.run({.trials = 8}, what).count(trial_state::complete) == 8);
+}
+
+TEST_CASE("failed trials run again after a correction or with retry_failed, and complete ones do not", "[tune]") {
+    bench on;
+    const auto run = [&on](const std::string& limit, std::uint32_t retry_failed) {
+        const auto what = shell("echo >>../runs; echo loss " + limit + "; test {trial} -lt " + limit);
+        const tune::results found = on.run({.trials = 3, .retry_failed = retry_failed}, what);
+        CHECK(summaries(tune::results::load(on.study_file).trials()) == summaries(found.trials()));
+        return summary(found.trials().at(1)) + ", " + std::to_string(read_file(on.study_file + ".trials/runs").size());
+    };
+    CHECK(run("1", 0) == "failed 1:1, 3");
+    CHECK(run("1", 0) == "failed 1:1, 3");
+    CHECK(run("1", 1) == "failed 1:1, 5");
+    CHECK(run("1", 1) == "failed 1:1, 5");
+    CHECK(run("2", 0) == "complete value 2 1:2, 7");
+}
+
+TEST_CASE("a command that is told to end from outside restarts", "[tune]") {
+    bench on;
+    CHECK(on.run({.trials = 1}, shell("mkdir once && kill $$; echo loss 1")).best().restarts == 1);
+}
+
+TEST_CASE("the frozen study of a command opens, and runs its failed trial again", "[tune]") {
+    bench on;
+    fs::copy(sample("v1-command/study.db"), on.study_file);
+    CHECK(summaries(tune::results::load(on.study_file).trials()) == std::vector<std::string>{"complete value 0 1:0", "failed 1:1"});
+    CHECK(on.run({.trials = 2}, shell("echo loss {trial}; exit {trial}")).count(trial_state::failed) == 1);
+    CHECK_FALSE(fs::exists(on.file(1, "output.log")));
+    CHECK(on.run({.trials = 2}, shell("echo loss {trial}")).count(trial_state::complete) == 2);
+}
+
+TEST_CASE("the end of the study's process costs a command no retry", "[tune]") {
+    const temporary_directory folder;
+    for (int run = 0; run < 3; ++run) {
+        tune::detail::stored_study contents{"abc", "", {tune::minimize}};
+        tune::detail::database file(folder.file("study"), contents);
+        study running({.trials = 1, .retries = 0}, std::move(contents.trials), true);
+        CHECK(running.begin(running.next().value(), true));
+        file.write(running.take_changes());
+    }
+}
+
 TEST_CASE("tune_script tunes a Python script on three peers with at most half of its epochs", "[tune][busy][timeout=300]") {
     if (!fs::exists(program("tune_script"))) return skip("the examples are not built");
     if (process({"/bin/sh", "-c", "python3 -c pass"}).wait(limit(60s)) != 0) return skip("Python is not installed");

@@ -43,4 +43,51 @@ TEST_CASE("reports do not depend on how the output is cut into pieces", "[tune]"
     }
 }
 
+/// Returns the reports, and then any ambiguity.
+std::string read_all(metric_reader& reader, const std::string& output) {
+    trial_record found{.reports = reader.read(output)};
+    for (const tune::measurement& each : reader.read({})) found.reports.push_back(each);
+    return summary(found).substr(7) + reader.ambiguity();
+}
+
+TEST_CASE("a number that could be read in two ways is refused", "[tune]") {
+    for (const char* number : {"1,234.5", "0,25", "1.234,5", "1.234.567", "1_000", "1'000", "1 234.5", "1.2k", "3M", "1:30", "1h30m",
+                               "0x1f", "1.5D-03", "1e999", "900ms\nloss 1.2s", "900 ms\nloss 1.2 s"}) {
+        metric_reader reader({"loss"}, "");
+        CHECK_THAT(read_all(reader, std::string("loss ") + number + "\nloss 7\n"), Contains("printed \"loss ") && !Contains(":7"));
+    }
+    for (const char* text : {"2, acc 3", "2,acc=3", "2.", "2%", "2/10", "2.0,3", "2 100/100", "2.0_3.ckpt", "2 s=1", "2]"}) {
+        metric_reader reader({"loss"}, "");
+        CHECK((read_all(reader, std::string("loss ") + text) == " 1:2" && reader.warnings().empty()));
+    }
+    metric_reader steps({"loss"}, "step");
+    CHECK_THAT(read_all(steps, "step 3:100/200 loss 2\nstep 1,000 loss 1\n"), Catch::StartsWith(" 3:2printed \"step 1,000\""));
+}
+
+TEST_CASE("a value in a progress bar belongs to the step in which it appears, and is never certain", "[tune]") {
+    std::string carried, late, shown;
+    for (int epoch = 0; const char* value : {"0.9", "0.2", "0.2", "0.7"}) {
+        const std::string label = "\rEpoch " + std::to_string(epoch++) + ": ";
+        const std::string start = label + "0%" + shown + label + "50%" + shown + label + "100%" + shown + "\n";
+        shown = std::string(", loss=") + value;
+        carried.append(start).append("\rValidation\x1b[A\n\r   \x1b[A").append(label).append("100%").append(shown);
+        late += start;
+    }
+    metric_reader lightning({"loss"}, "Epoch"), lagging({"loss"}, "Epoch");
+    CHECK(read_all(lightning, carried) == " 0:0.9 1:0.2 2:0.2 3:0.7");
+    CHECK(lightning.evidence().trust == tune::detail::certainty::assumed);
+    read_all(lagging, late);
+    CHECK(lagging.evidence().trust == tune::detail::certainty::unknown);
+}
+
+TEST_CASE("a line of JSON outranks text", "[tune]") {
+    metric_reader reader({"loss"}, "");
+    CHECK(read_all(reader, "{\"train\": {\"loss\": 9}, \"loss\": 2}\nthe best loss: 1\n") == " 1:2");
+    CHECK(reader.warnings().size() == 1);
+
+    metric_reader mixed({"loss", "size"}, "");
+    CHECK(read_all(mixed, "{\"loss\": \"l2\"}\nloss 3\n{\"loss\": 2}\nsize 5\n") == " 1:3 2:2");
+    CHECK((mixed.values()[1] == 5 && mixed.warnings().empty()));
+}
+
 }  // namespace covey_test_tune_metric_reader

@@ -154,7 +154,8 @@ struct options {
     std::FILE* output = nullptr;                       ///< Receives the table. Null: standard error.
     /// The first new trials get these values, unless an earlier trial had them. The sampler chooses the parameters that they leave out.
     configuration_list enqueue{};
-    /// A trial that throws, crashes, returns NaN or times out restarts from its last commit, until it has restarted this often.
+    /// A trial that throws, crashes, returns NaN or times out restarts from its last commit, until it has restarted this often. That
+    /// includes the failed trials of earlier runs.
     std::uint32_t retry_failed = 0;
     /// No new trial starts after this time from the start of the run. Those that have started finish. Zero: no limit.
     duration time_limit{};
@@ -163,6 +164,8 @@ struct options {
     bool find_appended = false;
     /// Whether it runs all complete ones to their end, to also find a parameter that follows a report for only some values.
     bool find_appended_late = false;
+    /// The study stops when this many trials have failed, all in the same way, and none has got further. Zero: never.
+    std::uint32_t max_initial_failures = 5;
 };
 static_assert(std::is_trivially_destructible_v<options>);
 

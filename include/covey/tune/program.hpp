@@ -1,4 +1,4 @@
-// program: tunes a command, such as a training script, that prints its metrics.
+// program: tunes a command, such as a training script, that prints or logs its metrics.
 #pragma once
 
 #include <covey/process/command.hpp>
@@ -21,6 +21,21 @@ struct program_spec {
     std::string step{};
     std::string folder{};
     std::string checkpoints{};
+};
+
+struct program_flag {
+    std::string name, on, off;
+};
+
+/// Apart from program_spec, which is part of a remote function's signature.
+struct program_extensions {
+    std::string metrics_file{};
+    std::vector<std::string> inputs{};
+    std::vector<program_flag> flags{};
+    bool takes_best = false;
+    /// The command reads `preamble`, prints marked lines, and after each report reads '1' to go on or '0' to end. See metric_reader.
+    bool has_dialog = false;
+    std::string preamble{};
 };
 
 }  // namespace detail
@@ -58,19 +73,36 @@ public:
     }
     /// @}
 
+    /// Adds a choice between "off" and "on". `{NAME}` stands for one of the two texts, and is left out where it is a whole argument and that
+    /// text is empty: `flag("augment", "--augment")`.
+    [[nodiscard]] program flag(std::string name, std::string on, std::string off = {}) const;
+
     /// Adds an objective: the number after this name in a line such as `loss=0.3`, `loss: 0.3`, `loss 0.3` or `{"loss": 0.3}`. The last
-    /// value that the command prints is the trial's result, and those of the first objective are its reports.
+    /// value that the command prints is the trial's result, and those of the first objective are its reports. An ambiguous number, such
+    /// as "1,234", fails the trial.
     [[nodiscard]] program metric(std::string name) const;
     /// Names the number that counts progress, such as "epoch". The first value of each step is reported. By default each is a new step.
     [[nodiscard]] program step(std::string name) const;
+    /// Reads the metrics and the step from files in the trial's folder instead of the output: TensorBoard's events, CSV, JSON or JSON lines.
+    /// `*` stands for any part of a name.
+    [[nodiscard]] program metrics_file(std::string pattern) const;
+    /// Links a file or folder of the study's working directory into each trial's folder, so that the command finds it at this relative path.
+    [[nodiscard]] program input(std::string path) const;
     /// Sets the directory in which trial N has the folder `trial-N`. It is STUDY.trials by default, or without a study file `trials`.
     [[nodiscard]] program folder(std::string path) const;
-    /// Names the files or folders in which the command saves each step, such as "model-{step}.pt". The link `best` in the trial's folder
-    /// then leads to the one with the best report, and the others are deleted except for the latest. Needs `step`.
+    /// Names the files or folders in which the command saves each step, such as "model-{step}.pt", which needs `step`. The pattern may have
+    /// `*`, and `{step+1}` or `{step-1}`; without a step, it names the final model. When the trial ends, the link `best` in its folder leads
+    /// to the one with the best report. Those that are certainly worse are deleted, except for the latest.
     [[nodiscard]] program checkpoints(std::string pattern) const;
+    /// Makes the value of the checkpoint `best` the trial's result, instead of the last value. Needs `checkpoints` and one objective.
+    [[nodiscard]] program result_of_best() const;
 
-    /// For the library.
+    /// For the library. @{
     const detail::program_spec& spec() const noexcept { return m_spec; }
+    const detail::program_extensions& extensions() const noexcept { return m_more; }
+    detail::program_extensions& edit_extensions() noexcept { return m_more; }
+    program with_parameter(std::string name, distribution range) const;
+    /// @}
 
 private:
     template <class T>
@@ -82,14 +114,14 @@ private:
         }
     }
     program with_choice(std::string name, std::vector<alternative> offered) const;
-    program with_parameter(std::string name, distribution range) const;
 
     detail::program_spec m_spec;
+    detail::program_extensions m_more{};
 };
 
 /// Runs a study whose trials run the command, and see only the GPUs that they hold. A command is stopped when its trial is pruned, times
 /// out or is cancelled. A trial fails if its command does, or prints no metric. Throws as the other `run` does, and study_error if the
-/// command cannot be started. Does not support `pbt` or `ranks`.
+/// command cannot be started. Failed trials run again once the command or its script has changed. Does not support `pbt` or `ranks`.
 task<results> run(const options& how, const program& what);
 
 }  // namespace covey::tune

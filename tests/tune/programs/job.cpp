@@ -104,6 +104,15 @@ task<double> together(tune::trial& t, covey::team& ranks, job in) {
     co_return is_second ? -1 : level;
 }
 
+/// tests/python/test_tune.py has the same as a command and in Python.
+task<double> same_everywhere(tune::trial& t) {
+    const double rate = co_await t.log_uniform("rate", 1e-3, 1);
+    const std::int64_t depth = co_await t.integer("depth", 1, 9);
+    const std::string kind = co_await t.choice("kind", "a", "bb", "ccc");
+    const std::string flag = co_await t.choice("flag", "off", "on");
+    co_return std::abs(rate - 0.1) + static_cast<double>(depth) + static_cast<double>(kind.size()) + (flag == "on" ? 1 : 0);
+}
+
 task<void> run_job(covey::peer& self) {
     const job in{self.args()[1], self.args()[2], getpid()};
     const std::string study = in.folder + "/study";
@@ -111,6 +120,10 @@ task<void> run_job(covey::peer& self) {
     if (in.scenario.starts_with("pbt")) {
         how = {.trials = 6, .prune = tune::pbt({.interval = 2, .resample = 0}), .study = study};
         co_await tune::run(how, covey::fn<evolve>, in);
+    } else if (in.scenario == "same") {
+        how.concurrency = 1;
+        how.seed = 7;
+        co_await tune::run(how, covey::fn<same_everywhere>);
     } else if (in.scenario == "team") {
         how = {.concurrency = 1, .ranks = 2, .sample = tune::grid(), .prune = tune::asha(2), .retries = 2, .study = study};
         co_await tune::run(how, covey::fn<together>, in);

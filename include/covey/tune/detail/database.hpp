@@ -13,6 +13,7 @@ struct stored_study {
     std::string checkpoints;  ///< the storage location; empty: beside the file
     std::vector<direction> directions;
     std::vector<stored_trial> trials{};
+    std::string command{};  ///< a hash of the command of the latest run, if any
 };
 
 /// Keeps other writers out for as long as it lives. Blocks, and throws study_error. Not thread-safe.
@@ -20,8 +21,8 @@ class database {
 public:
     static constexpr int version = 1;
 
-    /// Opens a study for writing. A new one gets the id of `contents`; an existing one must have its directions, and replaces its id and
-    /// trials.
+    /// Opens a study for writing. A new one gets the id of `contents`; an existing one must have its directions, and replaces its id,
+    /// trials and command.
     database(const std::string& path, stored_study& contents);
     ~database();
     database(const database&) = delete;
@@ -29,6 +30,8 @@ public:
 
     /// Reads a study, which may be running.
     static stored_study read(const std::string& path);
+    /// Stores the command and the result of `reopen_failed` together.
+    void begin_run(const stored_study& contents, std::span<const std::size_t> reopened);
     /// Writes one transaction. It survives a crash of the process, and with new checkpoints also one of the machine.
     void write(const study_changes& changes);
 

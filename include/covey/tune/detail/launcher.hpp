@@ -17,6 +17,7 @@ struct launcher {
     unique_function<task<outcome>(const call_options&, const assignment&)> start_call{};
     unique_function<task<outcome>(const team_options&, const assignment&)> start_team{};
     unique_function<task<outcome>(const call_options&, const assignment&, const std::string& study_id, bool is_probe)> start_program{};
+    std::string command{};  ///< with `start_program`, a hash of it
 };
 
 /// Copies the options, and checks them when the task starts.

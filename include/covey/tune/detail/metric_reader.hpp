@@ -1,42 +1,82 @@
-// Finds metrics in the output of a program.
+// Turns the output of a program, or the records that it states, into reports and a result.
 #pragma once
 
+#include <covey/tune/detail/checkpoint_choice.hpp>
+#include <covey/tune/detail/metric_formats.hpp>
+#include <covey/tune/detail/printed_number.hpp>
 #include <covey/tune/record.hpp>
 
-#include <optional>
+#include <set>
+#include <utility>
 
 namespace covey::tune::detail {
 
-/// Returns the number after the first whole word `name` that has one, as in `name=1`, `name: 1`, `name 1` or `"name": 1`.
-std::optional<double> number_after(std::string_view line, std::string_view name);
-
-/// Reads lines as a terminal would leave them: what a carriage return overwrites, such as a progress bar, and colors do not count. A
-/// state machine without I/O.
+/// Reads lines as a terminal would leave them: colors and what a carriage return overwrites do not count. The exception is a progress bar
+/// that carries a value over into the next step, whose last frame of each step counts. A state machine without I/O.
 class metric_reader {
 public:
     static constexpr std::size_t max_line = 1 << 16;  ///< The rest of a longer line is ignored.
+    /// With `marked_lines`, a record follows one of these. The second kind is a result, and no report. @{
+    static constexpr std::string_view report_mark = "covey.tune report ", result_mark = "covey.tune result ";
+    /// @}
+    enum class source : std::uint8_t { text, marked_lines };
 
     /// Needs at least one metric. Without the name of a step, each value of the first metric is the next step, from 1.
-    metric_reader(std::vector<std::string> metrics, std::string step);
+    metric_reader(std::vector<std::string> metrics, std::string step, source from = source::text);
 
     /// Reads more output, or with an empty piece its end. Returns the new reports, whose steps increase.
     std::vector<measurement> read(std::string_view piece);
+    /// The same for records from a file.
+    std::vector<measurement> add(const std::vector<metric_record>& records);
+
     /// Returns the last value of each metric.
     const std::vector<std::optional<double>>& values() const noexcept { return m_values; }
     /// Returns false if a step was named and has not been seen.
-    bool knows_step() const noexcept { return m_step_name.empty() || m_step >= 0; }
+    bool knows_step() const noexcept { return m_names.step.empty() || m_step >= 0; }
+    /// Returns every new value of the first metric that has a step, including those that are no reports.
+    std::vector<measurement> take_samples() { return std::exchange(m_samples, {}); }
+    /// Returns how many new lines had `report_mark`.
+    std::size_t take_marked_reports() noexcept { return std::exchange(m_marked_reports, 0); }
+    /// Returns how sure it is that the samples belong to their steps.
+    const step_evidence& evidence() const noexcept { return m_evidence; }
+    /// Returns why a number could not be read, or nothing. No later value counts.
+    const std::string& ambiguity() const noexcept { return m_ambiguity; }
+    const std::set<std::string>& warnings() const noexcept { return m_warnings; }
 
 private:
-    void end_line(std::vector<measurement>& reports);
+    void end_frame();
+    void end_line();
+    bool read_stated(std::string_view line);
+    void read_text(std::string_view line);
+    void add_record(const metric_record& record, bool is_report);
+    /// Returns false if the number cannot be used.
+    bool accept(const printed_number& number, std::size_t metric);
+    void move_to(double step, std::optional<double> shown);
+    void end_bar_step();
+    void report(double value);
 
-    std::vector<std::string> m_metrics;
-    std::string m_step_name;
+    metric_names m_names;
+    source m_source;
     std::vector<std::optional<double>> m_values;
+    std::vector<std::string> m_units;  // by metric
+    std::int64_t m_step;
+    std::int64_t m_reported_step = -1;
+    std::vector<measurement> m_reports, m_samples;
+    std::size_t m_marked_reports = 0;
+    step_evidence m_evidence;
+    std::string m_ambiguity;
+    std::set<std::string> m_warnings;
+    std::vector<bool> m_is_stated;  // by metric: a record has had it, so text does not count
+
     std::string m_line;
     bool m_has_returned = false;  // the next character overwrites the line
     bool m_is_in_escape = false;
-    std::int64_t m_step;
-    std::int64_t m_reported_step = -1;
+    std::size_t m_frames = 0;                    // that this line has overwritten
+    std::optional<double> m_first_in_line;       // the value in the first of them
+    std::optional<measurement> m_last_shown;     // by any frame or line that names its step
+    bool m_is_bar = false;                       // a value has been carried over
+    std::optional<double> m_opening, m_pending;  // what the bar showed first and last in this step
+    std::optional<double> m_previous;            // and last in the step before
 };
 
 }  // namespace covey::tune::detail

@@ -16,7 +16,7 @@ struct stored_trial {
     trial_record record;
     measurement committed{};                ///< the step and value of `record.checkpoint`
     std::vector<double> unperturbed{};      ///< the donor's values, until the trial has trained with its own
-    bool is_suspect = false;                ///< it runs in the study's process and has not committed since it began
+    bool is_suspect = false;                ///< it runs in the study's process and has made no progress since it began
     std::vector<std::string> late_names{};  ///< the parameters that it asked for after a report
 };
 
@@ -34,8 +34,9 @@ public:
     static constexpr std::size_t max_failures = 3;
     static constexpr std::uint32_t max_bystander_restarts = 8;
 
-    /// Keeps no string of `how`. The earlier trials must be numbered from 0.
-    explicit study(const options& how, std::vector<stored_trial> earlier = {});
+    /// Keeps no string of `how`. The earlier trials must be numbered from 0. A command cannot end the study's process, and may be
+    /// ahead of its reports, so with `runs_commands` a trial that was told to stop may still return its result.
+    explicit study(const options& how, std::vector<stored_trial> earlier = {}, bool runs_commands = false);
 
     /// Launches a probe, a trial that waits, or a new one. Returns nothing if none can run now. Each launch needs one call of `end`.
     std::optional<attempt_id> next();
@@ -59,6 +60,7 @@ public:
 
     /// Returns the trials that were launched and have not ended.
     const std::set<std::size_t>& active() const noexcept { return m_active; }
+    bool runs_commands() const noexcept { return m_runs_commands; }
     std::size_t size() const noexcept { return m_trials.size(); }
     const trial_record& operator[](std::size_t trial) const { return m_trials[trial].record; }
     std::size_t count(trial_state state) const noexcept { return m_counts[static_cast<std::size_t>(state)]; }
@@ -74,6 +76,10 @@ public:
     const std::vector<std::size_t>& leaders() const noexcept { return m_leaders; }
     const std::deque<std::size_t>& failures() const noexcept { return m_failures; }
     /// @}
+    /// Returns true if `max_initial_failures` trials of this run have failed in the same way, and no trial has got further.
+    bool fails_alike() const;
+    /// Returns the lowest step at which a complete trial has ended, or 0 if none is known.
+    std::int64_t earliest_end() const noexcept { return m_earliest_end.value_or(0); }
     /// Returns true if a new trial is sure to get an untried configuration.
     bool has_untried() const noexcept { return m_suggester.has_untried(); }
     /// Returns true if configurations may have been left out, because only reruns could have found them.
@@ -96,6 +102,7 @@ private:
         std::size_t stored_reports = 0;
         bool is_changed = false;
         bool has_new_parameters = false;
+        bool is_stopping = false;  // it is pruned, unless its command finishes
         std::vector<parameter> enqueued{};
         std::string best_checkpoint{};
     };
@@ -135,6 +142,8 @@ private:
     std::uint64_t m_seed;
     std::uint32_t m_retries;
     std::uint32_t m_retry_failed;
+    std::uint32_t m_max_initial_failures;
+    bool m_runs_commands;
     objective_list m_objectives;
     scheduler m_scheduler;
     suggester m_suggester;
@@ -152,6 +161,11 @@ private:
     std::uint64_t m_launches = 0;
     std::vector<std::size_t> m_leaders;
     std::deque<std::size_t> m_failures;
+    std::optional<std::int64_t> m_earliest_end;
+    std::string m_first_failure;       // its signature
+    std::size_t m_alike_failures = 0;  // of this run
+    bool m_has_other_failure = false;
+    std::size_t m_longest_failure = 0;  // in reports
 
     std::unordered_map<std::string, std::size_t> m_references;
     std::vector<std::string> m_garbage;

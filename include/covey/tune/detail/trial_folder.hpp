@@ -1,6 +1,7 @@
 // The folder in which a trial's command runs.
 #pragma once
 
+#include <covey/tune/detail/checkpoint_choice.hpp>
 #include <covey/tune/detail/space.hpp>
 #include <covey/util/files.hpp>
 
@@ -9,29 +10,47 @@
 
 namespace covey::tune::detail {
 
-/// Has the files `trial.txt`, which says whose folder it is, `output.log`, and with checkpoints `reports.txt` and the link `best`. Its
-/// methods block, and throw std::system_error. Not thread-safe.
+/// Has the files `trial.txt`, which says whose folder it is, and `output.log`. With checkpoints, it also has `reports.txt`, the link `best`,
+/// and `best.txt` with the value of that. Its methods block, and throw std::system_error. Not thread-safe.
 class trial_folder {
 public:
-    /// Creates the folder, or continues in that of an earlier attempt. One with another identity is renamed, so that a command never
-    /// resumes from the files of another trial. `pattern` names the checkpoints, or is empty.
+    /// Creates the folder, or continues in that of an earlier attempt once that has ended. One with another identity is renamed, so that
+    /// a command never resumes from the files of another trial. `pattern` names the checkpoints, or is empty.
     trial_folder(std::filesystem::path path, const std::string& identity, const std::string& pattern, direction goal);
+    trial_folder(const trial_folder&) = delete;
+    trial_folder& operator=(const trial_folder&) = delete;
+    ~trial_folder();
 
+    /// Makes a file or folder visible at a relative path.
+    void link_input(const std::filesystem::path& name, const std::filesystem::path& target);
     void log(std::string_view output);
-    /// Remembers the value of a step, and deletes the checkpoints that it makes useless.
-    void record(measurement report);
-    /// Links the best checkpoint, and deletes the other old ones. The latest counts only if it cannot be half written.
-    void keep_best(bool is_latest_whole);
+    /// Remembers values of this attempt.
+    void record(std::span<const measurement> samples, const step_evidence& evidence);
+
+    struct verdict {
+        std::optional<double> value;  ///< of the checkpoint that `best` leads to
+        std::string doubt;
+    };
+    /// Links the best checkpoint, and deletes those that are certainly worse. Call it when the command has succeeded with the value
+    /// `result`, or without one when it was pruned.
+    verdict keep_best(std::optional<double> result);
 
 private:
-    std::map<std::int64_t, std::filesystem::path> list_checkpoints() const;
+    void lock_log();
+    void read_history();
+    void begin_attempt();
+    std::vector<found_checkpoint> list_checkpoints(std::vector<std::int64_t>* changes = nullptr) const;
+    verdict link_final_model(double result);
+    void link_best(const std::string& target, double value);
+    void append_history(const std::string& lines) const;
     util::descriptor open_to_append(const char* name) const;
 
     std::filesystem::path m_path;
-    std::filesystem::path m_pattern;
+    std::string m_pattern;
     direction m_goal;
     util::descriptor m_log;
-    std::map<std::int64_t, double> m_losses;  // by step, over all attempts
+    std::vector<attempt_losses> m_attempts;
+    std::map<std::pair<std::string, std::int64_t>, std::size_t> m_writers;  // earlier attempts, by a checkpoint's path and last change
 };
 
 }  // namespace covey::tune::detail

@@ -19,8 +19,8 @@ public:
     /// Changes are written at least this often.
     static constexpr std::chrono::milliseconds write_interval{100};
 
-    /// Opens or creates the study's file, which blocks. `id` is random, and names a new study.
-    coordinator(const options& how, std::uint64_t id);
+    /// Opens or creates the study's file, which blocks. `id` is random, and names a new study. `command` is that of the launcher.
+    coordinator(const options& how, std::uint64_t id, const std::string& command);
     ~coordinator() { close(); }
     coordinator(const coordinator&) = delete;
     coordinator& operator=(const coordinator&) = delete;

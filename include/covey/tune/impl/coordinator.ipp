@@ -1,8 +1,11 @@
 #pragma once
 
 #include <covey/call/service_host.hpp>
+#include <covey/tune/detail/initial_failures.hpp>
 #include <covey/tune/impl/coordinator.hpp>
+#include <covey/tune/impl/errors.hpp>
 
+#include <algorithm>
 #include <cstdlib>
 #include <filesystem>
 
@@ -30,7 +33,7 @@ private:
 
 }  // namespace
 
-coordinator::coordinator(const options& how, std::uint64_t id)
+coordinator::coordinator(const options& how, std::uint64_t id, const std::string& command)
     : m_directions(how.objectives.directions().begin(), how.objectives.directions().end()), m_has_file(!how.study.empty()) {
     const std::string path(how.study);
     stored_study contents{util::to_hex(id), how.checkpoints.empty() ? "" : storage::store::open(how.checkpoints).location(), m_directions};
@@ -38,7 +41,15 @@ coordinator::coordinator(const options& how, std::uint64_t id)
     if (m_has_file || !contents.checkpoints.empty()) m_checkpoints = checkpoint_location(path, contents);
     m_id = contents.id;
     m_is_resumed = contents.id != util::to_hex(id);
-    m_study.emplace(how, std::move(contents.trials));
+    const bool has_new_command = !contents.command.empty() && contents.command != command;
+    const auto is_complete = [](const stored_trial& each) { return each.record.state == trial_state::complete; };
+    if (has_new_command && std::any_of(contents.trials.begin(), contents.trials.end(), is_complete))
+        warn(
+            "the command, its script or its metrics have changed, and the earlier results still count; name another study if they should "
+            "not");
+    contents.command = command;
+    if (m_has_file) m_database->begin_run(contents, reopen_failed(contents.trials, how.retry_failed, has_new_command));
+    m_study.emplace(how, std::move(contents.trials), !command.empty());
     if (m_has_file) m_writer = std::thread([this] { write_changes(); });
 }
 

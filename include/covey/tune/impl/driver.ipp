@@ -15,6 +15,7 @@
 #include <covey/tune/impl/placement.hpp>
 
 #include <atomic>
+#include <set>
 
 namespace covey::tune::detail {
 
@@ -73,15 +74,37 @@ private:
             if (is_late) m_shared->with_study([](study& state) { state.stop_growing(); });
             while (launch_one()) continue;
             if (m_shared->with_study([](study& state) { return state.is_done(); })) co_return;
+            m_shared->with_study(refuse_common_failure);
             explain_stall();
             co_await m_shared->wake.wait();
+        }
+    }
+
+    static void refuse_common_failure(const study& state) {
+        if (!state.active().empty() || !state.fails_alike()) return;
+        const trial_record& failed = state[state.failures().back()];
+        throw study_error(
+            "tune::run: the first trials have all failed in the same way, so the study has stopped. Correct the cause and run "
+            "it again, or set `max_initial_failures` to 0. Trial " +
+            std::to_string(failed.number) + " failed: " + failed.error);
+    }
+
+    /// Prints each distinct line once.
+    void warn_once(std::string_view lines) {
+        constexpr std::size_t max_warnings = 64;
+        const std::lock_guard lock(m_warning_mutex);
+        while (!lines.empty() && m_warnings.size() < max_warnings) {
+            const std::string line(lines.substr(0, lines.find('\n')));
+            lines.remove_prefix(std::min(lines.size(), line.size() + 1));
+            if (m_warnings.insert(line).second) warn(line);
         }
     }
 
     bool launch_one() {
         bool is_alone = false;
         const std::optional<attempt_id> next = m_shared->with_study([&](study& state) {
-            const std::optional<attempt_id> found = state.active().size() < m_placement.capacity() ? state.next() : std::nullopt;
+            const bool may_launch = state.active().size() < m_placement.capacity() && !state.fails_alike();
+            const std::optional<attempt_id> found = may_launch ? state.next() : std::nullopt;
             is_alone = found && state.should_run_alone(found->trial);
             return found;
         });
@@ -127,6 +150,7 @@ private:
             thrown = std::current_exception();
         }
         if (m_watchdog) m_watchdog->remove(attempt);
+        if (how.kind == outcome::type::returned || how.kind == outcome::type::stopped) warn_once(how.error);
         const time_point now = m_calls.env().now();
         const bool has_begun = m_shared->with_study([&](const study& state) { return state.has_begun(attempt); });
         if (now >= here.deadline)
@@ -146,6 +170,7 @@ private:
         const double seconds = std::chrono::duration<double>(now - start).count();
         m_shared->with_study([&](study& state) { state.end(attempt, std::move(how), seconds); });
         m_shared->wake.set();
+        if (m_starts.start_program && !is_ending) co_await m_shared->flush();  // so that a kill does not cost the whole command
     }
 
     /// Decides whom an exception of a trial's call is charged to.
@@ -248,6 +273,8 @@ private:
     std::atomic<bool> m_has_had_workers{false};
     std::atomic<std::size_t> m_maybe_blocked{no_trial};  // the trial that ended last, if it timed out
     time_point m_explained_stall = never;
+    std::mutex m_warning_mutex;
+    std::set<std::string> m_warnings;
     std::optional<watchdog> m_watchdog;
     scope m_tasks;
     std::optional<scope> m_reservation;
@@ -273,7 +300,7 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     const std::string report(how.report);
     const auto open = [&] {
         if (!report.empty()) check_report_path(report, how.study);
-        return std::make_shared<coordinator>(how, run);
+        return std::make_shared<coordinator>(how, run, starts->command);
     };
     const std::shared_ptr<coordinator> shared = co_await blocking(open);
     host.get<study_registry>()->add(run, shared);

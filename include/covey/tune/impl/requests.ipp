@@ -9,7 +9,9 @@ task<bool> serve_begin(std::uint64_t run, attempt_id attempt, bool is_local) {
     const std::shared_ptr<coordinator> shared = study_registry::find(co_await get_context(), run);
     const bool may_run = shared->with_study([&](study& state) { return state.begin(attempt, is_local); });
     // This trial may be the one that ended the previous run. If it does so again, the next run must know.
-    if (may_run && is_local && shared->is_resumed()) co_await shared->flush();
+    // A command takes long enough to store the results before it first.
+    const bool is_command = shared->with_study([](const study& state) { return state.runs_commands(); });
+    if (may_run && (is_command || (is_local && shared->is_resumed()))) co_await shared->flush();
     co_return may_run;
 }
 
@@ -40,6 +42,11 @@ task<bool> serve_report(std::uint64_t run, attempt_id attempt, measurement point
 task<std::optional<std::string>> serve_checkpoint(std::uint64_t run, attempt_id attempt) {
     const std::shared_ptr<coordinator> shared = study_registry::find(co_await get_context(), run);
     co_return shared->with_study([&](study& state) { return state.checkpoint_of(attempt); });
+}
+
+task<std::int64_t> serve_earliest_end(std::uint64_t run) {
+    const std::shared_ptr<coordinator> shared = study_registry::find(co_await get_context(), run);
+    co_return shared->with_study([](const study& state) { return state.earliest_end(); });
 }
 
 task<void> serve_put(std::uint64_t run, std::string key, state_bytes state) {

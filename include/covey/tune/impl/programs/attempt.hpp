@@ -3,8 +3,6 @@
 
 #include <covey/tune/program.hpp>
 
-#include <map>
-
 namespace covey::tune::detail {
 
 /// What a worker needs besides its assignment.
@@ -16,10 +14,10 @@ struct program_plan {
     bool is_probe = false;
 };
 
-/// Replaces each `{NAME}` that has a value in the command, unless it follows a dollar sign. Returns the names that did not occur.
-std::vector<std::string> fill_placeholders(command& what, const std::map<std::string, std::string>& values);
-
-/// Ends as `interrupted` if the command cannot be started or its folder cannot be written, which is not the trial's fault.
+/// Ends as `interrupted` if the command cannot be started or its folder cannot be written, which is not the trial's fault. If it has
+/// returned or was stopped, each line of the outcome's `error` is a warning.
+task<outcome> run_extended_program(context& call, assignment what, program_plan plan, program_extensions more);
+/// The same without extensions, which builds of release 0.4 also have.
 task<outcome> run_program(context& call, assignment what, program_plan plan);
 
 }  // namespace covey::tune::detail

@@ -1,54 +1,38 @@
 #pragma once
 
+#include <covey/call/leaving.hpp>
+#include <covey/call/remote.hpp>
 #include <covey/net/certificate.hpp>
 #include <covey/process/process.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/task/schedule.hpp>
 #include <covey/task/scope.hpp>
 #include <covey/task/shield.hpp>
+#include <covey/task/when_any.hpp>
+#include <covey/tune/detail/metric_files.hpp>
 #include <covey/tune/detail/metric_reader.hpp>
 #include <covey/tune/detail/trial_folder.hpp>
 #include <covey/tune/impl/errors.hpp>
-#include <covey/tune/impl/programs/attempt.hpp>
+#include <covey/tune/impl/programs/command_line.hpp>
+#include <covey/tune/impl/requests.hpp>
 
-#include <set>
+#include <csignal>
 
 namespace covey::tune::detail {
 
-std::vector<std::string> fill_placeholders(command& what, const std::map<std::string, std::string>& values) {
-    std::set<std::string> used;
-    const auto fill = [&](std::string& text) {
-        for (std::size_t open = text.find('{'); open != std::string::npos;) {
-            const std::size_t close = text.find('}', open);
-            if (close == std::string::npos) break;
-            const auto found = values.find(text.substr(open + 1, close - open - 1));
-            const bool is_placeholder = found != values.end() && (open == 0 || text[open - 1] != '$');
-            if (is_placeholder) {
-                used.insert(found->first);
-                text.replace(open, close + 1 - open, found->second);
-            }
-            open = text.find('{', open + (is_placeholder ? found->second.size() : 1));
-        }
-    };
-    auto& spec = what.edit_spec();
-    for (std::string& each : spec.arguments) fill(each);
-    for (auto& each : spec.variables) {
-        if (each.second) fill(*each.second);
-    }
-    fill(spec.directory);
-    if (spec.input) fill(*spec.input);
-    std::vector<std::string> unused;
-    for (const auto& each : values) {
-        if (!used.contains(each.first)) unused.push_back(each.first);
-    }
-    return unused;
-}
-
 namespace {
+
+using namespace std::chrono_literals;
 
 class program_attempt {
 public:
-    program_attempt(trial& handle, program_plan plan)
-        : m_trial(handle), m_plan(std::move(plan)), m_reader(m_plan.spec.metrics, m_plan.spec.step) {}
+    program_attempt(trial& handle, assignment what, program_plan plan, program_extensions more)
+        : m_trial(handle),
+          m_what(std::move(what)),
+          m_plan(std::move(plan)),
+          m_more(std::move(more)),
+          m_reader(m_plan.spec.metrics, m_plan.spec.step,
+                   m_more.has_dialog ? metric_reader::source::marked_lines : metric_reader::source::text) {}
 
     task<std::vector<double>> run() {
         for (parameter& each : m_plan.spec.space) each.value = co_await m_trial.suggest(each.name, each.range);
@@ -60,16 +44,32 @@ public:
         } catch (...) {
             failure = std::current_exception();
         }
-        co_await shield(watch_host(conclude()));
+        co_await shield(watch_host(end_command()));
         if (failure != nullptr) std::rethrow_exception(failure);
-        co_return result();
+        co_return co_await conclude();
     }
 
-    /// Returns why this host cannot run trials, or nothing.
-    const std::string& obstacle() const noexcept { return m_obstacle; }
+    /// Corrects the outcome for what is not the trial's fault, and adds the warnings.
+    outcome revise(outcome how) {
+        if (!m_obstacle.empty()) return {outcome::type::interrupted, {}, m_obstacle};
+        if (m_loss && how.kind == outcome::type::failed) how.kind = *m_loss;
+        if (how.kind != outcome::type::returned && how.kind != outcome::type::stopped) return how;
+        m_warnings.insert(m_reader.warnings().begin(), m_reader.warnings().end());
+        for (const std::string& each : m_warnings) how.error.append(each).append("\n");
+        return how;
+    }
 
 private:
+    using clock = std::chrono::steady_clock;
     static constexpr std::size_t max_tail = 1500;
+    static constexpr const char* buffering = "a command cannot be pruned in time, because its reports come at once; let it flush each";
+    /// How long a pruned command may stay silent before it is stopped, in case that it is ending. One whose reports come in bursts is
+    /// further than they are. @{
+    static constexpr duration time_to_end = 500ms, time_to_end_after_burst = 10s;
+    /// @}
+
+    /// A report belongs to a burst if it follows without this pause, and within a few of them after the pruning.
+    duration burst_pause() const { return std::clamp<duration>((clock::now() - m_start) / 50, 2ms, time_to_end); }
 
     task<void> watch_host(task<void> work) {
         try {
@@ -88,107 +88,255 @@ private:
         return text;
     }
 
-    command filled_command() const {
-        std::map<std::string, std::string> values{{"trial", std::to_string(m_trial.number())},
-                                                  {"seed", std::to_string(m_trial.seed() >> 33)},
-                                                  {"folder", path()},
-                                                  {"origin", m_plan.origin}};
-        for (const parameter& each : m_plan.spec.space) values[each.name] = each.text();
-        command filled = m_plan.spec.what.output(output_mode::capture).errors(output_mode::merge);
-        fill_placeholders(filled, values);
-        return filled.spec().environment.empty() ? filled : filled.share(path());
-    }
-
     task<void> start() {
-        const auto open = [this] { m_folder.emplace(path(), identity(), m_plan.spec.checkpoints, m_plan.goal); };
+        const auto open = [this] {
+            locate_origin(m_plan, m_more);
+            m_folder.emplace(path(), identity(), m_plan.spec.checkpoints, m_plan.goal);
+            for (const std::string& each : m_more.inputs) m_folder->link_input(each, m_plan.origin + "/" + each);
+            if (!m_more.metrics_file.empty())
+                m_files.emplace(path(), m_more.metrics_file, metric_names{m_plan.spec.metrics, m_plan.spec.step});
+            m_command = fill_command(
+                m_plan, m_more,
+                {{"trial", std::to_string(m_trial.number())}, {"seed", std::to_string(m_trial.seed() >> 33)}, {"folder", path()}});
+        };
         co_await blocking(open);
-        task<process> starting = process::start(filled_command());
+        task<process> starting = process::start(m_command);
         m_process.emplace(co_await std::move(starting));
+        m_output.emplace(m_process->output());
     }
 
+    /// Returns when the command has ended, or should be stopped.
     task<void> follow() {
-        co_await m_process->close_input();
-        stream<std::string> output = m_process->output();
-        for (bool is_open = true; is_open;) {
-            const std::optional<std::string> next = co_await output.next();
-            is_open = next.has_value();
-            const std::string piece = next.value_or("");
+        if (m_more.has_dialog) co_await m_process->write(std::move(m_more.preamble));
+        if (!m_more.has_dialog) co_await m_process->close_input();
+        while (!m_is_output_over) {
+            const clock::time_point start = clock::now();
+            const clock::time_point wake = std::min(m_stop_at, m_files ? m_next_poll : clock::time_point::max());
+            if (wake == clock::time_point::max()) {
+                co_await receive();
+            } else {
+                static_cast<void>(co_await when_any(receive(), pause_for(std::max<duration>(wake - start, 1ms))));
+            }
+            const bool has_paused = clock::now() - start >= burst_pause();
+            if (m_is_output_over) m_status = co_await m_process->wait();
+            const std::size_t unsent = m_reports.size();
+            co_await watch_host(take_in());
+            if (!m_reader.ambiguity().empty()) co_return;
+            if (m_pruned_at && m_reports.size() > unsent && !m_more.has_dialog) {
+                if (has_paused || clock::now() > *m_pruned_at + 10 * burst_pause()) co_return;
+                m_stop_at = *m_pruned_at + time_to_end_after_burst;
+            }
+            if (!m_pruned_at) co_await send_reports();
+            for (std::size_t left = m_reader.take_marked_reports(); left != 0; --left) {
+                std::string answer(1, m_pruned_at ? '0' : '1');
+                co_await m_process->write(std::move(answer));
+            }
+            if (m_is_output_over || clock::now() < m_stop_at) continue;
+            if (!m_reports.empty() && !m_more.has_dialog) m_warnings.insert(buffering);
+            co_return;
+        }
+    }
+
+    static task<void> pause_for(duration time) { co_await schedule_after(time); }
+
+    task<void> receive() {
+        const std::optional<std::string> next = co_await m_output->next();
+        m_is_output_over = !next;
+        if (next) m_piece += *next;
+    }
+
+    /// Logs the received output, and reads the new values.
+    task<void> take_in() {
+        const auto read = [this] {
+            const std::string piece = std::exchange(m_piece, {});
+            m_folder->log(piece);
             m_tail += piece;
             m_tail.erase(0, m_tail.size() - std::min(m_tail.size(), max_tail));
-            const std::vector<measurement> reports = m_reader.read(piece);
-            co_await watch_host(store(&piece, &reports));
-            for (const measurement& each : reports) co_await m_trial.report(each.step, each.value);
-        }
-        m_status = co_await m_process->wait();
+            const auto add = [this](const std::vector<measurement>& more) { m_reports.insert(m_reports.end(), more.begin(), more.end()); };
+            const clock::time_point start = clock::now();
+            if (!m_files && !piece.empty()) add(m_reader.read(piece));
+            if (!m_files && m_is_output_over) add(m_reader.read({}));
+            if (m_files && (m_is_output_over || start >= m_next_poll)) {
+                add(m_reader.add(m_files->poll(m_status && m_status->ok())));
+                m_next_poll = clock::now() + std::max<duration>(100ms, 20 * (clock::now() - start));
+            }
+            m_folder->record(m_reader.take_samples(), m_reader.evidence());
+        };
+        co_await shield(blocking(read));
     }
 
-    task<void> store(const std::string* piece, const std::vector<measurement>* reports) {
-        const auto write = [this, piece, reports] {
-            m_folder->log(*piece);
-            for (const measurement& each : *reports) m_folder->record(each);
-        };
-        co_await blocking(write);
+    /// Returns false if the study wants the trial to stop.
+    task<bool> send(measurement report) {
+        try {
+            co_await m_trial.report(report.step, report.value);
+            co_return true;
+        } catch (const stopped&) {
+            if (m_trial.call().stop_token().stop_requested()) throw;
+        }
+        co_return false;
+    }
+
+    /// Leaves the reports that follow a pruning.
+    task<void> send_reports() {
+        std::size_t count = 0;
+        bool goes_on = true;
+        measurement last;
+        while (goes_on && count < m_reports.size()) {
+            last = m_reports[count++];
+            goes_on = co_await send(last);
+        }
+        m_reports.erase(m_reports.begin(), m_reports.begin() + static_cast<std::ptrdiff_t>(count));
+        if (goes_on) co_return;
+        duration wait = time_to_end_after_burst;
+        if (m_reports.empty() && !m_more.has_dialog) {
+            const bool is_possible = co_await may_end_at(last.step);
+            wait = is_possible ? time_to_end : burst_pause();
+        }
+        m_pruned_at = clock::now();
+        m_stop_at = *m_pruned_at + wait;
+    }
+
+    /// Returns false if all complete trials have gone further.
+    task<bool> may_end_at(std::int64_t step) {
+        std::int64_t earliest = 0;
+        try {
+            earliest = co_await remote(on(m_what.coordinator, {.idempotent = true}), control_fn<serve_earliest_end>(), m_what.run);
+        } catch (const std::exception&) {
+            // The study has ended, or is of an earlier release.
+        }
+        co_return step >= earliest;
     }
 
     /// The trial holds its resources until the command has ended.
-    task<void> conclude() {
-        if (!m_status) {
-            scope helpers(co_await get_context());
-            helpers.spawn(drain());
-            helpers.spawn(m_process->stop());
-            co_await helpers.join();
+    task<void> end_command() {
+        if (m_status) co_return;
+        scope helpers(co_await get_context());
+        helpers.spawn(drain());
+        helpers.spawn(stop_command());
+        co_await helpers.join();
+        if (m_files && m_final.ok()) {  // the last poll may have come before its end
+            m_status = m_final;
+            co_await take_in();
         }
-        const auto tidy = [this] { m_folder->keep_best(m_status && m_status->ok()); };
-        co_await blocking(tidy);
+        m_status = m_final;
     }
 
-    /// Logs what a command prints while it is stopped, which also keeps it from waiting for a reader.
+    task<void> stop_command() { m_final = co_await m_process->stop(); }
+
+    /// Reads what a command prints while it is stopped, which also keeps it from waiting for a reader.
     task<void> drain() {
-        const std::vector<measurement> none;
-        stream<std::string> output = m_process->output();
-        for (;;) {
-            const std::optional<std::string> next = co_await output.next();
-            if (!next) break;
-            co_await store(&*next, &none);
-        }
+        do {
+            if (!m_is_output_over) co_await receive();
+            co_await take_in();
+        } while (!m_is_output_over);
     }
 
-    std::vector<double> result() const {
-        const auto fail = [this](const std::string& why) {
-            const std::string tail = m_tail.substr(0, m_tail.find_last_not_of("\r\n ") + 1);
-            throw basic_error<>("its command " + why + "; see " + path() + "/output.log" + (tail.empty() ? "" : "\n" + tail));
+    task<std::vector<double>> conclude() {
+        if (!m_reader.ambiguity().empty()) fail(m_reader.ambiguity());
+        if (m_pruned_at && (!m_status->ok() || m_more.has_dialog)) {
+            co_await keep_best(std::nullopt);
+            throw stopped{};
+        }
+        co_await check_status();
+        std::vector<double> values = last_values();
+        if (m_pruned_at && m_reports.size() > 1) m_warnings.insert(buffering);
+        for (const measurement& each : m_reports) co_await send(each);
+        const std::optional<double> best = co_await keep_best(values.front());
+        if (best && m_more.takes_best) values.front() = *best;
+        co_return values;
+    }
+
+    task<void> check_status() {
+        // The signal that drains a peer also reaches its commands, some of which then exit as if they had finished.
+        if (is_leaving(co_await get_context())) {
+            m_loss = outcome::type::bystander;
+            fail("ended while its peer was draining");
+        }
+        if (m_status->ok()) co_return;
+        const int signal = m_status->code - 128;
+        if (m_status->reason == end_reason::finished && (signal == SIGTERM || signal == SIGINT || signal == SIGHUP))
+            m_loss = outcome::type::lost;
+        const auto explain = [this] { return explain_missing_input(m_command, tail(), m_plan.origin, path()); };
+        const std::string remedy = co_await blocking(explain);
+        fail("failed: " + m_status->describe() + remedy);
+    }
+
+    std::vector<double> last_values() const {
+        const auto fail_without = [this](const char* kind, const std::string& name) {
+            if (m_more.has_dialog) fail("reported no \"" + name + "\"");
+            if (m_files) fail("wrote no \"" + name + "\" to a file that matches " + m_more.metrics_file);
+            fail(std::string("printed no ") + kind + " after \"" + name + "\"");
         };
-        if (!m_status->ok()) fail("failed: " + m_status->describe());
         std::vector<double> values;
         for (const std::optional<double>& each : m_reader.values()) {
-            if (!each) fail("printed no number after \"" + m_plan.spec.metrics[values.size()] + "\"");
+            if (!each) fail_without("number", m_plan.spec.metrics[values.size()]);
             values.push_back(*each);
         }
-        if (!m_reader.knows_step()) fail("printed no step after \"" + m_plan.spec.step + "\"");
+        if (!m_reader.knows_step()) fail_without("step", m_plan.spec.step);
         return values;
     }
 
+    task<std::optional<double>> keep_best(std::optional<double> result) {
+        trial_folder::verdict found;
+        const auto tidy = [&] {
+            try {
+                found = m_folder->keep_best(result);
+            } catch (const std::system_error& e) {
+                found.doubt = e.what();  // the trial keeps its result
+            }
+        };
+        co_await shield(blocking(tidy));
+        if (!found.doubt.empty())
+            m_warnings.insert((found.value ? "`checkpoints`: " : "`checkpoints`: none is linked as best: ") + found.doubt);
+        co_return found.value;
+    }
+
+    std::string tail() const { return m_tail.substr(0, m_tail.find_last_not_of("\r\n ") + 1); }
+
+    [[noreturn]] void fail(const std::string& why) const {
+        throw basic_error<>("its command " + why + "; see " + path() + "/output.log" + (tail().empty() ? "" : "\n" + tail()));
+    }
+
     trial& m_trial;
+    assignment m_what;
     program_plan m_plan;
+    program_extensions m_more;
+    command m_command;
     metric_reader m_reader;
+    std::optional<metric_files> m_files;
     std::optional<trial_folder> m_folder;
     std::optional<process> m_process;
-    std::optional<exit_status> m_status;  // none unless the command has ended by itself
+    std::optional<stream<std::string>> m_output;
+    std::optional<exit_status> m_status;  // none until the command has ended
+    exit_status m_final;                  // after a stop, which may have found it ended
+
+    std::string m_piece;  // received, and not read yet
+    bool m_is_output_over = false;
     std::string m_tail;
-    std::string m_obstacle;
+    std::vector<measurement> m_reports;  // not sent yet
+    clock::time_point m_start = clock::now();
+    clock::time_point m_next_poll, m_stop_at = clock::time_point::max();
+    std::optional<clock::time_point> m_pruned_at;
+
+    std::string m_obstacle;  // why this host cannot run trials
+    std::optional<outcome::type> m_loss;
+    std::set<std::string> m_warnings;
 };
 
 }  // namespace
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its call
-task<outcome> run_program(context& call, assignment what, program_plan plan) {
+task<outcome> run_extended_program(context& call, assignment what, program_plan plan, program_extensions more) {
     if (call.caller() != call.self() && call.caller_role() != net::link_role::peer)
         throw error(errc::auth_failed, "tune: only a member may run commands");
-    trial handle(call, nullptr, std::move(what));
-    program_attempt attempt(handle, std::move(plan));
+    trial handle(call, nullptr, what);
+    program_attempt attempt(handle, std::move(what), std::move(plan), std::move(more));
     outcome how = co_await handle.execute(attempt.run());
-    if (!attempt.obstacle().empty()) how = {outcome::type::interrupted, {}, attempt.obstacle()};
-    co_return how;
+    co_return attempt.revise(std::move(how));
+}
+
+task<outcome> run_program(context& call, assignment what, program_plan plan) {
+    return run_extended_program(call, std::move(what), std::move(plan), {});
 }
 
 }  // namespace covey::tune::detail

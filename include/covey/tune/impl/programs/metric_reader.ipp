@@ -4,76 +4,169 @@
 #include <covey/tune/detail/space.hpp>
 
 #include <algorithm>
-#include <charconv>
-#include <utility>
+#include <cmath>
 
 namespace covey::tune::detail {
 
 namespace {
 
-bool is_letter(char c) noexcept { return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z'); }
-/// These join the parts of names such as `val_loss`, `val/loss` and `val-loss`.
-bool is_in_name(char c) noexcept { return is_letter(c) || (c >= '0' && c <= '9') || c == '_' || c == '/' || c == '-' || c == '.'; }
+bool is_valid_step(double step) noexcept { return step >= 0 && step < max_integer; }
 
-std::optional<double> leading_number(std::string_view text) {
-    const std::size_t start = text.find_first_not_of(" \t:=\"'[");
-    if (start == 0 || start == std::string_view::npos) return std::nullopt;
-    text.remove_prefix(start);
-    for (const std::string_view wrapper : {"tensor(", "np.float32(", "np.float64(", "+"}) {
-        if (text.starts_with(wrapper)) text.remove_prefix(wrapper.size());
-    }
-    double number = 0;
-    const std::from_chars_result read = std::from_chars(text.data(), text.data() + text.size(), number);
-    const bool is_word =
-        read.ptr != text.data() + text.size() && read.ptr != text.data() && is_letter(read.ptr[-1]) && is_letter(*read.ptr);
-    if (read.ec != std::errc() || is_word) return std::nullopt;  // "info" is not infinite
-    return number;
+bool shows_same(std::optional<double> a, std::optional<double> b) noexcept {
+    return a && b && (*a == *b || (std::isnan(*a) && std::isnan(*b)));
 }
 
 }  // namespace
 
-std::optional<double> number_after(std::string_view line, std::string_view name) {
-    for (std::size_t at = line.find(name); at != std::string_view::npos; at = line.find(name, at + 1)) {
-        if (at != 0 && is_in_name(line[at - 1])) continue;
-        if (const std::optional<double> number = leading_number(line.substr(at + name.size()))) return number;
-    }
-    return std::nullopt;
-}
-
-metric_reader::metric_reader(std::vector<std::string> metrics, std::string step)
-    : m_metrics(std::move(metrics)), m_step_name(std::move(step)), m_values(m_metrics.size()), m_step(m_step_name.empty() ? 0 : -1) {}
+metric_reader::metric_reader(std::vector<std::string> metrics, std::string step, source from)
+    : m_names{std::move(metrics), std::move(step)},
+      m_source(from),
+      m_values(m_names.metrics.size()),
+      m_units(m_names.metrics.size()),
+      m_step(m_names.step.empty() ? 0 : -1),
+      m_is_stated(m_names.metrics.size()) {}
 
 std::vector<measurement> metric_reader::read(std::string_view piece) {
-    std::vector<measurement> reports;
     for (const char c : piece) {
         if (c == '\n') {
-            end_line(reports);
+            end_line();
         } else if (c == '\x1b' || m_is_in_escape) {
-            m_is_in_escape = !is_letter(c);
+            m_is_in_escape = (c < 'a' || c > 'z') && (c < 'A' || c > 'Z');
         } else if (c == '\r') {
             m_has_returned = true;
         } else {
-            if (std::exchange(m_has_returned, false)) m_line.clear();
+            if (std::exchange(m_has_returned, false)) end_frame();
             if (m_line.size() < max_line) m_line += c;
         }
     }
-    if (piece.empty()) end_line(reports);
-    return reports;
+    if (piece.empty()) {
+        end_line();
+        end_bar_step();
+    }
+    return std::exchange(m_reports, {});
 }
 
-void metric_reader::end_line(std::vector<measurement>& reports) {
-    const std::string line = std::exchange(m_line, {});
-    m_has_returned = m_is_in_escape = false;
-    const std::optional<double> step = m_step_name.empty() ? std::nullopt : number_after(line, m_step_name);
-    if (step && *step >= 0 && *step < max_integer) m_step = static_cast<std::int64_t>(*step);
-    for (std::size_t i = 0; i < m_metrics.size(); ++i) {
-        const std::optional<double> value = number_after(line, m_metrics[i]);
-        if (value) m_values[i] = value;
-        if (!value || i != 0) continue;
-        if (m_step_name.empty()) ++m_step;
-        if (m_step > m_reported_step) reports.push_back({m_step, *value});
-        m_reported_step = std::max(m_reported_step, m_step);
+std::vector<measurement> metric_reader::add(const std::vector<metric_record>& records) {
+    for (const metric_record& each : records) add_record(each, true);
+    return std::exchange(m_reports, {});
+}
+
+void metric_reader::end_frame() {
+    const std::string frame = std::exchange(m_line, {});
+    if (frame.empty() || m_source != source::text || m_names.step.empty() || m_is_stated.front()) return;
+    const std::optional<double> value = number_after(frame, m_names.metrics.front());
+    if (m_frames++ == 0) m_first_in_line = value;
+    const std::vector<printed_number> labels = numbers_after(frame, m_names.step, true);
+    if (labels.empty() || !is_valid_step(labels.front().value)) return;
+    const auto step = static_cast<std::int64_t>(labels.front().value);
+    if (!m_is_bar && m_last_shown && step > m_last_shown->step && shows_same(value, m_last_shown->value)) {
+        m_is_bar = true;
+        m_evidence.trust = std::min(m_evidence.trust, certainty::assumed);
+        m_step = m_last_shown->step;
+        m_pending = m_last_shown->value;
     }
+    if (m_is_bar) return read_text(frame);
+    m_last_shown = value ? std::optional(measurement{step, *value}) : std::nullopt;
+}
+
+void metric_reader::end_line() {
+    const std::string line = std::exchange(m_line, {});
+    if (!read_stated(line)) read_text(line);
+    m_has_returned = m_is_in_escape = false;
+    m_frames = 0;
+    m_first_in_line.reset();
+}
+
+bool metric_reader::read_stated(std::string_view line) {
+    if (m_source == source::marked_lines) {
+        for (const std::string_view mark : {report_mark, result_mark}) {
+            if (!line.starts_with(mark)) continue;
+            if (mark == report_mark) ++m_marked_reports;
+            for (const metric_record& each : read_json_records(line.substr(mark.size()), m_names)) add_record(each, mark == report_mark);
+        }
+        return true;
+    }
+    if (!line.starts_with('{')) return false;
+    const std::vector<metric_record> records = read_json_records(line, m_names);
+    // Without its own step, a line may belong to the one that the text before it names.
+    if (records.size() != 1 || !(records.front().step || m_names.step.empty() || m_is_stated.front())) return false;
+    add_record(records.front(), true);
+    return true;
+}
+
+void metric_reader::add_record(const metric_record& record, bool is_report) {
+    if (m_ambiguity.empty() && !record.unreadable.empty()) m_ambiguity = "stated \"" + record.unreadable + "\", which is not a number";
+    if (!m_ambiguity.empty()) return;
+    for (std::size_t i = 0; i < m_values.size(); ++i) {
+        if (!record.values[i]) continue;
+        m_values[i] = record.values[i];
+        m_is_stated[i] = true;
+    }
+    const bool has_step = record.step && is_valid_step(*record.step);
+    if (has_step) m_step = static_cast<std::int64_t>(*record.step);
+    if (is_report && record.values.front() && (has_step || m_names.step.empty())) report(*record.values.front());
+}
+
+bool metric_reader::accept(const printed_number& number, std::size_t metric) {
+    if (!m_ambiguity.empty()) return false;
+    const std::string quoted = "printed \"" + std::string(number.text) + "\"";
+    if (number.is_ambiguous) m_ambiguity = quoted + ", which is ambiguous; print a plain number such as 1234.5";
+    if (m_ambiguity.empty() && metric < m_units.size() && !number.unit.empty()) {
+        std::string& unit = m_units[metric];
+        if (!unit.empty() && unit != number.unit) m_ambiguity = quoted + " after a value in " + unit + "; print all in the same unit";
+        unit = number.unit;
+        m_warnings.insert("the unit \"" + unit + "\" of \"" + m_names.metrics[metric] + "\" is ignored, so all trials must use it");
+    }
+    return m_ambiguity.empty();
+}
+
+void metric_reader::read_text(std::string_view line) {
+    const std::vector<printed_number> labels = numbers_after(line, m_names.step, true);
+    const bool has_step = !labels.empty() && accept(labels.front(), m_units.size()) && is_valid_step(labels.front().value);
+    if (has_step) move_to(labels.front().value, number_after(line, m_names.metrics.front()));
+    for (std::size_t i = 0; i < m_values.size(); ++i) {
+        const std::vector<printed_number> numbers = numbers_after(line, m_names.metrics[i]);
+        if (!numbers.empty() && m_is_stated[i])
+            m_warnings.insert("the command states \"" + m_names.metrics[i] + "\" as JSON, so other lines with that name do not count");
+        if (numbers.empty() || m_is_stated[i] || !accept(numbers.front(), i)) continue;
+        const double value = numbers.front().value;
+        m_values[i] = value;
+        if (i == 0 && m_is_bar) m_pending = value;
+        if (i == 0 && !m_is_bar) {
+            if (has_step) m_last_shown = measurement{m_step, value};
+            if (!knows_step()) m_evidence.may_precede_step = true;
+            // A bar that shows a value from its start has it from the step before.
+            if (m_frames > 1 && shows_same(m_first_in_line, value)) m_evidence.trust = certainty::unknown;
+            report(value);
+        }
+        for (const printed_number& other : numbers) {
+            if (m_is_bar || shows_same(other.value, value)) continue;
+            m_warnings.insert("a line has several values of \"" + m_names.metrics[i] + "\", and the first counts; give each its own name");
+            if (i == 0 && knows_step()) m_samples.push_back({m_step, other.value});
+        }
+    }
+}
+
+void metric_reader::move_to(double step, std::optional<double> shown) {
+    if (static_cast<std::int64_t>(step) == m_step) return;
+    end_bar_step();
+    m_step = static_cast<std::int64_t>(step);
+    m_opening = shown;
+}
+
+void metric_reader::end_bar_step() {
+    const std::optional<double> last = std::exchange(m_pending, std::nullopt);
+    if (!last) return;
+    if (shows_same(last, m_opening) && m_previous && !shows_same(last, m_previous)) m_evidence.trust = certainty::unknown;
+    m_previous = last;
+    report(*last);
+}
+
+void metric_reader::report(double value) {
+    if (m_names.step.empty()) ++m_step;
+    if (m_step >= 0) m_samples.push_back({m_step, value});
+    if (m_step > m_reported_step) m_reports.push_back({m_step, value});
+    m_reported_step = std::max(m_reported_step, m_step);
 }
 
 }  // namespace covey::tune::detail

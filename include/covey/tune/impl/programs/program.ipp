@@ -1,16 +1,20 @@
 // Describes a program, checks it, and starts its study.
 #pragma once
 
+#include <covey/core/hash.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/launcher.hpp>
 #include <covey/tune/detail/space.hpp>
 #include <covey/tune/detail/writer_lock.hpp>
-#include <covey/tune/impl/programs/attempt.hpp>
+#include <covey/tune/impl/programs/command_line.hpp>
+#include <covey/util/hex.hpp>
 
 #include <algorithm>
 #include <cmath>
 #include <cstdlib>
 #include <filesystem>
+#include <fstream>
 
 namespace covey::tune {
 
@@ -21,18 +25,29 @@ void require_of_program(bool holds, const std::string& what) {
     if (!holds) throw error(errc::bad_argument, "tune::program: " + what);
 }
 
-void check_program(const options& how, const program_spec& spec) {
+bool is_inner_path(const std::filesystem::path& path) {
+    return !path.empty() && path.is_relative() && std::find(path.begin(), path.end(), "..") == path.end();
+}
+
+void check_program(const options& how, const program_spec& spec, const program_extensions& more) {
     const std::vector<std::string>& words = spec.what.spec().arguments;
     require_of_program(!words.empty() && !words.front().empty(), "the command names no program");
     require_of_program(spec.metrics.size() == how.objectives.directions().size(), "call metric() once for each of the `objectives`");
     require_of_program(how.prune.kind != scheduler::method::pbt, "pbt() needs a function that restores states; use asha() or median()");
     require_of_program(how.ranks == 1, "a command runs on one peer, so `ranks` must be 1; give it several `gpus` or `cores` instead");
-    require_of_program(spec.checkpoints.empty() || !spec.step.empty(), "checkpoints() needs step(), to know the value of each");
+    require_of_program(!has_step_marker(spec.checkpoints) || !spec.step.empty(), "checkpoints() needs step(), to know the value of each");
+    require_of_program(!more.takes_best || (!spec.checkpoints.empty() && spec.metrics.size() == 1),
+                       "result_of_best() needs checkpoints() and one objective");
     std::map<std::string, std::string> values;
     for (const parameter& each : spec.space) values[each.name];
     command copy = spec.what;
     for (const std::string& name : fill_placeholders(copy, values))
         require_of_program(false, "the command does not use a parameter; put {" + name + "} into an argument or a variable");
+}
+
+bool is_script_name(const std::string& word) {
+    constexpr std::array<std::string_view, 8> extensions{".py", ".sh", ".R", ".jl", ".js", ".lua", ".pl", ".rb"};
+    return std::find(extensions.begin(), extensions.end(), std::filesystem::path(word).extension().string()) != extensions.end();
 }
 
 /// Lets the command run in its trial's folder. Other arguments stay relative, because they may name the trial's outputs.
@@ -46,17 +61,46 @@ void move_to_folder(command& what) {
     const bool is_path = words[0].find('/') != std::string::npos;
     std::error_code ignored;
     if (is_path && fs::is_regular_file(words[0], ignored)) words[0] = fs::absolute(words[0]).string();
-    const auto is_script = [&ignored](const std::string& word) {
-        constexpr std::array<std::string_view, 8> extensions{".py", ".sh", ".R", ".jl", ".js", ".lua", ".pl", ".rb"};
-        const std::string extension = fs::path(word).extension().string();
-        return std::find(extensions.begin(), extensions.end(), extension) != extensions.end() && fs::is_regular_file(word, ignored);
-    };
+    const auto is_script = [&ignored](const std::string& word) { return is_script_name(word) && fs::is_regular_file(word, ignored); };
     const auto script = std::find_if(words.begin() + 1, words.end(), is_script);
     if (script != words.end()) *script = fs::absolute(*script).string();
 }
 
-program_plan plan_of(const options& how, program_spec spec) {
+/// Returns a hash of what the user may correct after failures: the command, its script, and how its output is read.
+std::string fingerprint_of(const program_spec& spec, const program_extensions& more) {
+    constexpr std::streamsize max_script = 1 << 20;
+    std::uint64_t hash = 0;
+    const auto add = [&hash](std::string_view text) { hash = hash_combine(hash, fnv1a(text)); };
+    command located = spec.what.directory("");
+    move_to_folder(located);
+    const auto& given = spec.what.spec();
+    for (std::size_t i = 0; i < given.arguments.size(); ++i) {
+        add(given.arguments[i]);
+        const std::string& word = located.spec().arguments[i];
+        const bool is_in_origin = word.starts_with("{origin}/") && is_script_name(word);
+        const bool is_script = word != given.arguments[i] || is_in_origin || is_script_name(word);
+        std::error_code ignored;
+        const std::string path = is_in_origin ? word.substr(word.find('/') + 1) : word;
+        if (!is_script || !std::filesystem::is_regular_file(path, ignored)) continue;
+        std::string contents(max_script, '\0');
+        contents.resize(static_cast<std::size_t>(std::ifstream(path, std::ios::binary).read(contents.data(), max_script).gcount()));
+        add(contents);
+    }
+    for (const auto& each : given.variables) add(each.first + "=" + each.second.value_or(""));
+    for (const std::string& each : {given.directory, given.input.value_or(""), spec.step, more.metrics_file}) add(each);
+    for (const std::string& each : spec.metrics) add(each);
+    for (const std::string& each : more.inputs) add(each);
+    for (const program_flag& each : more.flags) add(each.on + "\n" + each.off);
+    add(more.takes_best ? spec.checkpoints : "");
+    return util::to_hex(hash);
+}
+
+program_plan plan_of(const options& how, program_spec spec, const program_extensions& more) {
     namespace fs = std::filesystem;
+    for (const std::string& each : more.inputs) {
+        std::error_code ignored;
+        require_of_program(fs::exists(each, ignored), "the input " + each + " is not in the working directory");
+    }
     if (spec.folder.empty()) spec.folder = how.study.empty() ? "trials" : std::string(how.study) + ".trials";
     std::error_code failure;
     fs::create_directory(spec.folder, failure);
@@ -71,28 +115,34 @@ program_plan plan_of(const options& how, program_spec spec) {
 
 struct program_starter {
     std::shared_ptr<const program_plan> plan;
+    std::shared_ptr<const program> source;
 
     task<outcome> operator()(const call_options& where, const assignment& what, const std::string& study_id, bool is_probe) const {
         program_plan own = *plan;
         own.study_id = study_id;
         own.is_probe = is_probe;
-        return remote(where, fn<run_program>, what, own);
+        const program_extensions& more = source->extensions();
+        const bool is_plain =
+            more.metrics_file.empty() && more.inputs.empty() && more.flags.empty() && !more.takes_best && !more.has_dialog;
+        if (is_plain || is_probe) return remote(where, fn<run_program>, what, own);
+        return remote(where, fn<run_extended_program>, what, own, more);
     }
 };
 
-task<results> study_program(options how, std::shared_ptr<const program_spec> spec) {
+task<results> study_program(options how, std::shared_ptr<const program> what) {
     check_options(how);
-    check_program(how, *spec);
+    check_program(how, what->spec(), what->extensions());
     how.find_appended = true;  // these probes run no command
     std::shared_ptr<const program_plan> plan;
     std::optional<writer_lock> lock;
+    launcher starts;
     const auto prepare = [&] {
-        plan = std::make_shared<program_plan>(plan_of(how, *spec));
+        plan = std::make_shared<program_plan>(plan_of(how, what->spec(), what->extensions()));
+        starts.command = fingerprint_of(what->spec(), what->extensions());
         lock.emplace(plan->spec.folder, "folder");
     };
     co_await blocking(prepare);
-    launcher starts;
-    starts.start_program = program_starter{plan};
+    starts.start_program = program_starter{plan, what};
     task<results> running = run_study(how, std::move(starts));
     co_return co_await std::move(running);
 }
@@ -132,6 +182,13 @@ program program::log_integer(std::string name, std::int64_t low, std::int64_t hi
     return with_parameter(std::move(name), {distribution::type::log_integer, static_cast<double>(low), static_cast<double>(high)});
 }
 
+program program::flag(std::string name, std::string on, std::string off) const {
+    detail::require_of_program(on != off, "the flag " + name + " needs a text for when it is on");
+    program changed = choice(name, "off", "on");
+    changed.m_more.flags.push_back({std::move(name), std::move(on), std::move(off)});
+    return changed;
+}
+
 program program::metric(std::string name) const {
     detail::require_of_program(!name.empty(), "a metric needs a name");
     program changed = *this;
@@ -145,6 +202,28 @@ program program::step(std::string name) const {
     return changed;
 }
 
+program program::metrics_file(std::string pattern) const {
+    detail::require_of_program(detail::is_inner_path(pattern), "metrics_file() needs a relative path within the trial's folder");
+    program changed = *this;
+    changed.m_more.metrics_file = std::move(pattern);
+    return changed;
+}
+
+program program::input(std::string path) const {
+    path = std::filesystem::path(path).lexically_normal().string();
+    if (path.ends_with('/')) path.pop_back();
+    detail::require_of_program(detail::is_inner_path(path) && path != ".", "input() needs a relative path within the working directory");
+    program changed = *this;
+    changed.m_more.inputs.push_back(std::move(path));
+    return changed;
+}
+
+program program::result_of_best() const {
+    program changed = *this;
+    changed.m_more.takes_best = true;
+    return changed;
+}
+
 program program::folder(std::string path) const {
     program changed = *this;
     changed.m_spec.folder = std::move(path);
@@ -153,16 +232,13 @@ program program::folder(std::string path) const {
 
 program program::checkpoints(std::string pattern) const {
     const std::filesystem::path path(pattern);
-    const bool is_inside = path.is_relative() && std::find(path.begin(), path.end(), "..") == path.end();
-    detail::require_of_program(is_inside && path.filename().string().find("{step}") != std::string::npos,
-                               "checkpoints() needs a path within the trial's folder whose last part has {step}");
+    detail::require_of_program(detail::is_inner_path(path) && !detail::has_step_marker(path.parent_path().string()),
+                               "checkpoints() needs a path within the trial's folder, with {step} only in its last part");
     program changed = *this;
     changed.m_spec.checkpoints = std::move(pattern);
     return changed;
 }
 
-task<results> run(const options& how, const program& what) {
-    return detail::study_program(how, std::make_shared<detail::program_spec>(what.spec()));
-}
+task<results> run(const options& how, const program& what) { return detail::study_program(how, std::make_shared<program>(what)); }
 
 }  // namespace covey::tune

@@ -1,14 +1,18 @@
 #pragma once
 
-#include <covey/tune/detail/metric_reader.hpp>
+#include <covey/tune/detail/file_pattern.hpp>
+#include <covey/tune/detail/printed_number.hpp>
 #include <covey/tune/detail/trial_folder.hpp>
 
 #include <fcntl.h>
+#include <sys/file.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <charconv>
 #include <cmath>
 #include <fstream>
+#include <thread>
 
 namespace covey::tune::detail {
 
@@ -38,18 +42,67 @@ void append_to(const util::descriptor& file, std::string_view text, const fs::pa
 }  // namespace
 
 trial_folder::trial_folder(fs::path path, const std::string& identity, const std::string& pattern, direction goal)
-    : m_path(std::move(path)), m_pattern(pattern), m_goal(goal) {
+    : m_path(std::move(path)), m_pattern(pattern), m_goal(goal), m_attempts(1) {
     if (!has_contents(m_path / "trial.txt", identity)) {
         if (fs::exists(m_path)) set_aside(m_path);
         fs::create_directories(m_path);
         util::replacement((m_path / "trial.txt").string()).write(identity).commit();
     }
     m_log = open_to_append("output.log");
+    lock_log();
+    if (m_pattern.empty()) return;
+    read_history();
+    begin_attempt();
+}
+
+trial_folder::~trial_folder() { ::flock(m_log.get(), LOCK_UN); }
+
+/// A worker may outlive the study's process by some seconds, and so may its command.
+void trial_folder::lock_log() {
+    constexpr int max_tries = 600;
+    for (int i = 0; ::flock(m_log.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK; ++i) {
+        if (i == max_tries) throw std::system_error(EBUSY, std::generic_category(), "an earlier attempt still runs in " + m_path.string());
+        std::this_thread::sleep_for(std::chrono::milliseconds(50));
+    }
+}
+
+/// The lines are "step N value X", "trust N order N", "saved CHANGE PATH" and "attempt", which begins the next one.
+void trial_folder::read_history() {
+    constexpr std::string_view saved = "saved ";
     std::ifstream earlier(m_path / "reports.txt");
     for (std::string line; std::getline(earlier, line);) {
         const std::optional<double> step = number_after(line, "step"), value = number_after(line, "value");
-        if (step && value && std::abs(*step) < max_integer) m_losses[static_cast<std::int64_t>(*step)] = as_loss(*value, goal);
+        if (line == "attempt") {
+            m_attempts.emplace_back();
+        } else if (line.starts_with(saved)) {
+            std::int64_t change = 0;
+            const char* const rest = std::from_chars(line.data() + saved.size(), line.data() + line.size(), change).ptr;
+            if (*rest == ' ') m_writers[{rest + 1, change}] = m_attempts.size() - 1;
+        } else if (line.starts_with("trust ")) {
+            const double level = number_after(line, "trust").value_or(0);
+            const certainty partial = level == 1 ? certainty::assumed : certainty::unknown;
+            m_attempts.back().evidence = {level == 2 ? certainty::certain : partial, number_after(line, "order") != 0.0};
+        } else if (step && value && std::abs(*step) < max_integer) {
+            m_attempts.back().add(static_cast<std::int64_t>(*step), as_loss(*value, m_goal));
+        }
     }
+    // Values before the first such line are of release 0.4, which may have given those of a progress bar to the wrong step.
+    m_attempts.front().evidence.trust = certainty::assumed;
+}
+
+/// A command that starts over may replace a checkpoint, which then no longer has its earlier value.
+void trial_folder::begin_attempt() {
+    std::error_code ignored;
+    if (fs::is_symlink(m_path / "best", ignored)) fs::remove(m_path / "best");
+    std::vector<std::int64_t> changes;
+    const std::vector<found_checkpoint> found = list_checkpoints(&changes);
+    std::string lines;
+    for (std::size_t i = 0; i < found.size(); ++i) {
+        if (m_writers.try_emplace({found[i].path, changes[i]}, m_attempts.size() - 1).second)
+            lines.append("saved ").append(std::to_string(changes[i])).append(" ").append(found[i].path).append("\n");
+    }
+    append_history(lines + "attempt\n");
+    m_attempts.emplace_back();
 }
 
 util::descriptor trial_folder::open_to_append(const char* name) const {
@@ -59,54 +112,78 @@ util::descriptor trial_folder::open_to_append(const char* name) const {
     return file;
 }
 
-void trial_folder::log(std::string_view output) { append_to(m_log, output, m_path); }
+void trial_folder::append_history(const std::string& lines) const { append_to(open_to_append("reports.txt"), lines, m_path); }
 
-void trial_folder::record(measurement report) {
-    if (m_pattern.empty()) return;
-    append_to(open_to_append("reports.txt"), "step " + std::to_string(report.step) + " value " + format_number(report.value) + "\n",
-              m_path);
-    m_losses[report.step] = as_loss(report.value, m_goal);
-    keep_best(false);
+void trial_folder::link_input(const fs::path& name, const fs::path& target) {
+    if (!fs::exists(target)) throw std::system_error(ENOENT, std::generic_category(), "the input " + target.string());
+    const fs::path link = m_path / name;
+    if (fs::exists(link) && fs::equivalent(link, target)) return;  // also within another input
+    if (fs::is_symlink(link)) fs::remove(link);
+    fs::create_directories(link.parent_path());
+    if (fs::is_directory(link) && fs::is_empty(link)) fs::remove(link);  // made by a command that has failed without it
+    fs::create_symlink(target, link);
 }
 
-std::map<std::int64_t, fs::path> trial_folder::list_checkpoints() const {
-    constexpr std::string_view marker = "{step}";
-    const std::string pattern = m_pattern.filename().string();
-    const std::string before = pattern.substr(0, pattern.find(marker)), after = pattern.substr(before.size() + marker.size());
-    std::map<std::int64_t, fs::path> found;
-    std::error_code absent;
-    for (const fs::directory_entry& each : fs::directory_iterator(m_path / m_pattern.parent_path(), absent)) {
-        const std::string name = each.path().filename().string();
-        if (!name.starts_with(before)) continue;
-        std::int64_t step = 0;
-        const std::from_chars_result read = std::from_chars(name.data() + before.size(), name.data() + name.size(), step);
-        if (read.ec == std::errc() && read.ptr == after) found[step] = m_pattern.parent_path() / name;
+void trial_folder::log(std::string_view output) { append_to(m_log, output, m_path); }
+
+void trial_folder::record(std::span<const measurement> samples, const step_evidence& evidence) {
+    if (m_pattern.empty()) return;
+    attempt_losses& current = m_attempts.back();
+    std::string lines;
+    if (evidence.trust != current.evidence.trust || evidence.may_precede_step != current.evidence.may_precede_step)
+        lines = "trust " + std::to_string(static_cast<int>(evidence.trust)) + (evidence.may_precede_step ? " order 1\n" : " order 0\n");
+    current.evidence = evidence;
+    for (const measurement& each : samples) {
+        lines.append("step ").append(std::to_string(each.step)).append(" value ").append(format_number(each.value)).append("\n");
+        current.add(each.step, as_loss(each.value, m_goal));
+    }
+    if (!lines.empty()) append_history(lines);
+}
+
+std::vector<found_checkpoint> trial_folder::list_checkpoints(std::vector<std::int64_t>* changes) const {
+    std::vector<found_checkpoint> found;
+    for (const matched_file& each : match_files(m_path, m_pattern)) {
+        const std::int64_t change = last_change_of(m_path / each.path);
+        const auto writer = m_writers.find({each.path.string(), change});
+        found.push_back({each.path.string(), each.step, writer != m_writers.end() ? writer->second : m_attempts.size() - 1});
+        if (changes != nullptr) changes->push_back(change);
     }
     return found;
 }
 
-void trial_folder::keep_best(bool is_latest_whole) {
-    if (m_pattern.empty()) return;
-    std::map<std::int64_t, fs::path> whole = list_checkpoints();
-    if (!whole.empty() && !is_latest_whole) whole.erase(std::prev(whole.end()));
-    if (whole.empty()) return;
-    const std::int64_t latest = whole.rbegin()->first;
-    std::erase_if(whole, [this](const auto& each) { return !m_losses.contains(each.first); });
+void trial_folder::link_best(const std::string& target, double value) {
+    util::replacement((m_path / "best.txt").string()).write("value " + format_number(value) + "\n").commit();
+    if (target != "best") fs::create_symlink(target, m_path / "best");
+}
 
-    std::optional<std::int64_t> best;
-    for (const auto& each : whole) {
-        const double loss = m_losses.at(each.first);
-        if (!std::isnan(loss) && (!best || loss <= m_losses.at(*best))) best = each.first;
-    }
-    if (best) {
-        fs::remove(m_path / "best.new");
-        fs::create_symlink(whole.at(*best), m_path / "best.new");
-        fs::rename(m_path / "best.new", m_path / "best");
-    }
-    for (const auto& each : whole) {
+trial_folder::verdict trial_folder::link_final_model(double result) {
+    std::vector<found_checkpoint> found = list_checkpoints();
+    if (found.size() > 1) std::erase_if(found, [this](const found_checkpoint& each) { return each.attempt + 1 != m_attempts.size(); });
+    if (found.size() != 1) return {std::nullopt, "a pattern without {step} must match exactly one file or folder in the trial's folder"};
+    link_best(found.front().path, result);
+    const auto is_better = [&](const auto& each) { return each.second.low < as_loss(result, m_goal); };
+    if (std::none_of(m_attempts.back().by_step.begin(), m_attempts.back().by_step.end(), is_better)) return {result, {}};
+    return {result, "their pattern has no {step}, so the last value counts as that of the saved model, although an earlier one was better"};
+}
+
+trial_folder::verdict trial_folder::keep_best(std::optional<double> result) {
+    if (m_pattern.empty()) return {};
+    if (!has_step_marker(m_pattern)) return result ? link_final_model(*result) : verdict();
+    const std::vector<found_checkpoint> found = list_checkpoints();
+    const checkpoint_choice choice = choose_checkpoints(m_attempts, found, result.has_value());
+    if (!choice.best) return {std::nullopt, choice.doubt};
+    const double value = as_loss(choice.best_loss, m_goal);
+    link_best(found[*choice.best].path, value);
+    const std::string inside = fs::canonical(m_path).string() + "/";
+    const std::string kept = fs::canonical(m_path / "best").string() + "/";
+    for (const std::size_t each : choice.useless) {
         std::error_code ignored;  // it only takes space
-        if (each.first != best && each.first != latest) fs::remove_all(m_path / each.second, ignored);
+        const fs::path path = m_path / found[each].path;
+        // Through a link, other trials may share it, or the best may be the same file.
+        const std::string real = fs::canonical(path, ignored).string() + "/";
+        if (real.starts_with(inside) && !kept.starts_with(real)) fs::remove_all(path, ignored);
     }
+    return {value, choice.doubt};
 }
 
 }  // namespace covey::tune::detail

@@ -36,8 +36,9 @@ CREATE TABLE donors (trial INTEGER, position INTEGER, step INTEGER NOT NULL, don
     PRIMARY KEY (trial, position)) WITHOUT ROWID;
 )";
 
-/// Readers of format 1 need not know this table, and files need not have it.
-constexpr const char* create_late_parameters =
+/// Readers of format 1 need not know these tables, and files need not have them.
+constexpr const char* create_optional_tables =
+    "CREATE TABLE IF NOT EXISTS command (hash TEXT NOT NULL);"
     "CREATE TABLE IF NOT EXISTS late_parameters (trial INTEGER, name TEXT, PRIMARY KEY (trial, name)) WITHOUT ROWID";
 
 study_error file_error(const std::string& path, const std::string& why) { return study_error("tune: the study file " + path + " " + why); }
@@ -77,6 +78,7 @@ public:
         read_trials();
         read_parameters();
         read_late_names();
+        read_command();
         read_values();
         for (const stored_trial& each : m_study.trials) check(each);
         return std::move(m_study);
@@ -148,6 +150,11 @@ private:
             trial_of(row).late_names.push_back(row.text(1));
     }
 
+    void read_command() {
+        if (query_integer(m_file, "SELECT count(*) FROM sqlite_master WHERE name = 'command'") == 0) return;
+        for (sqlite::statement row(m_file, "SELECT hash FROM command"); row.next();) m_study.command = row.text(0);
+    }
+
     void read_values() {
         for (sqlite::statement row(m_file, "SELECT trial, value FROM results ORDER BY trial, objective"); row.next();) {
             require(!row.is_null(1), "results");
@@ -198,9 +205,10 @@ sqlite::connection open_study(const std::string& path, stored_study& contents) {
         }
         contents.id = std::move(found.id);
         contents.trials = std::move(found.trials);
+        contents.command = std::move(found.command);
         sqlite::statement(file, "UPDATE study SET checkpoints = ?").run(contents.checkpoints);
     }
-    file.execute(create_late_parameters);
+    file.execute(create_optional_tables);
     file.execute("COMMIT; PRAGMA journal_mode = WAL");
     return file;
 }
@@ -258,6 +266,17 @@ stored_study database::read(const std::string& path) {
     const sqlite::connection file(path, false, sql_error);
     file.execute("PRAGMA busy_timeout = 5000; PRAGMA trusted_schema = OFF; BEGIN");
     return study_reader(file).read();
+}
+
+void database::begin_run(const stored_study& contents, std::span<const std::size_t> reopened) {
+    sqlite::connection& file = m_state->file;
+    file.execute("BEGIN; DELETE FROM command");
+    if (!contents.command.empty()) sqlite::statement(file, "INSERT INTO command VALUES (?)").run(contents.command);
+    for (const std::size_t each : reopened) {
+        sqlite::statement(file, "DELETE FROM reports WHERE trial = ?").run(each);
+        m_state->write(contents.trials[each]);
+    }
+    file.execute("COMMIT");
 }
 
 void database::write(const study_changes& changes) {

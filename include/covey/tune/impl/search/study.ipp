@@ -2,6 +2,7 @@
 
 #include <covey/core/error.hpp>
 #include <covey/tune/detail/checkpoint_key.hpp>
+#include <covey/tune/detail/initial_failures.hpp>
 #include <covey/tune/detail/population.hpp>
 #include <covey/tune/detail/study.hpp>
 
@@ -47,11 +48,13 @@ bool has_progress(const trial_record& trial) noexcept { return !trial.reports.em
 
 }  // namespace
 
-study::study(const options& how, std::vector<stored_trial> earlier)
+study::study(const options& how, std::vector<stored_trial> earlier, bool runs_commands)
     : m_limit(how.trials),
       m_seed(how.seed),
       m_retries(how.retries),
       m_retry_failed(how.retry_failed),
+      m_max_initial_failures(how.max_initial_failures),
+      m_runs_commands(runs_commands),
       m_objectives(how.objectives),
       m_scheduler(how.prune),
       m_suggester(how),
@@ -125,7 +128,7 @@ void study::replay(entry& trial) {
     } else if (record.state == trial_state::paused) {
         m_suggester.settle(record, false);
         m_paused.insert(record.number);
-    } else if (!trial.is_suspect || restart(trial, "the study's process ended while it ran there")) {
+    } else if (!trial.is_suspect || m_runs_commands || restart(trial, "the study's process ended while it ran there")) {
         set_state(trial, trial_state::waiting);
         m_waiting.push_back(record.number);
     }
@@ -171,6 +174,13 @@ bool study::is_busy() const {
     return (m_probe && m_probe->has_begun) || std::any_of(m_active.begin(), m_active.end(), has_begun_trial);
 }
 
+bool study::fails_alike() const {
+    if (m_max_initial_failures == 0 || m_alike_failures < m_max_initial_failures || m_has_other_failure) return false;
+    const auto is_further = [this](std::size_t trial) { return (*this)[trial].reports.size() > m_longest_failure; };
+    return count(trial_state::complete) + count(trial_state::pruned) + count(trial_state::paused) == 0 &&
+           std::none_of(m_active.begin(), m_active.end(), is_further);
+}
+
 bool study::begin(const attempt_id& attempt, bool is_in_this_process) {
     if (is_probe(attempt)) return m_probe->has_begun = true;
     if (!m_active.contains(attempt.trial)) return false;
@@ -180,7 +190,7 @@ bool study::begin(const attempt_id& attempt, bool is_in_this_process) {
     if (trial.epoch && attempt.epoch > *trial.epoch && !restart(trial, "a rank of its team was lost")) return false;
     trial.epoch = attempt.epoch;
     set_state(trial, trial_state::running);
-    trial.is_suspect = trial.is_suspect || is_in_this_process;
+    trial.is_suspect = trial.is_suspect || (is_in_this_process && !m_runs_commands);
     return true;
 }
 
@@ -229,14 +239,16 @@ bool study::report(const attempt_id& attempt, measurement point, const std::stri
     std::vector<measurement>& reports = trial.record.reports;
     if (reports.empty() || point.step > reports.back().step) {  // a restarted trial repeats steps
         reports.push_back(point);
-        if (m_pruner.should_prune(trial.progress, point)) finish(trial, trial_state::pruned);
+        trial.is_suspect = false;
+        if (m_pruner.should_prune(trial.progress, point, trial.is_stopping)) trial.is_stopping = true;
+        if (trial.is_stopping && !m_runs_commands) finish(trial, trial_state::pruned);
     }
     if (ends_generation) {
         set_state(trial, trial_state::paused);
         m_suggester.settle(trial.record, true);
         m_paused.insert(attempt.trial);
     }
-    return trial.record.state == trial_state::running;
+    return trial.record.state == trial_state::running && !trial.is_stopping;
 }
 
 bool study::commit(entry& trial, measurement point, const std::string& key) {
@@ -272,6 +284,7 @@ void study::end(const attempt_id& attempt, outcome how, double seconds) {
     if (how.kind == outcome::type::returned && how.values.size() == m_objectives.directions().size() &&
         std::any_of(how.values.begin(), how.values.end(), [](double value) { return std::isnan(value); }))
         how = {outcome::type::failed, {}, "it returned NaN"};
+    if (trial.is_stopping && how.kind != outcome::type::returned) how.kind = outcome::type::stopped;
     switch (how.kind) {
         case outcome::type::returned: return complete(trial, std::move(how.values));
         case outcome::type::stopped: return finish(trial, trial_state::pruned);
@@ -333,8 +346,15 @@ void study::learn_from(const trial_record& finished, bool is_this_run) {
         m_failures.push_back(finished.number);
         if (m_failures.size() > max_failures) m_failures.pop_front();
     }
+    if (finished.state == trial_state::failed && is_this_run && !m_has_other_failure) {
+        const std::string signature = failure_signature(finished);
+        if (m_alike_failures++ == 0) m_first_failure = signature;
+        m_has_other_failure = signature != m_first_failure;
+        m_longest_failure = std::max(m_longest_failure, finished.reports.size());
+    }
     if (finished.state != trial_state::complete) return;
     m_pruner.on_complete(finished.reports);
+    if (!finished.reports.empty()) m_earliest_end = std::min(m_earliest_end.value_or(INT64_MAX), finished.reports.back().step);
     const auto rank = [this](std::size_t trial) { return std::pair(as_loss((*this)[trial].value(), m_objectives.directions()[0]), trial); };
     const auto is_better = [&rank](std::size_t a, std::size_t b) { return rank(a) < rank(b); };
     m_leaders.insert(std::upper_bound(m_leaders.begin(), m_leaders.end(), finished.number, is_better), finished.number);

@@ -26,6 +26,12 @@ std::vector<std::string> cells_of(const trial_record& trial, const std::vector<s
     return cells;
 }
 
+/// Keeps the first and the last line, which in a traceback has the cause.
+std::string abridged(std::string error) {
+    const std::size_t first = error.find('\n'), last = error.rfind('\n');
+    return first != last ? error.replace(first, last + 1 - first, " ... ") : error;
+}
+
 bool is_terminal(std::FILE* output) {
     const char* const name = std::getenv("TERM");
     return ::isatty(::fileno(output)) != 0 && (name == nullptr || std::string_view(name) != "dumb");
@@ -67,7 +73,7 @@ std::vector<std::string> format_table(const table_contents& contents, std::size_
     for (std::string& line : lines) line.erase(line.find_last_not_of(' ') + 1);
     for (const trial_record& trial : contents.rows) {
         if (trial.state == trial_state::failed)
-            lines.push_back(("trial " + std::to_string(trial.number)).append(" failed: ").append(trial.error));
+            lines.push_back(("trial " + std::to_string(trial.number)).append(" failed: ").append(abridged(trial.error)));
     }
 
     std::string summary = std::to_string(contents.complete) + " complete, " + std::to_string(contents.pruned) + " pruned, " +

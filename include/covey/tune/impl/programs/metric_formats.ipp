@@ -1,0 +1,312 @@
+#pragma once
+
+#include <covey/tune/detail/metric_formats.hpp>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <cmath>
+#include <cstdint>
+#include <cstring>
+#include <istream>
+#include <utility>
+
+namespace covey::tune::detail {
+
+namespace {
+
+std::string_view without_spaces(std::string_view text) noexcept {
+    text.remove_prefix(std::min(text.size(), text.find_first_not_of(" \t\r\n")));
+    return text.substr(0, text.find_last_not_of(" \t\r\n") + 1);
+}
+
+/// Collects the wanted ones among named values.
+class record_builder {
+public:
+    explicit record_builder(const metric_names& names) : m_names(&names) { m_record.values.resize(names.metrics.size()); }
+
+    bool has(std::string_view name) {
+        const std::optional<double>* const slot = slot_of(name);
+        return slot != nullptr && slot->has_value();
+    }
+    void set(std::string_view name, double value) {
+        if (std::optional<double>* const slot = slot_of(name)) *slot = value;
+    }
+    void set(std::string_view name, std::string_view text) {
+        text = without_spaces(text);
+        if (slot_of(name) == nullptr || text.empty()) return;
+        double value = 0;
+        const std::from_chars_result read = std::from_chars(text.data(), text.data() + text.size(), value);
+        if (read.ec == std::errc() && read.ptr == text.data() + text.size()) return set(name, value);
+        // Other text, such as null or the name of a loss function, is no value.
+        const std::size_t digit = text.find_first_of("0123456789");
+        if (digit != std::string_view::npos && digit == text.find_first_not_of("+-.")) refuse(name, text.substr(0, 40));
+    }
+    void refuse(std::string_view name, std::string_view text) {
+        if (slot_of(name) != nullptr) m_record.unreadable = std::string(name).append(" ").append(text);
+    }
+    /// Starts the next record.
+    void finish(std::vector<metric_record>& to) {
+        metric_record record = std::exchange(m_record, {});
+        m_record.values.resize(record.values.size());
+        if (record.has_values() || !record.unreadable.empty()) to.push_back(std::move(record));
+    }
+
+private:
+    std::optional<double>* slot_of(std::string_view name) {
+        const auto found = std::find(m_names->metrics.begin(), m_names->metrics.end(), name);
+        if (found != m_names->metrics.end()) return &m_record.values[static_cast<std::size_t>(found - m_names->metrics.begin())];
+        return !name.empty() && name == m_names->step ? &m_record.step : nullptr;
+    }
+
+    const metric_names* m_names;
+    metric_record m_record;
+};
+
+/// Also accepts Python's NaN and Infinity. Each method returns false for text that is invalid or incomplete.
+class json_scanner {
+public:
+    json_scanner(std::string_view text, const metric_names& names) noexcept : m_text(text), m_names(names) {}
+
+    std::vector<metric_record> read() && {
+        while (!at_end()) {
+            const std::string_view start = m_text;
+            const std::size_t count = m_records.size();
+            const bool is_document = m_text.front() == '{' || m_text.front() == '[';
+            if (is_document && value({}, nullptr, 0)) continue;
+            m_records.resize(count);
+            const bool is_indented = is_document && start.find_first_not_of("{[ \r") == start.find('\n');
+            if (is_indented) break;  // its other lines are no documents
+            m_text = start.substr(std::min(start.size(), start.find('\n')));
+        }
+        return std::move(m_records);
+    }
+
+private:
+    static constexpr int max_depth = 32;
+
+    bool at_end() {
+        m_text.remove_prefix(std::min(m_text.size(), m_text.find_first_not_of(" \t\r\n")));
+        return m_text.empty();
+    }
+    bool take(char expected) {
+        if (at_end() || m_text.front() != expected) return false;
+        m_text.remove_prefix(1);
+        return true;
+    }
+
+    bool string(std::string& to) {
+        if (!take('"')) return false;
+        while (!m_text.empty() && m_text.front() != '"' && m_text.front() != '\n') {
+            const bool is_escaped = m_text.front() == '\\' && m_text.size() > 1;
+            if (is_escaped && m_text[1] == 'u') to += '\\';
+            to += m_text[is_escaped ? 1 : 0];
+            m_text.remove_prefix(is_escaped ? 2 : 1);
+        }
+        return m_text.starts_with('"') && take('"');
+    }
+
+    bool members(const std::string& prefix, record_builder& record, int depth) {
+        if (take('}')) return true;
+        do {
+            std::string name = prefix;
+            if (!string(name) || !take(':') || !value(name, &record, depth + 1)) return false;
+        } while (take(','));
+        return take('}');
+    }
+
+    bool elements(int depth) {
+        if (take(']')) return true;
+        do {
+            if (!value({}, nullptr, depth + 1)) return false;
+        } while (take(','));
+        return take(']');
+    }
+
+    /// `owner` is null unless the value is a member.
+    bool value(const std::string& name, record_builder* owner, int depth) {
+        if (depth > max_depth || at_end()) return false;
+        if (take('[')) return elements(depth);
+        if (take('{')) {
+            if (owner != nullptr) return members(name + ".", *owner, depth);
+            record_builder record(m_names);
+            if (!members({}, record, depth)) return false;
+            record.finish(m_records);
+            return true;
+        }
+        std::string text;
+        if (m_text.front() == '"') {
+            if (!string(text)) return false;
+        } else {
+            text = m_text.substr(0, m_text.find_first_of(",]} \t\r\n"));
+            m_text.remove_prefix(text.size());
+            if (text.empty()) return false;
+        }
+        if (owner != nullptr) owner->set(name, std::string_view(text));
+        return true;
+    }
+
+    std::string_view m_text;
+    const metric_names& m_names;
+    std::vector<metric_record> m_records;
+};
+
+/// Returns false if the text ends before the row does.
+bool take_csv_row(std::string_view& text, std::vector<std::string>& cells) {
+    cells.assign(1, {});
+    for (bool is_quoted = false; !text.empty();) {
+        const char c = text.front();
+        text.remove_prefix(1);
+        if (c == '"') {
+            is_quoted = !is_quoted;
+        } else if (c == '\n' && !is_quoted) {
+            return true;
+        } else if (c == ',' && !is_quoted) {
+            cells.emplace_back();
+        } else {
+            cells.back() += c;
+        }
+    }
+    return false;
+}
+
+/// Iterates over the fields of a protocol buffer, until it ends or is invalid.
+class proto_fields {
+public:
+    explicit proto_fields(std::string_view message) noexcept : m_rest(message) {}
+
+    bool next() noexcept {
+        std::uint64_t key = 0, size = 0;
+        if (!varint(key)) return false;
+        number = key >> 3;
+        bytes = {};
+        const std::uint64_t type = key & 7;
+        if (type == 0) return varint(integer);
+        if (type == 1 || type == 5) size = type == 1 ? 8 : 4;
+        if ((size == 0 && (type != 2 || !varint(size))) || size > m_rest.size()) return false;
+        bytes = m_rest.substr(0, size);
+        m_rest.remove_prefix(size);
+        return true;
+    }
+
+    std::uint64_t number = 0, integer = 0;
+    std::string_view bytes;
+
+private:
+    bool varint(std::uint64_t& to) noexcept {
+        to = 0;
+        for (unsigned shift = 0; shift < 64 && !m_rest.empty(); shift += 7) {
+            const auto byte = static_cast<unsigned char>(m_rest.front());
+            m_rest.remove_prefix(1);
+            to |= std::uint64_t{byte & 0x7fU} << shift;
+            if (byte < 0x80) return true;
+        }
+        return false;
+    }
+
+    std::string_view m_rest;
+};
+
+template <class Number>
+std::optional<double> raw_number(std::string_view bytes) noexcept {
+    Number value = 0;
+    if (bytes.size() != sizeof value) return std::nullopt;
+    std::memcpy(&value, bytes.data(), bytes.size());
+    return value;
+}
+
+/// TensorProto{dtype = 1, tensor_content = 4, float_val = 5, double_val = 6}, with the types float = 1 and double = 2.
+std::optional<double> tensor_scalar(std::string_view tensor) noexcept {
+    std::uint64_t type = 0;
+    std::string_view content;
+    for (proto_fields field(tensor); field.next();) {
+        if (field.number == 1) type = field.integer;
+        if (field.number >= 4 && field.number <= 6) content = field.bytes;
+    }
+    if (type == 1) return raw_number<float>(content);
+    return type == 2 ? raw_number<double>(content) : std::nullopt;
+}
+
+/// Summary.Value{tag = 1, simple_value = 2, tensor = 8}
+std::pair<std::string_view, std::optional<double>> tagged_scalar(std::string_view message) noexcept {
+    std::pair<std::string_view, std::optional<double>> found;
+    for (proto_fields field(message); field.next();) {
+        if (field.number == 1) found.first = field.bytes;
+        if (field.number == 2) found.second = raw_number<float>(field.bytes);
+        if (field.number == 8) found.second = tensor_scalar(field.bytes);
+    }
+    return found;
+}
+
+/// Reads a TFRecord: a length, its checksum, the data and their checksum. One that is too large for scalars is returned empty.
+bool read_event(std::istream& in, std::string& event) {
+    constexpr std::uint64_t max_scalars_size = 1 << 16, max_size = std::uint64_t{1} << 40;
+    std::array<char, 12> header{};
+    std::uint64_t size = 0;
+    if (!in.read(header.data(), header.size())) return false;
+    std::memcpy(&size, header.data(), sizeof size);
+    if (size == 0 || size > max_size) return false;
+    event.resize(size <= max_scalars_size ? size : 0);
+    if (event.empty()) in.seekg(static_cast<std::streamoff>(size), std::ios::cur);
+    return in.read(event.data(), std::ssize(event)) && in.read(header.data(), 4);
+}
+
+}  // namespace
+
+bool metric_record::has_values() const noexcept {
+    return std::any_of(values.begin(), values.end(), [](const std::optional<double>& each) { return each.has_value(); });
+}
+
+bool metric_record::is_same(const metric_record& other) const noexcept {
+    const auto equals = [](const std::optional<double>& a, const std::optional<double>& b) {
+        return a == b || (a && b && std::isnan(*a) && std::isnan(*b));
+    };
+    return equals(step, other.step) && std::equal(values.begin(), values.end(), other.values.begin(), other.values.end(), equals);
+}
+
+std::vector<metric_record> read_json_records(std::string_view text, const metric_names& names) { return json_scanner(text, names).read(); }
+
+std::vector<metric_record> read_csv_records(std::string_view text, const metric_names& names, bool is_complete) {
+    std::vector<metric_record> records;
+    std::vector<std::string> header, cells;
+    take_csv_row(text, header);
+    record_builder record(names);
+    while (!text.empty() && (take_csv_row(text, cells) || is_complete)) {
+        if (cells == header) continue;  // a restarted program appends its own
+        while (cells.size() > header.size() && without_spaces(cells.back()).empty()) cells.pop_back();
+        for (std::size_t i = 0; i < std::min(cells.size(), header.size()); ++i) {
+            if (cells.size() > header.size()) {
+                record.refuse(without_spaces(header[i]), "in a row with too many cells");
+            } else {
+                record.set(without_spaces(header[i]), std::string_view(cells[i]));
+            }
+        }
+        record.finish(records);
+    }
+    return records;
+}
+
+std::vector<metric_record> read_event_records(std::istream& in, const metric_names& names) {
+    std::vector<metric_record> records;
+    record_builder record(names);
+    std::uint64_t current = 0;
+    for (std::string event; read_event(in, event);) {
+        std::uint64_t step = 0;
+        std::string_view summary;
+        for (proto_fields field(event); field.next();) {  // Event{step = 2, summary = 5: {repeated value = 1}}
+            if (field.number == 2) step = field.integer;
+            if (field.number == 5) summary = field.bytes;
+        }
+        for (proto_fields field(summary); field.next();) {
+            const auto [tag, value] = tagged_scalar(field.bytes);
+            if (field.number != 1 || !value) continue;
+            if (std::exchange(current, step) != step || (tag != names.step && record.has(tag))) record.finish(records);
+            if (names.step == "step" && !record.has("step")) record.set("step", static_cast<double>(step));
+            record.set(tag, *value);
+        }
+    }
+    record.finish(records);
+    return records;
+}
+
+}  // namespace covey::tune::detail
