@@ -2,6 +2,7 @@
 add_subdirectory(kubernetes)
 add_subdirectory(operator)
 add_subdirectory(peerd/launch)
+add_subdirectory(tune)
 
 # Without cctz, schedules know only UTC.
 find_path(COVEY_CCTZ_INCLUDE_DIR cctz/time_zone.h)

@@ -94,6 +94,7 @@ case $way in
         rm -rf "$work_dir/packages"
         (cd "$binary_dir" && "${cmake%cmake}cpack" -G DEB -B "$work_dir/packages")
         for package in "$work_dir"/packages/*.deb; do dpkg-deb -x "$package" "$work_dir/prefix"; done
+        if [[ -e $binary_dir/bin/covey-tune ]]; then "$work_dir/prefix/usr/bin/covey-tune" --version; fi
         configure_project -DCONSUME=find_package -DCMAKE_PREFIX_PATH="$work_dir/prefix/usr"
         check_app
         run_programs lean gpu fabric http app_call data process durable train

@@ -23,4 +23,6 @@ for command in 'python example.py' 'peerd run -n 3 python example.py'; do
     [[ $(PATH=$work/env/bin $command) == 17984 ]]
     echo "ok: $command"
 done
+env/bin/covey-tune --peers 2 --trials 2 --param x=uniform:0:1 --minimize loss echo loss '{x}' | grep '^best: '
+env/bin/python "$top/examples/python/tune_function.py"
 if [[ $1 == wheel ]]; then env/bin/python -B "$top/tests/python/cpython_executor.py"; fi

@@ -1,5 +1,5 @@
 # Debian packages of a finished build: `cd build/release && cpack -G DEB` makes covey-dev (headers, library, CMake and pkg-config files), peerd
-# (the launcher, and its service) and covey-operator in build/release/packages. Included by cmake/install.cmake. Tested on Debian 12.
+# (the launcher, its service and covey-tune) and covey-operator in build/release/packages. Included by cmake/install.cmake. Tested on Debian 12.
 set(CPACK_PACKAGE_CONTACT "covey's developers <covey@localhost>" CACHE STRING "Who makes the packages: NAME <ADDRESS>")
 set(CPACK_PACKAGE_DIRECTORY ${PROJECT_BINARY_DIR}/packages)
 set(CPACK_COMPONENTS_ALL covey peerd operator)
@@ -15,7 +15,7 @@ set(CPACK_DEBIAN_PEERD_PACKAGE_NAME peerd)
 set(CPACK_DEBIAN_PEERD_PACKAGE_SECTION net)
 set(CPACK_DEBIAN_PEERD_PACKAGE_RECOMMENDS "binutils, tzdata, bubblewrap")  # for stack traces, schedules and --image
 set(CPACK_DEBIAN_PEERD_PACKAGE_SHLIBDEPS ON)
-set(CPACK_COMPONENT_PEERD_DESCRIPTION "The launcher of covey programs, which also looks after meshes.")
+set(CPACK_COMPONENT_PEERD_DESCRIPTION "The launcher of covey programs, which also looks after meshes, and covey-tune.")
 set(CPACK_DEBIAN_OPERATOR_PACKAGE_NAME covey-operator)
 set(CPACK_DEBIAN_OPERATOR_PACKAGE_SECTION net)
 set(CPACK_DEBIAN_OPERATOR_PACKAGE_SHLIBDEPS ON)

@@ -1,12 +1,16 @@
-"""The command `peerd`. It is outside the package, whose import would delay every command."""
+"""The commands `peerd` and `covey-tune`. They are outside the package, whose import would delay every command."""
 
 import os
 import signal
 import sys
 
 
-def main() -> None:
+def main(name: str = "peerd") -> None:
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, which a program would inherit
         signal.signal(number, signal.SIG_DFL)
-    program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "covey", "bin", "peerd")
+    program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "covey", "bin", name)
     os.execv(program, [program, *sys.argv[1:]])
+
+
+def tune() -> None:
+    main("covey-tune")

@@ -4,7 +4,7 @@ from . import _bootstrap
 
 _bootstrap.become_worker_if_asked()
 
-from . import _session
+from . import _session, tune
 from ._actors import ActorClass, ActorHandle, get_actor, stop
 from ._errors import CppError, Error, RemoteTraceback
 from ._executor import Executor
@@ -38,6 +38,7 @@ __all__ = [
     "remote",
     "shutdown",
     "stop",
+    "tune",
     "workers",
 ]
 

@@ -1,0 +1,217 @@
+#include <tune/arguments.hpp>
+
+#include <covey/core/detail/setting_text.hpp>
+
+#include <algorithm>
+#include <array>
+#include <fstream>
+#include <optional>
+
+namespace covey_tune {
+
+namespace {
+
+struct option_kind {
+    std::string_view group, name;
+    std::string_view value;  // empty for a switch
+    std::string_view help;   // empty for an internal one
+};
+
+constexpr std::string_view launch_group = "Peers, as for peerd run";
+
+constexpr auto option_kinds = std::to_array<option_kind>({
+    {"Search", "param", "NAME=RANGE", "A parameter, which replaces {NAME} in the command; may be repeated"},
+    {"Search", "trials", "N", "Trials in all, with those of earlier runs (default 100)"},
+    {"Search", "sample", "METHOD", "tpe[:STARTUP_TRIALS] (default), random or grid[:POINTS]"},
+    {"Search", "prune", "METHOD", "none (default), asha[:FACTOR[:FIRST_STEP]] or median[:STARTUP_TRIALS[:FIRST_STEP]]"},
+    {"Search", "seed", "N", "The source of all randomness (default 0)"},
+    {"Search", "enqueue", "NAME=VALUE,...", "Values to try first; may be repeated"},
+    {"Search", "time-limit", "DURATION", "Start no trial after this time, such as 2h"},
+    {"Metrics", "minimize", "METRIC", "An objective; may be repeated"},
+    {"Metrics", "maximize", "METRIC", "The same, where higher is better"},
+    {"Metrics", "step", "NAME", "The number that counts progress, such as epoch"},
+    {"Metrics", "metrics-file", "PATTERN", "TensorBoard, CSV or JSON files in the trial's folder to read instead of the output"},
+    {"Metrics", "checkpoints", "PATTERN", "What the command saves there, such as 'model-{step}.pt'; worse ones are deleted"},
+    {"Metrics", "result", "best|last", "A trial's result: its best checkpoint's value (default with --checkpoints), or the last"},
+    {"Trials", "input", "PATH", "A file or folder that the command opens by this relative path; may be repeated"},
+    {"Trials", "env", "NAME=VALUE", "A variable of the command, which may have {NAME}; may be repeated"},
+    {"Trials", "concurrency", "N", "Most trials at a time (default: what fits)"},
+    {"Trials", "cores", "N", "Cores of each trial (default 1)"},
+    {"Trials", "gpus", "N", "GPUs of each trial"},
+    {"Trials", "memory-mib", "N", "Memory of each trial"},
+    {"Trials", "resources", "NAME=N,...", "Custom resources of each trial"},
+    {"Trials", "where", "LABEL=VALUE,...", "Labels of the peers that may run trials"},
+    {"Trials", "timeout", "DURATION", "A trial fails if one attempt takes longer"},
+    {"Trials", "grace", "DURATION", "Time from SIGTERM to SIGKILL when a trial is stopped (default 2s)"},
+    {"Trials", "retries", "N", "Restarts of a trial that loses its worker (default 3)"},
+    {"Trials", "retry-failed", "N", "Restarts of a trial that fails, also in an earlier run (default 0)"},
+    {"Trials", "max-initial-failures", "N", "Stop when the first N trials fail in the same way (default 5); 0: never"},
+    {"Files", "study", "FILE", "The study to create or resume (default: none, so nothing can be resumed)"},
+    {"Files", "folder", "DIRECTORY", "Where the trials' folders are (default: STUDY.trials, or trials)"},
+    {"Files", "report", "FILE", "The HTML report (default: report.html in that folder)"},
+    {"Files", "csv", "FILE", "Also write a row for each trial"},
+    {"Files", "config", "FILE", "Read options from lines `NAME = VALUE`, and the command from `command = WORDS`"},
+    {"Files", "json", "", "Print the result as JSON"},
+    {"Files", "quiet", "", "Do not show the table of trials"},
+    {launch_group, "peers", "N", "Number of processes (default: one, which uses all cores; with --address, one per host)"},
+    {launch_group, "address", "HOST:PORT", "Run the trials on the hosts of this cluster"},
+    {launch_group, "key-file", "FILE", "The cluster's key"},
+    {launch_group, "working-dir", "DIRECTORY", "Send this directory to the hosts"},
+    {launch_group, "files", "PATH", "Send this file or directory; may be repeated"},
+    {launch_group, "exclude", "PATTERN", "What to leave out of --working-dir; may be repeated"},
+    {launch_group, "pip", "FILE", "Requirements whose packages pip installs"},
+    {launch_group, "conda", "FILE", "An environment whose packages micromamba installs"},
+    {launch_group, "image", "IMAGE", "An image to run in"},
+    {"Other", "help", "", "Print this text"},
+    {"Other", "version", "", "Print the version"},
+    {"Other", "launched", "", ""},
+    {"Other", "dialog", "", ""},
+});
+
+const option_kind& kind_of(std::string_view name) {
+    std::vector<std::string_view> names;
+    for (const option_kind& each : option_kinds) {
+        if (each.name == name) return each;
+        if (!each.help.empty()) names.push_back(each.name);
+    }
+    const std::string_view closest = covey::detail::closest_name(name, names);
+    throw usage_error("there is no option --" + std::string(name) +
+                      (closest.empty() ? "" : "; did you mean --" + std::string(closest) + "?"));
+}
+
+/// Splits at spaces outside of single or double quotes.
+std::vector<std::string> split_quoted(std::string_view text) {
+    std::vector<std::string> words;
+    char quote = 0;
+    bool is_in_word = false;
+    for (const char c : text) {
+        const bool separates = quote == 0 && (c == ' ' || c == '\t');
+        if (!separates && !is_in_word) words.emplace_back();
+        is_in_word = !separates;
+        if (quote == 0 ? c == '"' || c == '\'' : c == quote) {
+            quote = quote == 0 ? c : '\0';
+        } else if (is_in_word) {
+            words.back() += c;
+        }
+    }
+    if (quote != 0) throw usage_error("a quote is not closed");
+    return words;
+}
+
+void read_setting(std::string_view line, arguments& to) {
+    const std::size_t equals = std::min(line.size(), line.find('='));
+    const std::string name = covey::detail::folded_name(covey::detail::trim(line.substr(0, equals)), '-');
+    std::string_view value = covey::detail::trim(line.substr(std::min(line.size(), equals + 1)));
+    if (name == "command") {
+        to.command = split_quoted(value);
+        return;
+    }
+    if (name == "config") throw usage_error("one file cannot name another");
+    if (value.size() >= 2 && (value.front() == '"' || value.front() == '\'') && value.back() == value.front())
+        value = value.substr(1, value.size() - 2);
+    if (!kind_of(name).value.empty()) {
+        if (value.empty()) throw usage_error(name + " needs a value");
+        return to.options.push_back({name, std::string(value)});
+    }
+    const std::optional<bool> is_on = value.empty() ? std::optional(true) : covey::detail::read_switch(value);
+    if (!is_on) throw usage_error(name + " is true or false");
+    if (*is_on) to.options.push_back({name, {}});
+}
+
+void read_config(const std::string& path, arguments& to) {
+    std::ifstream file(path);
+    if (!file) throw usage_error("cannot read " + path);
+    std::size_t number = 0;
+    std::string whole;
+    for (std::string line; std::getline(file, line);) {
+        ++number;
+        const std::string_view part = covey::detail::trim(line);
+        if (part.starts_with('#')) continue;
+        whole += part;
+        if (whole.ends_with('\\')) {
+            whole.back() = ' ';
+            continue;
+        }
+        try {
+            if (!whole.empty()) read_setting(whole, to);
+        } catch (const usage_error& e) {
+            throw usage_error(path + ", line " + std::to_string(number) + ": " + e.what());
+        }
+        whole.clear();
+    }
+    if (!whole.empty() || file.bad()) throw usage_error(path + " is incomplete, or is not a file");
+}
+
+}  // namespace
+
+arguments arguments::parse(std::span<const std::string> words) {
+    arguments found;
+    std::size_t next = 0;
+    while (next < words.size() && words[next].starts_with('-')) {
+        const std::string word = words[next] == "-h" ? "--help" : words[next] == "-n" ? "--peers" : words[next];
+        ++next;
+        if (word == "--") break;
+        const std::size_t equals = word.find('=');
+        const std::string flag = word.substr(0, equals);
+        option given{flag.substr(std::min(flag.size(), flag.find_first_not_of('-'))), {}};
+        const bool has_value = !kind_of(given.name).value.empty();
+        if (equals != std::string::npos && !has_value) throw usage_error(flag + " takes no value");
+        if (equals == std::string::npos && has_value && next == words.size()) throw usage_error(flag + " needs a value");
+        if (has_value) given.value = equals != std::string::npos ? word.substr(equals + 1) : words[next++];
+        if (given.name == "config") {
+            read_config(given.value, found);
+        } else {
+            found.options.push_back(std::move(given));
+        }
+    }
+    if (next < words.size()) found.command.assign(words.begin() + static_cast<std::ptrdiff_t>(next), words.end());
+    return found;
+}
+
+bool arguments::has(std::string_view name) const {
+    return std::any_of(options.begin(), options.end(), [name](const option& each) { return each.name == name; });
+}
+
+std::vector<std::string> arguments::launch_words() const {
+    std::vector<std::string> all;
+    for (const option& each : options) {
+        if (kind_of(each.name).group == launch_group) all.insert(all.end(), {"--" + each.name, each.value});
+    }
+    return all;
+}
+
+std::vector<std::string> arguments::words() const {
+    std::vector<std::string> all;
+    all.reserve(options.size() + 1 + command.size());
+    for (const option& each : options) all.push_back("--" + each.name + (kind_of(each.name).value.empty() ? "" : "=" + each.value));
+    all.emplace_back("--");
+    all.insert(all.end(), command.begin(), command.end());
+    return all;
+}
+
+std::string help_text() {
+    constexpr std::size_t column = 30;
+    std::string text =
+        "Runs a command many times with different parameters, and finds the best.\n"
+        "Usage: covey-tune [OPTIONS] [--] COMMAND [ARGUMENTS]\n";
+    std::string_view group;
+    for (const option_kind& each : option_kinds) {
+        if (each.help.empty()) continue;
+        if (std::exchange(group, each.group) != each.group) text.append("\n").append(group).append(":\n");
+        std::string usage = std::string("  --").append(each.name).append(" ").append(each.value);
+        usage.resize(std::max(column, usage.size() + 1), ' ');
+        text.append(usage).append(each.help).append("\n");
+    }
+    return text + R"(
+A RANGE is uniform:LOW:HIGH, log_uniform:LOW:HIGH, integer:LOW:HIGH, log_integer:LOW:HIGH, choice:A,B,... or flag:ON[,OFF].
+Each trial runs in its own folder. {trial}, {seed}, {folder} and {origin}, which is this directory, are replaced too.
+
+example:
+  covey-tune --study rings.db --param rate=log_uniform:1e-4:1 --param augment=flag:--augment \
+      --minimize val_loss --step epoch --prune asha -- python3 train.py --rate {rate} {augment}
+
+exit codes: 0 if a trial is complete, 1 after a failure, 2 for an invalid command line
+)";
+}
+
+}  // namespace covey_tune

@@ -1,0 +1,39 @@
+// The command line of covey-tune.
+#pragma once
+
+#include <span>
+#include <stdexcept>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace covey_tune {
+
+/// The command line cannot be meant.
+class usage_error : public std::runtime_error {
+public:
+    using std::runtime_error::runtime_error;
+};
+
+struct option {
+    std::string name;  ///< without dashes
+    std::string value;
+};
+
+struct arguments {
+    /// Reads the words after the program's name, and any `--config`. Throws usage_error.
+    static arguments parse(std::span<const std::string> words);
+
+    bool has(std::string_view name) const;
+    /// Returns the options that are meant for `peerd run`, as its words.
+    std::vector<std::string> launch_words() const;
+    /// Returns words that parse to the same, without a file.
+    std::vector<std::string> words() const;
+
+    std::vector<option> options;  ///< in order
+    std::vector<std::string> command;
+};
+
+std::string help_text();
+
+}  // namespace covey_tune

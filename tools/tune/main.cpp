@@ -1,0 +1,125 @@
+// covey-tune [OPTIONS] COMMAND: tunes any command, on this machine or on a cluster.
+#include <tune/summary.hpp>
+
+#include <covey/run.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/util/files.hpp>
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <csignal>
+#include <cstdio>
+#include <cstring>
+#include <filesystem>
+#include <thread>
+
+namespace covey_tune {
+
+namespace {
+
+constexpr int failed = 1, misused = 2;
+
+int refuse(const std::string& why, bool wants_json, int code) {
+    std::fprintf(stderr, "covey-tune: %s\n%s", why.c_str(), code == misused ? "See covey-tune --help.\n" : "");
+    if (wants_json) std::fputs(error_json(why).c_str(), stdout);
+    return code;
+}
+
+/// Returns false unless the arguments ask for a text.
+bool print_information(const arguments& given) {
+    if (given.has("help")) std::fputs(help_text().c_str(), stdout);
+    if (given.has("version")) std::puts("covey-tune " COVEY_VERSION);
+    return given.has("help") || given.has("version");
+}
+
+/// Returns what Python sends for each trial, and stops the study when Python has gone.
+std::string receive_preamble() {
+    std::uint64_t size = 0;
+    const bool has_size = covey::util::read_all(STDIN_FILENO, std::as_writable_bytes(std::span(&size, 1))) == sizeof size;
+    std::string preamble(has_size ? size : 0, '\0');
+    if (!has_size || covey::util::read_all(STDIN_FILENO, std::as_writable_bytes(std::span(preamble))) != std::ssize(preamble))
+        throw usage_error("--dialog is for covey.tune");
+    std::thread([] {
+        std::byte ignored{};
+        static_cast<void>(covey::util::read_all(STDIN_FILENO, std::span(&ignored, 1)));
+        ::kill(::getpid(), SIGTERM);
+    }).detach();
+    return preamble;
+}
+
+covey::task<void> run_study(covey::peer* self, const arguments* given) {
+    settings study = settings::from(*given);
+    if (given->has("dialog")) study.what.edit_extensions().preamble = receive_preamble();
+    unlink_best(study);
+    const covey::tune::results found = co_await covey::tune::run(study.how, study.what);
+    const auto write_csv = [&] { covey::util::replacement(study.csv).write(found.csv()).commit(); };
+    if (!study.csv.empty()) co_await covey::blocking(write_csv);
+    const covey::tune::trial_record& winner = found.best();
+    std::optional<best_checkpoint> best;
+    if (!study.what.spec().checkpoints.empty() && winner.values.size() == 1) best = co_await link_best(self, &study, &winner);
+    std::fputs((given->has("json") ? summary_json(study, found, best) : summary_text(study, found, best)).c_str(), stdout);
+}
+
+// NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the peer outlives its main coroutine
+covey::task<int> run_main(covey::peer& self) {
+    arguments given;
+    try {
+        given = arguments::parse(std::span(self.args()).subspan(1));
+        if (!given.has("launched") && !given.launch_words().empty())
+            throw usage_error(given.launch_words().front() + " cannot be combined with --covey- flags");
+        if (!print_information(given)) co_await run_study(&self, &given);
+        co_return 0;
+    } catch (const usage_error& e) {
+        co_return refuse(e.what(), given.has("json"), misused);
+    } catch (const covey::error& e) {
+        co_return refuse(e.what(), given.has("json"), e.code() == covey::errc::bad_argument ? misused : failed);
+    } catch (const std::exception& e) {
+        co_return refuse(e.what(), given.has("json"), failed);
+    } catch (const covey::stopped&) {
+        const char* const advice = given.has("study") ? "run the same command to resume" : "without --study, it cannot be resumed";
+        co_return refuse(std::string("the study was stopped; ") + advice, given.has("json"), failed);
+    }
+}
+
+/// Returns only if peerd cannot be started.
+int run_with_peerd(arguments given) {
+    const std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe"), beside = self.parent_path() / "peerd";
+    std::vector<std::string> words{std::filesystem::exists(beside) ? beside.string() : "peerd", "run"};
+    for (std::string& each : given.launch_words()) words.push_back(std::move(each));
+    words.push_back(self.string());
+    given.options.push_back({"launched", {}});
+    for (std::string& each : given.words()) words.push_back(std::move(each));
+    std::vector<char*> pointers(words.size() + 1);
+    std::transform(words.begin(), words.end(), pointers.begin(), [](std::string& each) { return each.data(); });
+    ::execvp(pointers.front(), pointers.data());
+    return refuse(std::string("several peers need peerd beside this program or in PATH: ") + std::strerror(errno), given.has("json"),
+                  failed);
+}
+
+/// Does what needs no peer, and then returns the exit code.
+std::optional<int> run_without_peer(const std::vector<std::string>& words) {
+    const char* const role = std::getenv("COVEY_ROLE");
+    const auto is_for_peer = [](const std::string& word) { return word.starts_with("--covey-"); };
+    const auto end = std::find(words.begin(), words.end(), "--");
+    if ((role != nullptr && std::string_view(role) == "serve") || std::any_of(words.begin(), end, is_for_peer)) return std::nullopt;
+    arguments given;
+    try {
+        given = arguments::parse(words);
+        if (print_information(given)) return 0;
+        static_cast<void>(settings::from(given));
+    } catch (const usage_error& e) {
+        return refuse(e.what(), given.has("json") || std::find(words.begin(), end, "--json") != end, misused);
+    }
+    if (given.has("launched") || given.launch_words().empty()) return std::nullopt;
+    return run_with_peerd(std::move(given));
+}
+
+}  // namespace
+
+}  // namespace covey_tune
+
+int main(int argc, char** argv) {
+    if (const std::optional<int> code = covey_tune::run_without_peer({argv + std::min(argc, 1), argv + argc})) return *code;
+    return covey::run(argc, argv, covey_tune::run_main);
+}
