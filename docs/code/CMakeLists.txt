@@ -70,13 +70,3 @@ if(Python3_FOUND)
 else()
   covey_docs_test(pages echo "SKIPPED: tools/docs-check needs Python 3.10")
 endif()
-
-# The tutorial of simulation.md, before and after its fix. tests/simulate runs them.
-configure_file(payroll/payroll.cpp payroll_fixed.cpp COPYONLY)
-add_executable(docs_payroll payroll/payroll.cpp)
-add_executable(docs_payroll_fixed ${CMAKE_CURRENT_BINARY_DIR}/payroll_fixed.cpp)
-target_include_directories(docs_payroll_fixed PRIVATE payroll/fixed)
-foreach(name docs_payroll docs_payroll_fixed)
-  target_link_libraries(${name} PRIVATE covey::sim)
-  covey_test_code(${name} PRECOMPILED none)
-endforeach()

@@ -20,7 +20,18 @@ function(covey_simulate_test name)
 endfunction()
 
 covey_simulate_test(flag ${CMAKE_CURRENT_SOURCE_DIR}/flag.py $<TARGET_FILE_DIR:simulate_traps>)
-add_dependencies(test_simulate docs_payroll docs_payroll_fixed)
+
+# The tutorial of docs/simulation.md, before and after its fix.
+set(tutorial ${PROJECT_SOURCE_DIR}/docs/code/payroll)
+configure_file(${tutorial}/payroll.cpp payroll_fixed.cpp COPYONLY)
+add_executable(docs_payroll ${tutorial}/payroll.cpp)
+add_executable(docs_payroll_fixed ${CMAKE_CURRENT_BINARY_DIR}/payroll_fixed.cpp)
+target_include_directories(docs_payroll_fixed PRIVATE ${tutorial}/fixed)
+foreach(name docs_payroll docs_payroll_fixed)
+  target_link_libraries(${name} PRIVATE covey::sim)
+  covey_test_code(${name} PRECOMPILED none)
+  add_dependencies(test_simulate ${name})
+endforeach()
 
 # The examples' own object files, linked with covey::sim. examples.py has the faults that each survives.
 foreach(name hello primes collatz failures search bigfile counter mandelbrot kmeans cholesky wordcount uts chat parameter_server
