@@ -122,6 +122,7 @@ if(TARGET peerd AND TARGET serve_echo)
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/python.py $<TARGET_FILE_DIR:peerd>/bench_python
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/models.py $<TARGET_FILE_DIR:peerd>/bench_models
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/volumes.py $<TARGET_FILE_DIR:peerd>/bench_volumes
+    COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/simulate.py $<TARGET_FILE_DIR:peerd>/bench_simulate
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/relay.py $<TARGET_FILE_DIR:peerd>/bench_relay)
   add_dependencies(jobs_bench peerd serve_echo)
   get_target_property(has_toml covey_deps::toml INTERFACE_COMPILE_DEFINITIONS)

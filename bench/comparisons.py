@@ -82,6 +82,7 @@ SETUPS = [
     Setup("scale", "a tenth of the size", MEMORY),
     Setup("serve", "remote call", MEMORY, "another process", "`remote`"),
     Setup("serve", "remote call", ONE, shown_as="`remote`"),
+    Setup("simulate", "real peers", "4 simulated peers against 4 processes over shared memory"),
     Setup("spread", "the processor time of as many single ones", "9 processes against 2, TCP", shown_as="estimate"),
     Setup("train", "PyTorch DDP", MEMORY_AND_TCP, "^by memory"),
     Setup("train", "PyTorch DDP", TCP),

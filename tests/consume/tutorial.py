@@ -16,9 +16,7 @@ tutorial = page.read_text().split("\n## ")[1]
 
 with tempfile.TemporaryDirectory() as folder:
     steps = []
-    for number, (before, kind, text) in enumerate(
-        re.findall(r"(.*?)```(\w+)\n(.*?)```", tutorial, re.DOTALL)
-    ):
+    for number, (before, kind, text) in enumerate(re.findall(r"(.*?)```(\w+)\n(.*?)```", tutorial, re.DOTALL)):
         if kind == "console":
             steps.append(text)
         else:
@@ -26,13 +24,7 @@ with tempfile.TemporaryDirectory() as folder:
             name = re.findall(r"[Ss]ave \w+ as `(.*?)`", before)[-1]
             steps.append(f"$ cp {shlex.quote(folder)}/{number} {name}\n")
     replay = re.findall(r"--covey-simulate=\S*trace=", tutorial)[0]
-    steps.append(
-        f"$ {shlex.quote(program)} {replay}own.json  # exits with 1\n$ cmp run.json own.json\n"
-    )
+    steps.append(f"$ {shlex.quote(program)} {replay}own.json  # exits with 1\n$ cmp run.json own.json\n")
     script = Path(folder, "steps.md")
     script.write_text("```console\n" + "".join(steps) + "```\n")
-    sys.exit(
-        subprocess.run(
-            [page.parents[1] / "tools/readme-check", "--scratch", script], check=False
-        ).returncode
-    )
+    sys.exit(subprocess.run([page.parents[1] / "tools/readme-check", "--scratch", script], check=False).returncode)
