@@ -35,6 +35,10 @@ public:
     /// Returns the counters since this peer started.
     placement_statistics statistics() const noexcept;
 
+    /// For a call that is suspended while another process computes for it. While the sum of the changes is n, this peer starts and steals
+    /// calls without a target as if n workers were busy. Its threads stay free for actors. `call` is the context of that call.
+    void occupy_workers(int change, const task_context& call) noexcept;
+
     /// Returns the demand of the calls that are queued here.
     std::vector<demand> queued_demand() const;
 

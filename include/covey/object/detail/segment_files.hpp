@@ -7,6 +7,7 @@
 #include <map>
 #include <mutex>
 #include <new>
+#include <optional>
 
 #include <sys/mman.h>
 
@@ -37,16 +38,27 @@ public:
         return found ? found.mapped().descriptor : -1;
     }
 
-    /// Maps a part that starts at a page boundary again, copy-on-write. Returns MAP_FAILED if it is in no segment.
-    void* map_privately(bytes_view part) {
+    struct location {
+        int descriptor;  ///< open as long as the part is mapped
+        std::size_t offset;
+    };
+    /// Returns nothing if the part is in no segment.
+    std::optional<location> locate(bytes_view part) {
         const std::lock_guard lock(m_mutex);
         auto at = m_all.upper_bound(part.data());
-        if (at == m_all.begin()) return MAP_FAILED;
+        if (at == m_all.begin()) return std::nullopt;
         --at;
         const auto offset = static_cast<std::size_t>(part.data() - at->first);
-        if (offset + part.size() > at->second.size) return MAP_FAILED;
-        return ::mmap(nullptr, part.size(), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_NORESERVE, at->second.descriptor,
-                      static_cast<off_t>(offset));
+        if (offset + part.size() > at->second.size) return std::nullopt;
+        return location{at->second.descriptor, offset};
+    }
+
+    /// Maps a part that starts at a page boundary again, copy-on-write. Returns MAP_FAILED if it is in no segment.
+    void* map_privately(bytes_view part) {
+        const std::optional<location> at = locate(part);
+        if (!at) return MAP_FAILED;
+        return ::mmap(nullptr, part.size(), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_NORESERVE, at->descriptor,
+                      static_cast<off_t>(at->offset));
     }
 
 private:

@@ -24,6 +24,7 @@ public:
 
     /// A worker is free. Returns true if it may start a call; otherwise call `probe` at `probe_time()`.
     bool admit(time_point now) noexcept {
+        if (m_occupied >= m_workers) return false;
         if (now - std::exchange(m_last_free, now) > reset_after) m_window = m_workers;
         const bool is_probe = std::exchange(m_is_probing, false);
         if (free_tickets() != 0) return true;
@@ -44,7 +45,12 @@ public:
         return true;
     }
 
-    std::size_t free_tickets() const noexcept { return m_window - std::min(m_window, m_tickets.size()); }
+    std::size_t free_tickets() const noexcept {
+        const std::size_t free = m_window - std::min(m_window, m_tickets.size() + m_occupied);
+        return m_occupied == 0 ? free : std::min(free, m_workers - std::min(m_workers, m_occupied));
+    }
+    /// Counts workers whose calls are suspended while they compute elsewhere. Unlike a ticket, this is never dropped.
+    void occupy(int change) noexcept { m_occupied += static_cast<std::size_t>(change); }
     /// Returns a ticket, or 0 if none is free.
     std::uint32_t start(time_point now) noexcept {
         if (free_tickets() == 0) return 0;
@@ -72,6 +78,7 @@ private:
 
     std::size_t m_workers;
     std::size_t m_window;
+    std::size_t m_occupied = 0;
     std::vector<std::uint32_t> m_tickets;
     std::uint32_t m_last_ticket = 0;
     int m_fetches = 0;

@@ -58,6 +58,8 @@ public:
     }
     /// While the sum of the changes is positive, this peer steals nothing and returns the stolen calls that have not started.
     void suspend_stealing(int change) noexcept;
+    /// See placement::occupy_workers.
+    void occupy(int change, std::uint32_t ticket) noexcept;
     /// Resources have become free.
     void wake() noexcept;
     /// Does what is due by time.

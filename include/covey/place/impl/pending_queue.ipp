@@ -280,6 +280,13 @@ COVEY_INLINE void pending_queue::suspend_stealing(int change) noexcept {
     unlock_and_wake(lock);
 }
 
+COVEY_INLINE void pending_queue::occupy(int change, std::uint32_t ticket) noexcept {
+    lock_type lock(m_lock);
+    m_admission.release(ticket);
+    m_admission.occupy(change);
+    if (change < 0) unlock_and_wake(lock);
+}
+
 COVEY_INLINE void pending_queue::await_free_worker() noexcept {
     lock_type lock(m_lock);
     m_awaits_free_worker = true;
