@@ -66,6 +66,25 @@ TEST_CASE("a run that ranks the other way, or not at all, leaves the best checkp
     CHECK(store.peers[0].run(train::list_checkpoints(storage::store::open(store.folder.path()))).size() == 4);
 }
 
+task<void> score_unevenly(train::session& run) {
+    for (std::uint64_t step = 0; step < 4; ++step) {
+        train::checkpoint checkpoint(step, run.rank() >= step ? std::optional(10.0 + static_cast<double>(run.rank())) : std::nullopt);
+        co_await run.save(std::move(checkpoint));
+    }
+}
+
+TEST_CASE("a checkpoint has the score of the lowest rank that gives one", "[train]") {
+    group peers(3);
+    const temporary_directory folder;
+    train::run_options options = on_ranks(3, folder.path());
+    options.keep.last = 4;
+    peers[0].run(train::run(options, fn<score_unevenly>));
+    std::vector<double> scores;
+    for (const train::saved_checkpoint& each : peers[0].run(train::list_checkpoints(storage::store::open(folder.path()))))
+        scores.push_back(each.score().value_or(-1));
+    CHECK(scores == std::vector<double>{-1, 12, 11, 10});
+}
+
 task<void> log_unevenly(train::session& run) {
     for (int step = 0; step < 2000; ++step) {
         run.log(step, {{"loss", run.rank()}});

@@ -42,6 +42,7 @@ private:
     task<void> claim(writer_id owner);
     task<void> check_shared(writer_id owner);
     task<std::string> verify(std::string name, saved_checkpoint* opened);
+    task<std::optional<double>> agree_on_score(std::optional<double> own);
     task<entries> take_share(checkpoint contents);
     blobs pack(entries values) const;
     task<void> write(blobs mine, manifest contents);

@@ -102,9 +102,20 @@ COVEY_INLINE task<checkpoint_writer::entries> checkpoint_writer::take_share(chec
     co_return mine;
 }
 
+/// Returns the score of the lowest rank that has one.
+COVEY_INLINE task<std::optional<double>> checkpoint_writer::agree_on_score(std::optional<double> own) {
+    std::array<std::uint64_t, 1> first{own ? m_group.rank() : m_group.size()};
+    co_await m_group.all_reduce(first, minimum);
+    if (first[0] == m_group.size()) co_return std::nullopt;
+    std::array<double, 1> score{own.value_or(0)};
+    co_await m_group.broadcast(score, first[0]);
+    co_return score[0];
+}
+
 COVEY_INLINE task<void> checkpoint_writer::start(checkpoint contents) {
     co_await flush();
-    manifest header{contents.m_step, contents.m_score, {}};
+    const std::optional<double> score = co_await agree_on_score(contents.m_score);
+    manifest header{contents.m_step, score, {}};
     entries mine = co_await take_share(std::move(contents));
     m_in_flight.emplace(m_background.spawn_future(write(pack(std::move(mine)), std::move(header))));
 }
