@@ -166,6 +166,29 @@ def test_a_function_may_return_several_objectives():
     assert [each.metrics for each in found.pareto_front] == [{"cost": x, "gain": x + 2} for x in (1, 2, 3)]
 
 
+def test_objectives_count_in_the_order_in_which_they_are_written():
+    found = tune.run(lambda x: (x, -x), {"x": tune.choice(3)}, maximize="gain", minimize="cost", trials=1)
+    assert (found.best.metrics, found.best.value) == ({"gain": 3, "cost": -3}, 3)
+
+
+def test_a_choice_takes_a_list():
+    assert tune.choice([1, 2]) == tune.choice(range(1, 3)) == tune.choice(1, 2)
+    with pytest.raises(ValueError, match="one alternative or several"):
+        tune.choice((1, 2))
+
+
+def test_a_function_that_prunes_itself_is_not_complete():
+    def fit(x):
+        if x < 3:
+            tune.report(step=x / 2 + 1, loss=x)
+        if x != 2:
+            raise tune.Pruned
+
+    found = tune.run(fit, {"x": tune.choice(0, 1, 2, 3)}, sample="grid")
+    assert [each.state for each in found.trials] == ["pruned", "failed", "complete", "pruned"]
+    assert "not a whole number" in found.trials[1].error
+
+
 def test_a_broken_function_stops_its_study_and_runs_again_when_corrected():
     write("data.txt", "2")
     space = {"x": tune.uniform(0, 1)}

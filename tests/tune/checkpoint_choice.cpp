@@ -41,6 +41,14 @@ TEST_CASE("checkpoints are deleted only if they match the steps one to one", "[t
     CHECK(choose({printed({{1, 2}, {2, 1}, {3, 3}}, {.may_precede_step = true})}, {{1, 2, 3, 4}}, false) == "none");
 }
 
+TEST_CASE("checkpoints of only some steps get a warning if their numbers may be off by one", "[tune]") {
+    const attempt_losses five = printed({{0, 5}, {1, 4}, {2, 2}, {3, 6}, {4, 7}});
+    CHECK(choose({five}, {{2}}) == "best 2");
+    CHECK(choose({five}, {{0, 1, 2}}) == "best 2");
+    CHECK(choose({five}, {{1}}) == "best 1 doubt");
+    CHECK(choose({five}, {{1, 2, 3}}) == "best 2 doubt");
+}
+
 TEST_CASE("a checkpoint stays if it may equal or beat the best", "[tune]") {
     CHECK(choose({printed({{1, 2}, {2, 1}, {3, 1}, {4, 3}})}, {{1, 2, 3, 4}}) == "best 2 -1");
     CHECK(choose({printed({{1, 2}, {2, 3}, {2, 1}, {3, 4}})}, {{1, 2, 3}}) == "none doubt");

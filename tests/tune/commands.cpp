@@ -7,6 +7,7 @@
 
 #include <call/support.hpp>
 #include <support/skip.hpp>
+#include <train/warnings.hpp>
 
 #include <sstream>
 
@@ -172,11 +173,34 @@ TEST_CASE("a command that is pruned at its last step may end by itself", "[tune]
 TEST_CASE("a study stops when its first trials fail alike, and runs them again", "[tune]") {
     bench on;
     const auto what = shell("echo epoch 1 loss 9; cat {folder}/../loss || { echo no file for {x} at $$; false; }").uniform("x", 0, 1);
-    CHECK_THROWS_WITH(on.run({.concurrency = 1}, what), Contains("all failed in the same way") && Contains("no file for"));
+    CHECK_THROWS_WITH(on.run({.concurrency = 1, .max_initial_failures = 5}, what),
+                      Contains("all failed in the same way") && Contains("no file for"));
     CHECK(tune::results::load(on.study_file).trials().size() == 5);
-    CHECK(on.run({.trials = 7, .max_initial_failures = 0}, what).count(trial_state::failed) == 7);
+    CHECK(on.run({.trials = 7}, what).count(trial_state::failed) == 7);
     on.folder.write("study.trials/loss", "loss 1\n");
     CHECK(on.run({.trials = 8}, what).count(trial_state::complete) == 8);
+}
+
+TEST_CASE("by default, a study warns when its first trials fail alike, and goes on", "[tune]") {
+    bench on;
+    const auto what = shell("test {trial} -ge 7 && echo loss 1");
+    const std::string said =
+        covey_test_train::warnings_of([&] { CHECK(on.run({.trials = 8, .concurrency = 1}, what).best().number == 7); });
+    CHECK_THAT(said, Contains("all failed in the same way") && Contains("exit code 1"));
+}
+
+TEST_CASE("outputs that trials share are refused in an input, and get a warning behind another link", "[tune]") {
+    bench on;
+    CHECK_THROWS_WITH(on.run({}, shell("").input("out/").checkpoints("./out/model")), Contains("all trials share the input out"));
+    CHECK_THROWS_WITH(on.run({}, shell("").input("log.csv").metrics_file("log.csv")), Contains("all trials share"));
+    const auto what = shell("ln -s .. out; touch out/model; echo loss 1").checkpoints("out/model");
+    CHECK_THAT(covey_test_train::warnings_of([&] { on.run({.trials = 1}, what); }), Contains("out of the trial's folder"));
+}
+
+TEST_CASE("a command's own `best` does not get the value of another checkpoint", "[tune]") {
+    bench on;
+    on.run({.trials = 1}, shell("touch model best; echo loss 1").checkpoints("model"));
+    CHECK_FALSE(fs::exists(on.file(0, "best.txt")));
 }
 
 TEST_CASE("failed trials run again after a correction or with retry_failed, and complete ones do not", "[tune]") {
@@ -221,10 +245,12 @@ TEST_CASE("the end of the study's process costs a command no retry", "[tune]") {
 
 TEST_CASE("tune_script tunes a Python script on three peers with at most half of its epochs", "[tune][busy][timeout=300]") {
     if (!fs::exists(program("tune_script"))) return skip("the examples are not built");
-    if (process({"/bin/sh", "-c", "python3 -c pass"}).wait(limit(60s)) != 0) return skip("Python is not installed");
+    if (process({"/bin/sh", "-c", "python3 -c 'import sqlite3'"}).wait(limit(60s)) != 0) return skip("Python is not installed");
     const temporary_directory folder;
-    const std::string path = folder.file("study"), script = fs::relative(sample("tune_script.py")).string();
-    process job = peerd({"run", "-n", "3", "--threads", "1", program("tune_script"), "--script", script, "--study", path});
+    const std::string path = folder.file("study"), script = fs::relative(sample("lockstep_script.py")).string();
+    // A trial that is pruned at its last epoch races to its end, so that epoch is not one at which ASHA decides.
+    process job =
+        peerd({"run", "-n", "3", "--threads", "1", program("tune_script"), "--script", script, "--study", path, "--epochs", "26"});
     const int status = job.wait(limit(280s));
     INFO(job.err());
     REQUIRE(status == 0);
@@ -235,7 +261,7 @@ TEST_CASE("tune_script tunes a Python script on three peers with at most half of
         for (std::string line; std::getline(log, line);) epochs += line.starts_with("epoch ") ? 1U : 0U;
     }
     CHECK(found.count(trial_state::complete) + found.count(trial_state::pruned) == 27);
-    CHECK(epochs <= 27 * 27 / 2);
+    CHECK(epochs <= 27 * 26 / 2);
     CHECK(found.best().value() < 0.2);
     CHECK(has(read_file(path + ".trials/trial-" + std::to_string(found.best().number) + "/best"), "units"));
 }

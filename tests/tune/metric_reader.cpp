@@ -51,17 +51,53 @@ std::string read_all(metric_reader& reader, const std::string& output) {
 }
 
 TEST_CASE("a number that could be read in two ways is refused", "[tune]") {
-    for (const char* number : {"1,234.5", "0,25", "1.234,5", "1.234.567", "1_000", "1'000", "1 234.5", "1.2k", "3M", "1:30", "1h30m",
-                               "0x1f", "1.5D-03", "1e999", "900ms\nloss 1.2s", "900 ms\nloss 1.2 s"}) {
+    for (const char* number : {"1,234.5",
+                               "0,25",
+                               "1.234,5",
+                               "1.234.567",
+                               "1_000",
+                               "1'000",
+                               "1 234.5",
+                               "1.2k",
+                               "3M",
+                               "1:30",
+                               "1h30m",
+                               "0x1f",
+                               "1.5D-03",
+                               "1e999",
+                               "1.5 e-3",
+                               "2 * 10^-3",
+                               "2\xc3\x97"
+                               "10^3",
+                               "9 k\nloss 1 M",
+                               "900ms\nloss 1.2s",
+                               "900 ms\nloss 1.2 s"}) {
         metric_reader reader({"loss"}, "");
         CHECK_THAT(read_all(reader, std::string("loss ") + number + "\nloss 7\n"), Contains("printed \"loss ") && !Contains(":7"));
     }
-    for (const char* text : {"2, acc 3", "2,acc=3", "2.", "2%", "2/10", "2.0,3", "2 100/100", "2.0_3.ckpt", "2 s=1", "2]"}) {
+    for (const char* text :
+         {"2, acc 3", "2,acc=3", "2.", "2%", "2/10", "2.0,3", "2 100/100", "2.0_3.ckpt", "2 s=1", "2]", "2 k=1", "2 x 100", "2 -> saved"}) {
         metric_reader reader({"loss"}, "");
         CHECK((read_all(reader, std::string("loss ") + text) == " 1:2" && reader.warnings().empty()));
     }
     metric_reader steps({"loss"}, "step");
     CHECK_THAT(read_all(steps, "step 3:100/200 loss 2\nstep 1,000 loss 1\n"), Catch::StartsWith(" 3:2printed \"step 1,000\""));
+}
+
+TEST_CASE("values of different things under one name get a warning", "[tune]") {
+    const auto warnings = [](const char* name, const char* output) {
+        metric_reader reader({name}, "");
+        read_all(reader, output);
+        return reader.warnings().size();
+    };
+    for (const char* output : {"train loss: 1\nval loss: 2", "loss 1\n[Validation] loss 2", "loss 2\nBest loss: 1", "loss: 0.9 -> 0.5",
+                               "loss: [0.5, 0.3]", "loss 1.2 k"}) {
+        CAPTURE(output);
+        CHECK(warnings("loss", output) == 1);
+    }
+    CHECK(warnings("val loss", "train loss: 1\nval loss: 2\nval loss: 3") == 0);
+    CHECK(warnings("loss", "val loss 1\nValidation loss [2]") == 0);
+    CHECK(warnings("loss", "first loss 1, 5 s\nsecond loss 2") == 0);
 }
 
 TEST_CASE("a value in a progress bar belongs to the step in which it appears, and is never certain", "[tune]") {

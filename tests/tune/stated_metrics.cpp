@@ -42,6 +42,42 @@ TEST_CASE("CSV is read by its header, and a row counts once it is whole", "[tune
     CHECK_THAT(text_of(read_csv_records("epoch,loss\n1,0,25\n", names, true)), Contains("too many cells"));
 }
 
+TEST_CASE("a stated value is read or refused, and never skipped", "[tune]") {
+    const metric_names names{{"loss"}, "epoch"};
+    const auto csv = [&names](const std::string& text) { return text_of(read_csv_records(text, names, true)); };
+    const auto json = [&names](const char* text) { return text_of(read_json_records(text, names)); };
+    for (const char* text : {"epoch;loss;a,b\n1;0.5;2\n", "epoch\tloss\n1\t0.5\n",
+                             "\xef\xbb\xbf"
+                             "epoch,loss\n1,0.5\n",
+                             "epoch,loss\n1,tensor(0.5000)\n", "epoch,loss\n1,\"tensor(0.5, device='cuda:0')\"\n",
+                             "epoch,loss,loss\n1,0.5,0.5\n", "epoch,loss,a,b\n1,0.5,2"})
+        CHECK(csv(text) == "1:0.5");
+    for (const char* cell : {"\xe2\x88\x92"
+                             "0.5",
+                             "(0.5)", "about 0.5", "\xef\xbc\x95", "\"tensor([0.5, 2])\"", "tf.Tensor(0.5)"})
+        CHECK_THAT(csv(std::string("epoch,loss\n1,") + cell + "\n"), Contains("?loss "));
+    for (const char* cell : {"None", "n/a", "l2", "Huber(delta=1)"}) CHECK(csv(std::string("epoch,loss\n1,") + cell + "\n").empty());
+    CHECK_THAT(csv("epoch;loss\n1;0,5\n"), Contains("?loss 0,5"));
+    CHECK_THAT(read_csv_records("epoch,loss,loss\n1,0.5,0.7\n", names, true).at(0).unreadable, Contains("twice"));
+    CHECK_THAT(csv("epoch,loss,accuracy\n1,0."), Contains("cut off"));
+
+    CHECK(json("\xef\xbb\xbf[{\"epoch\": 1, \"loss\": 0.5,},]") == "1:0.5");
+    CHECK_THAT(json("{'epoch': 1, 'loss': 0.5}\n"), Contains("invalid JSON"));
+    CHECK(json("{'note': 1}\n{\"epoch\": 1, \"lo{\"epoch\": 1, \"loss\": 3}\n{\"epoch\": 2, \"loss\": 2}\n") == "2:2");
+}
+
+TEST_CASE("files that give one step different values get a warning", "[tune]") {
+    const temporary_directory folder;
+    metric_files files(folder.path(), "*/m.csv", {{"loss"}, GENERATE("epoch", "")});
+    folder.write("a/m.csv", "epoch,loss\n1,5\n2,4\n");
+    folder.write("b/m.csv", "epoch,loss\n1,5\n2,4\n3,3\n");
+    files.poll(false);
+    CHECK(files.conflict().empty());
+    folder.write("c/m.csv", "epoch,loss\n1,6\n2,5\n");
+    files.poll(true);
+    CHECK_THAT(files.conflict(), Contains("different values"));
+}
+
 TEST_CASE("the scalars of one step in an event file are a record, at any length of the file", "[tune]") {
     const temporary_directory folder;
     {

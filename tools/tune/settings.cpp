@@ -188,6 +188,7 @@ settings settings::from(const arguments& given) {
     settings found{{}, tune::program(command)};
     std::vector<tune::direction> directions;
     std::string result;
+    found.how.max_initial_failures = 5;
     for_each_option(given, [&](const option& each) {
         apply_to_study(each, found.how);
         apply_to_program(each, found.what);

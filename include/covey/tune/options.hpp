@@ -164,8 +164,8 @@ struct options {
     bool find_appended = false;
     /// Whether it runs all complete ones to their end, to also find a parameter that follows a report for only some values.
     bool find_appended_late = false;
-    /// The study stops when this many trials have failed, all in the same way, and none has got further. Zero: never.
-    std::uint32_t max_initial_failures = 5;
+    /// The study stops when this many trials have failed, all in the same way, and none has got further. Zero: it only warns, after five.
+    std::uint32_t max_initial_failures = 0;
 };
 static_assert(std::is_trivially_destructible_v<options>);
 

@@ -18,7 +18,7 @@ concept trial_function = std::constructible_from<typename detail::function_of<Fu
 /// finished or a grid is exhausted. Each trial gets a copy of the arguments, so pass large data as an object.
 ///
 /// A trial that throws, crashes or returns NaN is recorded as failed. The study itself throws errc::bad_argument for invalid options,
-/// errc::no_such_resources if no peer can run a trial, study_error for its files and when the first trials all fail in the same way, and
+/// errc::no_such_resources if no peer can run a trial, study_error for its files and for `options::max_initial_failures`, and
 /// `stopped`. With `options::study`, it can then be resumed by running it again.
 template <class Function, class... Args>
     requires trial_function<Function, Args...>

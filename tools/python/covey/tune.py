@@ -11,7 +11,7 @@ import pickle
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import IO, Any
 
 import cloudpickle
@@ -53,7 +53,7 @@ class StudyError(RuntimeError):
 
 
 class Pruned(BaseException):
-    """Raised by `report` to end a trial. Let it pass."""
+    """Raised by `report` to end a trial. Let it pass. A function that raises it itself counts as pruned."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -98,7 +98,11 @@ def log_integer(low: int, high: int) -> Range:
 
 
 def choice(*alternatives: Any) -> Range:
-    """One of these values. The study knows each by its text, or a class or function by its name."""
+    """One of these values, or of one list or range. The study knows each by its text, or a class or function by its name."""
+    if len(alternatives) == 1 and isinstance(alternatives[0], list | range):
+        alternatives = tuple(alternatives[0])
+    elif len(alternatives) == 1 and isinstance(alternatives[0], Collection) and not isinstance(alternatives[0], str):
+        raise ValueError(f"{alternatives[0]!r} may be one alternative or several; write choice([value]) or choice(*values)")
     labels = [each if isinstance(each, str) else getattr(each, "__qualname__", None) or str(each) for each in alternatives]
     if not labels or len(set(labels)) != len(labels) or any(" at 0x" in each for each in labels):
         raise ValueError(f"a choice needs alternatives whose texts differ and are the same in each run, not {labels}; choose among names")
@@ -180,6 +184,8 @@ class _Dialog:
         os.write(self.lines, f"\ncovey.tune {kind} {json.dumps({'step': step, **record}, ensure_ascii=False)}\n".encode())
 
     def report(self, step: int | None, values: Mapping[str, Any]) -> None:
+        if step is not None and step != int(step):
+            raise ValueError(f"the step {step} is not a whole number")
         with self.lock:
             number = max(self.step, 0) + 1 if step is None else int(step)
             if self.metrics[0] in values:
@@ -225,8 +231,10 @@ def _run_trial() -> None:
     function, space, metrics = pickle.load(sys.stdin.buffer)
     _dialog = _Dialog(Running(int(number), int(seed), os.getcwd(), origin), metrics)
     parameters = {name: each._value(text) for (name, each), text in zip(space.items(), texts, strict=True)}
-    with contextlib.suppress(Pruned):
+    try:
         _dialog.finish(function(**parameters))
+    except Pruned:
+        os.write(_dialog.lines, b"\ncovey.tune pruned\n")
 
 
 def _relative(path: str) -> str:
@@ -311,8 +319,6 @@ def run(
     function: Callable[..., Any],
     space: Mapping[str, Range],
     *,
-    minimize: str | Sequence[str] | None = None,
-    maximize: str | Sequence[str] | None = None,
     trials: int = 100,
     sample: str = "tpe",
     prune: str = "none",
@@ -324,7 +330,8 @@ def run(
 ) -> Results:
     """Calls `function(**parameters)` for each trial, with values from `space`. With `study`, running again resumes.
 
-    The function calls `report`, or returns its objectives as a number, a tuple or a dictionary. The objective is "loss" by default.
+    `minimize=` and `maximize=` each take a metric's name or a list of names. These objectives count in the order in which they are
+    written, and the default is `minimize="loss"`. The function calls `report`, or returns them as a number, a tuple or a dictionary.
     All options are those of `covey-tune --help` with underscores, such as `concurrency=1`, `gpus=1`, `input="data"` or `address=`.
     Raises ValueError for invalid options, and StudyError.
     """
@@ -335,12 +342,13 @@ def run(
             raise ValueError(f"the space must map names to ranges such as tune.choice(1, 2), but {name!r} is {each!r}")
     if not os.access(_PROGRAM, os.X_OK):
         raise StudyError(f"{_PROGRAM} is missing, because this package was built without SQLite (Debian: libsqlite3-dev)")
-    lowest, highest = _as_list(minimize) or ([] if maximize else ["loss"]), _as_list(maximize)
+    goals = {key: _as_list(options.pop(key)) for key in list(options) if key in ("minimize", "maximize")}
+    goals = goals if any(goals.values()) else {"minimize": ["loss"]}
     first = [
         ",".join(_escaped(f"{name}={space[name]._label(value) if name in space else value}") for name, value in each.items())
         for each in enqueue
     ]
-    known = {"minimize": lowest, "maximize": highest, "param": [f"{name}={each.text}" for name, each in space.items()], "enqueue": first}
+    known = {**goals, "param": [f"{name}={each.text}" for name, each in space.items()], "enqueue": first}
     search = {"trials": trials, "sample": sample, "prune": prune, "seed": seed, "study": study, "checkpoints": checkpoints}
     has_own_python = any(options.get(each) for each in ("pip", "conda", "image"))
     trial = _trial_command(function, space, "" if has_own_python else sys.executable)
@@ -348,7 +356,7 @@ def run(
 
     prefixes = tuple(os.path.join(each, "lib") for each in (sys.prefix, sys.base_prefix))
     paths = [_relative(each) for each in sys.path if isinstance(each, str) and not each.startswith(prefixes)]
-    preamble = pickle.dumps(paths) + cloudpickle.dumps((function, dict(space), lowest + highest))
+    preamble = pickle.dumps(paths) + cloudpickle.dumps((function, dict(space), [name for names in goals.values() for name in names]))
     code, output = _exchange(command, preamble)
     documents = [line for line in output.splitlines() if line.startswith(b"{")]
     document = json.loads(documents[-1]) if documents else {"error": f"covey-tune has ended with the code {code}, and has printed why"}

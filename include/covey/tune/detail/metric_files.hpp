@@ -17,6 +17,10 @@ public:
 
     /// Returns the new records. `is_last` says that the command has ended.
     std::vector<metric_record> poll(bool is_last);
+    /// Returns true if no file has matched the pattern.
+    bool empty() const noexcept { return m_files.empty(); }
+    /// Returns a warning if two files of this attempt give one step different values, as logs of training and validation do.
+    std::string conflict() const;
 
 private:
     struct known_file {

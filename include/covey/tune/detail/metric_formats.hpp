@@ -30,7 +30,7 @@ struct metric_record {
 /// Takes one document, or one on each line. Each outermost object and each object in an array is a record. The members of an inner object
 /// are named `outer.inner`.
 std::vector<metric_record> read_json_records(std::string_view text, const metric_names& names);
-/// The first row has the names. The last one counts without its newline only if the file `is_complete`.
+/// The first row has the names, separated by commas, tabs or semicolons. The last one counts without its newline only if the file `is_complete`.
 std::vector<metric_record> read_csv_records(std::string_view text, const metric_names& names, bool is_complete);
 /// Consecutive scalars of one step are a record. The name "step" stands for that step.
 std::vector<metric_record> read_event_records(std::istream& in, const metric_names& names);

@@ -19,6 +19,8 @@ public:
     /// With `marked_lines`, a record follows one of these. The second kind is a result, and no report. @{
     static constexpr std::string_view report_mark = "covey.tune report ", result_mark = "covey.tune result ";
     /// @}
+    /// This line says that the trial has pruned itself.
+    static constexpr std::string_view pruned_mark = "covey.tune pruned";
     enum class source : std::uint8_t { text, marked_lines };
 
     /// Needs at least one metric. Without the name of a step, each value of the first metric is the next step, from 1.
@@ -37,6 +39,8 @@ public:
     std::vector<measurement> take_samples() { return std::exchange(m_samples, {}); }
     /// Returns how many new lines had `report_mark`.
     std::size_t take_marked_reports() noexcept { return std::exchange(m_marked_reports, 0); }
+    /// Returns true after `pruned_mark`.
+    bool is_pruned() const noexcept { return m_is_pruned; }
     /// Returns how sure it is that the samples belong to their steps.
     const step_evidence& evidence() const noexcept { return m_evidence; }
     /// Returns why a number could not be read, or nothing. No later value counts.
@@ -58,11 +62,13 @@ private:
     metric_names m_names;
     source m_source;
     std::vector<std::optional<double>> m_values;
-    std::vector<std::string> m_units;  // by metric
+    std::vector<std::string> m_units;                      // by metric
+    std::vector<std::optional<std::string_view>> m_kinds;  // by metric, of its latest printed value
     std::int64_t m_step;
     std::int64_t m_reported_step = -1;
     std::vector<measurement> m_reports, m_samples;
     std::size_t m_marked_reports = 0;
+    bool m_is_pruned = false;
     step_evidence m_evidence;
     std::string m_ambiguity;
     std::set<std::string> m_warnings;

@@ -76,8 +76,10 @@ public:
     const std::vector<std::size_t>& leaders() const noexcept { return m_leaders; }
     const std::deque<std::size_t>& failures() const noexcept { return m_failures; }
     /// @}
-    /// Returns true if `max_initial_failures` trials of this run have failed in the same way, and no trial has got further.
-    bool fails_alike() const;
+    /// Returns true if so many trials of this run have failed in the same way, and no trial has got further.
+    bool fails_alike(std::uint32_t at_least) const;
+    /// The same for `max_initial_failures`, if that is set.
+    bool gives_up() const { return m_max_initial_failures != 0 && fails_alike(m_max_initial_failures); }
     /// Returns the lowest step at which a complete trial has ended, or 0 if none is known.
     std::int64_t earliest_end() const noexcept { return m_earliest_end.value_or(0); }
     /// Returns true if a new trial is sure to get an untried configuration.

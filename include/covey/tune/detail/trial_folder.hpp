@@ -42,6 +42,7 @@ private:
     std::vector<found_checkpoint> list_checkpoints(std::vector<std::int64_t>* changes = nullptr) const;
     verdict link_final_model(double result);
     void link_best(const std::string& target, double value);
+    std::string doubt_about_link(std::string other_doubt) const;
     void append_history(const std::string& lines) const;
     util::descriptor open_to_append(const char* name) const;
 

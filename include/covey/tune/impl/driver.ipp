@@ -75,18 +75,30 @@ private:
             while (launch_one()) continue;
             if (m_shared->with_study([](study& state) { return state.is_done(); })) co_return;
             m_shared->with_study(refuse_common_failure);
+            warn_of_common_failure();
             explain_stall();
             co_await m_shared->wake.wait();
         }
     }
 
     static void refuse_common_failure(const study& state) {
-        if (!state.active().empty() || !state.fails_alike()) return;
+        if (!state.active().empty() || !state.gives_up()) return;
         const trial_record& failed = state[state.failures().back()];
         throw study_error(
             "tune::run: the first trials have all failed in the same way, so the study has stopped. Correct the cause and run "
             "it again, or set `max_initial_failures` to 0. Trial " +
             std::to_string(failed.number) + " failed: " + failed.error);
+    }
+
+    void warn_of_common_failure() {
+        constexpr std::uint32_t suspicious = 5;
+        if (m_has_warned_of_failures) return;
+        const std::string cause = m_shared->with_study([](const study& state) {
+            return state.fails_alike(suspicious) && !state.gives_up() ? state[state.failures().back()].error : std::string();
+        });
+        m_has_warned_of_failures = !cause.empty();
+        if (m_has_warned_of_failures)
+            warn("the first trials have all failed in the same way; set `max_initial_failures` to stop such a study. The last: " + cause);
     }
 
     /// Prints each distinct line once.
@@ -103,7 +115,7 @@ private:
     bool launch_one() {
         bool is_alone = false;
         const std::optional<attempt_id> next = m_shared->with_study([&](study& state) {
-            const bool may_launch = state.active().size() < m_placement.capacity() && !state.fails_alike();
+            const bool may_launch = state.active().size() < m_placement.capacity() && !state.gives_up();
             const std::optional<attempt_id> found = may_launch ? state.next() : std::nullopt;
             is_alone = found && state.should_run_alone(found->trial);
             return found;
@@ -273,6 +285,7 @@ private:
     std::atomic<bool> m_has_had_workers{false};
     std::atomic<std::size_t> m_maybe_blocked{no_trial};  // the trial that ended last, if it timed out
     time_point m_explained_stall = never;
+    bool m_has_warned_of_failures = false;
     std::mutex m_warning_mutex;
     std::set<std::string> m_warnings;
     std::optional<watchdog> m_watchdog;

@@ -233,7 +233,8 @@ private:
 
     task<std::vector<double>> conclude() {
         if (!m_reader.ambiguity().empty()) fail(m_reader.ambiguity());
-        if (m_pruned_at && (!m_status->ok() || m_more.has_dialog)) {
+        if (const std::string conflict = m_files ? m_files->conflict() : ""; !conflict.empty()) m_warnings.insert(conflict);
+        if (m_reader.is_pruned() || (m_pruned_at && (!m_status->ok() || m_more.has_dialog))) {
             co_await keep_best(std::nullopt);
             throw stopped{};
         }
@@ -264,7 +265,11 @@ private:
     std::vector<double> last_values() const {
         const auto fail_without = [this](const char* kind, const std::string& name) {
             if (m_more.has_dialog) fail("reported no \"" + name + "\"");
-            if (m_files) fail("wrote no \"" + name + "\" to a file that matches " + m_more.metrics_file);
+            if (m_files && m_files->empty()) fail("wrote no file in its folder that matches " + m_more.metrics_file);
+            if (m_files) {
+                fail("wrote no \"" + name + "\" to a file that matches " + m_more.metrics_file +
+                     ", as a scalar of TensorBoard, a column that the first row of a .csv names, or a number in a JSON object");
+            }
             fail(std::string("printed no ") + kind + " after \"" + name + "\"");
         };
         std::vector<double> values;

@@ -107,7 +107,27 @@ private:
             return "their numbers are not the steps that have values; name the right `step`, or write {step+1} or {step-1} in their "
                    "pattern";
         if (fit.has_unvalued) return "some have no value, and so cannot be the best; if the command logs more values, set `metrics_file`";
+        if (fit.has_unsaved && may_be_shifted())
+            return "they are not those of the best steps; if their numbers are off by one, write {step+1} or {step-1} in their pattern";
         return {};
+    }
+
+    /// Returns true if the best step has no checkpoint, or the numbers are just one off from the steps that improved.
+    bool may_be_shifted() const {
+        std::vector<std::int64_t> improved;
+        double lowest = HUGE_VAL;
+        for (const auto& [step, losses] : m_attempts.back().by_step) {
+            if (losses.first < lowest) improved.push_back(step);
+            lowest = std::fmin(lowest, losses.first);
+        }
+        const auto is_best = [&](const found_checkpoint& each) { return losses_of(each) != nullptr && losses_of(each)->first <= lowest; };
+        if (std::none_of(m_found.begin(), m_found.end(), is_best)) return true;
+        const std::set<std::int64_t>& saved = m_fits.back().saved;
+        const auto fits = [&](std::int64_t shift) {
+            const auto is_shifted = [shift](std::int64_t step, std::int64_t number) { return step + shift == number; };
+            return std::equal(improved.begin(), improved.end(), saved.begin(), saved.end(), is_shifted);
+        };
+        return !saved.empty() && (fits(1) || fits(-1));
     }
 
     const attempt_losses::range* losses_of(const found_checkpoint& of) const {

@@ -4,7 +4,9 @@
 #include <covey/tune/detail/metric_files.hpp>
 
 #include <algorithm>
+#include <cmath>
 #include <fstream>
+#include <set>
 #include <sstream>
 
 namespace covey::tune::detail {
@@ -31,7 +33,10 @@ std::vector<metric_record> metric_files::read(const std::filesystem::path& file,
     if (file.filename().string().find("tfevents") != std::string::npos) return read_event_records(in, m_names);
     std::ostringstream text;
     text << in.rdbuf();
-    return file.extension() == ".csv" ? read_csv_records(text.str(), m_names, is_complete) : read_json_records(text.str(), m_names);
+    std::string extension = file.extension().string();
+    for (char& c : extension) c = static_cast<char>(c | 0x20);
+    return extension == ".csv" || extension == ".tsv" ? read_csv_records(text.str(), m_names, is_complete)
+                                                      : read_json_records(text.str(), m_names);
 }
 
 std::vector<metric_record> metric_files::update(known_file& known, std::vector<metric_record> now, bool is_last) {
@@ -46,6 +51,26 @@ std::vector<metric_record> metric_files::update(known_file& known, std::vector<m
     std::vector<metric_record> added(fresh, now.end());
     known.records = std::move(now);
     return added;
+}
+
+std::string metric_files::conflict() const {
+    std::map<double, double> first_values;
+    for (const auto& file : m_files) {
+        const known_file& known = file.second;
+        std::set<double> seen;
+        // Without steps, records are compared by position. Files with one record may each be a step.
+        const bool has_series = known.records.size() > 1;
+        for (std::size_t i = 0; known.is_changed && i < known.records.size(); ++i) {
+            const metric_record& each = known.records[i];
+            const double step = each.step.value_or(has_series ? static_cast<double>(i) : std::nan("")),
+                         value = each.values.front().value_or(std::nan(""));
+            if (std::isnan(step) || std::isnan(value) || !seen.insert(step).second) continue;
+            if (first_values.try_emplace(step, value).first->second == value) continue;
+            return "several files that match " + m_pattern + " give one step different values of \"" + m_names.metrics.front() +
+                   "\", and all count; make `metrics_file` more exact";
+        }
+    }
+    return {};
 }
 
 std::vector<metric_record> metric_files::poll(bool is_last) {

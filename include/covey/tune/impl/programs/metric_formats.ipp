@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/tune/detail/metric_formats.hpp>
+#include <covey/tune/detail/printed_number.hpp>
 
 #include <algorithm>
 #include <array>
@@ -20,6 +21,25 @@ std::string_view without_spaces(std::string_view text) noexcept {
     return text.substr(0, text.find_last_not_of(" \t\r\n") + 1);
 }
 
+std::string_view without_byte_order_mark(std::string_view text) noexcept { return text.substr(text.starts_with("\xef\xbb\xbf") ? 3 : 0); }
+
+/// Returns the number within the text that Python writes for a scalar of PyTorch or NumPy. Other text stays as it is.
+std::string_view unwrapped(std::string_view text) noexcept {
+    for (const std::string_view wrapper : {"tensor(", "np.float32(", "np.float64("}) {
+        if (text.starts_with(wrapper) && text.ends_with(')')) return text.substr(wrapper.size(), text.find_first_of(",)") - wrapper.size());
+    }
+    return text;
+}
+
+/// Returns false for text that is no value at all, such as null, or the loss functions "l2" and "Huber(delta=1)".
+bool may_be_number(std::string_view text) noexcept {
+    if (static_cast<unsigned char>(text.front()) >= 0x80) return true;
+    const std::size_t digit = text.find_first_of("0123456789");
+    if (digit == 0 || digit == std::string_view::npos) return digit == 0;
+    const char before = text[digit - 1];
+    return before != '=' && before != '_' && ((before | 0x20) < 'a' || (before | 0x20) > 'z' || text.starts_with("\\u"));
+}
+
 /// Collects the wanted ones among named values.
 class record_builder {
 public:
@@ -36,11 +56,15 @@ public:
         text = without_spaces(text);
         if (slot_of(name) == nullptr || text.empty()) return;
         double value = 0;
-        const std::from_chars_result read = std::from_chars(text.data(), text.data() + text.size(), value);
-        if (read.ec == std::errc() && read.ptr == text.data() + text.size()) return set(name, value);
-        // Other text, such as null or the name of a loss function, is no value.
-        const std::size_t digit = text.find_first_of("0123456789");
-        if (digit != std::string_view::npos && digit == text.find_first_not_of("+-.")) refuse(name, text.substr(0, 40));
+        const std::string_view number = unwrapped(text);
+        const std::from_chars_result read = std::from_chars(number.data(), number.data() + number.size(), value);
+        if (read.ec != std::errc() || read.ptr != number.data() + number.size()) {
+            if (may_be_number(text)) refuse(name, text.substr(0, 40));
+        } else if (const std::optional<double> earlier = *slot_of(name); earlier && *earlier != value && !std::isnan(value)) {
+            refuse(name, "twice with different values");
+        } else {
+            set(name, value);
+        }
     }
     void refuse(std::string_view name, std::string_view text) {
         if (slot_of(name) != nullptr) m_record.unreadable = std::string(name).append(" ").append(text);
@@ -63,7 +87,7 @@ private:
     metric_record m_record;
 };
 
-/// Also accepts Python's NaN and Infinity. Each method returns false for text that is invalid or incomplete.
+/// Also accepts Python's NaN and Infinity, and trailing commas. Each method returns false for text that is invalid or incomplete.
 class json_scanner {
 public:
     json_scanner(std::string_view text, const metric_names& names) noexcept : m_text(text), m_names(names) {}
@@ -78,12 +102,23 @@ public:
             const bool is_indented = is_document && start.find_first_not_of("{[ \r") == start.find('\n');
             if (is_indented) break;  // its other lines are no documents
             m_text = start.substr(std::min(start.size(), start.find('\n')));
+            if (!m_text.empty()) refuse_if_whole(without_spaces(start.substr(0, start.size() - m_text.size())));
         }
         return std::move(m_records);
     }
 
 private:
     static constexpr int max_depth = 32;
+
+    /// An invalid line must not lose its value in silence, unless a kill has cut it off.
+    void refuse_if_whole(std::string_view line) {
+        if (line.rfind('{') != 0 || !line.ends_with('}')) return;
+        record_builder record(m_names);
+        for (const std::string& name : m_names.metrics) {
+            if (!numbers_after(line, name).empty()) record.refuse(name, "in the invalid JSON " + std::string(line.substr(0, 60)));
+        }
+        record.finish(m_records);
+    }
 
     bool at_end() {
         m_text.remove_prefix(std::min(m_text.size(), m_text.find_first_not_of(" \t\r\n")));
@@ -107,8 +142,8 @@ private:
     }
 
     bool members(const std::string& prefix, record_builder& record, int depth) {
-        if (take('}')) return true;
         do {
+            if (take('}')) return true;
             std::string name = prefix;
             if (!string(name) || !take(':') || !value(name, &record, depth + 1)) return false;
         } while (take(','));
@@ -116,8 +151,8 @@ private:
     }
 
     bool elements(int depth) {
-        if (take(']')) return true;
         do {
+            if (take(']')) return true;
             if (!value({}, nullptr, depth + 1)) return false;
         } while (take(','));
         return take(']');
@@ -152,7 +187,7 @@ private:
 };
 
 /// Returns false if the text ends before the row does.
-bool take_csv_row(std::string_view& text, std::vector<std::string>& cells) {
+bool take_csv_row(std::string_view& text, char separator, std::vector<std::string>& cells) {
     cells.assign(1, {});
     for (bool is_quoted = false; !text.empty();) {
         const char c = text.front();
@@ -161,13 +196,26 @@ bool take_csv_row(std::string_view& text, std::vector<std::string>& cells) {
             is_quoted = !is_quoted;
         } else if (c == '\n' && !is_quoted) {
             return true;
-        } else if (c == ',' && !is_quoted) {
+        } else if (c == separator && !is_quoted) {
             cells.emplace_back();
         } else {
             cells.back() += c;
         }
     }
     return false;
+}
+
+char separator_of(std::string_view text) {
+    char found = ',';
+    std::size_t most = 1;
+    std::vector<std::string> cells;
+    for (const char each : {',', '\t', ';'}) {
+        std::string_view header = text;
+        take_csv_row(header, each, cells);
+        if (cells.size() > most) found = each;
+        most = std::max(most, cells.size());
+    }
+    return found;
 }
 
 /// Iterates over the fields of a protocol buffer, until it ends or is invalid.
@@ -264,19 +312,27 @@ bool metric_record::is_same(const metric_record& other) const noexcept {
     return equals(step, other.step) && std::equal(values.begin(), values.end(), other.values.begin(), other.values.end(), equals);
 }
 
-std::vector<metric_record> read_json_records(std::string_view text, const metric_names& names) { return json_scanner(text, names).read(); }
+std::vector<metric_record> read_json_records(std::string_view text, const metric_names& names) {
+    return json_scanner(without_byte_order_mark(text), names).read();
+}
 
 std::vector<metric_record> read_csv_records(std::string_view text, const metric_names& names, bool is_complete) {
     std::vector<metric_record> records;
     std::vector<std::string> header, cells;
-    take_csv_row(text, header);
+    text = without_byte_order_mark(text);
+    const char separator = separator_of(text);
+    take_csv_row(text, separator, header);
     record_builder record(names);
-    while (!text.empty() && (take_csv_row(text, cells) || is_complete)) {
+    while (!text.empty()) {
+        const bool has_newline = take_csv_row(text, separator, cells);
+        if (!has_newline && !is_complete) break;
         if (cells == header) continue;  // a restarted program appends its own
         while (cells.size() > header.size() && without_spaces(cells.back()).empty()) cells.pop_back();
         for (std::size_t i = 0; i < std::min(cells.size(), header.size()); ++i) {
             if (cells.size() > header.size()) {
                 record.refuse(without_spaces(header[i]), "in a row with too many cells");
+            } else if (!has_newline && cells.size() < header.size() && i + 1 == cells.size() && !without_spaces(cells[i]).empty()) {
+                record.refuse(without_spaces(header[i]), "in a row that is cut off");
             } else {
                 record.set(without_spaces(header[i]), std::string_view(cells[i]));
             }

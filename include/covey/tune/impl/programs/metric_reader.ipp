@@ -23,6 +23,7 @@ metric_reader::metric_reader(std::vector<std::string> metrics, std::string step,
       m_source(from),
       m_values(m_names.metrics.size()),
       m_units(m_names.metrics.size()),
+      m_kinds(m_names.metrics.size()),
       m_step(m_names.step.empty() ? 0 : -1),
       m_is_stated(m_names.metrics.size()) {}
 
@@ -79,6 +80,7 @@ void metric_reader::end_line() {
 
 bool metric_reader::read_stated(std::string_view line) {
     if (m_source == source::marked_lines) {
+        if (line == pruned_mark) m_is_pruned = true;
         for (const std::string_view mark : {report_mark, result_mark}) {
             if (!line.starts_with(mark)) continue;
             if (mark == report_mark) ++m_marked_reports;
@@ -131,6 +133,10 @@ void metric_reader::read_text(std::string_view line) {
         if (numbers.empty() || m_is_stated[i] || !accept(numbers.front(), i)) continue;
         const double value = numbers.front().value;
         m_values[i] = value;
+        if (std::exchange(m_kinds[i], numbers.front().kind).value_or(numbers.front().kind) != numbers.front().kind) {
+            m_warnings.insert("lines give \"" + m_names.metrics[i] + "\" for different things, and all count; name one, such as \"val " +
+                              m_names.metrics[i] + "\"");
+        }
         if (i == 0 && m_is_bar) m_pending = value;
         if (i == 0 && !m_is_bar) {
             if (has_step) m_last_shown = measurement{m_step, value};

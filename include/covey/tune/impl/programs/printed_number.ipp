@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
+#include <string>
+#include <utility>
 
 namespace covey::tune::detail {
 
@@ -23,11 +25,56 @@ std::string_view leading_word(std::string_view text) noexcept {
 }
 
 std::string_view unit_in(std::string_view rest) noexcept {
-    constexpr std::array<std::string_view, 14> units{"ns", "us", "ms", "s", "sec", "min", "h", "kB", "KB", "MB", "GB", "KiB", "MiB", "GiB"};
+    constexpr auto units = std::to_array<std::string_view>(
+        {"ns", "us", "ms", "s", "sec", "min", "h", "kB", "KB", "MB", "GB", "KiB", "MiB", "GiB", "k", "K", "M", "G", "B"});
     const std::string_view word = leading_word(rest.substr(rest.starts_with(' ') ? 1 : 0));
     const bool is_name = rest.substr(std::min(rest.size(), word.size() + 1)).find_first_of("=:_") == 0;
     if (rest.starts_with(' ')) return !is_name && std::find(units.begin(), units.end(), word) != units.end() ? word : std::string_view();
     return word.size() <= 3 ? word : std::string_view();
+}
+
+std::string_view skip_spaces(std::string_view text) noexcept { return text.substr(std::min(text.size(), text.find_first_not_of(' '))); }
+
+/// Returns true for what follows the digits in "1.5 e-3" and "2 * 10^-3".
+bool is_detached_exponent(std::string_view rest) noexcept {
+    rest = skip_spaces(rest);
+    if (rest.find_first_of("eE") == 0 && rest.find_first_of("+-") == 1) return count_digits(rest, 2) != 0;
+    for (const std::string_view times : {"*", "x", "\xc3\x97", "\xc2\xb7"}) {
+        if (!rest.starts_with(times)) continue;
+        const std::string_view power = skip_spaces(rest.substr(times.size()));
+        return power.starts_with("10^") || power.starts_with("10**") || power.starts_with("10\xe2\x81");  // the last is a superscript
+    }
+    return false;
+}
+
+std::string_view kind_before(std::string_view text) {
+    constexpr auto kinds = std::to_array<std::pair<std::string_view, std::string_view>>({{"train", "train"},
+                                                                                         {"training", "train"},
+                                                                                         {"val", "val"},
+                                                                                         {"valid", "val"},
+                                                                                         {"validation", "val"},
+                                                                                         {"eval", "val"},
+                                                                                         {"dev", "val"},
+                                                                                         {"test", "test"},
+                                                                                         {"best", "best"}});
+    text = text.substr(0, text.find_last_not_of(" :]") + 1);
+    std::string word(std::find_if_not(text.rbegin(), text.rend(), is_ascii_letter).base(), text.end());
+    for (char& c : word) c = static_cast<char>(c | 0x20);
+    const auto* const found = std::find_if(kinds.begin(), kinds.end(), [&word](const auto& each) { return each.first == word; });
+    return found != kinds.end() ? found->second : std::string_view();
+}
+
+/// Returns the second number of "0.9 -> 0.5" or of a list.
+std::optional<double> rival_in(std::string_view rest, bool is_list) noexcept {
+    rest = skip_spaces(rest);
+    for (const std::string_view mark : {"->", "-->", "=>", "\xe2\x86\x92", ","}) {
+        if (!rest.starts_with(mark) || (mark == "," && !is_list)) continue;
+        const std::string_view text = skip_spaces(rest.substr(mark.size()));
+        double value = 0;
+        if (count_digits(text, text.starts_with('-') ? 1 : 0) == 0) break;
+        if (std::from_chars(text.data(), text.data() + text.size(), value).ec == std::errc()) return value;
+    }
+    return std::nullopt;
 }
 
 /// Returns true if `rest` may belong to the number that has been read from `number`.
@@ -42,6 +89,7 @@ bool may_continue(std::string_view number, std::string_view rest, bool is_counte
     const std::size_t following = count_digits(rest, 1);
     if (is_counter) return is_integer && whole <= 3 && (mark == ',' || mark == '_') && following == 3 && !rest.substr(4).starts_with('.');
 
+    if (is_detached_exponent(rest)) return true;
     if (!word.empty()) {  // "1h30m", "0x1f", and Fortran's "1.5D-3"
         const bool has_sign = (word == "d" || word == "D") && rest.find_first_of("+-") == 1;
         return word.size() <= 3 && count_digits(rest, word.size() + (has_sign ? 1 : 0)) != 0;
@@ -54,22 +102,27 @@ bool may_continue(std::string_view number, std::string_view rest, bool is_counte
     return (mark == ',' && may_be_grouped) || (is_integer && (mark == ',' || mark == '_' || mark == '\''));
 }
 
-std::optional<printed_number> leading_number(std::string_view named, std::size_t name_size, bool is_counter) {
+/// Adds the numbers after the name at `at`.
+void add_numbers(std::string_view line, std::size_t at, std::size_t name_size, bool is_counter, std::vector<printed_number>& to) {
+    const std::string_view named = line.substr(at);
     const std::size_t start = named.find_first_not_of(" \t:=\"'[", name_size);
-    if (start == name_size || start == std::string_view::npos) return std::nullopt;
+    if (start == name_size || start == std::string_view::npos) return;
     std::string_view text = named.substr(start);
     for (const std::string_view wrapper : {"tensor(", "np.float32(", "np.float64(", "+"}) {
         if (text.starts_with(wrapper)) text.remove_prefix(wrapper.size());
     }
     printed_number found;
     const std::from_chars_result read = std::from_chars(text.data(), text.data() + text.size(), found.value);
-    if (read.ec == std::errc::invalid_argument) return std::nullopt;
+    if (read.ec == std::errc::invalid_argument) return;
     const std::string_view number = text.substr(0, static_cast<std::size_t>(read.ptr - text.data())), rest = text.substr(number.size());
-    if (is_ascii_letter(number.back()) && !leading_word(rest).empty()) return std::nullopt;  // "info" is not infinite
+    if (is_ascii_letter(number.back()) && !leading_word(rest).empty()) return;  // "info" is not infinite
     found.text = named.substr(0, std::min(named.find(' ', named.size() - rest.size() + 1), start + 40));
     found.unit = unit_in(rest);
     found.is_ambiguous = read.ec != std::errc() || may_continue(number, rest, is_counter);
-    return found;
+    found.kind = kind_before(line.substr(0, at));
+    to.push_back(found);
+    const std::optional<double> rival = rival_in(rest, named[start - 1] == '[');
+    if (rival && !is_counter) to.emplace_back(found).value = *rival;
 }
 
 }  // namespace
@@ -78,7 +131,7 @@ std::vector<printed_number> numbers_after(std::string_view line, std::string_vie
     std::vector<printed_number> all;
     for (std::size_t at = line.find(name); !name.empty() && at != std::string_view::npos; at = line.find(name, at + 1)) {
         if (at != 0 && is_in_name(line[at - 1])) continue;
-        if (const std::optional<printed_number> number = leading_number(line.substr(at), name.size(), is_counter)) all.push_back(*number);
+        add_numbers(line, at, name.size(), is_counter, all);
     }
     return all;
 }

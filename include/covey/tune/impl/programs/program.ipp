@@ -29,6 +29,19 @@ bool is_inner_path(const std::filesystem::path& path) {
     return !path.empty() && path.is_relative() && std::find(path.begin(), path.end(), "..") == path.end();
 }
 
+/// All trials share an input, so they would overwrite each other's files in it.
+void refuse_output_in_input(const std::string& pattern, const std::vector<std::string>& inputs) {
+    const std::string path = std::filesystem::path(pattern).lexically_normal().string() + "/";
+    for (const std::string& each : inputs) {
+        require_of_program(!path.starts_with(each + "/"),
+                           std::string("all trials share the input ")
+                               .append(each)
+                               .append(", so they would overwrite each other's ")
+                               .append(pattern)
+                               .append("; let the command write elsewhere, or name only what it reads as an input"));
+    }
+}
+
 void check_program(const options& how, const program_spec& spec, const program_extensions& more) {
     const std::vector<std::string>& words = spec.what.spec().arguments;
     require_of_program(!words.empty() && !words.front().empty(), "the command names no program");
@@ -38,6 +51,8 @@ void check_program(const options& how, const program_spec& spec, const program_e
     require_of_program(!has_step_marker(spec.checkpoints) || !spec.step.empty(), "checkpoints() needs step(), to know the value of each");
     require_of_program(!more.takes_best || (!spec.checkpoints.empty() && spec.metrics.size() == 1),
                        "result_of_best() needs checkpoints() and one objective");
+    refuse_output_in_input(spec.checkpoints, more.inputs);
+    refuse_output_in_input(more.metrics_file, more.inputs);
     std::map<std::string, std::string> values;
     for (const parameter& each : spec.space) values[each.name];
     command copy = spec.what;

@@ -152,8 +152,13 @@ std::vector<found_checkpoint> trial_folder::list_checkpoints(std::vector<std::in
 }
 
 void trial_folder::link_best(const std::string& target, double value) {
+    if (target != "best") fs::create_symlink(target, m_path / "best");  // first, because the command may have taken that name
     util::replacement((m_path / "best.txt").string()).write("value " + format_number(value) + "\n").commit();
-    if (target != "best") fs::create_symlink(target, m_path / "best");
+}
+
+std::string trial_folder::doubt_about_link(std::string other_doubt) const {
+    if (fs::canonical(m_path / "best").string().starts_with(fs::canonical(m_path).string() + "/")) return other_doubt;
+    return "a link leads them out of the trial's folder, so `best` is wrong if other trials write to the same place";
 }
 
 trial_folder::verdict trial_folder::link_final_model(double result) {
@@ -162,7 +167,7 @@ trial_folder::verdict trial_folder::link_final_model(double result) {
     if (found.size() != 1) return {std::nullopt, "a pattern without {step} must match exactly one file or folder in the trial's folder"};
     link_best(found.front().path, result);
     const auto is_better = [&](const auto& each) { return each.second.low < as_loss(result, m_goal); };
-    if (std::none_of(m_attempts.back().by_step.begin(), m_attempts.back().by_step.end(), is_better)) return {result, {}};
+    if (std::none_of(m_attempts.back().by_step.begin(), m_attempts.back().by_step.end(), is_better)) return {result, doubt_about_link({})};
     return {result, "their pattern has no {step}, so the last value counts as that of the saved model, although an earlier one was better"};
 }
 
@@ -183,7 +188,7 @@ trial_folder::verdict trial_folder::keep_best(std::optional<double> result) {
         const std::string real = fs::canonical(path, ignored).string() + "/";
         if (real.starts_with(inside) && !kept.starts_with(real)) fs::remove_all(path, ignored);
     }
-    return {value, choice.doubt};
+    return {value, doubt_about_link(choice.doubt)};
 }
 
 }  // namespace covey::tune::detail

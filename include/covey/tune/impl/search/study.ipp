@@ -174,8 +174,8 @@ bool study::is_busy() const {
     return (m_probe && m_probe->has_begun) || std::any_of(m_active.begin(), m_active.end(), has_begun_trial);
 }
 
-bool study::fails_alike() const {
-    if (m_max_initial_failures == 0 || m_alike_failures < m_max_initial_failures || m_has_other_failure) return false;
+bool study::fails_alike(std::uint32_t at_least) const {
+    if (m_alike_failures < at_least || m_has_other_failure) return false;
     const auto is_further = [this](std::size_t trial) { return (*this)[trial].reports.size() > m_longest_failure; };
     return count(trial_state::complete) + count(trial_state::pruned) + count(trial_state::paused) == 0 &&
            std::none_of(m_active.begin(), m_active.end(), is_further);
