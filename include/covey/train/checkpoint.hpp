@@ -115,9 +115,8 @@ struct retention {
 /// Returns the complete checkpoints in a store, newest first. Omits those whose manifest is damaged.
 task<std::vector<saved_checkpoint>> list_checkpoints(storage::store from);
 /// Returns the checkpoint with the best score, as the `retention` of its run ranks them. It is empty if none has a score. If the
-/// checkpoints do not store a ranking, it takes the lowest and warns.
-task<saved_checkpoint> best_checkpoint(storage::store from);
-/// Returns the one with the lowest score, or the highest with `maximize`. Warns if the run kept its checkpoints the other way.
-task<saved_checkpoint> best_checkpoint(storage::store from, bool maximize);
+/// checkpoints do not store a ranking, it takes the lowest and warns. `maximize` overrides that, with a warning if the run kept its
+/// checkpoints the other way.
+task<saved_checkpoint> best_checkpoint(storage::store from, std::optional<bool> maximize = std::nullopt);
 
 }  // namespace covey::train

@@ -158,9 +158,7 @@ inline task<saved_checkpoint> find_best(storage::store from, std::optional<bool>
 
 }  // namespace detail
 
-COVEY_INLINE task<saved_checkpoint> best_checkpoint(storage::store from) { return detail::find_best(std::move(from), std::nullopt); }
-
-COVEY_INLINE task<saved_checkpoint> best_checkpoint(storage::store from, bool maximize) {
+COVEY_INLINE task<saved_checkpoint> best_checkpoint(storage::store from, std::optional<bool> maximize) {
     return detail::find_best(std::move(from), maximize);
 }
 
