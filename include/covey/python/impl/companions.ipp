@@ -1,4 +1,5 @@
 #include <covey/call/companion.hpp>
+#include <covey/call/detail/records.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/python/impl/companions.hpp>
 #include <covey/task/sync_wait.hpp>
@@ -38,6 +39,16 @@ command command_of(const program& words, service_host& host, const std::string& 
         .variable("COVEY_GPUS", "0");
 }
 
+command limited_to_holder(command what, call_service& calls, const task_context& here) {
+    const std::uint64_t holder = here.ancestry.holder();
+    if (holder == 0 || calls.gpus_held_by(here) == 0) what = what.variable("CUDA_VISIBLE_DEVICES", "");
+    for (const covey::detail::resource_ledger::entry& each : calls.records().resources.entries()) {
+        if (each.id != holder || each.what.cores == 0) continue;
+        what = what.variable("OMP_NUM_THREADS", std::to_string((each.what.cores + 999) / 1000)).variable("COVEY_OPENMP_SHARE", "");
+    }
+    return what;
+}
+
 }  // namespace
 
 task<reply> companion::call(request what) const {
@@ -60,7 +71,7 @@ void companions::on_close() {
     m_of_threads.clear();
 }
 
-task<companion_ptr> companions::launch(program which) {
+task<companion_ptr> companions::launch(program which, bool is_for_actor) {
     call_service& calls = m_host->calls();
     const bool is_python = which.empty();
     if (is_python) which = python_program();
@@ -72,7 +83,10 @@ task<companion_ptr> companions::launch(program which) {
     const std::string name = calls.members()->members.front().name().substr(0, 40) + (is_python ? "/python-" : "/program-") + number;
     const std::string advice = is_python ? "; install the package covey for it, or name another Python in COVEY_PYTHON"
                                          : "; its main function must call covey::run";
-    task<process> starting = process::start(command_of(which, *m_host, label, name));
+    command what = command_of(which, *m_host, label, name);
+    const task_context& here = co_await get_context();
+    if (is_for_actor) what = limited_to_holder(what, calls, here);
+    task<process> starting = process::start(what);
     std::optional<process> child;
     try {
         child = co_await std::move(starting);
@@ -90,7 +104,7 @@ task<companion_ptr> companions::launch(program which) {
     throw unavailable(which.front() + (end ? " ended before it joined, with " + end->describe() : " did not join within 60 s") + advice);
 }
 
-task<companion_ptr> companions::start(program which) {
+task<companion_ptr> companions::start(program which, bool is_for_actor) {
     constexpr std::size_t max_failures = 64;
     const environment& env = m_host->calls().env();
     {
@@ -99,7 +113,7 @@ task<companion_ptr> companions::start(program which) {
         if (known != m_failures.end() && env.now() < known->second.at + failure_memory) throw unavailable(known->second.why);
     }
     try {
-        co_return co_await launch(which);
+        co_return co_await launch(which, is_for_actor);
     } catch (const unavailable& e) {
         const std::lock_guard lock(m_mutex);
         if (m_failures.size() == max_failures) m_failures.clear();
