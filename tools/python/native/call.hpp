@@ -25,13 +25,18 @@ public:
 
     /// Null: there is no limit.
     covey::semaphore* permits() noexcept { return m_permits ? &*m_permits : nullptr; }
-    void add() noexcept { ++m_unfinished; }
+    void add() noexcept {
+        ++m_unfinished;
+        ++m_without_result;
+    }
+    /// Comes before a call's result is visible, and `remove` after that.
+    void note_result() noexcept { --m_without_result; }
     void remove() noexcept {
         if (--m_unfinished != 0) return;
         const std::lock_guard lock(m_mutex);
         m_is_idle.notify_all();
     }
-    std::size_t unfinished() const noexcept { return m_unfinished; }
+    std::size_t unfinished() const noexcept { return m_without_result; }
     /// Returns true if no call is unfinished.
     bool wait_for(covey::duration limit) {
         std::unique_lock lock(m_mutex);
@@ -41,6 +46,7 @@ public:
 private:
     std::optional<covey::semaphore> m_permits;
     std::atomic<std::size_t> m_unfinished{0};
+    std::atomic<std::size_t> m_without_result{0};
     std::mutex m_mutex;
     std::condition_variable m_is_idle;
 };

@@ -35,6 +35,7 @@ bool call::finish(result_ptr ended) noexcept {
     if (ended->is == status::cancelled) m_claim.is = claim::state::cancelled;
     if (m_is_dismissed && ended->is_seen != nullptr) *ended->is_seen = true;
     m_result = std::move(ended);
+    if (m_group != nullptr) m_group->note_result();
     m_is_done.store(true, std::memory_order_release);
     const std::shared_ptr<mailbox> subscriber = std::move(m_subscriber);
     lock.unlock();

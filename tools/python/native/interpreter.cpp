@@ -189,8 +189,9 @@ job_ptr interpreter::find(std::uint64_t job_number) {
 
 void interpreter::stop(const job_ptr& work, outcome answer) {
     if (is_for_tasks && find(work->number) != nullptr) kill("its task was stopped");
-    if (!is_for_tasks) interrupt(work);
-    if (work->settle(std::move(answer))) work->abort_children();
+    const bool has_settled = work->settle(std::move(answer));
+    if (!is_for_tasks) interrupt(work);  // afterwards, or the method's own answer could come first
+    if (has_settled) work->abort_children();
 }
 
 void interpreter::interrupt(const job_ptr& work) {

@@ -16,11 +16,11 @@ struct python_process_lost : std::runtime_error {
 inline constexpr std::string_view own_error_type = "covey::error";
 
 /// Starts a process for the object. Its reply names that process. The process ends with `*started`.
-inline task<reply> create_here(request what, companion_ptr* started) {
+inline task<reply> create_here(request what, companion_ptr* started, double cores) {
     const std::shared_ptr<companions> all = service_host::of(co_await get_context()).get<companions>();
     const program python;
     try {
-        *started = co_await all->start(python, true);
+        *started = co_await all->start(python, cores);
     } catch (const unavailable& e) {
         co_return reply_of(status::refused, e.what());
     }
@@ -31,7 +31,7 @@ inline task<reply> create_here(request what, companion_ptr* started) {
 /// The same for a proxy on another host, as long as the stream is open.
 inline stream<reply> create_for_caller(request what) {
     companion_ptr started;
-    task<reply> creating = create_here(std::move(what), &started);
+    task<reply> creating = create_here(std::move(what), &started, 0);
     reply answer = co_await std::move(creating);
     co_yield moved(answer);
     event never_set;
@@ -41,11 +41,12 @@ inline stream<reply> create_for_caller(request what) {
 class proxy {
 public:
     /// `may_use_others`: if this host cannot run the class, another may.
-    proxy(request create, bool may_use_others) : m_create(std::move(create)), m_may_use_others(may_use_others) {}
+    proxy(request create, bool may_use_others, double cores)
+        : m_create(std::move(create)), m_may_use_others(may_use_others), m_cores(cores) {}
 
     task<void> on_start() {
         call_service& calls = service_host::of(co_await get_context()).calls();
-        reply answer = co_await create_here(m_create, &m_companion);
+        reply answer = co_await create_here(m_create, &m_companion, m_cores);
         std::vector<peer_id> others;
         if (m_may_use_others) others = calls.in_reach();
         std::erase(others, calls.self());
@@ -95,6 +96,7 @@ public:
 private:
     request m_create;
     bool m_may_use_others;
+    double m_cores;
     peer_id m_process;
     companion_ptr m_companion;
     stream<reply> m_elsewhere;
@@ -105,7 +107,7 @@ task<actor> spawn_proxy(actor_options options, request create) {
                            !options.resources.empty() || !options.where.empty();
     options.fails_on_exception = options.restarts != 0;
     try {
-        co_return actor(co_await covey::spawn_actor<proxy>(options, create, !is_placed));
+        co_return actor(co_await covey::spawn_actor<proxy>(options, create, !is_placed, options.cores));
     } catch (const remote_error& e) {
         const std::size_t refusal = e.message().find("no peer can run ");
         if (refusal != std::string::npos) throw error(errc::unknown_function, e.message().substr(refusal), e.peer());

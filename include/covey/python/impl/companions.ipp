@@ -1,10 +1,10 @@
 #include <covey/call/companion.hpp>
-#include <covey/call/detail/records.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/python/impl/companions.hpp>
 #include <covey/task/sync_wait.hpp>
 #include <covey/task/timeout.hpp>
 
+#include <cmath>
 #include <cstdlib>
 
 namespace covey::python::detail {
@@ -39,14 +39,10 @@ command command_of(const program& words, service_host& host, const std::string& 
         .variable("COVEY_GPUS", "0");
 }
 
-command limited_to_holder(command what, call_service& calls, const task_context& here) {
-    const std::uint64_t holder = here.ancestry.holder();
-    if (holder == 0 || calls.gpus_held_by(here) == 0) what = what.variable("CUDA_VISIBLE_DEVICES", "");
-    for (const covey::detail::resource_ledger::entry& each : calls.records().resources.entries()) {
-        if (each.id != holder || each.what.cores == 0) continue;
-        what = what.variable("OMP_NUM_THREADS", std::to_string((each.what.cores + 999) / 1000)).variable("COVEY_OPENMP_SHARE", "");
-    }
-    return what;
+command limited_to_holder(command what, call_service& calls, const task_context& here, double cores) {
+    if (here.ancestry.holder() == 0 || calls.gpus_held_by(here) == 0) what = what.variable("CUDA_VISIBLE_DEVICES", "");
+    if (cores <= 0) return what;
+    return what.variable("OMP_NUM_THREADS", std::to_string(std::lround(std::ceil(cores)))).variable("COVEY_OPENMP_SHARE", "");
 }
 
 }  // namespace
@@ -71,7 +67,7 @@ void companions::on_close() {
     m_of_threads.clear();
 }
 
-task<companion_ptr> companions::launch(program which, bool is_for_actor) {
+task<companion_ptr> companions::launch(program which, std::optional<double> actor_cores) {
     call_service& calls = m_host->calls();
     const bool is_python = which.empty();
     if (is_python) which = python_program();
@@ -85,7 +81,7 @@ task<companion_ptr> companions::launch(program which, bool is_for_actor) {
                                          : "; its main function must call covey::run";
     command what = command_of(which, *m_host, label, name);
     const task_context& here = co_await get_context();
-    if (is_for_actor) what = limited_to_holder(what, calls, here);
+    if (actor_cores) what = limited_to_holder(what, calls, here, *actor_cores);
     task<process> starting = process::start(what);
     std::optional<process> child;
     try {
@@ -104,7 +100,7 @@ task<companion_ptr> companions::launch(program which, bool is_for_actor) {
     throw unavailable(which.front() + (end ? " ended before it joined, with " + end->describe() : " did not join within 60 s") + advice);
 }
 
-task<companion_ptr> companions::start(program which, bool is_for_actor) {
+task<companion_ptr> companions::start(program which, std::optional<double> actor_cores) {
     constexpr std::size_t max_failures = 64;
     const environment& env = m_host->calls().env();
     {
@@ -113,7 +109,7 @@ task<companion_ptr> companions::start(program which, bool is_for_actor) {
         if (known != m_failures.end() && env.now() < known->second.at + failure_memory) throw unavailable(known->second.why);
     }
     try {
-        co_return co_await launch(which, is_for_actor);
+        co_return co_await launch(which, actor_cores);
     } catch (const unavailable& e) {
         const std::lock_guard lock(m_mutex);
         if (m_failures.size() == max_failures) m_failures.clear();
