@@ -43,8 +43,8 @@ class Actor:
             self.log.append("left")
 
     def spin(self, marker):
-        marker.touch()
         try:
+            marker.touch()
             while True:
                 time.sleep(0.01)
         finally:
@@ -56,8 +56,8 @@ class Actor:
 
 class AsyncActor(Actor):
     async def spin(self, marker):
-        marker.touch()
         try:
+            marker.touch()
             await asyncio.sleep(600)
         finally:
             self.log.append("left")
