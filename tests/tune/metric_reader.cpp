@@ -67,8 +67,7 @@ TEST_CASE("a number that could be read in two ways is refused", "[tune]") {
                                "1e999",
                                "1.5 e-3",
                                "2 * 10^-3",
-                               "2\xc3\x97"
-                               "10^3",
+                               "2\u00d710^3",
                                "9 k\nloss 1 M",
                                "900ms\nloss 1.2s",
                                "900 ms\nloss 1.2 s"}) {
@@ -104,7 +103,9 @@ TEST_CASE("a value in a progress bar belongs to the step in which it appears, an
     std::string carried, late, shown;
     for (int epoch = 0; const char* value : {"0.9", "0.2", "0.2", "0.7"}) {
         const std::string label = "\rEpoch " + std::to_string(epoch++) + ": ";
-        const std::string start = label + "0%" + shown + label + "50%" + shown + label + "100%" + shown + "\n";
+        std::string start;
+        for (const char* done : {"0%", "50%", "100%"}) start.append(label).append(done).append(shown);
+        start += '\n';
         shown = std::string(", loss=") + value;
         carried.append(start).append("\rValidation\x1b[A\n\r   \x1b[A").append(label).append("100%").append(shown);
         late += start;

@@ -46,15 +46,11 @@ TEST_CASE("a stated value is read or refused, and never skipped", "[tune]") {
     const metric_names names{{"loss"}, "epoch"};
     const auto csv = [&names](const std::string& text) { return text_of(read_csv_records(text, names, true)); };
     const auto json = [&names](const char* text) { return text_of(read_json_records(text, names)); };
-    for (const char* text : {"epoch;loss;a,b\n1;0.5;2\n", "epoch\tloss\n1\t0.5\n",
-                             "\xef\xbb\xbf"
-                             "epoch,loss\n1,0.5\n",
-                             "epoch,loss\n1,tensor(0.5000)\n", "epoch,loss\n1,\"tensor(0.5, device='cuda:0')\"\n",
-                             "epoch,loss,loss\n1,0.5,0.5\n", "epoch,loss,a,b\n1,0.5,2"})
+    for (const char* text :
+         {"epoch;loss;a,b\n1;0.5;2\n", "epoch\tloss\n1\t0.5\n", "\ufeffepoch,loss\n1,0.5\n", "epoch,loss\n1,tensor(0.5000)\n",
+          "epoch,loss\n1,\"tensor(0.5, device='cuda:0')\"\n", "epoch,loss,loss\n1,0.5,0.5\n", "epoch,loss,a,b\n1,0.5,2"})
         CHECK(csv(text) == "1:0.5");
-    for (const char* cell : {"\xe2\x88\x92"
-                             "0.5",
-                             "(0.5)", "about 0.5", "\xef\xbc\x95", "\"tensor([0.5, 2])\"", "tf.Tensor(0.5)"})
+    for (const char* cell : {"\u22120.5", "(0.5)", "about 0.5", "\xef\xbc\x95", "\"tensor([0.5, 2])\"", "tf.Tensor(0.5)"})
         CHECK_THAT(csv(std::string("epoch,loss\n1,") + cell + "\n"), Contains("?loss "));
     for (const char* cell : {"None", "n/a", "l2", "Huber(delta=1)"}) CHECK(csv(std::string("epoch,loss\n1,") + cell + "\n").empty());
     CHECK_THAT(csv("epoch;loss\n1;0,5\n"), Contains("?loss 0,5"));
