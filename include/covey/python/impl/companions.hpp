@@ -8,7 +8,6 @@
 #include <map>
 #include <memory>
 #include <mutex>
-#include <optional>
 #include <thread>
 
 namespace covey::python::detail {
@@ -36,8 +35,7 @@ public:
     void on_close();
 
     /// Starts a process, which sees the GPUs that the awaiting call holds, and waits until it has joined. Throws `unavailable`.
-    /// That of an actor sees no other GPUs, and has thread pools of the size of its cores, unless those are 0.
-    task<companion_ptr> start(program which, std::optional<double> actor_cores = std::nullopt);
+    task<companion_ptr> start(program which);
 
     /// Lends out a process that runs no call. `gpus` are those of the calls that it serves. Returns null if there is none.
     companion_ptr take_idle(const program& which, std::uint64_t gpus);
@@ -59,7 +57,7 @@ private:
         std::string why;
     };
 
-    task<companion_ptr> launch(program which, std::optional<double> actor_cores);
+    task<companion_ptr> launch(program which);
 
     std::mutex m_mutex;
     service_host* m_host;
