@@ -28,6 +28,11 @@ struct run_request {
     bool is_shown = false;  ///< print faults and log lines as they happen
 };
 
+/// LeakSanitizer cannot tell the frames of a killed peer from leaks, so it checks only the runs in which none can be killed.
+inline bool may_kill_peers(const check_options& options, const run_request& request) noexcept {
+    return !request.faults.empty() || !request.self_kills.empty() || options.max_restarts != 0;
+}
+
 /// The state of a run after one of its events, to find where two runs part.
 struct run_mark {
     std::int64_t time_ns = 0;

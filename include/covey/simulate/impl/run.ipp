@@ -26,8 +26,7 @@ std::size_t count_threads() {
 /// Gives this thread the simulated system for as long as it lives.
 class job_surroundings {
 public:
-    /// LeakSanitizer cannot tell the frames of a killed peer from leaks, so it checks only runs without faults.
-    job_surroundings(simulated_system& system, bool has_faults) : m_hides_leaks(has_faults && &__lsan_disable != nullptr) {
+    job_surroundings(simulated_system& system, bool hides_leaks) : m_hides_leaks(hides_leaks && &__lsan_disable != nullptr) {
         if (simulated_system::current() != nullptr) throw error(errc::bad_argument, "simulation: a simulated job cannot start a check");
         simulated_system::current() = &system;
         if (m_hides_leaks) __lsan_disable();
@@ -69,7 +68,7 @@ public:
 
     /// Returns whether everything has ended, so that it can be destroyed.
     bool run() {
-        const job_surroundings surroundings(cluster, !m_request.faults.empty() || !m_request.self_kills.empty());
+        const job_surroundings surroundings(cluster, may_kill_peers(*m_options, m_request));
         changed_variables variables;
         variables.set("COVEY_JOB_ID", "simulated");
         variables.set("COVEY_JOB_INSTANCE", "1");

@@ -145,7 +145,7 @@ private:
             outcome.cause = e.what();
         }
         flush_output();
-        const bool can_tell_leaks = request.faults.empty() && request.self_kills.empty() && &__lsan_do_recoverable_leak_check != nullptr;
+        const bool can_tell_leaks = !may_kill_peers(options, request) && &__lsan_do_recoverable_leak_check != nullptr;
         if (outcome.end == verdict::passed && options.checks_leaks && can_tell_leaks && __lsan_do_recoverable_leak_check() != 0) {
             outcome.end = verdict::leaked;
             outcome.cause = "the job leaks memory, as LeakSanitizer reports";
