@@ -6,12 +6,17 @@
 #include <support/skip.hpp>
 #include <task/support.hpp>
 
+#include <asio/local/connect_pair.hpp>
+#include <asio/local/stream_protocol.hpp>
+#include <asio/post.hpp>
+
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <array>
 #include <atomic>
 #include <csignal>
 #include <cstring>
@@ -174,6 +179,38 @@ TEST_CASE("who has taken the local name and greets wrongly, or not at all, is le
     greeter.join();
     CHECK(waited);
     CHECK(here.env.near().failed == 3);
+}
+
+TEST_CASE("an event of a socket that was just closed is not mistaken for the greeting", "[net]") {
+    // Asio reuses the record of a closed socket, and reports the events that it had already fetched to the next owner.
+    machine here(1);
+    server s(here.env);
+    using socket = asio::local::stream_protocol::socket;
+    std::array<socket, 2> readers{socket(here.threads.io()), socket(here.threads.io())};
+    std::array<socket, 2> writers{socket(here.threads.io()), socket(here.threads.io())};
+    std::unique_ptr<stream_socket> made;
+    events done;
+    const auto replace = [&](socket& other) {
+        other.close();
+        here.env.connect_closely(s.listener->local(), 30s, [&](std::unique_ptr<stream_socket> stream, std::error_code) {
+            made = std::move(stream);
+            done.add();
+        });
+    };
+    asio::post(here.threads.io(), [&] {
+        for (std::size_t i = 0; i < 2; ++i) {
+            asio::local::connect_pair(readers[i], writers[i]);
+            readers[i].async_wait(socket::wait_read, [&, i](const std::error_code& why) {
+                if (!why) replace(readers[1 - i]);
+                done.add();
+            });
+            writers[i].send(asio::buffer("x", 1));
+        }
+    });
+    REQUIRE(done.wait_for(3));
+    REQUIRE(made != nullptr);
+    CHECK(made->way() == stream_way::memory);
+    CHECK(here.env.near().failed == 0);
 }
 
 TEST_CASE("another user who has taken the local name is not talked to, nor is one who comes", "[net]") {

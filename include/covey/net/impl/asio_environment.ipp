@@ -53,8 +53,8 @@ public:
     asio_listener(const endpoint& local, std::shared_ptr<asio_acceptor<asio::ip::tcp>> tcp, std::shared_ptr<near_acceptor> near) noexcept
         : m_local(local), m_tcp(std::move(tcp)), m_near(std::move(near)) {}
     ~asio_listener() override {
+        if (m_near != nullptr) m_near->close();  // first, so that the port's next owner finds the name free
         m_tcp->close();
-        if (m_near != nullptr) m_near->close();
     }
     endpoint local() const override { return m_local; }
 

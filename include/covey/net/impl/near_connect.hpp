@@ -9,6 +9,8 @@
 
 #include <asio/local/stream_protocol.hpp>
 
+#include <poll.h>
+
 #include <memory>
 #include <mutex>
 #include <utility>
@@ -134,10 +136,20 @@ private:
         m_pool.add_io();
         const std::lock_guard lock(m_mutex);
         give_up_after(limit);
+        wait_for_greeting();
+    }
+
+    /// With the mutex held.
+    void wait_for_greeting() {
         m_socket.async_wait(asio::socket_base::wait_read, [self = shared_from_this()](const std::error_code& why) {
             self->m_pool.on_event();
             self->greeted(!why);
         });
+    }
+
+    bool is_readable() {
+        pollfd watched{m_socket.native_handle(), POLLIN, 0};
+        return ::poll(&watched, 1, 0) > 0;
     }
 
     /// With the mutex held. On an overloaded host, a second connection would only add to the load.
@@ -148,6 +160,7 @@ private:
             const std::lock_guard guard(self->m_mutex);
             if (why || self->m_decided) return;
             if (self->m_pool.now() < self->m_until && is_host_overloaded()) return self->give_up_after(overload_check_interval);
+            self->m_has_expired = true;
             std::error_code ignored;
             static_cast<void>(self->m_socket.cancel(ignored));
         });
@@ -156,11 +169,14 @@ private:
     void greeted(bool in_time) {
         {
             const std::lock_guard lock(m_mutex);
+            // Asio may report an event of a closed socket to the next one that it registers.
+            if (in_time && !m_has_expired && !is_readable()) return wait_for_greeting();
             m_decided = true;
             static_cast<void>(m_limit.cancel());
         }
         m_pool.remove_io();
-        std::unique_ptr<stream_socket> made = in_time ? make_stream() : nullptr;
+        // After a long wait for a CPU, the timer may be reported before a greeting that has arrived.
+        std::unique_ptr<stream_socket> made = make_stream();
         if (made == nullptr) {
             ++m_counts->failed;
             std::error_code ignored;
@@ -198,6 +214,7 @@ private:
     std::optional<reserved_memory> m_place;
     std::mutex m_mutex;
     bool m_decided = false;
+    bool m_has_expired = false;
     near_socket m_socket;
     asio_timer m_limit;
     connect_callback m_done;
