@@ -27,8 +27,9 @@ NAMES = {"ray": "Ray", "pool": "ProcessPoolExecutor"}
 # The name, key and unit of each figure, the rival, and the goal for the ratio.
 FIGURES = [
     ("tasks", "rate", "tasks/s", "ray", 25.0),
-    ("task round trip", "round trip", "us", "ray", 0.05),
+    ("task round trip", "round trip", "us", "ray", 0.1),
     ("actor call", "actor", "us", "ray", 0.2),
+    ("start of an actor", "actor start", "ms", "ray", 0.2),
     ("start to the first result", "start", "s", "ray", 0.1),
     ("CPU time per task", "cpu", "us", "ray", None),
     ("tasks, against the pool", "rate", "tasks/s", "pool", None),

@@ -76,6 +76,17 @@ def round_trip_us(call: Callable[[], Any]) -> float:
     return statistics.median(times) * 1e6
 
 
+def actor_start_ms(runtime: Runtime, make_actor: Callable[[], Any]) -> float:
+    """Until the result of its first call. The actors stay, so each needs a new process."""
+    actors, times = [], []
+    for _ in range(5):
+        began = time.perf_counter()
+        actors.append(make_actor())
+        runtime.get(actors[-1].add.remote(1))
+        times.append(time.perf_counter() - began)
+    return statistics.median(times) * 1e3
+
+
 def main() -> None:
     began = time.perf_counter()
     runtime = start(sys.argv[1])
@@ -92,6 +103,7 @@ def main() -> None:
             add = runtime.make_actor().add.remote
             runtime.get(add(1))
             figures["actor"] = round_trip_us(lambda: runtime.get(add(1)))
+            figures["actor start"] = actor_start_ms(runtime, runtime.make_actor)
     runtime.stop()
     print(json.dumps(figures))
 

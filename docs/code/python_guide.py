@@ -37,6 +37,37 @@ assert counter.add.remote(2).result() == 13
 assert covey.get_actor("hits").add.remote(0).result() == 13
 # [/actors]
 
+# [async]
+import asyncio
+
+
+class Mailbox:
+    def __init__(self) -> None:
+        self.items: asyncio.Queue[str] = asyncio.Queue()
+
+    async def put(self, item: str) -> None:
+        await self.items.put(item)
+
+    async def get(self) -> str:
+        return await self.items.get()
+
+
+mailbox = covey.remote(Mailbox).remote()
+taken = mailbox.get.remote()  # waits, and lets `put` run
+mailbox.put.remote("hello")
+assert taken.result() == "hello"
+# [/async]
+
+# [stopping]
+import time
+
+sleep = covey.remote(time.sleep)
+running = sleep.remote(600)
+assert covey.cancel(running) and running.cancelled()
+assert isinstance(sleep.options(time_limit=0.1).remote(600).exception(), covey.TimedOutError)
+covey.kill(mailbox)
+# [/stopping]
+
 # [objects]
 import numpy
 

@@ -2,6 +2,7 @@
 
 import enum
 import os
+import time
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -69,6 +70,12 @@ class Counter:
     def add(self, amount: int) -> int:
         self.value += amount
         return self.value
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def variable(self, name: str) -> str:
+        return os.environ[name]
 
     def process_id(self) -> int:
         return os.getpid()

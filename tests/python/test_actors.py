@@ -96,6 +96,8 @@ def test_errors():
     for options in ({}, {"restarts": 1}):
         with pytest.raises(KeyError, match="bad start"):
             Log.options(**options).remote("bad").read.remote().result()
+    crashing = covey.remote(type("Crashing", (), {"__init__": lambda self: os._exit(3), "read": int})).remote().read.remote().exception()
+    assert isinstance(crashing, covey.ActorLostError) and "exit code 3" in str(crashing)
     assert log.run.options(timeout=0.05).remote(time.sleep, 0.5).exception().code == "timed_out"
 
 

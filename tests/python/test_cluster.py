@@ -16,15 +16,21 @@ SCRIPT = """
 
     def where(_):
         time.sleep(0.01)
-        return os.getpid()
+        return os.getppid()  # one for each host
 
     with covey.Executor({}) as executor:
-        print(len(set(executor.map(where, range(200))) - {{os.getpid()}}), executor.submit(lambda: sys.prefix).result())
+        print(len(set(executor.map(where, range(200)))), executor.submit(lambda: sys.prefix).result())
 """
 
 
 @pytest.fixture
-def address(monkeypatch, tmp_path):
+def gpus():
+    """The variables of each daemon."""
+    return {"a": {}, "b": {}}
+
+
+@pytest.fixture
+def address(gpus, monkeypatch, tmp_path):
     run(PEERD, "keygen", "key")
     monkeypatch.setenv("COVEY_KEY_FILE", str(tmp_path / "key"))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
@@ -33,7 +39,9 @@ def address(monkeypatch, tmp_path):
         for name in "ab":
             join = ["--join", addresses[0]] if addresses else []
             command = [PEERD, "up", "--json", "--deploy", "--bind", "127.0.0.1:0", "--name", name, "--state-dir", name, *join]
-            daemon = daemons.enter_context(started(*command, "--storage", tmp_path / "storage", stderr=subprocess.DEVNULL))
+            daemon = daemons.enter_context(
+                started(*command, "--storage", tmp_path / "storage", stderr=subprocess.DEVNULL, env=os.environ | gpus[name])
+            )
             addresses.append(next(each["address"] for each in map(json.loads, daemon.stdout) if each["event"] == "up"))
         until(lambda: '"b"' in run(PEERD, "members", "--json", "--address", addresses[0]).stdout)
         yield addresses[0]
@@ -45,7 +53,80 @@ def test_peerd_run(address):
 
 def test_peerd_submit(address):
     assert f"2 {sys.prefix}\n" in script(SCRIPT.format(""), PEERD, "submit", "--address", address, "-n", "3").stdout
-    assert f"2 {sys.prefix}\n" in script(SCRIPT.format("2"), PEERD, "submit", "--address", address).stdout
+    two_local = SCRIPT.format("2").replace("getppid", "getpid")
+    assert f"2 {sys.prefix}\n" in script(two_local, PEERD, "submit", "--address", address).stdout
+
+
+def test_a_job_uses_the_cpus_of_its_hosts(address):
+    text = """
+        import os, time, covey
+        def meet(number):
+            open(f"{FOLDER}/{number}.here", "w").close()
+            while sum(name.endswith(".here") for name in os.listdir(FOLDER)) < 4:
+                time.sleep(0.01)
+        FOLDER = {folder!r}
+        print(covey.remote(time_limit=60)(meet).map(range(4)))
+    """.replace("{folder!r}", repr(os.getcwd()))
+    assert script(text, PEERD, "run", "--address", address, "-n", "3", "--threads", "2").stdout == "[None, None, None, None]\n"
+
+
+def test_an_interrupted_method_is_reported_after_the_loss_of_its_host(address):
+    done = script(
+        """
+        import os, signal, covey
+        class Actor:
+            def lose_host(self, marker):
+                if not os.path.exists(marker):
+                    open(marker, "w").close()
+                    os.kill(int(open(f"/proc/{os.getppid()}/stat").read().rpartition(") ")[2].split()[1]), signal.SIGKILL)
+                    signal.pause()
+                return "again"
+        class AsyncActor(Actor):
+            async def other(self): pass
+        for kind in (Actor, AsyncActor):
+            actor, marker = covey.remote(restarts=5)(kind).remote(), os.path.abspath(kind.__name__)
+            print(actor.lose_host.remote(marker).result(), type(actor.lose_host.options(retries=0).remote(marker + "0").exception()).__name__)
+        """,
+        *(PEERD, "run", "--address", address, "-n", "3"),
+    )
+    assert done.stdout == "again WorkerLostError\n" * 2
+    assert "; Actor.lose_host may have run twice" in done.stderr and "AsyncActor.lose_host may have run twice" in done.stderr
+
+
+FOUR_GPUS_EACH = {name: {"CUDA_VISIBLE_DEVICES": ",".join(f"GPU-{name}{index}" for index in range(4))} for name in "ab"}
+EIGHT_ACTORS = """
+    import os, socket, covey
+    covey.init({workers}, address={address!r})
+
+    @covey.remote(gpus=1)
+    class Rank:
+        def device(self):
+            return os.environ["CUDA_VISIBLE_DEVICES"]
+
+        def meet(self, rank, store):
+            import torch, torch.distributed as distributed
+            os.environ["GLOO_SOCKET_IFNAME"] = "lo"
+            distributed.init_process_group("gloo", "file://" + store, rank=rank, world_size=8)
+            distributed.barrier()
+            total = torch.tensor([rank])
+            distributed.all_reduce(total)
+            return total.item()
+
+    ranks = [Rank.remote() for _ in range(8)]
+    print(*sorted(covey.get([each.device.remote() for each in ranks])))
+"""
+EIGHT_DEVICES = " ".join(f"GPU-{name}{index}" for name in "ab" for index in range(4)) + "\n"
+
+
+@pytest.mark.parametrize("gpus", [FOUR_GPUS_EACH])
+@pytest.mark.parametrize("workers", [2, 8])
+def test_eight_actors_see_eight_gpus(address, workers):
+    whole_host = "del ranks\n    print(covey.remote(gpus=4)(covey.gpus).remote().result())"
+    done = script(
+        EIGHT_ACTORS.format(workers=workers, address=address) + "    " + whole_host,
+        CUDA_VISIBLE_DEVICES=FOUR_GPUS_EACH["a"]["CUDA_VISIBLE_DEVICES"],
+    )
+    assert done.stdout == EIGHT_DEVICES + "[0, 1, 2, 3]\n"
 
 
 def test_an_executor_with_an_address(address):

@@ -22,6 +22,11 @@ def test_cpp_calls_python(case, peers):
     assert done.stdout.count("ok: ") >= 5 and not any(each in done.stderr for each in ("partition", "untargeted"))
 
 
+def test_an_actor_of_cpp_has_its_cores_and_gpus():
+    done = run(*RUN, "--threads", "3", program("python_kernels"), "shares", CUDA_VISIBLE_DEVICES="4,5", **PYTHON_FOR_CPP)
+    assert done.stdout.count("ok: ") == 5
+
+
 def test_work_goes_only_to_peers_that_have_python():
     write("start", f"""\
         #!/bin/sh

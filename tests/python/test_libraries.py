@@ -12,7 +12,7 @@ from jupyter_client.manager import start_new_kernel
 from sklearn.datasets import load_digits
 from sklearn.model_selection import GridSearchCV
 from sklearn.svm import SVC
-from support import LIMIT_S, first_time, is_running, until
+from support import LIMIT_S, first_time, is_running, script, until
 
 
 def kill_once(marker, caller):
@@ -72,10 +72,33 @@ def test_a_notebook():
         assert cell("import os, time, covey\nn = 1\n@covey.remote\ndef f(s):\n  print('n is', n); time.sleep(s); return os.getpid()") == ""
         assert cell("await f.remote(0);") == "n is 1\n"
         assert cell("n = 2; pid = f.remote(0).result()") == "n is 2\n"
-        assert cell("f.remote(600).result()", manager.interrupt_kernel) == "KeyboardInterrupt"
+        assert cell("kept = f.remote(600); kept.result()", manager.interrupt_kernel) == "KeyboardInterrupt"
+        assert cell("print(kept.cancelled()); pid = f.remote(0).result()") == "True\nn is 2\n"
+        assert cell("def g(x):\n  return 1 / x\nprint('return 1 / x' in str(covey.remote(g).remote(0).exception().__cause__))") == "True\n"
         worker = int(cell("print(pid)"))
         assert is_running(worker)
     finally:
         client.stop_channels()
         manager.shutdown_kernel(now=True)
     until(lambda: not is_running(worker))
+
+
+def test_autoreload_reaches_tasks_and_actors():
+    script("""
+        import os, time
+        os.environ["IPYTHONDIR"] = os.path.abspath("ipython")
+        from IPython.core.interactiveshell import InteractiveShell
+        shell = InteractiveShell.instance()
+        def write(value):
+            time.sleep(1.1)
+            open("formula.py", "w").write(f"def value():\\n    return {value}\\nclass Actor:\\n    def get(self):\\n        return value()\\n")
+        def cell(code):
+            shell.run_cell(code).raise_error()
+        write(1)
+        for code in "%load_ext autoreload", "%autoreload 2", "import covey, formula", "covey.init(1); actor = covey.remote(formula.Actor).remote()":
+            cell(code)
+        for value in (1, 22, 333):
+            write(value)
+            cell("seen = covey.get([covey.remote(formula.value).remote(), actor.get.remote()])")
+            assert shell.user_ns["seen"] == [value] * 2, shell.user_ns["seen"]
+    """)

@@ -9,7 +9,7 @@ import covey
 import numpy as np
 import pytest
 from helpers import mapped_file
-from support import is_running, until
+from support import RUN, is_running, script, until
 
 pytestmark = pytest.mark.usefixtures("two_workers")
 
@@ -54,11 +54,30 @@ def test_a_reference_inside_a_value_stays_one():
         pickle.dumps(outer)
 
 
-def test_an_object_is_lost_with_its_owner_unless_it_has_a_replica():
-    pid, plain, replicated = apply.remote(lambda: (os.getpid(), covey.put(1), covey.put(2, replicas=1))).result()
+def test_an_object_outlives_the_interpreter_that_has_put_it():
+    pid, small, large = apply.remote(lambda: (os.getpid(), covey.put(1, replicas=1), covey.put(np.arange(1e6)))).result()
     os.kill(pid, signal.SIGKILL)
     until(lambda: not is_running(pid))
-    assert replicated.get() == 2
-    with pytest.raises(covey.Error) as caught:
-        plain.get()
-    assert caught.value.code == "object_lost"
+    assert small.get() == 1 and (large.get() == np.arange(1e6)).all() and apply.remote(np.sum, large).result() == large.get().sum()
+
+
+def test_an_object_is_lost_with_its_host_unless_it_has_a_replica():
+    """Each of these peers stands for a host."""
+    script(
+        """
+        import os, signal, time, covey
+        def make():
+            peer = int(open(f"/proc/{os.getppid()}/stat").read().rpartition(") ")[2].split()[1])
+            return peer, covey.put(1), covey.put(2, replicas=1)
+        pid, plain, replicated = covey.remote(make).remote().result()
+        os.kill(pid, signal.SIGKILL)
+        while os.path.exists(f"/proc/{pid}"):
+            time.sleep(0.01)
+        assert replicated.get() == 2
+        try:
+            raise AssertionError(plain.get())
+        except covey.ObjectLostError as error:
+            assert error.code == "object_lost"
+        """,
+        *(*RUN, "-n", "3", "--threads", "1"),
+    )

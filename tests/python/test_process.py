@@ -1,9 +1,11 @@
 """A script's process: its workers, threads, signals, children and end."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from support import LIMIT_S, RUN, TOP, is_running, run, sanitizer_options, script, started, until, write
@@ -20,13 +22,16 @@ def test_the_code_of_the_guide():
 
 @pytest.mark.parametrize("launcher", [[], [*RUN, "-n", "2"]], ids=["alone", "peerd"])
 def test_a_crashed_worker_is_replaced(launcher):
+    """The parent of an interpreter forks them, and its parent is the peer."""
     done = script(
         """
         import os, signal, covey
+        def peer():
+            return int(open(f"/proc/{os.getppid()}/stat").read().rpartition(") ")[2].split()[1])
         with covey.Executor(1) as executor:
             pids = []
             for number in (signal.SIGKILL, signal.SIGSEGV, None):
-                pids.append(executor.submit(os.getpid).result())
+                pids.append(executor.submit(peer).result())
                 if number:
                     os.kill(pids[-1], number)
                     while os.path.exists(f"/proc/{pids[-1]}"):
@@ -95,17 +100,18 @@ def test_tasks_have_signals_and_keep_thread_local_state():
 
 
 def test_a_worker_with_several_threads_and_gpus():
-    write("state.py", "import threading\nboth = threading.Barrier(2)")
     script("""
-        import covey, state
+        import os, time, covey
         covey.init(1, env={"COVEY_PYTHON_THREADS": "2", "COVEY_GPUS": "2"})
 
-        @covey.remote(gpus=1)
-        def meet(_):
-            state.both.wait(60)
-            return covey.gpus()
+        @covey.remote(gpus=1, time_limit=120)
+        def meet(number):
+            open(str(number), "w").close()
+            while not os.path.exists(str(1 - number)):
+                time.sleep(0.01)
+            return covey.gpus(), os.environ["CUDA_VISIBLE_DEVICES"]
 
-        assert sorted(meet.map(range(2))) == [[0], [1]]
+        assert sorted(meet.map(range(2))) == [([0], "0"), ([0], "1")]
         assert covey.remote(covey.gpus).options(cores=2).remote().result() == []
     """)
 
@@ -129,7 +135,7 @@ def test_exit_while_threads_are_inside_the_module(repetition):
             threading.Thread(target=repeat, args=[action], daemon=True).start()
         time.sleep(0.2)
     """)
-    assert done.stderr == ""
+    assert re.fullmatch(r"covey: warning: the program ends while calls of functions are unfinished.*\n", done.stderr)
 
 
 def test_exit_waits_for_the_calls_of_actors():
@@ -143,6 +149,20 @@ def test_exit_waits_for_the_calls_of_actors():
         Writer.remote().write.remote()
     """)
     assert (done.stdout, done.stderr) == ("written\n", "")
+
+
+def test_exit_deletes_the_actors_and_flushes_their_files():
+    script("""
+        import covey
+        class Writer:
+            def __init__(self, name):
+                self.file = open(name, "w")
+            def __del__(self):
+                self.file.write("deleted")
+        for shared in (False, True):
+            covey.remote(name=str(shared), shared=shared)(Writer).remote(str(shared))
+    """)
+    until(lambda: Path("False").read_text() == Path("True").read_text() == "deleted")
 
 
 def test_a_forked_child_is_refused_and_exits():
@@ -210,14 +230,14 @@ def test_the_workers_survive_an_interrupt_that_is_caught():
     done = script("""
         import os, signal, threading, time, covey
         covey.init(1)
-        pid = covey.remote(os.getpid).remote().result()
+        actor, pid = covey.remote(list).remote([1]), covey.remote(os.getppid).remote().result()
         os.setpgid(0, 0)
         threading.Timer(0.1, os.killpg, [0, signal.SIGINT]).start()
         try:
             while True:
                 covey.remote(time.sleep).remote(0.5).result()
         except KeyboardInterrupt:
-            print(covey.remote(os.getpid).remote().result() == pid)
+            print(covey.remote(os.getppid).remote().result() == pid and actor.pop.remote().result() == 1)
     """)
     assert done.stdout == "True\n"
 

@@ -196,13 +196,13 @@ def test_generators_stream_and_close(tmp_path):
 
 def test_resources_and_labels(tmp_path):
     def alone():
-        marker = tmp_path / str(os.getpid())
+        marker = tmp_path / "licences"
         assert first_time(marker)
         apply.remote(time.sleep, 0.02).result()  # which frees the worker, but not the licence
         marker.unlink()
 
-    assert covey.get([apply.options(resources={"licence": 1}, where={"zone": "a"}).remote(alone) for _ in range(8)]) == [None] * 8
-    for options in ({"gpus": 64}, {"where": "zone=b"}, {"resources": {"licence": 2}}):
+    assert covey.get([apply.options(resources={"licence": 2}, where={"zone": "a"}).remote(alone) for _ in range(8)]) == [None] * 8
+    for options in ({"gpus": 64}, {"where": "zone=b"}, {"resources": {"licence": 3}}):
         assert apply.options(**options).remote(int).exception().code == "no_such_resources"
 
 

@@ -7,6 +7,8 @@ import numpy as np
 import pyarrow as pa
 import pytest
 import torch
+from support import script
+from test_cluster import EIGHT_ACTORS, EIGHT_DEVICES, FOUR_GPUS_EACH, address  # noqa: F401
 from test_objects import apply, is_shared
 
 pytestmark = pytest.mark.usefixtures("two_workers")
@@ -53,3 +55,29 @@ def test_random_arrays_and_tensors_equal_their_originals(seed):
 
 def test_cpp_takes_a_tensor(kernels):
     assert np.array_equal(kernels.same(torch.ones(3)), torch.ones(3))
+
+
+def test_the_default_device_does_not_move_an_object():
+    ref = covey.put(torch.ones(100_000))
+    with torch.device("meta"):
+        assert ref.get().device.type == "cpu"
+
+
+def test_a_tensor_of_a_gpu_arrives_on_the_cpu_of_a_process_without_one():
+    """The sender only claims that its tensors are on a GPU."""
+    script("""
+        import covey, torch
+        def make():
+            torch.serialization.register_package(0, lambda storage: "cuda:3", lambda storage, location: None)
+            whole = torch.arange(4.0)
+            return whole, whole[2:], torch.nn.Linear(2, 2)
+        whole, part, model = covey.remote(make).remote().result()
+        assert whole.device.type == model.weight.device.type == "cpu" and part.tolist() == [2, 3]
+    """)
+
+
+@pytest.mark.parametrize("gpus", [FOUR_GPUS_EACH])
+def test_eight_actors_on_two_hosts_meet_over_gloo(address):  # noqa: F811
+    meet = "    print(set(covey.get([each.meet.remote(rank, os.path.abspath('store')) for rank, each in enumerate(ranks)])))"
+    done = script(EIGHT_ACTORS.format(workers=2, address=address) + meet, **FOUR_GPUS_EACH["a"])
+    assert done.stdout == EIGHT_DEVICES + "{28}\n"

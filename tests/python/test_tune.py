@@ -15,7 +15,7 @@ import covey
 import pytest
 from covey import tune
 from support import TOP, is_running, program, run, script, started, until, write
-from test_cluster import address  # noqa: F401
+from test_cluster import address, gpus  # noqa: F401
 
 TUNE = str(Path(covey.__file__).parent / "bin/covey-tune")
 pytestmark = [pytest.mark.unsanitized, pytest.mark.skipif(not os.path.exists(TUNE), reason="covey-tune needs SQLite")]

@@ -4,7 +4,9 @@ execute_process(COMMAND ${Python_EXECUTABLE} -m nanobind --cmake_dir OUTPUT_VARI
 find_package(nanobind CONFIG REQUIRED)
 
 # The part without Python's headers, which is most of the work, is the same for every interpreter.
-add_library(covey_python_core OBJECT native/calls.cpp native/lanes.cpp native/peers.cpp native/serving.cpp native/session.cpp)
+add_library(covey_python_core OBJECT
+  native/batches.cpp native/calls.cpp native/foreign.cpp native/instance.cpp native/interpreter.cpp native/job.cpp
+  native/peers.cpp native/pool.cpp native/serving.cpp native/session.cpp)
 target_link_libraries(covey_python_core PUBLIC covey::python)
 target_include_directories(covey_python_core PUBLIC ${PROJECT_SOURCE_DIR}/tools)
 covey_library_options(covey_python_core)

@@ -23,13 +23,15 @@ public:
     /// For the library.
     explicit actor(covey::actor<detail::proxy> proxy) noexcept : m_proxy(std::move(proxy)) {}
 
-    /// `co_await model.call<array<float>>("embed", texts)`. Calls that are in flight together run in any order. Throws as python::call,
-    /// and errc::actor_lost if the process or its host is lost and the actor has no restart left. @{
+    /// `co_await model.call<array<float>>("embed", texts)`. Order, timeouts and cancellation are those of `covey::actor::call`. Throws as
+    /// python::call, and errc::actor_lost if the process or its host is lost and the actor has no restart left. @{
     template <result R = void, class... Args>
     task<R> call(const call_options& options, std::string_view method, Args&&... args) const {  // NOLINT(*-missing-std-forward)
         static_assert(require_safe_arguments<Args...>());
-        return detail::read_result<R>(
-            detail::call_proxy(m_proxy, options, detail::request_of(detail::action::call_method, method, args...)), std::string(method));
+        task<detail::reply> calling =
+            detail::call_proxy(m_proxy, options, detail::request_of(detail::action::call_method, method, args...));
+        covey::detail::order_ticket* const ticket = covey::detail::ticket_of(calling);
+        return covey::detail::as_ordered(detail::read_result<R>(std::move(calling), std::string(method)), ticket);
     }
     template <result R = void, class... Args>
     task<R> call(std::string_view method, Args&&... args) const {
@@ -57,8 +59,8 @@ task<actor> spawn_proxy(actor_options options, request create);
 }
 
 /// `python::actor model = co_await python::spawn_actor({.restarts = 3}, "models.Encoder", path)`: imports a class and constructs it. With
-/// `restarts`, it is constructed again after a crash or the loss of its host, and interrupted calls are repeated. Throws as python::call
-/// and covey::spawn_actor, which refuses `replicas`. @{
+/// `restarts`, it is constructed again after a crash or the loss of its host, and an interrupted call is repeated with a warning, unless
+/// its `retry_on` is empty. Throws as python::call and covey::spawn_actor, which refuses `replicas`. @{
 template <class... Args>
 task<actor> spawn_actor(const actor_options& options, std::string_view type, Args&&... args) {  // NOLINT(*-missing-std-forward)
     static_assert(require_safe_arguments<Args...>());

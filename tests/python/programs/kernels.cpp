@@ -169,8 +169,32 @@ covey::task<void> actors(covey::peer_id other) {
     expect_text(co_await failure_of(python::spawn_actor({.restarts = 1}, "helpers.Counter", -1)), "python ValueError", "negative");
     expect_text(co_await failure_of(python::spawn_actor("missing.Class")), kind(covey::errc::unknown_function), "missing");
 
+    for (const std::uint32_t restarts : {0U, 1U}) {
+        const python::actor ordered = co_await python::spawn_actor({.restarts = restarts}, "helpers.Counter", 0);
+        std::vector<covey::task<int>> calls;
+        calls.reserve(10);
+        for (int i = 0; i < 10; ++i) calls.push_back(ordered.call<int>("add", 1));
+        expect(std::ranges::is_sorted(co_await covey::when_all(std::move(calls))), "calls run in the order of when_all");
+        const std::chrono::milliseconds limit(300);
+        expect_text(co_await failure_of(covey::timeout(ordered.call("sleep", 1), limit)), kind(covey::errc::timed_out), "");
+        expect_text(co_await failure_of(ordered.call({.deadline = limit}, "sleep", 1)), kind(covey::errc::timed_out), "");
+        expect(co_await ordered.call<int>("add", 0) == 10, "a timeout leaves the actor as it is");
+    }
+
     const python::local_object blocking("helpers.Counter", 1);
     expect(blocking.call<int>("add", 2) == 3, "a local object answers while its caller holds the worker");
+}
+
+/// The peer has three threads, and sees the GPUs 4 and 5.
+covey::task<void> shares() {
+    for (const std::uint32_t restarts : {0U, 1U}) {
+        const python::actor large = co_await python::spawn_actor({.gpus = 2, .cores = 3, .restarts = restarts}, "helpers.Counter", 0);
+        expect(co_await large.call<std::string>("variable", "OMP_NUM_THREADS") == "3", "an actor has threads for its cores");
+        expect(co_await large.call<std::string>("variable", "CUDA_VISIBLE_DEVICES") == "4,5", "it sees its GPUs");
+        co_await large.stop();
+    }
+    const python::actor small = co_await python::spawn_actor("helpers.Counter", 0);
+    expect((co_await small.call<std::string>("variable", "CUDA_VISIBLE_DEVICES")).empty(), "and no others");
 }
 
 /// Only one of the peers has a Python.
@@ -193,6 +217,7 @@ covey::task<int> run(covey::peer& self) {
     if (which == "functions") co_await functions();
     if (which == "arrays") co_await arrays();
     if (which == "actors") co_await actors(self.members().back().id());
+    if (which == "shares") co_await shares();
     if (which == "uneven") co_await uneven(self.members());
     co_return failures;
 }

@@ -45,6 +45,8 @@ program describe_hosted_program(const job_order& order, const launch_options& op
         share_cpus_and_memory(p.environment, order.threads, order.count);
     } else {
         make_peer(p, order, number - order.first, options.has_main && number == 0, bound_host);
+        const bool shares_host = order.threads == 0 && options.token == 0;  // each peer of a submitted job has limits of its own
+        p.environment.push_back(host_share_variable(number - order.first, shares_host ? order.count : 0));
     }
     const bool is_specific = !bound_host.empty() && bound_host != "0.0.0.0" && bound_host != "[::]";
     name_network_interface(p, is_specific ? bound_host : own_host_of(order), options.runs_ranks);

@@ -156,6 +156,8 @@ program job::peer_program(unsigned number) const {
     const unsigned idle = m_options.isolate && m_options.peers > 1 ? 1 : 0;
     share_machine(p.environment, m_options.threads, number - std::min(number, idle), m_options.peers - idle, idle);
     if (idle != 0 && number == 0) p.environment.emplace_back("COVEY_GPUS=0");
+    const bool shares_host = number != 0 && m_options.threads == 0;
+    p.environment.push_back(host_share_variable(shares_host ? number - 1 : 0, shares_host ? m_options.peers - 1 : 0));
     return p;
 }
 
@@ -477,6 +479,15 @@ void share_machine(std::vector<std::string>& environment, unsigned threads, unsi
     environment.push_back("CUDA_VISIBLE_DEVICES=" + own);
     // Those that are one too many see one as well, but offer none.
     if (index >= gpus.size()) environment.push_back("COVEY_GPUS=0");
+}
+
+std::string host_share_variable(unsigned index, unsigned count) {
+    std::string variable = "COVEY_HOST_SHARE";
+    if (count == 0 || std::getenv("COVEY_THREADS") != nullptr) return variable;
+    variable += "=" + std::to_string(index) + " " + std::to_string(count);
+    if (std::getenv("COVEY_GPUS") != nullptr) return variable;
+    for (const std::string& each : covey::machine_gpus()) variable += " " + each;
+    return variable;
 }
 
 int run_job(job_options options) {

@@ -66,5 +66,8 @@ std::string peer_name(const std::string& program, unsigned number);
 void share_machine(std::vector<std::string>& environment, unsigned threads, unsigned index, unsigned count, unsigned idle = 0);
 /// The same without the GPUs.
 void share_cpus_and_memory(std::vector<std::string>& environment, unsigned threads, unsigned count, unsigned idle = 0);
+/// Returns the variable that tells worker `index` of `count` that they have the whole machine, with its GPUs. Python's workers then pool
+/// their shares. A count of 0 removes it.
+std::string host_share_variable(unsigned index, unsigned count);
 
 }  // namespace peerd

@@ -1,59 +1,64 @@
 """Remote classes, and the handles of their instances."""
 
+import builtins
 import functools
 import inspect
 import os
 import pickle
+import sys
 import threading
+import types
 from collections.abc import Generator
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
-from . import _modules, _native, _pickling, _session
+from . import _channel, _native, _pickling, _session
 from ._calls import dump_call
-from ._code import Wrapper, is_importable, look_up
-from ._errors import Error
+from ._code import Wrapper
+from ._errors import ActorNotFoundError, error
 from ._future import Future, Outcome, finish
 from ._options import FOR_METHODS, Options
+from ._pickling import is_importable, look_up
 from ._streams import Stream
 
 T = TypeVar("T")
-# Whether each method is a generator, by name.
-Methods = dict[str, bool]
-# An actor's class name, its methods, and a random identity that a restart keeps.
-Description = tuple[str, Methods, bytes]
-
-DESCRIBE = ""  # the name by which an actor is asked for its Description
-_DEFAULT = Options({}, FOR_METHODS, "a method")
+_SUPER = "_covey_super"
 
 
-class _Running(threading.local):
-    """The actor that has this thread."""
+class Description(NamedTuple):
+    """What each handle knows of an actor."""
 
-    instance: Any = None
-    number = 0
-    name: str | None = None
-    description: Description = "", {}, b""
-
-
-running = _Running()
+    title: str
+    methods: dict[str, bool]  # whether each is a generator
+    identity: str  # which a restart keeps
+    max_concurrency: int  # 0: none was given
+    is_concurrent: bool
+    retries: int | None
 
 
 class _OwnCall(Future[Any]):
-    """An actor's call of itself, which starts only after the current method."""
+    """An actor's call of itself, which may need the thread that has made it."""
 
-    identity = b""
+    identity = ""
 
-    def _refuse_to_wait(self) -> None:
-        if running.description[2] == self.identity and not self._call.is_done():
-            raise Error("an actor waits for a call of itself, which cannot start before this method ends", "deadlock_suspected")
+    def _refuse_to_wait(self, blocks_thread: bool) -> None:
+        actor = _running_actor()
+        if actor is None or actor.description.identity != self.identity or self._call.is_done():
+            return
+        if not actor.description.is_concurrent or (blocks_thread and actor.thread == threading.get_ident()):
+            raise error("an actor waits for a call of itself, which cannot start before this method ends", "deadlock_suspected")
 
     def _wait(self, timeout: float | None) -> Outcome:
-        self._refuse_to_wait()
+        self._refuse_to_wait(blocks_thread=True)
         return super()._wait(timeout)
 
     def __await__(self) -> Generator[Any, None, Any]:
-        self._refuse_to_wait()
+        self._refuse_to_wait(blocks_thread=False)
         return super().__await__()
+
+
+def _running_actor() -> Any:
+    job = _channel.current.get()
+    return None if job is None or job.is_done else job.actor
 
 
 def is_generator(function: Any) -> bool:
@@ -62,54 +67,96 @@ def is_generator(function: Any) -> bool:
     )
 
 
-def methods_of(kind: type) -> Methods:
-    return {name: is_generator(each) for name, each in inspect.getmembers(kind, callable) if not name.startswith("_") or name == "__call__"}
+def _describe(kind: type, options: Options) -> Description:
+    methods = {name: each for name, each in inspect.getmembers(kind, callable) if not name.startswith("_") or name == "__call__"}
+    plain = [inner for each in methods.values() for inner in (each, inspect.unwrap(each))]
+    is_async = any(inspect.iscoroutinefunction(each) or inspect.isasyncgenfunction(each) for each in plain)
+    limit = options.max_concurrency
+    generators = {name: is_generator(each) for name, each in methods.items()}
+    return Description(
+        kind.__qualname__, generators, os.urandom(16).hex(), limit, limit > 1 or (is_async and not limit), options.given.get("retries")
+    )
+
+
+def _super(*args: Any) -> Any:
+    """`super`, for the methods of a class whose name stands for an ActorClass."""
+    if args:
+        return builtins.super(args[0].__wrapped__ if isinstance(args[0], ActorClass) else args[0], *args[1:])
+    frame = sys._getframe(1)
+    return builtins.super(frame.f_locals["__class__"], frame.f_locals[frame.f_code.co_varnames[0]])
+
+
+def _allow_named_super(kind: type) -> None:
+    """`super(Name, self)` takes only a real class, so the methods that may contain it get `_super` instead."""
+    for member in vars(kind).values():
+        parts = [getattr(member, name) for name in ("fget", "fset", "fdel")] if isinstance(member, property) else [member]
+        for part in parts:
+            function = getattr(part, "__func__", None) if isinstance(part, (classmethod, staticmethod)) else part
+            function = inspect.unwrap(function) if isinstance(function, types.FunctionType) else None
+            if not isinstance(function, types.FunctionType):
+                continue
+            code = function.__code__
+            if "super" in code.co_names and kind.__name__ in (*code.co_names, *code.co_freevars):
+                function.__globals__[_SUPER] = _super
+                function.__code__ = code.replace(co_names=tuple(_SUPER if each == "super" else each for each in code.co_names))
+
+
+@functools.lru_cache(maxsize=1024)
+def _method_options(title: str, name: str, retries: int | None) -> Options:
+    return Options({"retries": retries}, FOR_METHODS, "a method", f"{title}.{name}")
 
 
 class ActorMethod:
-    """`actor.method.remote(...)` returns a Future, or a Stream if the method is a generator."""
+    """A method of an actor, as its handle gives it."""
 
-    def __init__(self, actor: "ActorHandle[Any]", name: str, options: Options = _DEFAULT) -> None:
+    def __init__(self, actor: "ActorHandle[Any]", name: str, options: Options) -> None:
         self._actor, self._name, self._options = actor, name, options
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Any:
+        """Starts a call, with arguments as for a remote function. Returns a Future, or a Stream if the method is a generator."""
         actor = self._actor
-        session = actor._session
-        data, links = dump_call(self._name, args, kwargs)
-        options, modules = self._options.native, session.code.modules()
-        _, methods, identity = actor._description
-        if methods.get(self._name):
-            return Stream(session.native.generate(options, actor._native, modules, data, links), session)
-        call = session.native.call_method(options, session.actor_calls, actor._native, modules, data, links)
-        if identity != running.description[2]:
+        session, description = actor._session, actor._description
+        data, links = dump_call(self._name, args, kwargs, sets_globals=not _session.is_interpreter())
+        options, target = self._options.native, (actor._native, description.is_concurrent, session.code.context())
+        if description.methods[self._name]:
+            return Stream(session.native.generate(options, *target, data, links), session)
+        call = session.native.call_method(options, session.actor_calls, *target, data, links)
+        caller = _running_actor()
+        if caller is None or caller.description.identity != description.identity:
             return Future(call, session)
         own = _OwnCall(call, session)
-        own.identity = identity
+        own.identity = description.identity
         return own
 
-    def options(self, *, timeout: float | None = None) -> "ActorMethod":
-        return ActorMethod(self._actor, self._name, self._options.updated({"timeout": timeout}))
+    def options(self, **options: float | None) -> "ActorMethod":
+        """Returns the same method with `timeout`, `time_limit` or `retries`; see `covey.remote`."""
+        return ActorMethod(self._actor, self._name, self._options.updated(options))
 
     def __call__(self, *args: Any, **kwargs: Any) -> None:
         raise TypeError(f"call a method of an actor with {self._name}.remote(...)")
 
 
 class ActorHandle(Generic[T]):
-    """Refers to an instance in a worker, whose public methods run one at a time, in the order of their calls through this handle.
+    """Refers to an instance in a process of its own, whose public methods start in the order of their calls through this handle.
 
     It can be passed to tasks and actors. An actor without a name ends with its last handle.
+
+    Example:
+        >>> counter = covey.remote(collections.Counter).remote("aab")
+        >>> counter.most_common.remote(1).result()
+        [('a', 2)]
     """
 
     def __init__(self, native: _native.Actor, description: Description, session: _session.Session) -> None:
         self._native, self._description, self._session = native, description, session
 
     def __getattr__(self, name: str) -> ActorMethod:
-        if name.startswith("_") and name != "__call__" or name not in self._description[1]:
+        if name.startswith("_") and name != "__call__" or name not in self._description.methods:
             raise AttributeError(f"the actor has no method {name!r}")
-        return ActorMethod(self, name)
+        return ActorMethod(self, name, _method_options(self._description.title, name, self._description.retries))
 
     def __dir__(self) -> list[str]:
-        return list(self._description[1])
+        return list(self._description.methods)
 
     def _wait_for_constructor(self) -> None:
         creation = self._native.creation
@@ -128,7 +175,7 @@ class ActorHandle(Generic[T]):
         return self
 
     def __repr__(self) -> str:
-        return f"<covey actor {self._description[0]}>"
+        return f"<covey actor {self._description.title}>"
 
 
 def _read_actor(index: int, description: Description) -> ActorHandle[Any]:
@@ -138,10 +185,14 @@ def _read_actor(index: int, description: Description) -> ActorHandle[Any]:
 class ActorClass(Wrapper, Generic[T]):
     """A class with `@covey.remote`. Calling it makes an ordinary instance."""
 
+    _options: Options
+    _original: "ActorClass[T]"  # the one that has the name in the module
+
     def __init__(self, kind: type[T], options: Options, original: "ActorClass[T] | None" = None) -> None:
-        functools.update_wrapper(self, kind, updated=())
-        self._options = options
-        self._original = original or self  # the one that has the name in the module
+        own = {name: getattr(kind, name) for name in ("__module__", "__name__", "__qualname__", "__doc__")}
+        vars(self).update(own, __wrapped__=kind, _options=options, _original=original or self)
+        if original is None:
+            _allow_named_super(kind)
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> T:
         return self.__wrapped__(*args, **kwargs)  # type: ignore[no-any-return]
@@ -150,6 +201,15 @@ class ActorClass(Wrapper, Generic[T]):
         if name.startswith("__"):
             raise AttributeError(name)
         return getattr(self.__wrapped__, name)  # methods read class attributes through the class's name
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if name.startswith("__") and name.endswith("__"):
+            vars(self)[name] = value
+        else:
+            setattr(self.__wrapped__, name, value)
+
+    def __subclasscheck__(self, subclass: Any) -> bool:
+        return issubclass(subclass.__wrapped__ if isinstance(subclass, ActorClass) else subclass, self.__wrapped__)
 
     def __mro_entries__(self, bases: object) -> tuple[type, ...]:
         return (self.__wrapped__,)
@@ -162,16 +222,33 @@ class ActorClass(Wrapper, Generic[T]):
         return ActorClass(self.__wrapped__, self._options.updated(options), self._original)
 
     def remote(self, /, *args: Any, **kwargs: Any) -> ActorHandle[T]:
-        """Starts an actor. Its calls raise what its constructor raises. With a name, this waits for the constructor."""
+        """Starts an actor. Its calls raise what its constructor raises. With a name, this waits for the constructor.
+
+        Args:
+            args, kwargs: Those of the constructor, as for a remote function.
+
+        Raises:
+            NameTakenError: Another actor has its name.
+
+        Example:
+            >>> numbers = covey.remote(list).remote([2, 1])
+            >>> numbers.pop.remote().result()
+            1
+        """
         session = _session.kept()
         data, links = dump_call(self._original, args, kwargs)
-        description = self.__wrapped__.__qualname__, methods_of(self.__wrapped__), os.urandom(16)
-        name = self._options.given.get("name")
-        data = pickle.dumps((_modules.listing(), name, description, data), _pickling.PROTOCOL)  # a restart may outlive this process
-        native = session.native.spawn(self._options.native, data, links)
+        description, given = _describe(self.__wrapped__, self._options), self._options.given
+        data = pickle.dumps((description, session.code.pickled_context(), data), _pickling.PROTOCOL)
+        native = session.native.spawn(
+            self._options.native, description.identity, pickle.dumps(description, _pickling.PROTOCOL), data, links
+        )
         actor: ActorHandle[T] = ActorHandle(native, description, session)
-        if name:
-            actor._wait_for_constructor()
+        if given.get("name"):
+            try:
+                actor._wait_for_constructor()
+            except KeyboardInterrupt:
+                session.native.kill(native, description.identity)
+                raise
         return actor
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -184,21 +261,58 @@ class ActorClass(Wrapper, Generic[T]):
 
 
 def get_actor(name: str) -> ActorHandle[Any]:
-    """Returns the actor with this name. Raises LookupError if there is none."""
+    """Returns the actor that was started with a name.
+
+    Args:
+        name: Its option `name`.
+
+    Raises:
+        ActorNotFoundError: There is none. That is also a LookupError.
+
+    Example:
+        >>> actor = covey.remote(list).options(name="numbers").remote([1])
+        >>> covey.get_actor("numbers").pop.remote().result()
+        1
+    """
     session = _session.kept()
     call = session.native.find(name)
     call.wait(None, True)
     found = finish(call, session)
     if found is None:
-        raise LookupError(f"no actor has the name {name!r}")
-    unknown: ActorHandle[Any] = ActorHandle(found[1][0], (name, {}, b"?"), session)
-    if running.name == name:
-        return ActorHandle(unknown._native, running.description, session)
-    return ActorHandle(unknown._native, ActorMethod(unknown, DESCRIBE).remote().result(), session)
+        raise ActorNotFoundError(f"no actor has the name {name!r}")
+    return ActorHandle(found[1][0], pickle.loads(found[0]), session)
 
 
 def stop(actor: ActorHandle[Any]) -> None:
-    """Waits for the earlier calls through this handle, and ends the actor for all handles. Its name becomes free."""
+    """Waits for the earlier calls through a handle, and ends the actor for all handles, with the programs that it has started.
+
+    Args:
+        actor: Its handle. Its name and resources are free when this returns.
+
+    Example:
+        >>> actor = covey.remote(list).remote()
+        >>> covey.stop(actor)
+        >>> actor.pop.remote().exception().code
+        'actor_lost'
+    """
     call = actor._session.native.stop(actor._native)
+    call.wait(None, True)
+    finish(call, actor._session)
+
+
+def kill(actor: ActorHandle[Any]) -> None:
+    """Ends an actor at once, with the programs that it has started. It does not restart, and its unfinished calls raise ActorLostError.
+
+    Args:
+        actor: Its handle. Its name and resources are free when this returns.
+
+    Example:
+        >>> event = covey.remote(threading.Event).remote()
+        >>> waiting = event.wait.remote()
+        >>> covey.kill(event)
+        >>> waiting.exception().code
+        'actor_lost'
+    """
+    call = actor._session.native.kill(actor._native, actor._description.identity)
     call.wait(None, True)
     finish(call, actor._session)

@@ -4,7 +4,7 @@ import pickle
 from collections.abc import Callable
 from typing import Any
 
-from . import _native, _pickling
+from . import _globals, _native, _pickling
 from ._code import Published
 from ._future import Future
 from ._objects import Ref
@@ -27,24 +27,31 @@ class _ValueOf:
         return Ref.get, (self._ref,)
 
 
-def dump_call(target: Any, args: tuple[Any, ...], kwargs: dict[str, Any], retry_on: tuple[Any, ...] = ()) -> tuple[bytes, Links | None]:
-    """`target` is a function, a class or the name of a method. None stands for a function that is published."""
+def dump_call(
+    target: Any, args: tuple[Any, ...], kwargs: dict[str, Any], retry_on: tuple[Any, ...] = (), sets_globals: bool = True
+) -> tuple[bytes, Links | None]:
+    """`target` is a function, a class or the name of a method. None stands for a function that is published.
+
+    Without `sets_globals`, the receiver's globals and classes stay as they are.
+    """
     if not kwargs and not retry_on and type(target) in ATOMS and _are_atoms(map(type, args)):
         return pickle.dumps((target, args, None, ()), PROTOCOL), None
     args = tuple(_ValueOf(each) if type(each) is Ref else each for each in args)
     kwargs = {name: _ValueOf(each) if type(each) is Ref else each for name, each in kwargs.items()}
     links: Links = [], [], []
-    return _pickling.dump((target, args, kwargs, retry_on), links), links
+    call = target, args, kwargs, retry_on
+    return _globals.dump(call, links) if sets_globals else _pickling.dump(call, links), links
 
 
 def submit(
     session: Session,
     options: Options,
-    group: _native.Group | None,
+    group: _native.Group,
     function: Callable[..., Any] | Published,
     args: tuple[Any, ...],
     kwargs: dict[str, Any],
+    initializer: _native.Code | None = None,
 ) -> Future[Any]:
     code = session.code.code_of(function)
     data, links = dump_call(function if code is None else None, args, kwargs, options.retry_on)
-    return Future(session.native.call(options.native, group, code, session.code.modules(), data, links), session)
+    return Future(session.native.call(options.native, group, code, session.code.context(), initializer, data, links), session)

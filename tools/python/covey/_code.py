@@ -2,6 +2,7 @@
 
 import dis
 import importlib.util
+import logging
 import os
 import pickle
 import sys
@@ -9,37 +10,13 @@ import types
 from collections.abc import Callable, Iterator
 from typing import Any
 
-import cloudpickle
-
-from . import _modules, _native, _pickling
+from . import _globals, _modules, _native, _pickling, _settings
+from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
 REUSABLE = 1  # this bit of a key says that a worker may keep the loaded function, and not only its pickle
 _MISSING = object()
 _MAX_FUNCTIONS = 512
-
-
-def _is_by_value(module: str) -> bool:
-    registered = cloudpickle.list_registry_pickle_by_value()
-    return module == "__main__" or any(module == each or module.startswith(each + ".") for each in registered)
-
-
-def look_up(module: str, name: str) -> Any:
-    found = importlib.import_module(module)
-    for part in name.split("."):
-        found = getattr(found, part)
-    return found
-
-
-def is_importable(value: Any, named_as: Any) -> bool:
-    """Returns whether workers find `value` under the name of `named_as`."""
-    module, name = getattr(named_as, "__module__", None), getattr(named_as, "__qualname__", None)
-    if not isinstance(module, str) or not isinstance(name, str) or module not in sys.modules or _is_by_value(module):
-        return False
-    try:
-        return look_up(module, name) is value
-    except AttributeError:
-        return False
 
 
 class Wrapper:
@@ -81,13 +58,13 @@ class _Captured:
     def add(self, value: Any) -> bool:
         """Returns False if the value could change unnoticed."""
         kind = type(value)
-        if kind in ATOMS or value is _MISSING or id(value) in self._seen:
+        if kind in ATOMS or kind is logging.Logger or value is _MISSING or id(value) in self._seen:
             return True
         self._seen.add(id(value))
         if kind is tuple or kind is frozenset:
             return all(map(self.add, value))
         if kind is types.ModuleType:
-            return sys.modules.get(value.__name__) is value and not _is_by_value(value.__name__)
+            return sys.modules.get(value.__name__) is value and not is_by_value(value.__name__)
         if isinstance(value, Wrapper):
             return value._is_importable() or self.add(value.__wrapped__)
         return is_importable(value, value) or (kind is types.FunctionType and self._add_function(value))
@@ -108,6 +85,14 @@ class _Captured:
         return all(self.add(each[2]) for each in [*new_attributes, *new_variables])
 
 
+def _check_imported_generators(function: Any) -> None:
+    """Each interpreter imports a module for itself, and so gets the same numbers from a generator that the module seeds."""
+    function = getattr(function, "__wrapped__", function)
+    if type(function) is types.FunctionType and _modules.fingerprint_of(str(function.__module__)).startswith("hash"):
+        for name in _global_names(function.__code__):
+            _globals.check_generator(function.__globals__.get(name), f"{function.__module__}.{name}, if it has a seed,")
+
+
 class Published:
     """A function as it was pickled once, for all calls of a map."""
 
@@ -121,13 +106,21 @@ class Publisher:
     def __init__(self, session: _native.Session) -> None:
         self._session = session
         self._functions: dict[int, tuple[Any, _Captured | None, _native.Code | None]] = {}
-        self._modules: tuple[int, _native.Code] | None = None
+        self._context: tuple[int, _settings.Settings, _native.Code, bytes] | None = None
 
-    def modules(self) -> _native.Code:
-        generation, known = _modules.generation(), self._modules
-        if known is None or known[0] != generation:
-            known = self._modules = generation, self._publish(pickle.dumps(_modules.listing(), _pickling.PROTOCOL), None, REUSABLE)
-        return known[1]
+    def context(self) -> _native.Code:
+        """Returns the modules and settings of this process."""
+        generation, settings, known = _modules.generation(), _settings.current(), self._context
+        if known is None or known[0] != generation or known[1] is not settings:
+            data = pickle.dumps((_modules.listing(), settings), _pickling.PROTOCOL)
+            known = self._context = generation, settings, self._publish(data, None, REUSABLE), data
+        return known[2]
+
+    def pickled_context(self) -> tuple[int, bytes]:
+        """Returns the same with its key, for an actor, which may restart when this process has gone."""
+        self.context()
+        assert self._context is not None
+        return self._context[2].key, self._context[3]
 
     def code_of(self, function: Callable[..., Any] | Published) -> _native.Code | None:
         """Returns None if the function is to be pickled with the arguments, as a lambda or closure is when it is used for the first time."""
@@ -140,19 +133,25 @@ class Publisher:
             return None
         if len(self._functions) >= _MAX_FUNCTIONS:
             self._functions.clear()
+        if known is None and "<" not in getattr(function, "__qualname__", "<"):
+            _check_imported_generators(function)
         captured = _Captured()
-        # A worker keeps what a function assigns to its globals, and that must hold from the first call.
         is_transient = not isinstance(function, Wrapper) and "<" in getattr(function, "__qualname__", "<")
         if (known is None and is_transient) or not captured.add(function):
             if isinstance(function, Wrapper) or not getattr(function, "__closure__", None) or _Captured().add(function):
                 self._functions[id(function)] = function, None, None  # unless that would keep its data alive
             return None
-        code = self._publish(*_pickling.dump_result(function), REUSABLE)
+        code = self._publish(*_globals.dump_code(function), REUSABLE)
         self._functions[id(function)] = function, captured, code
         return code
 
     def for_map(self, function: Callable[..., Any]) -> Published:
-        return Published(self._publish(*_pickling.dump_result(function), REUSABLE if _Captured().add(function) else 0))
+        _check_imported_generators(function)
+        return Published(self._publish(*_globals.dump_code(function), REUSABLE if _Captured().add(function) else 0))
+
+    def initializer(self, function: Callable[..., Any], args: tuple[Any, ...]) -> _native.Code:
+        """Its key is new, so the interpreters that have run it serve no other executor."""
+        return self._publish(*_globals.dump_code((function, args, os.urandom(8))), 0)
 
     def _publish(self, data: bytes, handles: list[Any] | None, reusable: int) -> _native.Code:
         identity = os.urandom(8) if handles else importlib.util.source_hash(data)

@@ -40,11 +40,12 @@ class Path:
 
 
 def make_array(element: str, shape: list[int], memory: Any, offset: int) -> Any:
+    """`memory` is bytes or an object."""
     import numpy
 
     if element not in _ELEMENTS:
         raise TypeError(f"C++ has sent an array of {element}")
-    return numpy.ndarray(shape, element, memory, offset)
+    return numpy.ndarray(shape, element, memory if isinstance(memory, bytes) else _objects.fetch(memory, _session.kept()), offset)
 
 
 def _array_for_cpp(array: Any, path: Path) -> _native.Array:

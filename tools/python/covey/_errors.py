@@ -1,5 +1,6 @@
 """covey's exceptions, and how those of tasks reach their callers."""
 
+import linecache
 import re
 import traceback
 from typing import Any
@@ -15,14 +16,64 @@ _CODES = """failed timed_out peer_lost link_lost unreachable unknown_peer unknow
 
 
 class Error(RuntimeError):
-    """An operation of covey has failed. `code` is the name of a `covey::errc`, such as "timed_out" or "actor_lost"."""
+    """An operation of covey has failed. Each common cause has a subclass. A task's own exceptions keep their types.
+
+    Args:
+        message: What has failed, and why.
+        code: The name of a `covey::errc`, such as "timed_out" or "actor_lost". It becomes the attribute `code`.
+
+    Example:
+        >>> future = covey.remote(abs).options(gpus=64).remote(-1)
+        >>> isinstance(future.exception(), covey.Error), future.exception().code
+        (True, 'no_such_resources')
+    """
 
     def __init__(self, message: str, code: str = "failed") -> None:
         super().__init__(message)
         self.code = code
 
 
-class CppError(Exception):
+class TimedOutError(Error):
+    """A call has exceeded its `timeout` or `time_limit`. A wait that ends before the call does raises the built-in TimeoutError."""
+
+
+class WorkerLostError(Error):
+    """The process or host that ran a call has ended, and the call is not repeated."""
+
+
+class ActorLostError(Error):
+    """The actor was stopped or killed, or has crashed without a restart left."""
+
+
+class ActorNotFoundError(Error, LookupError):
+    """No actor has the name."""
+
+
+class NameTakenError(Error):
+    """Another actor has the name."""
+
+
+class ObjectLostError(Error):
+    """All copies of an object were on hosts that have gone."""
+
+
+class ResourceError(Error):
+    """No worker has the resources or labels, or a limit has been reached."""
+
+
+class CodeMismatchError(Error):
+    """The workers lack a module, or have other code than the caller."""
+
+
+class DeadlockError(Error):
+    """Calls wait for each other in a cycle."""
+
+
+class ShutdownError(Error):
+    """The workers have shut down."""
+
+
+class CppError(Error):
     """A C++ function has thrown an exception of the class `type_name`."""
 
     def __init__(self, message: str, type_name: str = "") -> None:
@@ -31,19 +82,54 @@ class CppError(Exception):
 
 
 class RemoteTraceback(Exception):
-    """The `__cause__` of a task's exception. Its text is the traceback in the worker."""
+    """The `__cause__` of a task's exception, which is never raised. Its text is the traceback in the worker."""
 
 
-Error.__module__ = CppError.__module__ = RemoteTraceback.__module__ = "covey"
+for _kind in (Error, *Error.__subclasses__(), RemoteTraceback):
+    _kind.__module__ = "covey"
+
+_CLASSES: dict[str, type[Error]] = {
+    "timed_out": TimedOutError,
+    **dict.fromkeys(("peer_lost", "link_lost", "unreachable", "unknown_peer"), WorkerLostError),
+    "actor_lost": ActorLostError,
+    "name_taken": NameTakenError,
+    "object_lost": ObjectLostError,
+    **dict.fromkeys(("no_such_resources", "no_gpu", "out_of_memory", "overloaded"), ResourceError),
+    **dict.fromkeys(("build_mismatch", "unknown_function"), CodeMismatchError),
+    "deadlock_suspected": DeadlockError,
+    "shut_down": ShutdownError,
+}
+_CYCLE = (
+    "deadlock suspected: actors wait for each other in a cycle, and each runs one method at a time; "
+    "do not wait for one of the calls, or give the class async methods or max_concurrency"
+)
+
+
+def error(message: str, code: str) -> Error:
+    return _CLASSES.get(code, Error)(message, code)
 
 
 def error_of(number: int, message: str) -> Error:
+    code = _CODES[number] if number < len(_CODES) else "failed"
+    if "covey::error: actor lost: " in message:  # thrown by a constructor whose process has ended
+        code, message = "actor_lost", message.partition("covey::error: ")[2]
+    if code == "deadlock_suspected" and "instance::" in message:
+        message = _CYCLE
     if "pycovey" in message:  # the runtime names its own functions, whose C++ names say nothing here
         message = re.sub(
             r"[^\s,]*pycovey[^\s,]*?(?=[,;:]?(?:\s|$))", lambda name: "the actor" if "instance" in name[0] else "the task", message
         )
-    code = _CODES[number] if number < len(_CODES) else "failed"
-    return Error(message + ("; an actor outlives its worker only with `restarts`" if code == "unknown_peer" else ""), code)
+    return error(message + ("; an actor outlives its host only with `restarts`" if code == "unknown_peer" else ""), code)
+
+
+def with_source_lines(text: str) -> str:
+    """A worker has no source of a notebook's cells, nor of a script on another host."""
+
+    def add_line(frame: re.Match[str]) -> str:
+        line = linecache.getline(frame[2], int(frame[3])).strip()
+        return f"{frame[0]}{frame[1]}  {line}\n" if line else frame[0]
+
+    return re.sub(r'(?m)^([ |]*)File "(.+)", line (\d+), in .+\n(?!\1  )', add_line, text)
 
 
 def format_traceback(exception: BaseException) -> str:
@@ -98,7 +184,7 @@ def load_exception(payload: Payload) -> BaseException:
         exception: BaseException = _pickling.load((data, payload[1]))
     except Exception:  # noqa: BLE001
         exception = Error("a task has raised an exception that cannot be loaded here: " + text.rpartition("\n")[2])
-    exception.__cause__ = RemoteTraceback(f'\n"""\n{text}\n"""')
+    exception.__cause__ = RemoteTraceback(f'\n"""\n{with_source_lines(text)}\n"""')
     return exception
 
 

@@ -25,6 +25,14 @@ def _chunks(rows: Iterator[tuple[Any, ...]], size: int) -> Iterator[list[tuple[A
         yield chunk
 
 
+def _stopped_by_interrupt(results: Iterator[T], stop: Callable[[], None]) -> Iterator[T]:
+    try:
+        yield from results
+    except KeyboardInterrupt:
+        stop()
+        raise
+
+
 def _close(session: _session.Session, group: _native.Group) -> None:
     group.wait(None)
     session.settle_finished()
@@ -41,6 +49,18 @@ class Executor(concurrent.futures.Executor):
 
     It starts workers as `covey.init` does, and ends them when it is shut down, unless anything else has used them. If workers are
     running already, it shares them, and runs at most `max_workers` calls at a time.
+
+    Args:
+        max_workers: How many calls run at a time. The default is one for each CPU.
+        address, key_file, pip, conda, image, working_dir, env: As for `covey.init`.
+        retries: How often a call is repeated if its process or host is lost. The default is 3.
+        initializer: Runs once in each process before its first call. Those processes serve only this executor.
+        initargs: The arguments of `initializer`.
+
+    Example:
+        >>> with covey.Executor() as executor:
+        ...     list(executor.map(pow, [2, 3], [10, 2]))
+        [1024, 9]
     """
 
     def __init__(
@@ -55,11 +75,11 @@ class Executor(concurrent.futures.Executor):
         working_dir: Path | None = None,
         env: Mapping[str, str] | None = None,
         retries: int | None = None,
-        initializer: None = None,
-        initargs: tuple[()] = (),
+        initializer: Callable[..., object] | None = None,
+        initargs: Iterable[Any] = (),
     ) -> None:
-        if initializer is not None:
-            raise TypeError("covey.Executor has no initializer; use an actor, or a function with functools.cache in a module of its own")
+        if initializer is not None and not callable(initializer):
+            raise TypeError("initializer must be a callable")
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
         self._options = _options.DEFAULT.updated({"retries": retries})
@@ -67,17 +87,24 @@ class Executor(concurrent.futures.Executor):
             address=address, key_file=key_file, pip=pip, conda=conda, image=image, working_dir=working_dir, env=env
         )
         self._session, self._group = _session.add_executor(max_workers, settings)
-        self._max_workers = max_workers or len(_session.workers_of(self._session)) or 1  # Dask reads it
+        self._max_workers = max_workers or _session.slots_of(self._session) or 1  # Dask reads it
         self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self._session, self._group)
         self._finalizer.atexit = False
+        self._initializer = None if initializer is None else self._session.code.initializer(initializer, tuple(initargs))
 
     def submit(self, function: Callable[..., T] | Published, /, *args: Any, **kwargs: Any) -> Future[T]:
-        """Starts a call. Futures and objects among the arguments stand for their values, as with `@covey.remote`."""
+        """Starts `function(*args, **kwargs)`. Futures and objects among the arguments stand for their values, as with `@covey.remote`.
+
+        Example:
+            >>> with covey.Executor() as executor:
+            ...     executor.submit(pow, executor.submit(abs, -2), 3).result()
+            8
+        """
         if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
         try:
-            return _calls.submit(self._session, self._options, self._group, function, args, kwargs)
+            return _calls.submit(self._session, self._options, self._group, function, args, kwargs, self._initializer)
         except RuntimeError:
             raise
         except Exception as error:  # noqa: BLE001
@@ -88,35 +115,51 @@ class Executor(concurrent.futures.Executor):
     def map(
         self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1, **options: Any
     ) -> Iterator[T]:
-        """As that of `ProcessPoolExecutor`. The function is sent once."""
+        """As that of `ProcessPoolExecutor`. The function is sent once. Ctrl-C while a result is awaited stops the executor's calls."""
         if chunksize < 1:
             raise ValueError("chunksize must be >= 1")
         if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
         function: Any = fn if chunksize == 1 else functools.partial(_run_chunk, fn)
         function = self._session.code.for_map(function)
+        stop = functools.partial(self._group.cancel, self._session.native, 0, True)
         if chunksize == 1:
-            return super().map(function, *iterables, timeout=timeout, **options)
+            return _stopped_by_interrupt(super().map(function, *iterables, timeout=timeout, **options), stop)
         chunks = super().map(function, _chunks(zip(*iterables), chunksize), timeout=timeout, **options)
-        return (result for chunk in chunks for result in chunk)
+        return (result for chunk in _stopped_by_interrupt(chunks, stop) for result in chunk)
+
+    def kill_workers(self) -> None:
+        """Shuts it down without waiting, and stops its calls as `covey.cancel` does. Other work on the same workers goes on."""
+        self._is_shut_down = True
+        self._group.cancel(self._session.native, 0, True)
+        self._finalizer()
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Refuses further calls. `wait` waits for the unfinished ones, and `cancel_futures` cancels those that have not started."""
         self._is_shut_down = True
         if _native.is_forked():
             return
         if cancel_futures:
-            self._group.cancel(self._max_workers)  # a worker is free for these, even if it has not asked for them yet
+            # A worker is free for the oldest ones, even if it has not asked for them yet.
+            self._group.cancel(self._session.native, self._max_workers, False)
         if not wait:
             self._finalizer()
             return
-        _close(self._session, self._group)
+        try:
+            _close(self._session, self._group)
+        except KeyboardInterrupt:
+            self._abandon()
+            raise
         self._finalizer.detach()
 
     def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
         if kind is None or not issubclass(kind, KeyboardInterrupt) or _native.is_forked():
             self.shutdown()
             return
+        self._abandon()
+
+    def _abandon(self) -> None:
         self._is_shut_down = True
         self._finalizer.detach()
-        self._group.cancel(0)
+        self._group.cancel(self._session.native, 0, True)
         _session.remove_executor(self._session, self._group, waits=False)

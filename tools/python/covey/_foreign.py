@@ -4,13 +4,13 @@ import functools
 import inspect
 import pkgutil
 import sys
-from collections.abc import Callable, Hashable
+from collections.abc import Coroutine, Hashable
 from typing import Any
 
 from . import _convert, _modules, _native
 from ._code import Wrapper
 from ._errors import format_traceback
-from ._protocol import CPP_CALL_FUNCTION, CPP_CALL_METHOD, CPP_CREATE, CPP_DROP, CPP_RAISED, CPP_REFUSED, CPP_RETURNED
+from ._protocol import CPP_CALL_FUNCTION, CPP_CALL_METHOD, CPP_CREATE, CPP_DROP, CPP_RAISED, CPP_REFUSED, CPP_RETURNED, Payload
 
 _instances: dict[int, Any] = {}
 
@@ -58,27 +58,48 @@ def _version(function: Any) -> str:
     return f"Python {sys.version_info[0]}.{sys.version_info[1]} {_modules.fingerprint_of(module)}".rstrip()
 
 
-def answer(lane: _native.Lane, run_async: Callable[[Any], Any]) -> None:
-    """Answers the lane's current job."""
-    action, name, instance = lane.cpp_request()
+def _reply(status: int, value: Any = None, kind: str = "", text: str = "", traceback: str = "", version: str = "") -> Payload:
+    return _native.encode_message(
+        value, status, [each.encode(errors="backslashreplace").decode() for each in (kind, text, traceback, version)]
+    )
+
+
+def _raised(error: BaseException) -> Payload:
+    return _reply(CPP_RAISED, None, type(error).__name__, str(error), format_traceback(error))
+
+
+def _returned(result: Any, action: int, instance: int, name: str, function: Any) -> Payload:
+    if action == CPP_CREATE:
+        _instances[instance], result = result, None
+    version = _version(function) if action in (CPP_CALL_FUNCTION, CPP_CREATE) else ""
+    return _reply(CPP_RETURNED, _convert.for_cpp(result, _convert.Path(f"the result of {name}")), version=version)
+
+
+async def _returned_later(result: Any, *request: Any) -> Payload:
     try:
+        return _returned(await result, *request)
+    except BaseException as error:  # noqa: BLE001
+        return _raised(error)
+
+
+def answer(payload: Payload) -> Payload | Coroutine[Any, Any, Payload]:
+    """Returns the reply to a request."""
+    try:
+        action, instance, (name,), arguments = _native.decode_message(*payload, _convert.make_array)
         if action == CPP_DROP:
             _instances.pop(instance, None)
-            return
+            return _reply(CPP_RETURNED)
         try:
             function = getattr(_instances[instance], name) if action == CPP_CALL_METHOD else _import(name)
         except (ImportError, AttributeError) as error:
             if action == CPP_CALL_METHOD:
                 raise
-            lane.answer_cpp(CPP_REFUSED, None, "", f"{type(error).__name__}: {error}", "", "")
-            return
-        result = function(*_convert_arguments(function, name, lane.cpp_arguments(_convert.make_array)))
+            return _reply(CPP_REFUSED, text=f"{type(error).__name__}: {error}")
+        result = function(*_convert_arguments(function, name, arguments))
         if inspect.iscoroutine(result):
-            result = run_async(result)
-        if action == CPP_CREATE:
-            _instances[instance], result = result, None
-        version = _version(function) if action in (CPP_CALL_FUNCTION, CPP_CREATE) else ""
-        lane.answer_cpp(CPP_RETURNED, _convert.for_cpp(result, _convert.Path(f"the result of {name}")), "", "", "", version)
-    except BaseException as error:  # noqa: BLE001
-        texts = (each.encode(errors="backslashreplace").decode() for each in (type(error).__name__, str(error), format_traceback(error)))
-        lane.answer_cpp(CPP_RAISED, None, next(texts), next(texts), next(texts), "")
+            return _returned_later(result, action, instance, name, function)
+        return _returned(result, action, instance, name, function)
+    except BaseException as error:
+        if _native.is_forked():
+            raise
+        return _raised(error)

@@ -1,8 +1,9 @@
 """The future of a call."""
 
 import concurrent.futures
+import sys
 import threading
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _native, _pickling
@@ -30,7 +31,13 @@ def _same(value: T) -> T:
 class Future(concurrent.futures.Future[T]):
     """A `concurrent.futures.Future` that can also be awaited, and passed to other calls in place of its result.
 
-    Dropping it does not cancel the call. `cancel` succeeds until the call has been sent to a worker.
+    Dropping it does not cancel the call. Its method `cancel` succeeds until the call has been sent to a worker, and `covey.cancel` also
+    afterwards. Ctrl-C during `result` or `exception` stops the call. A failure that nobody looks at is reported on standard error.
+
+    Example:
+        >>> first = covey.remote(abs).remote(-2)
+        >>> covey.remote(pow).remote(first, 3).result()
+        8
     """
 
     # The runtime has the state. The base class gets its own, with a lock and an update from another thread, only when something
@@ -48,6 +55,8 @@ class Future(concurrent.futures.Future[T]):
         value, exception = self._wait(timeout)
         if exception is None:
             return value  # type: ignore[no-any-return]
+        if isinstance(exception, SystemExit):
+            print(f"covey: warning: a task has called sys.exit({exception.code!r}), which now ends its caller", file=sys.stderr)
         try:
             raise exception
         finally:
@@ -69,6 +78,7 @@ class Future(concurrent.futures.Future[T]):
         return self._call.is_cancelled()
 
     def cancel(self) -> bool:
+        self._call.dismiss_failure()
         is_cancelled = self._call.cancel()
         if is_cancelled and self._is_attached:
             self._settle()
@@ -96,10 +106,22 @@ class Future(concurrent.futures.Future[T]):
             self._attach()
             return self.__dict__[name]
 
+    def _interrupt(self) -> bool:
+        is_cancelled = self._call.interrupt()
+        if is_cancelled and self._is_attached:
+            self._settle()
+        return is_cancelled
+
     def _wait(self, timeout: float | None) -> Outcome:
-        if self._outcome is None and not self._call.wait(timeout, True):
-            raise concurrent.futures.TimeoutError
+        try:
+            if self._outcome is None and not self._call.wait(timeout, True):
+                raise concurrent.futures.TimeoutError
+        except KeyboardInterrupt:
+            self._interrupt()
+            raise
         outcome = self._outcome or self._load()
+        if outcome[1] is not None:
+            self._call.dismiss_failure()
         if self._is_attached:
             self._settle()
         if outcome[0] is None and self._call.is_cancelled():
@@ -163,6 +185,32 @@ class Future(concurrent.futures.Future[T]):
             self.set_result(outcome[0])
         else:
             self.set_exception(outcome[1])
+
+
+def cancel(what: Future[Any] | Iterable[Future[Any]]) -> bool:
+    """Cancels calls, and stops those that are running.
+
+    The process of a task is killed, with the programs and tasks that it has started. A method gets an exception where it is, as with
+    Ctrl-C, or at its next `await`, and its actor lives on. The futures then raise `concurrent.futures.CancelledError`.
+
+    Args:
+        what: A future of covey, or several.
+
+    Returns:
+        Whether all are cancelled. A call that has finished keeps its result.
+
+    Example:
+        >>> future = covey.remote(time.sleep).remote(600)
+        >>> covey.cancel(future), future.cancelled()
+        (True, True)
+    """
+    futures = [what] if isinstance(what, concurrent.futures.Future) else list(what)
+    for each in futures:
+        if not isinstance(each, Future) and not (isinstance(each, concurrent.futures.Future) and each.done()):
+            raise TypeError(f"covey.cancel takes futures of covey, not {type(each).__name__}")
+    running = [each for each in reversed(futures) if not each.cancel()]  # queued ones first, or they would take the free workers
+    stopped = [isinstance(each, Future) and each._interrupt() for each in running]
+    return all(stopped)
 
 
 def skip_ahead(current: Future[Any], later: Any) -> None:

@@ -41,7 +41,7 @@ PEER_VARIABLES = [
 
 def _environment(changes: Mapping[str, str]) -> dict[str, str]:
     kept = {name: value for name, value in os.environ.items() if not (name.startswith("COVEY_") and value.startswith(_OWN_FILES))}
-    for name in [*PEER_VARIABLES, "COVEY_THREADS", "COVEY_PAUSE_FILE"]:
+    for name in [*PEER_VARIABLES, "COVEY_THREADS", "COVEY_PAUSE_FILE", "COVEY_HOST_SHARE"]:
         kept.pop(name, None)
     if kept.get("COVEY_GPUS") != "0":
         kept.pop("COVEY_GPUS", None)  # the launcher shares them out
@@ -52,12 +52,19 @@ class Launcher:
     """A running `peerd run`. `variables` are those of the job's main peer."""
 
     def __init__(self, workers: int | None, remote_options: Sequence[str], variables: Mapping[str, str]) -> None:
-        """Without `remote_options`, the workers run on this host."""
-        arguments = ["--isolate"] + (["-n", str(workers + 1)] if workers is not None else [])
+        """Without `remote_options`, the workers run on this host, where one peer stands for them all."""
+        self.workers = workers
+        peers = workers if remote_options else 1
+        arguments = ["--isolate"] + (["-n", str(peers + 1)] if peers is not None else [])
         if remote_options:
+            if workers is not None:
+                variables = {"COVEY_PYTHON_THREADS": os.environ.get("COVEY_PYTHON_THREADS", "1"), **variables}
             settings = [word for name, value in variables.items() for word in ("--env", f"{name}={value}")]
             command = [f"{_PACKAGE}/bin/peerd", "run", *arguments, *remote_options, *settings, sys.executable, "-c", _PROGRAM, ""]
         else:
+            # The launcher gives a job a temporary folder that ends with it, but the files of tasks are the script's.
+            temporary = variables.get("TMPDIR", os.environ.get("TMPDIR", ""))
+            variables = {**variables, "COVEY_PYTHON_WORKERS": str(workers), "COVEY_PYTHON_TMPDIR": temporary}
             command = [f"{_PACKAGE}/bin/peerd-run", *arguments, sys.executable, "-c", _PROGRAM, sys.path[0], os.path.dirname(_PACKAGE)]
         self._socket, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._key_files: list[int] = []

@@ -25,10 +25,15 @@ _count = 0
 _generation = 0
 _fingerprints: dict[str, str] = {}
 _paths: list[str] = []
+_auto_reloads: "_AutoReloads | None" = None
 
 
 class Mismatch(Exception):
     """This process has other code than the caller."""
+
+
+class Outdated(Mismatch):
+    """This process has imported a module before the caller has loaded a newer version of the same file."""
 
 
 class _ImportWatcher:
@@ -41,6 +46,41 @@ class _ImportWatcher:
             _changed.add(name)
 
 
+class _AutoReloads:
+    """IPython's %autoreload patches modules in place, which no import shows."""
+
+    def __init__(self, shell: Any) -> None:
+        self._shell = shell
+        self._times: dict[str, float] = {}
+        self._is_due = False
+        shell.events.register("pre_run_cell", self._before_cell)
+        shell.events.register("post_run_cell", self._after_cell)
+        self._look()
+
+    def _before_cell(self, info: Any = None) -> None:
+        self._is_due = True  # the extension's own callback may come later
+        _changed.add(__name__)
+
+    def _after_cell(self, result: Any = None) -> None:
+        self._look()
+
+    def look_if_due(self) -> None:
+        if self._is_due:
+            self._look()
+
+    def _look(self) -> None:
+        self._is_due = False
+        reloader = getattr(self._shell.magics_manager.registry.get("AutoreloadMagics"), "_reloader", None)
+        times = dict(getattr(reloader, "modules_mtimes", {}))
+        for name, modified in times.items() - self._times.items():
+            origin = getattr(sys.modules.get(name), "__file__", None)
+            is_new = name in self._times or modified > _imported_at.get(name, float("inf")) and getattr(reloader, "enabled", False)
+            if is_new and origin not in getattr(reloader, "failed", ()):
+                _imported_at[name] = max(modified, time.time())
+                _changed.add(name)
+        self._times = times
+
+
 def _hash_file(path: str) -> str:
     with open(path, "rb") as file:
         return importlib.util.source_hash(file.read()).hex()  # type: ignore[attr-defined, no-any-return]
@@ -49,17 +89,17 @@ def _hash_file(path: str) -> str:
 def _installed_version(name: str, origin: str, attributes: dict[str, Any]) -> str:
     version = attributes.get("__version__")
     if isinstance(version, str):
-        return version
+        return version.partition("+")[0]  # builds of one version, such as 2.9+cpu and 2.9+cu128, are the same code
     prefix = name.lower() + "-"
     folder = origin[: origin.rindex("-packages/") + len("-packages")]
     found = sorted(each for each in os.listdir(folder) if each.lower().startswith(prefix) and each.endswith(".dist-info"))
-    return found[0][len(prefix) : -len(".dist-info")] if found else _hash_file(origin)
+    return found[0][len(prefix) : -len(".dist-info")].partition("+")[0] if found else _hash_file(origin)
 
 
 def _fingerprint(name: str) -> str | None:
     """Returns the version of an installed package, or the hash of another module's file. None: the module is not compared."""
     package = name.partition(".")[0]
-    if package in sys.stdlib_module_names or package in (__package__, "__main__", "__mp_main__"):
+    if package in sys.stdlib_module_names or package in (__package__, "cloudpickle", "__main__", "__mp_main__"):
         return None
     try:
         attributes = object.__getattribute__(sys.modules[name], "__dict__")  # which does not load a lazy module
@@ -85,10 +125,14 @@ def _own_paths() -> list[str]:
 
 def generation() -> int:
     """Returns a number that changes with the listing."""
-    global _count, _generation, _paths
+    global _auto_reloads, _count, _generation, _paths
     if not _changed and len(sys.modules) == _count:
         return _generation
     with _lock:
+        if _auto_reloads is not None:
+            _auto_reloads.look_if_due()
+        elif (shell := getattr(sys.modules.get("IPython"), "get_ipython", lambda: None)()) is not None:
+            _auto_reloads = _AutoReloads(shell)
         names = set(sys.modules.copy())
         before = dict(_fingerprints), _paths
         for name in (names ^ _seen) | {_changed.pop() for _ in range(len(_changed))}:
@@ -120,8 +164,8 @@ def adopt_paths(theirs: Listing) -> None:
     importlib.invalidate_caches()
 
 
-def compare(theirs: Listing, may_reload: bool) -> bool:
-    """Raises Mismatch. Reloads a module if the caller has done so, and then returns True."""
+def compare(theirs: Listing, may_reload: bool = False) -> bool:
+    """Raises Mismatch. Returns True if it has reloaded a module instead of raising Outdated."""
     has_reloaded = False
     for name, own in listing()[1].items():
         wanted = theirs[1].get(name)
@@ -130,8 +174,10 @@ def compare(theirs: Listing, may_reload: bool) -> bool:
         if wanted == _EDITED:
             raise Mismatch(f"the module {name} was edited after the caller had imported it; reload it with importlib.reload")
         origin = getattr(getattr(sys.modules.get(name), "__spec__", None), "origin", "")
-        if not may_reload or not os.path.isfile(origin) or wanted != "hash " + _hash_file(origin):
-            raise Mismatch(f"its module {name} ({origin}, {own}) differs from the caller's ({wanted}); give both the same code")
+        is_outdated = os.path.isfile(origin) and wanted == "hash " + _hash_file(origin)
+        if not is_outdated or not may_reload:
+            text = f"its module {name} ({origin}, {own}) differs from the caller's ({wanted}); give both the same code"
+            raise Outdated(text) if is_outdated else Mismatch(text)
         importlib.reload(sys.modules[name])
         has_reloaded = True
     return has_reloaded

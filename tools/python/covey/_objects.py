@@ -8,10 +8,8 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import Any, Generic, TypeVar, overload
 
-import cloudpickle
-
 from . import _native, _pickling, _session, _tensors
-from ._future import SKIP_COUNT, Future, finish, skip_ahead
+from ._future import SKIP_COUNT, Future, cancel, finish, skip_ahead
 
 T = TypeVar("T")
 
@@ -23,6 +21,11 @@ class Ref(Generic[T]):
     """Refers to a value from `put`, which lives as long as any reference in any process.
 
     As an argument of a call it arrives as the value. Inside another value it stays a reference.
+
+    Example:
+        >>> table = covey.put({"a": 1})
+        >>> covey.remote(len).remote(table).result(), table.get()
+        (1, {'a': 1})
     """
 
     def __init__(self, blob: _native.Blob, handles: list[Any], session: _session.Session) -> None:
@@ -70,7 +73,7 @@ def store(session: _session.Session, parts: Sequence[tuple[int, Any]], size: int
     return blob
 
 
-class _SharingPickler(cloudpickle.Pickler):  # type: ignore[misc]
+class _SharingPickler(_pickling.Pickler):
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._storages: dict[Any, Any] = {}
@@ -80,13 +83,29 @@ class _SharingPickler(cloudpickle.Pickler):  # type: ignore[misc]
 
 
 def put(value: T, *, replicas: int = 0) -> Ref[T]:
-    """Copies a value into shared memory. With `replicas`, so many other peers keep a copy, and it outlives this process."""
+    """Copies a value into shared memory once, so that many calls can read it.
+
+    Args:
+        value: Anything that can be pickled. The processes of a host read its arrays and tensors in place.
+        replicas: How many copies other workers keep, from 0 to 3, so that it outlives this host.
+
+    Returns:
+        A reference, which keeps the value alive.
+
+    Example:
+        >>> numbers = covey.put(range(1000))
+        >>> covey.remote(sum).remote(numbers).result()
+        499500
+    """
     if not 0 <= replicas <= 3:
         raise ValueError(f"replicas must be from 0 to 3, not {replicas!r}")
     session = _session.kept()
+    if replicas and replicas <= len(_session.workers_of(session)):
+        peers = sum(bool(label) for _, _, label in session.native.members())
+        replicas = min(replicas, peers - _session.is_interpreter())  # the workers of one host have one copy
     handles: list[Any] = []
     buffers: list[pickle.PickleBuffer] = []
-    pickler = _SharingPickler if "torch" in sys.modules else cloudpickle.Pickler
+    pickler = _SharingPickler if "torch" in sys.modules else _pickling.Pickler
     data = _pickling.dump(value, (handles, None, []), pickler, buffer_callback=buffers.append)
     parts = [memoryview(data), *(each.raw() for each in buffers)]
     table: list[int] = []
@@ -108,7 +127,20 @@ def get(what: Ref[T] | concurrent.futures.Future[T], timeout: float | None = Non
 @overload
 def get(what: Iterable[Ref[T] | concurrent.futures.Future[T]], timeout: float | None = None) -> list[T]: ...
 def get(what: Any, timeout: float | None = None) -> Any:
-    """Returns the value of an object or a future, or a list of the values of several. `timeout` limits the wait for all futures."""
+    """Returns the value of an object or a future, or a list of the values of several. Ctrl-C stops the calls that it waits for.
+
+    Args:
+        what: A `Ref`, a future, or several of them.
+        timeout: The seconds to wait for all futures. The calls go on afterwards.
+
+    Raises:
+        TimeoutError: The time has passed.
+        Exception: What the first failed call has raised, or a `covey.Error`.
+
+    Example:
+        >>> covey.get([covey.remote(abs).remote(-1), covey.put(2)])
+        [1, 2]
+    """
     if isinstance(what, Ref):
         return what.get()
     if isinstance(what, concurrent.futures.Future):
@@ -116,7 +148,18 @@ def get(what: Any, timeout: float | None = None) -> Any:
     if isinstance(what, (str, bytes, dict)) or not isinstance(what, Iterable):
         raise TypeError(f"covey.get takes a Ref, a future or several of them, not {type(what).__name__}")
     items = list(what)
-    if timeout is None:
-        return [_result_in_batch(items, index) if type(each) is Future else get(each) for index, each in enumerate(items)]
-    deadline = time.monotonic() + timeout
-    return [get(each, deadline - time.monotonic()) for each in items]
+    try:
+        if timeout is None:
+            return [_result_in_batch(items, index) if type(each) is Future else get(each) for index, each in enumerate(items)]
+        deadline = time.monotonic() + timeout
+        return [get(each, deadline - time.monotonic()) for each in items]
+    except KeyboardInterrupt:
+        cancel(each for each in items if isinstance(each, Future))
+        raise
+    except concurrent.futures.TimeoutError:
+        raise
+    except BaseException:
+        for each in items:
+            if isinstance(each, Future):
+                each._call.dismiss_failure()  # the one that is raised stands for them
+        raise

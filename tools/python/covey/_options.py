@@ -1,6 +1,7 @@
 """The options of calls and actors."""
 
 import math
+import os
 from collections.abc import Mapping
 from typing import Any
 
@@ -8,10 +9,10 @@ from . import _native
 from ._session import joined
 
 _PLACEMENT = ("cores", "gpus", "memory_mib", "resources", "where")
-FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout")
-FOR_GENERATORS = (*_PLACEMENT, "timeout")
-FOR_ACTORS = (*_PLACEMENT, "name", "restarts")
-FOR_METHODS = ("timeout",)
+FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout", "time_limit")
+FOR_GENERATORS = (*_PLACEMENT, "timeout", "time_limit")
+FOR_ACTORS = (*_PLACEMENT, "name", "restarts", "retries", "max_concurrency", "shared")
+FOR_METHODS = ("retries", "timeout", "time_limit")
 FOR_CPP = (*_PLACEMENT, "retries", "timeout")
 
 _MAX_NUMBER = 2**31 - 1
@@ -33,31 +34,58 @@ def _pairs(value: str | Mapping[str, object] | None) -> str:
 class Options:
     """Checked options. None stands for the default."""
 
-    def __init__(self, given: Mapping[str, Any], allowed: tuple[str, ...], what: str) -> None:
+    def __init__(self, given: Mapping[str, Any], allowed: tuple[str, ...], what: str, title: str = "the task", holder: int = 0) -> None:
+        """`title` names the function, class or method in messages. The calls of one `holder` may use the same process for a GPU."""
         if unknown := set(given) - set(allowed):
             raise TypeError(f"{what} has no option {min(unknown)!r}; its options are {', '.join(allowed)}")
         self.given = dict(given)
-        self._rules = allowed, what
+        self._rules = allowed, what, title
         retry_on = given.get("retry_on") or ()
         self.retry_on: tuple[type[BaseException], ...] = tuple(retry_on) if isinstance(retry_on, (tuple, list)) else (retry_on,)
         if not all(isinstance(each, type) and issubclass(each, BaseException) for each in self.retry_on):
             raise TypeError(f"retry_on must be an exception class or a tuple of them, not {retry_on!r}")
-        if given.get("timeout") == 0:
-            raise ValueError("timeout must be greater than 0; use None for no limit")
-        if not isinstance(given.get("name") or "", str):
-            raise TypeError(f"name must be a str, not {given['name']!r}")
+        for name in ("timeout", "time_limit", "max_concurrency"):
+            if given.get(name) == 0:
+                raise ValueError(f"{name} must be greater than 0; use None for the default")
+        for name, kind in (("name", str), ("shared", bool)):
+            if not isinstance(given.get(name) or kind(), kind):
+                raise TypeError(f"{name} must be a {kind.__name__}, not {given[name]!r}")
+        needs = {
+            "cores": _number(given, "cores", float),
+            "gpus": _number(given, "gpus", float),
+            "memory_mib": _number(given, "memory_mib", int),
+            "resources": _pairs(given.get("resources")),
+        }
+        if given.get("shared") and (needs["gpus"] or needs["cores"] > 1):
+            raise ValueError("an actor with gpus or several cores needs a process of its own; leave out shared")
+        self.max_concurrency: int = _number(given, "max_concurrency", int)
+        needed = ", ".join(value if name == "resources" else f"{name}={value:g}" for name, value in needs.items() if value)
+        is_for_method = allowed in (FOR_METHODS, FOR_ACTORS)
         self.native = _native.Options(
-            _number(given, "cores", float),
-            _number(given, "gpus", float),
-            _number(given, "memory_mib", int),
-            _pairs(given.get("resources")),
-            _pairs(given.get("where")),
-            _number(given, "retries", int, -1),
-            bool(self.retry_on),
-            _number(given, "timeout", float),
-            given.get("name") or "",
-            _number(given, "restarts", int),
+            needs
+            | {
+                "where": _pairs(given.get("where")),
+                "title": title,
+                "needs": needed and f"{title} needs {needed}",
+                "threads": math.ceil(needs["cores"]),
+                "call_retries": -1 if is_for_method else _number(given, "retries", int, -1),
+                "retries": 0 if allowed == FOR_GENERATORS else _number(given, "retries", int, 1 if is_for_method else 3),
+                "retries_exceptions": int(bool(self.retry_on)),
+                "timeout": _number(given, "timeout", float),
+                "time_limit": _number(given, "time_limit", float),
+                "holder": holder,
+                "name": given.get("name") or "",
+                "restarts": _number(given, "restarts", int),
+                "shared": int(bool(given.get("shared"))),
+                "may_share": int(given.get("shared") is None and not needs["gpus"] and needs["cores"] <= 1),
+            }
         )
+
+    def for_map(self) -> "Options":
+        """A map may queue more calls than the workers finish within `timeout`, so that starts when a worker has the call."""
+        limits = [self.given[name] for name in ("timeout", "time_limit") if self.given.get(name)]
+        holder = int.from_bytes(os.urandom(8), "little") | 1
+        return Options({**self.given, "timeout": None, "time_limit": min(limits, default=None)}, *self._rules, holder)
 
     def updated(self, changes: Mapping[str, Any]) -> "Options":
         return Options({**self.given, **changes}, *self._rules)

@@ -1,28 +1,24 @@
 """Sends what a task prints to the process that has started the job's work."""
 
-import contextlib
 import io
 import sys
-import threading
 from typing import Any, TextIO
 
-from . import _native
+from . import _channel
+from ._protocol import PRINTED, STDERR, STDOUT
 
-_MAX_PENDING = 8192
-# The unfinished lines, by thread and file.
-pending: dict[tuple[int, int], str] = {}
-
-
-def _send(number: int, text: str) -> None:
-    with contextlib.suppress(RuntimeError):  # the job is ending
-        if text and (call := _native.print_for_job(number, text)) is not None:
-            call.wait(None, False)
+_MAX_UNSENT = 8192
 
 
-def flush() -> None:
-    """Sends this thread's unfinished lines."""
-    for number in (1, 2):
-        _send(number, pending.pop((threading.get_ident(), number), ""))
+def _send(job: _channel.Job, number: int) -> None:
+    if job.unsent and (text := job.unsent.pop(number, "")) and _channel.channel is not None:
+        _channel.channel.send(job, PRINTED, text.encode(errors="backslashreplace"), number)
+
+
+def flush(job: _channel.Job) -> None:
+    """Sends its unfinished lines."""
+    _send(job, STDOUT)
+    _send(job, STDERR)
 
 
 class _Forwarder(io.TextIOBase):
@@ -32,19 +28,19 @@ class _Forwarder(io.TextIOBase):
         self._number, self._original = number, original
 
     def write(self, text: str) -> int:
-        if not _native.is_job_for_python():
+        job = _channel.printing_job()
+        if job is None:
             return self._original.write(text)
-        key = threading.get_ident(), self._number
-        line = pending.get(key, "") + text
-        if "\n" in text or "\r" in text or len(line) > _MAX_PENDING:
-            pending.pop(key, None)
-            _send(self._number, line)
-        else:
-            pending[key] = line
+        if job.unsent is None:
+            job.unsent = {}
+        line = job.unsent[self._number] = job.unsent.get(self._number, "") + text
+        if "\n" in text or "\r" in text or len(line) > _MAX_UNSENT:
+            _send(job, self._number)
         return len(text)
 
     def flush(self) -> None:
-        _send(self._number, pending.pop((threading.get_ident(), self._number), ""))
+        if (job := _channel.printing_job()) is not None:
+            _send(job, self._number)
         self._original.flush()
 
     def fileno(self) -> int:
@@ -60,6 +56,9 @@ class _Forwarder(io.TextIOBase):
     def __getattr__(self, name: str) -> Any:
         return getattr(self._original, name)
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        return getattr, (sys, "stdout" if self._number == STDOUT else "stderr")
+
 
 def install() -> None:
-    sys.stdout, sys.stderr = _Forwarder(1, sys.stdout), _Forwarder(2, sys.stderr)  # type: ignore[assignment]
+    sys.stdout, sys.stderr = _Forwarder(STDOUT, sys.stdout), _Forwarder(STDERR, sys.stderr)  # type: ignore[assignment]

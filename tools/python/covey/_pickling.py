@@ -1,13 +1,18 @@
 """Pickles values that may contain objects, actors and futures, which travel beside the bytes."""
 
+import functools
 import io
+import marshal
 import pickle
+import sys
 import threading
+import types
 from collections.abc import Callable, Iterable
 from typing import Any
 
 import cloudpickle
 
+from . import _classes, _tensors
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
@@ -24,15 +29,110 @@ class _State(threading.local):
 _state = _State()
 
 
-def dump(value: Any, links: Links, pickler: Callable[..., Any] = cloudpickle.Pickler, **options: Any) -> bytes:
+def is_by_value(module: str) -> bool:
+    registered = cloudpickle.list_registry_pickle_by_value()
+    return module == "__main__" or any(module == each or module.startswith(each + ".") for each in registered)
+
+
+def look_up(module: str, name: str) -> Any:
+    __import__(module)
+    found = sys.modules[module]
+    for part in name.split("."):
+        found = getattr(found, part)
+    return found
+
+
+def is_importable(value: Any, named_as: Any) -> bool:
+    """Returns whether workers find `value` under the name of `named_as`."""
+    module, name = getattr(named_as, "__module__", None), getattr(named_as, "__qualname__", None)
+    if not isinstance(module, str) or not isinstance(name, str) or module not in sys.modules or is_by_value(module):
+        return False
+    try:
+        return look_up(module, name) is value
+    except AttributeError:
+        return False
+
+
+@functools.lru_cache(maxsize=1024)
+def _marshal(code: types.CodeType, file: str) -> bytes:
+    """The cache keeps the bytes the same, which depend on reference counts. Codes of different files can be equal."""
+    return marshal.dumps(code)
+
+
+def _make_cache(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
+    return functools.lru_cache(**parameters)(function)
+
+
+def _reduce_cache(cache: Any) -> Any:
+    return NotImplemented if is_importable(cache, cache) else (_make_cache, (cache.__wrapped__, cache.cache_parameters()))
+
+
+def _reduce_cached_property(value: Any) -> Any:
+    if type(value) is not functools.cached_property:
+        return NotImplemented
+    return functools.cached_property, (value.func,), {"attrname": value.attrname}
+
+
+def is_hidden_generator(value: Any) -> tuple[str, str] | None:
+    """Returns the name of the generator behind functions such as `random.random`, if it is that. Each process has its own."""
+    places = ("random", "_inst"), ("numpy.random.mtrand", "_rand")
+    return next((each for each in places if getattr(sys.modules.get(each[0]), each[1], None) is value), None)
+
+
+def _reduce_generator(value: Any) -> Any:
+    return (look_up, place) if (place := is_hidden_generator(value)) else NotImplemented
+
+
+# By the name of the type, which needs no import.
+_REDUCERS: dict[str, Callable[[Any], Any]] = {
+    "code": lambda code: (marshal.loads, (_marshal(code, code.co_filename),)) if type(code) is types.CodeType else NotImplemented,
+    "_lru_cache_wrapper": _reduce_cache,
+    "cached_property": _reduce_cached_property,
+    "Random": _reduce_generator,
+    "RandomState": _reduce_generator,
+    "TypedStorage": _tensors.reduce_storage,
+    "UntypedStorage": _tensors.reduce_storage,
+}
+
+
+class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """A function that is pickled by value takes a copy of the globals that it uses."""
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = type(value)
+        if kind is types.FunctionType:
+            reduced = super().reducer_override(value)
+            return reduced if reduced is NotImplemented else self.reduce_function(value, reduced)
+        if issubclass(kind, type):
+            reduced = super().reducer_override(value)
+            if reduced is NotImplemented or len(reduced) == 2:
+                return reduced
+            maker, arguments, state, _, _, setter = reduced
+            state[0].pop("__slotnames__", None)  # a cache of pickle's
+            return self.reduce_class(value, _classes.identify(value, arguments), (_classes.make, (maker, arguments)), setter, state)
+        reducer = _REDUCERS.get(kind.__name__)
+        return NotImplemented if reducer is None else reducer(value)
+
+    def reduce_function(self, function: types.FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
+        return reduced
+
+    def reduce_class(self, kind: type, identity: str, empty: tuple[Any, ...], setter: _classes.SetState, state: Any) -> tuple[Any, ...]:
+        return *empty, (identity, setter, state), None, None, _classes.fill_if_needed
+
+
+def dump_with(pickler: pickle.Pickler, value: Any, links: Links) -> None:
     """Adds what the value refers to to `links`."""
     outer, _state.writing = _state.writing, links
     try:
-        file = io.BytesIO()
-        pickler(file, protocol=PROTOCOL, **options).dump(value)
-        return file.getvalue()
+        pickler.dump(value)
     finally:
         _state.writing = outer
+
+
+def dump(value: Any, links: Links, pickler: Callable[..., Any] = Pickler, **options: Any) -> bytes:
+    file = io.BytesIO()
+    dump_with(pickler(file, protocol=PROTOCOL, **options), value, links)
+    return file.getvalue()
 
 
 def dump_result(value: Any) -> Payload:
@@ -42,14 +142,18 @@ def dump_result(value: Any) -> Payload:
     return dump(value, (handles, None, [])), handles or None
 
 
-def load(payload: Payload, inputs: list[Payload] | None = None, buffers: Iterable[Any] | None = None) -> Any:
+def load(
+    payload: Payload, inputs: list[Payload] | None = None, buffers: Iterable[Any] | None = None, then: Callable[[Any], Any] | None = None
+) -> Any:
+    """`then` gets the value, and may load further pickles with the same handles and inputs."""
     data, handles = payload
-    if handles is None and inputs is None:
+    if handles is None and inputs is None and then is None:
         return pickle.loads(data, buffers=buffers)
     outer = _state.handles, _state.inputs
     _state.handles, _state.inputs = handles, inputs
     try:
-        return pickle.loads(data, buffers=buffers)
+        value = pickle.loads(data, buffers=buffers)
+        return value if then is None else then(value)
     finally:
         _state.handles, _state.inputs = outer
 

@@ -3,10 +3,11 @@
 import os
 from typing import Any
 
-from . import _session
+from . import _native, _session
 from ._errors import CppError
 from ._future import Future
 from ._options import FOR_CPP, Options
+from ._protocol import CPP_CALL_EXPORT, CPP_RETURNED
 
 _DEFAULT = Options({}, FOR_CPP, "a C++ function")
 
@@ -19,10 +20,10 @@ class _CppFuture(Future[Any]):
     def _load_value(self, payload: Any) -> Any:
         from ._convert import make_array
 
-        type_name, value = self._call.cpp_reply(make_array)
-        if type_name is None:
+        status, _, (type_name, text), value = _native.decode_message(payload[0], payload[1], make_array)
+        if status == CPP_RETURNED:
             return value
-        raise TypeError(value) if type_name == "TypeError" else CppError(value, type_name)
+        raise TypeError(text) if type_name == "TypeError" else CppError(text, type_name)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _same, (self.result(),)
@@ -44,7 +45,8 @@ class CppFunction:
         session = _session.kept()
         named = [*((index + 1, each) for index, each in enumerate(args)), *kwargs.items()]
         values = [for_cpp(each, Path(f"argument {name!r} of {self._name}")) for name, each in named]
-        return _CppFuture(session.native.call_cpp(self._options.native, self._command, self._name, values, list(kwargs)), session)
+        data, handles = _native.encode_message(values, CPP_CALL_EXPORT, [self._name, *kwargs])
+        return _CppFuture(session.native.call_cpp(self._options.native, session.calls, self._command, data, (handles, [], [])), session)
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         return self.remote(*args, **kwargs).result()
@@ -57,8 +59,16 @@ class CppFunction:
 class Program:
     """A C++ program, whose attributes are the functions that it exports with `covey::python::exported`.
 
-    `Program("./kernels", "--its-option")` is started beside each worker that gets a call, and kept. `Program()` stands for the C++
+    `Program("./kernels", "--its-option")` is started on each host that gets a call, and kept. `Program()` stands for the C++
     peers that the job has already, such as the one that has called this code.
+
+    Args:
+        command: The program and its arguments.
+
+    Example:
+        >>> kernels = covey.Program("./kernels")  # doctest: +SKIP
+        >>> kernels.scale([{"x": 1, "y": 2}], factor=2)  # doctest: +SKIP
+        [{'x': 2.0, 'y': 4.0}]
     """
 
     def __init__(self, *command: str | os.PathLike[str]) -> None:

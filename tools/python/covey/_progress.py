@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Sized
 from typing import Any
 
-from ._future import SKIP_COUNT, Future, skip_ahead
+from ._future import SKIP_COUNT, Future, cancel, skip_ahead
 
 _MAX_IN_FLIGHT = 4096
 _REDRAW_S = 0.1
@@ -38,7 +38,10 @@ class _Bar:
 
 
 def map_in_order(submit: Callable[[tuple[Any, ...]], Future[Any]], iterables: tuple[Iterable[Any], ...], label: str | None) -> list[Any]:
-    """Returns all results. The first error cancels the calls that have not started. With a label it shows a bar."""
+    """Returns all results. The first error cancels the calls that have not started, and Ctrl-C all.
+
+    With a label it shows a bar.
+    """
     sizes = [len(each) for each in iterables if isinstance(each, Sized)]
     bar = None if label is None else _Bar(label, min(sizes) if len(sizes) == len(iterables) else None)
     results: list[Any] = []
@@ -64,6 +67,9 @@ def map_in_order(submit: Callable[[tuple[Any, ...]], Future[Any]], iterables: tu
                 take_oldest()
         while window:
             take_oldest()
+    except KeyboardInterrupt:
+        cancel(window)
+        raise
     finally:
         for each in window:
             each.cancel()

@@ -2,17 +2,22 @@
 
 import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping
-from typing import Any, Generic, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, overload
 
 from . import _calls, _session
 from ._actors import ActorClass, is_generator
-from ._code import Wrapper, is_importable, look_up
+from ._code import Wrapper
 from ._future import Future
 from ._options import FOR_ACTORS, FOR_FUNCTIONS, FOR_GENERATORS, Options
+from ._pickling import is_importable, look_up
 from ._progress import map_in_order
 from ._streams import Stream
 
+if TYPE_CHECKING:
+    from ._signatures import TypedFunction, TypedGenerator
+
 T = TypeVar("T")
+P = ParamSpec("P")
 Self = TypeVar("Self", bound="_Function")
 
 
@@ -23,7 +28,12 @@ class _Function(Wrapper):
         self._original: Any = original or self  # the one that has the name in the module
 
     def options(self: Self, **options: Any) -> Self:  # noqa: PYI019
-        """Returns the same function with other options; see `covey.remote`."""
+        """Returns the same function with other options, which are those of `covey.remote`.
+
+        Example:
+            >>> covey.remote(abs).options(cores=1, time_limit=60).remote(-1).result()
+            1
+        """
         return type(self)(self.__wrapped__, self._options.updated(options), self._original)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -42,17 +52,38 @@ class RemoteFunction(_Function, Generic[T]):
         return self.__wrapped__(*args, **kwargs)  # type: ignore[no-any-return]
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Future[T]:
-        """Starts a call. A future among the arguments stands for its result, and a Ref that is an argument by itself for its value."""
-        return _calls.submit(_session.kept(), self._options, None, self._original, args, kwargs)
+        """Starts a call, and returns its future.
+
+        Args:
+            args, kwargs: Those of the function. A future among them stands for its result, and a `Ref` that is an argument by itself
+                for its value.
+
+        Example:
+            >>> covey.remote(pow).remote(2, exp=10).result()
+            1024
+        """
+        session = _session.kept()
+        return _calls.submit(session, self._options, session.calls, self._original, args, kwargs)
 
     def map(self, *iterables: Iterable[Any], progress: bool = False) -> list[T]:
-        """Calls it as the built-in `map` would, and returns the results in order. `progress` shows a bar on standard error."""
+        """Calls it as the built-in `map` would, and returns the results in order.
+
+        The `timeout` of each call starts when a worker has it. The first error is raised, and cancels the calls that have not started.
+
+        Args:
+            iterables: One for each parameter.
+            progress: Shows a bar on standard error.
+
+        Example:
+            >>> covey.remote(pow).map([2, 3], [10, 2])
+            [1024, 9]
+        """
         if not iterables:
             raise TypeError("map needs at least one iterable")
         session = _session.kept()
-        function = session.code.for_map(self._original)
+        function, options = session.code.for_map(self._original), self._options.for_map()
         label = getattr(self.__wrapped__, "__name__", "map") if progress else None
-        return map_in_order(lambda args: _calls.submit(session, self._options, None, function, args, {}), iterables, label)
+        return map_in_order(lambda args: _calls.submit(session, options, session.calls, function, args, {}), iterables, label)
 
 
 class RemoteGenerator(_Function, Generic[T]):
@@ -62,31 +93,31 @@ class RemoteGenerator(_Function, Generic[T]):
         return self.__wrapped__(*args, **kwargs)
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Stream[T]:
-        """Starts the generator on a worker."""
+        """Starts the generator on a worker, with arguments as for a remote function, and returns the `Stream` of its items."""
         session = _session.kept()
         data, links = _calls.dump_call(self._original, args, kwargs)
-        return Stream(session.native.generate(self._options.native, None, session.code.modules(), data, links), session)
+        return Stream(session.native.generate(self._options.native, None, False, session.code.context(), data, links), session)
 
 
 class _Decorator(Protocol):
     @overload
     def __call__(self, target: type[T], /) -> ActorClass[T]: ...  # type: ignore[misc]
     @overload
-    def __call__(self, target: Callable[..., Iterator[T] | AsyncIterator[T]], /) -> RemoteGenerator[T]: ...  # type: ignore[misc]
+    def __call__(self, target: Callable[P, Iterator[T] | AsyncIterator[T]], /) -> "TypedGenerator[P, T]": ...  # type: ignore[misc]
     @overload
-    def __call__(self, target: Callable[..., Coroutine[Any, Any, T]], /) -> RemoteFunction[T]: ...
+    def __call__(self, target: Callable[P, Coroutine[Any, Any, T]], /) -> "TypedFunction[P, Coroutine[Any, Any, T], T]": ...  # type: ignore[misc]
     @overload
-    def __call__(self, target: Callable[..., T], /) -> RemoteFunction[T]: ...
+    def __call__(self, target: Callable[P, T], /) -> "TypedFunction[P, T, T]": ...
 
 
 @overload
 def remote(target: type[T], /) -> ActorClass[T]: ...  # type: ignore[misc]
 @overload
-def remote(target: Callable[..., Iterator[T] | AsyncIterator[T]], /) -> RemoteGenerator[T]: ...  # type: ignore[misc]
+def remote(target: Callable[P, Iterator[T] | AsyncIterator[T]], /) -> "TypedGenerator[P, T]": ...  # type: ignore[misc]
 @overload
-def remote(target: Callable[..., Coroutine[Any, Any, T]], /) -> RemoteFunction[T]: ...
+def remote(target: Callable[P, Coroutine[Any, Any, T]], /) -> "TypedFunction[P, Coroutine[Any, Any, T], T]": ...  # type: ignore[misc]
 @overload
-def remote(target: Callable[..., T], /) -> RemoteFunction[T]: ...
+def remote(target: Callable[P, T], /) -> "TypedFunction[P, T, T]": ...
 @overload
 def remote(
     *,
@@ -98,22 +129,50 @@ def remote(
     retries: int | None = None,
     retry_on: type[BaseException] | tuple[type[BaseException], ...] | None = None,
     timeout: float | None = None,
+    time_limit: float | None = None,
     name: str | None = None,
     restarts: int | None = None,
+    max_concurrency: int | None = None,
+    shared: bool | None = None,
 ) -> _Decorator: ...
 def remote(target: Any = None, /, **options: Any) -> Any:
     """Makes a function, generator or class remote, as `@covey.remote` or `@covey.remote(gpus=1)`.
 
-    `cores`, `gpus`, `memory_mib` and `resources` are held during a call, or for an actor's life. `where` names labels of the worker.
-    A function runs again up to `retries` times, 3 by default, if its worker is lost or it raises one of `retry_on`. `timeout` is in
-    seconds, for all attempts. An actor can have a `name`, and is constructed again up to `restarts` times if its worker is lost.
+    Args:
+        target: The function or class. Calling the result still runs it here, and its method `remote` on a worker.
+        cores: Held during a call, or for an actor's life. Its thread pools get this size.
+        gpus: Likewise. It sees only these GPUs.
+        memory_mib: Likewise.
+        resources: Likewise, for those that the workers offer, such as `{"licence": 1}`.
+        where: Labels that the worker must have.
+        retries: How often a function runs again if its process or host is lost, or it raises one of `retry_on`; the default is 3.
+            For a class, how often a method runs again that a restart has interrupted; the default is 1.
+        retry_on: Exception classes after which a function runs again.
+        timeout: Seconds for all attempts of a call, including the wait for a worker.
+        time_limit: Seconds that each attempt may run. It is then stopped.
+        name: By which `get_actor` finds the actor.
+        restarts: How often in a row the actor is constructed again if its process or host is lost.
+        max_concurrency: How many methods run at a time, plain ones in threads. The default is 1, and no limit for async methods.
+        shared: Whether the actor shares a process, with its globals and its fate, with other such actors. By default it does so,
+            with a warning, only on a host that is crowded with actors.
+
+    Raises:
+        TypeError, ValueError: An option does not apply to the target, or is out of range.
+
+    Example:
+        >>> @covey.remote(retries=5)
+        ... def add(a, b):
+        ...     return a + b
+        >>> add.remote(1, 2).result()
+        3
     """
     if target is None:
         return functools.partial(remote, **options)
     if isinstance(target, Wrapper) or not callable(target):
         raise TypeError(f"covey.remote takes a function or a class, not {target!r}; write options as keywords")
+    title = str(getattr(target, "__name__", "the task"))
     if isinstance(target, type):
-        return ActorClass(target, Options(options, FOR_ACTORS, "an actor"))
+        return ActorClass(target, Options(options, FOR_ACTORS, "an actor", title))
     if is_generator(target):
-        return RemoteGenerator(target, Options(options, FOR_GENERATORS, "a generator"))
-    return RemoteFunction(target, Options(options, FOR_FUNCTIONS, "a function"))
+        return RemoteGenerator(target, Options(options, FOR_GENERATORS, "a generator", title))
+    return RemoteFunction(target, Options(options, FOR_FUNCTIONS, "a function", title))

@@ -1,6 +1,7 @@
 """This process's peer and workers: how they start, and how they end."""
 
 import atexit
+import collections
 import contextlib
 import itertools
 import os
@@ -8,21 +9,22 @@ import sys
 import threading
 import time
 import warnings
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 import cloudpickle
 
-from . import _native
+from . import _native, _settings
 from ._code import Publisher
-from ._errors import Error
+from ._errors import Error, error
+from ._reports import Reporter
 
 if TYPE_CHECKING:
     from ._future import Future
     from ._launch import Launcher
 
-# Pickles are valid only between equal versions of these. Peers share work only if it is equal.
-VERSION = f"{sys.implementation.cache_tag} covey-{_native.version} cloudpickle-{cloudpickle.__version__}"
+# Pickles are valid only between equal versions of these, of cloudpickle its major one. Peers share work only if it is equal.
+VERSION = f"{sys.implementation.cache_tag} covey-{_native.version} cloudpickle-{cloudpickle.__version__.partition('.')[0]}"
 Path = str | os.PathLike[str]
 Settings = Mapping[str, Any]  # the keyword arguments of `init` that are not None
 _JOIN_TIMEOUT_S = 30
@@ -30,12 +32,14 @@ _ACTOR_END_TIMEOUT_S = 10
 
 
 class Session:
-    """A peer, with the thread that receives its news."""
+    """A peer, with the thread that receives its news. In an interpreter, `native` stands for the worker's peer."""
 
     def __init__(self, native: _native.Session, launcher: "Launcher | None" = None, expected_peers: int = 0) -> None:
         self.native = native
         self.code = Publisher(native)
-        self.actor_calls = _native.Group(0)
+        self.calls = native.make_group(0)  # of functions outside executors
+        self.actor_calls = native.make_group(0)
+        self.reporter = Reporter(native)
         self.executors: list[_native.Group] = []
         self.is_closed = False
         self.is_kept = False  # after its last executor
@@ -44,12 +48,18 @@ class Session:
         self.launcher = launcher
         self._subscribed: dict[int, Future[Any]] = {}
         self._tokens = itertools.count()
-        self._output_lock = threading.RLock()
         self._thread = threading.Thread(target=self._receive, name="covey-news", daemon=True)
-        self._thread.start()
+        self._may_start = threading.Lock()
+        if not _is_interpreter:  # most interpreters need no thread
+            self._start_thread()
+
+    def _start_thread(self) -> None:
+        if self._may_start.acquire(blocking=False):
+            self._thread.start()
 
     def subscribe(self, future: "Future[Any]", call: _native.Call) -> bool:
         """Returns False if the call is done. Otherwise the session's thread settles the future."""
+        self._start_thread()
         token = next(self._tokens)
         self._subscribed[token] = future
         if call.subscribe(token):
@@ -62,16 +72,14 @@ class Session:
             future.done()
 
     def print_output(self) -> None:
-        with self._output_lock:
-            for number, text in self.native.take_output():
-                with contextlib.suppress(OSError, ValueError, AttributeError):  # the file is closed
-                    file = sys.stdout if number == 1 else sys.stderr
-                    file.write(text)
-                    file.flush()
+        if not _is_interpreter:
+            self.reporter.print_output()
 
     def _receive(self) -> None:
         while (tokens := self.native.wait_for_news()) is not None:
             self.print_output()
+            if not _is_interpreter:
+                self.reporter.report_if_due()
             for token in tokens:
                 with contextlib.suppress(SystemExit, KeyboardInterrupt):  # from a callback
                     self._subscribed.pop(token).done()
@@ -88,13 +96,19 @@ class Session:
         others = "; ".join(f"{name} has {version}" for name, version, _ in members if version != VERSION)
         if self.expected_peers > 1 and not any(is_worker for _, _, is_worker in members):
             reason = f"this process has {VERSION}, and {others}" if others else "none has joined with this process's COVEY_BUILD_TAG"
-            raise Error(f"no worker can be used: {reason}", "build_mismatch" if others else "no_such_resources")
+            raise error(f"no worker can be used: {reason}", "build_mismatch" if others else "no_such_resources")
         if others:
             warnings.warn(f"some workers are not used: this process has {VERSION}, and {others}", stacklevel=2)
         self.expected_peers = 0
 
+    def report_unfinished(self, event: str) -> None:
+        for group, what in ((self.calls, "functions"), (self.actor_calls, "actors")):
+            if count := group.unfinished():
+                self.reporter.warn(f"{event} while calls of {what} are unfinished, and drops them: {count}; wait for their futures")
+
     def close(self, waits: bool = True) -> None:
         self.is_closed = True
+        _closed.append(self.reporter)
         try:
             self.native.close()
             if waits and threading.current_thread() is not self._thread:
@@ -106,7 +120,10 @@ class Session:
 
 _lock = threading.RLock()
 _current: Session | None = None
-_is_worker = False
+_closed: collections.deque[Reporter] = collections.deque(maxlen=64)  # the program may still look at their futures
+_is_interpreter = False
+_connect: Callable[[], _native.Session] | None = None
+_gpu_count = 0
 _is_exiting = False
 
 
@@ -149,6 +166,7 @@ def _start(workers: int | None, settings: Settings) -> Session:
         threads = os.environ.get("COVEY_THREADS", "")
         workers = int(threads) if threads.isdigit() else _native.available_cpus()
     options = [word for name, value in given.items() for word in ("--" + name.replace("_", "-"), os.fspath(value))]
+    _settings.note_start()
     launcher = Launcher(workers, options, variables)
     try:
         for name in PEER_VARIABLES:
@@ -174,7 +192,10 @@ def acquire(workers: int | None, settings: Settings, keep: bool) -> Session:
     with _lock:
         if _is_exiting:
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")
-        if _current is None:
+        if _current is None and _connect is not None:
+            _current = Session(_connect())
+            _current.is_kept = True
+        elif _current is None:
             _current = _start(workers, settings)
         elif settings and _current.launcher is not None and settings != _current.settings:
             raise Error("workers with other settings are running; shut their executor down or call covey.shutdown() first", "bad_argument")
@@ -200,8 +221,8 @@ def kept() -> Session:
 def add_executor(workers: int | None, settings: Settings) -> tuple[Session, _native.Group]:
     with _lock:
         session = acquire(workers, settings, keep=False)
-        is_limited = workers is not None and (session.launcher is None or workers < len(workers_of(session)))
-        session.executors.append(_native.Group(workers or 0 if is_limited else 0))
+        is_limited = workers is not None and (session.launcher is None or workers < slots_of(session))
+        session.executors.append(session.native.make_group(workers or 0 if is_limited else 0))
         return session, session.executors[-1]
 
 
@@ -217,7 +238,13 @@ def remove_executor(session: Session, group: _native.Group, waits: bool) -> None
 
 
 def workers_of(session: Session) -> list[str]:
-    return sorted(name for name, _, is_worker in session.native.members() if is_worker)
+    """A peer's label has the number of workers that it stands for, and of the tasks that it runs at a time."""
+    counts = {name: int(label.split()[0]) for name, _, label in session.native.members() if label}
+    return sorted(name if count == 1 else f"{name}/{index + 1}" for name, count in counts.items() for index in range(count))
+
+
+def slots_of(session: Session) -> int:
+    return sum(int(label.split()[1]) for _, _, label in session.native.members() if label)
 
 
 def settings_of(**given: Any) -> Settings:
@@ -237,19 +264,40 @@ def init(
     resources: Mapping[str, int] | None = None,
     labels: Mapping[str, str] | None = None,
 ) -> None:
-    """Starts workers, which otherwise start on first use: one for each CPU, or with `address` one on each host of that cluster.
+    """Starts workers, which otherwise start on first use. Under `peerd run -n` or `peerd submit -n`, the job's workers are used instead.
 
-    `address` to `working_dir` are the options of `peerd run`. Each worker gets `env`, and offers `resources` and `labels`.
-    Under `peerd run -n` or `peerd submit -n`, the job's workers are used instead.
+    Args:
+        workers: How many tasks run at a time. The default is one for each CPU of this host, or of the cluster.
+        address: A daemon of the cluster to run on.
+        key_file: The key of that cluster.
+        pip: A file of requirements, which the cluster's hosts install.
+        conda: The same for a conda environment.
+        image: A container image for the cluster's hosts.
+        working_dir: A folder that is sent to them, and in which tasks start.
+        env: Variables for the workers.
+        resources: Counted resources that each worker offers, such as `{"licence": 1}`.
+        labels: The labels of each worker, for the option `where`.
+
+    Raises:
+        Error: The workers cannot start, or others with different settings are running.
+
+    Example:
+        >>> covey.init(2)
+        >>> len(covey.workers())
+        2
     """
     settings = settings_of(address=address, key_file=key_file, pip=pip, conda=conda, image=image, working_dir=working_dir)
     session = acquire(workers, {**settings, **settings_of(env=env, resources=resources, labels=labels)}, keep=True)
-    if session.launcher is not None and workers is not None and workers + 1 != int(session.launcher.variables["COVEY_PEERS"]):
+    if session.launcher is not None and workers is not None and workers != (session.launcher.workers or len(workers_of(session))):
         raise Error("another number of workers is running; call covey.shutdown() first", "bad_argument")
 
 
 def shutdown() -> None:
-    """Ends the workers that this process has started, with their actors and objects. Unfinished calls fail."""
+    """Ends the workers that this process has started, with their actors and objects. Unfinished calls fail, and a warning counts them.
+
+    Example:
+        >>> covey.shutdown()
+    """
     global _current
     _native.refuse_if_forked()
     with _lock:
@@ -257,24 +305,37 @@ def shutdown() -> None:
         if session is None or session.launcher is None:
             return
         _current = None
+    session.report_unfinished("covey.shutdown() is called")
     session.close()
 
 
 def workers() -> list[str]:
-    """Returns the names of the workers that are alive, and starts them if there are none yet."""
+    """Returns the names of the workers that are alive, and starts them if there are none yet.
+
+    Example:
+        >>> len(covey.workers())
+        2
+    """
     return workers_of(kept())
 
 
 def gpus() -> list[int]:
-    """Returns the indices of the visible GPUs that the running task or actor holds."""
-    held = _native.gpus_of_job()
-    return [index for index in range(held.bit_length()) if held >> index & 1]
+    """Returns the indices of the GPUs that the running task or actor holds. It sees no others, so they count from 0.
+
+    Example:
+        >>> covey.remote(covey.gpus).remote().result()
+        []
+    """
+    return list(range(_gpu_count))
 
 
-def set_worker(session: Session) -> None:
-    global _current, _is_worker
-    session.is_kept = True
-    _current, _is_worker = session, True
+def become_interpreter(connect: Callable[[], _native.Session], gpu_count: int) -> None:
+    global _connect, _gpu_count, _is_interpreter
+    _connect, _gpu_count, _is_interpreter = connect, gpu_count, True
+
+
+def is_interpreter() -> bool:
+    return _is_interpreter
 
 
 def join_job_if_launched() -> None:
@@ -283,6 +344,7 @@ def join_job_if_launched() -> None:
     text = os.environ.get("COVEY_PEERS", "")
     peers = int(text) if text.isdigit() else 0
     if peers > 1 or (peers == 1 and os.environ.get("COVEY_NODE_TYPES")):
+        _settings.note_start()
         with peer_environment({}):
             _current = Session(_native.Session.start_main(), None, peers)
         _current.is_kept = True
@@ -290,19 +352,21 @@ def join_job_if_launched() -> None:
 
 def _finish_at_exit() -> None:
     global _current, _is_exiting
-    if _is_worker or _native.is_forked():
+    if _is_interpreter or _native.is_forked():
         return
     session, has_failed = _current, hasattr(sys, "last_value")
     try:
         if session is not None and not has_failed:
             for group in list(session.executors):
                 group.wait(None)
-            if not session.actor_calls.wait(_ACTOR_END_TIMEOUT_S):
-                print("covey: warning: the program ends while calls of actors are unfinished", file=sys.stderr)
+            session.actor_calls.wait(_ACTOR_END_TIMEOUT_S)
+            session.report_unfinished("the program ends")
     finally:
         _is_exiting, _current = True, None
         if session is not None:
             session.close(waits=not has_failed)
+        for each in [] if has_failed else list(_closed):
+            each.report_failures(is_last=True)
 
 
 def _forget_in_child() -> None:

@@ -9,10 +9,22 @@ from ._session import Session
 T = TypeVar("T")
 
 
+class _Item(Future[Any]):
+    def _interrupt(self) -> bool:
+        return False  # the stream goes on after Ctrl-C, unless it is closed
+
+
 class Stream(Generic[T]):
     """The items of a remote generator, for `for` and `async for`. The generator runs at most 64 items ahead, and is not retried.
 
     Closing or dropping the stream closes the generator. Use it from one thread at a time.
+
+    Example:
+        >>> @covey.remote
+        ... def squares(count):
+        ...     yield from (each * each for each in range(count))
+        >>> list(squares.remote(3))
+        [0, 1, 4]
     """
 
     def __init__(self, items: _native.Items, session: Session) -> None:
@@ -23,7 +35,7 @@ class Stream(Generic[T]):
 
     def _pending(self) -> Future[Any]:
         if self._next is None:
-            self._next = Future(self._items.next(), self._session)
+            self._next = _Item(self._items.next(), self._session)
         return self._next
 
     def _take(self, end: type[Exception]) -> T:
@@ -56,6 +68,7 @@ class Stream(Generic[T]):
         return self._take(StopAsyncIteration)
 
     def close(self) -> None:
+        """Ends the generator, whose `finally` blocks then run."""
         self._has_ended = True
         self._items.close()
 

@@ -1,5 +1,6 @@
-"""Puts PyTorch's CPU tensors into objects. Its own pickles copy them."""
+"""Puts PyTorch's CPU tensors into objects, which its own pickles would copy, and moves other tensors to the receiver's devices."""
 
+import io
 import pickle
 import sys
 from typing import Any
@@ -33,7 +34,8 @@ def _load_storage(data: memoryview) -> Any:
     import torch
 
     found = memory_under(data)
-    assert found is not None
+    if found is None:  # a small object, which an interpreter gets as a copy
+        return torch.frombuffer(bytearray(data), dtype=torch.uint8).untyped_storage()
     # PyTorch has no read-only tensors, and a write would crash a reader or change the object.
     writable = found[0].copy_on_write(found[1] - found[0].address, data.nbytes)
     return torch.frombuffer(writable, dtype=torch.uint8).untyped_storage()
@@ -42,7 +44,27 @@ def _load_storage(data: memoryview) -> Any:
 def _load_tensor(storage: Any, dtype: Any, offset: int, shape: tuple[int, ...], strides: tuple[int, ...], requires_grad: bool) -> Any:
     import torch
 
-    return torch.empty(0, dtype=dtype).set_(storage, offset, shape, strides).requires_grad_(requires_grad)
+    return torch.empty(0, dtype=dtype, device="cpu").set_(storage, offset, shape, strides).requires_grad_(requires_grad)
+
+
+def _load_from_gpu(data: bytes) -> Any:
+    import torch
+
+    def place(storage: Any, location: str) -> Any:
+        count = torch.cuda.device_count() if torch.cuda.is_available() else 0
+        index = int(location.partition(":")[2] or 0)
+        return storage.cuda(index if index < count else 0) if count else storage
+
+    return torch.load(io.BytesIO(data), map_location=place, weights_only=False)
+
+
+def reduce_storage(storage: Any) -> Any:
+    """The receiver may see other GPUs than this process, or none."""
+    if not type(storage).__module__.startswith("torch"):
+        return NotImplemented
+    if not sys.modules["torch"].serialization.location_tag(getattr(storage, "_untyped_storage", storage)).startswith("cuda"):
+        return NotImplemented
+    return _load_from_gpu, storage.__reduce__()[1]
 
 
 def reduce(value: Any, storages: dict[tuple[int, int], _Storage]) -> tuple[Any, ...] | None:

@@ -11,31 +11,45 @@ from . import _session
 from ._executor import Executor
 
 
+def _run(batch: Callable[[], Any]) -> Any:
+    """Its import registers the backend in the worker, for nested loops."""
+    return batch()
+
+
 class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
-    """Runs joblib's batches on covey's workers, which stay for later use. `n_jobs` limits how many run at a time."""
+    """Runs joblib's batches on covey's workers, which stay for later use. `n_jobs` limits how many run at a time.
+
+    It takes `initializer` and `initargs`. An error or Ctrl-C stops the running batches.
+    """
 
     default_n_jobs = -1
     supports_retrieve_callback = True
-    _executor: Executor | None = None
+    _workers: Executor | None = None
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
         if n_jobs is not None and n_jobs > 0:
             return n_jobs
-        return max(len(_session.workers()) + 1 + (n_jobs or -1), 2)  # with 1, joblib would run everything here
+        return max(_session.slots_of(_session.kept()) + 1 + (n_jobs or -1), 2)  # with 1, joblib would run everything here
 
     def configure(self, n_jobs: int | None = 1, parallel: Any = None, **options: Any) -> int:
         self.parallel = parallel
         count = self.effective_n_jobs(n_jobs)
-        self._limit = count if n_jobs is not None and n_jobs > 0 else None
+        options = getattr(self, "backend_kwargs", {}) | options
+        self._options = {name: options[name] for name in ("initializer", "initargs") if options.get(name) is not None}
+        self._options["max_workers"] = count if n_jobs is not None and n_jobs > 0 else None
+        if count > 1:
+            self._start()
         return count
 
+    def _start(self) -> Executor:
+        _session.kept()
+        self._workers = Executor(**self._options)
+        return self._workers
+
     def submit(self, func: Callable[[], Any], callback: Callable[[Any], None] | None = None) -> concurrent.futures.Future[Any]:
-        if self._executor is None:
-            _session.kept()
-            self._executor = Executor(self._limit)
-        future = self._executor.submit(func)
+        future = (self._workers or self._start()).submit(_run, func)
         if callback is not None:
             future.add_done_callback(callback)
         return future
@@ -46,10 +60,15 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         return out.result()
 
     def abort_everything(self, ensure_ready: bool = True) -> None:
-        self.terminate()
+        executor, self._workers = self._workers, None
+        if executor is not None:
+            executor.kill_workers()
+        self.reset_batch_stats()
+        if ensure_ready:
+            self._start()
 
     def terminate(self) -> None:
-        executor, self._executor = self._executor, None
+        executor, self._workers = self._workers, None
         if executor is not None:
             executor.shutdown(wait=False, cancel_futures=True)
         self.reset_batch_stats()

@@ -3,7 +3,6 @@
 
 #include <python/native/messages.hpp>
 
-#include <covey/python/detail/protocol.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/future.hpp>
 #include <covey/task/semaphore.hpp>
@@ -13,8 +12,6 @@
 #include <optional>
 
 namespace pycovey {
-
-namespace foreign = covey::python::detail;
 
 class mailbox;
 
@@ -28,12 +25,18 @@ public:
 
     /// Null: there is no limit.
     covey::semaphore* permits() noexcept { return m_permits ? &*m_permits : nullptr; }
-    void add() noexcept { ++m_unfinished; }
+    void add() noexcept {
+        ++m_unfinished;
+        ++m_without_result;
+    }
+    /// Comes before a call's result is visible, and `remove` after that.
+    void note_result() noexcept { --m_without_result; }
     void remove() noexcept {
         if (--m_unfinished != 0) return;
         const std::lock_guard lock(m_mutex);
         m_is_idle.notify_all();
     }
+    std::size_t unfinished() const noexcept { return m_without_result; }
     /// Returns true if no call is unfinished.
     bool wait_for(covey::duration limit) {
         std::unique_lock lock(m_mutex);
@@ -43,6 +46,7 @@ public:
 private:
     std::optional<covey::semaphore> m_permits;
     std::atomic<std::size_t> m_unfinished{0};
+    std::atomic<std::size_t> m_without_result{0};
     std::mutex m_mutex;
     std::condition_variable m_is_idle;
 };
@@ -52,9 +56,9 @@ struct result : outcome {
     result() = default;
     explicit result(outcome reply) : outcome(std::move(reply)) {}
 
-    covey::errc code{};                              ///< after `failed`
-    std::shared_ptr<const foreign::byte_view> view;  ///< of an object that was fetched
-    std::shared_ptr<const foreign::reply> from_cpp;  ///< of an exported function
+    fetched_objects fetched;  ///< of its handles
+    /// Of a failure, whether the program has looked at it. Calls that fail for the same cause share it.
+    std::shared_ptr<std::atomic<bool>> is_seen;
 };
 using result_ptr = std::shared_ptr<const result>;
 
@@ -70,14 +74,23 @@ public:
     }
 
     /// Only the first result counts.
-    void finish(result_ptr ended) noexcept;
+    bool finish(result_ptr ended) noexcept;
     void finish(result ended) { finish(std::make_shared<const result>(std::move(ended))); }
     /// Finishes it as cancelled, and returns true, unless it has been sent or has finished in another way.
     bool cancel();
+    /// Finishes it as cancelled also if it has been sent. Returns false if it has finished before.
+    bool abort();
+    /// Keeps its failure from being reported, now or later.
+    void dismiss_failure() noexcept;
 
     bool is_done() const noexcept { return m_is_done.load(std::memory_order_acquire); }
-    bool is_cancelled() const noexcept { return m_claim.load() == claim::state::cancelled; }
-    bool is_running() const noexcept { return m_claim.load() == claim::state::started && !is_done(); }
+    bool is_cancelled() const noexcept { return m_claim.is.load() == claim::state::cancelled; }
+    bool is_running() const noexcept { return m_claim.is.load() == claim::state::started && !is_done(); }
+    /// Returns when it was sent to a worker, if it has been.
+    std::optional<claim::clock::time_point> started_at() const noexcept {
+        const claim::clock::time_point at = m_claim.started_at.load(std::memory_order_relaxed);
+        return at != claim::clock::time_point() ? std::optional(at) : std::nullopt;
+    }
     /// Returns true if it is done.
     bool wait_for(covey::duration limit);
     /// Returns false if it is done. Otherwise the mailbox gets the token when it is.
@@ -92,20 +105,25 @@ public:
     /// Waits for the result. Call it once for each `reserve`.
     covey::task<result_ptr> as_input();
 
-    claim start_claim() { return claim(std::shared_ptr<std::atomic<claim::state>>(shared_from_this(), &m_claim)); }
+    claim start_claim() { return claim(std::shared_ptr<claim::record>(shared_from_this(), &m_claim)); }
     /// Null: it belongs to none.
     group* owner() const noexcept { return m_group.get(); }
 
     /// Set when a call of an actor has its place in the caller's order.
     covey::event placed;
-    /// The coroutine of the call. Only threads that hold the GIL use it.
+    /// Set when the actor has begun it, which is known only if its methods run concurrently, and at the latest when it is done.
+    covey::event begun;
+    /// The coroutine of the call. It does not change once Python has the call.
     covey::future<void> running;
     /// A call of an actor must keep its place in the order, so a cancelled one is sent too, and skipped there.
     bool stops_on_cancel = true;
+    /// For a method, the call that has created its actor.
+    std::shared_ptr<call> actor;
+    std::uint64_t id = 0;  ///< see order::id
 
 private:
     const std::shared_ptr<group> m_group;
-    std::atomic<claim::state> m_claim{claim::state::pending};
+    claim::record m_claim;
     std::atomic<bool> m_is_done{false};
     covey::event m_done;
 
@@ -113,6 +131,7 @@ private:
     std::condition_variable m_changed;
     result_ptr m_result;
     std::size_t m_reservations = 0;
+    bool m_is_dismissed = false;
     std::shared_ptr<mailbox> m_subscriber;
     std::uint64_t m_token = 0;
 };

@@ -27,31 +27,43 @@ result current_failure() {
     return made;
 }
 
-void call::finish(result_ptr ended) noexcept {
+bool call::finish(result_ptr ended) noexcept {
     std::unique_lock lock(m_mutex);
-    if (is_done()) return;
+    if (is_done()) return false;
     // A cancellation that has won the claim finishes it.
-    if (ended->is != status::cancelled && !start_claim().start()) return;
-    if (ended->is == status::cancelled) m_claim = claim::state::cancelled;
+    if (ended->is != status::cancelled && !start_claim().start()) return false;
+    if (ended->is == status::cancelled) m_claim.is = claim::state::cancelled;
+    if (m_is_dismissed && ended->is_seen != nullptr) *ended->is_seen = true;
     m_result = std::move(ended);
+    if (m_group != nullptr) m_group->note_result();
     m_is_done.store(true, std::memory_order_release);
     const std::shared_ptr<mailbox> subscriber = std::move(m_subscriber);
     lock.unlock();
     m_changed.notify_all();
     m_done.set();
+    begun.set();
     if (subscriber != nullptr) subscriber->add_finished(m_token);
     if (m_group != nullptr) m_group->remove();
+    return true;
 }
 
 bool call::cancel() {
-    result cancelled;
-    cancelled.is = status::cancelled;
-    result_ptr ended = std::make_shared<const result>(std::move(cancelled));
     claim::state before = claim::state::pending;
-    if (!m_claim.compare_exchange_strong(before, claim::state::cancelled)) return before == claim::state::cancelled;
-    finish(std::move(ended));
+    if (!m_claim.is.compare_exchange_strong(before, claim::state::cancelled)) return before == claim::state::cancelled;
+    abort();
+    return true;
+}
+
+bool call::abort() {
+    if (!finish(std::make_shared<const result>(outcome_of(status::cancelled)))) return false;
     if (stops_on_cancel) running.request_stop();
     return true;
+}
+
+void call::dismiss_failure() noexcept {
+    const std::lock_guard lock(m_mutex);
+    m_is_dismissed = true;
+    if (m_result != nullptr && m_result->is_seen != nullptr) *m_result->is_seen = true;
 }
 
 bool call::wait_for(covey::duration limit) {
@@ -89,6 +101,63 @@ covey::task<result_ptr> call::as_input() {
     const std::lock_guard lock(m_mutex);
     --m_reservations;
     co_return m_result;
+}
+
+void mailbox::add_failure(result_ptr failure) {
+    constexpr std::size_t max_failures = 1024;
+    const std::lock_guard lock(m_mutex);
+    if (m_failures.size() == max_failures) std::erase_if(m_failures, [](const result_ptr& each) { return each->is_seen->load(); });
+    if (m_failures.size() < max_failures) m_failures.push_back(std::move(failure));
+}
+
+std::vector<result_ptr> mailbox::take_unseen_failures(bool is_last) {
+    std::vector<result_ptr> unseen;
+    const std::lock_guard lock(m_mutex);
+    std::erase_if(m_failures, [&](const result_ptr& each) {
+        const bool is_final = is_last || each.use_count() == 1;
+        if (each->is_seen->load()) return true;
+        if (is_final) unseen.push_back(each);
+        return is_final;
+    });
+    return unseen;
+}
+
+void mailbox::add_waiting(const std::string& text, const call_ptr& what) {
+    constexpr std::size_t max_texts = 256;
+    const std::lock_guard lock(m_mutex);
+    if (m_waiting.size() == max_texts && !m_waiting.contains(text)) return;
+    waiters& same = m_waiting[text];
+    if (same.calls.empty()) same.since = claim::clock::now();
+    if (!same.is_reported) same.calls.push_back(what);
+}
+
+void mailbox::remove_waiting(std::uint64_t id) {
+    const auto is_it = [id](const std::weak_ptr<call>& each) {
+        const call_ptr alive = each.lock();
+        return alive != nullptr && alive->id == id;
+    };
+    const std::lock_guard lock(m_mutex);
+    for (auto& [text, same] : m_waiting) {
+        if (std::erase_if(same.calls, is_it) != 0) same.since = claim::clock::now();
+    }
+}
+
+std::vector<std::string> mailbox::take_long_waits() {
+    const auto has_started = [](const std::weak_ptr<call>& each) {
+        const call_ptr alive = each.lock();
+        return alive == nullptr || alive->is_done() || alive->is_running();
+    };
+    const claim::clock::time_point now = claim::clock::now();
+    std::vector<std::string> texts;
+    const std::lock_guard lock(m_mutex);
+    for (auto& [text, same] : m_waiting) {
+        if (std::erase_if(same.calls, has_started) != 0) same.since = now;
+        if (same.calls.empty() || now - same.since < std::chrono::seconds(5)) continue;
+        texts.push_back(text);
+        same = {.calls = {}, .since = now, .is_reported = true};
+    }
+    std::erase_if(m_waiting, [](const auto& each) { return each.second.calls.empty() && !each.second.is_reported; });
+    return texts;
 }
 
 }  // namespace pycovey

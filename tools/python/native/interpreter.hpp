@@ -1,96 +1,122 @@
-// The rules of the Python process: the GIL, signals, exit and fork.
+// A Python process that runs the jobs of this peer. _channel.py is the other end of its socket.
 #pragma once
 
-#include <covey/core/time.hpp>
+#include <python/native/claims.hpp>
+#include <python/native/job.hpp>
 
-#include <nanobind/nanobind.h>
+#include <covey/core/detail/descriptor.hpp>
 
-#include <algorithm>
-#include <chrono>
-#include <memory>
-#include <optional>
-#include <stdexcept>
-#include <utility>
-
-#include <unistd.h>
+#include <deque>
+#include <unordered_map>
 
 namespace pycovey {
 
-namespace nb = nanobind;
+class interpreter_pool;
 
-/// Lets other Python threads run as long as it lives.
-class without_gil {
-public:
-    without_gil() noexcept : m_state(PyEval_SaveThread()) {}
-    without_gil(const without_gil&) = delete;
-    without_gil& operator=(const without_gil&) = delete;
-    ~without_gil() { restore(m_state); }
+/// Interpreters of the same kind can take each other's place.
+struct interpreter_kind {
+    std::uint32_t threads = 0;  ///< see terms
+    std::uint64_t gpus = 0;     ///< a bit for each
+    std::uint64_t initializer = 0;
+    std::uint64_t holder = 0;  ///< of the GPUs
 
-private:
-    /// Python ends a thread that asks for the GIL during its exit by unwinding the stack, which would abort. It sleeps instead.
-    [[gnu::noinline]] static void restore(PyThreadState* state) {
-        struct sleeper {
-            bool is_unwinding = true;
-            ~sleeper() {
-                while (is_unwinding) ::pause();
-            }
-        } guard;
-        PyEval_RestoreThread(state);
-        guard.is_unwinding = false;
-    }
-
-    PyThreadState* m_state;
+    friend bool operator==(const interpreter_kind&, const interpreter_kind&) = default;
 };
 
-/// Set in a child of `fork` if the parent had a peer. The child has none of its threads, and some of its locks are held for ever.
-inline bool is_forked = false;
-
-inline void refuse_if_forked() {
-    if (!is_forked) return;
-    throw std::runtime_error(
-        "covey cannot be used in a forked child of a process that has used it; start the child with multiprocessing's \"spawn\" method");
-}
-
-/// Owns part of the runtime for a Python object. A forked child can neither use nor free it.
-template <class T>
-class owned {
+/// Thread-safe.
+class interpreter : public std::enable_shared_from_this<interpreter> {
 public:
-    explicit owned(std::shared_ptr<T> what) noexcept : m_what(std::move(what)) {}
-    owned(const owned&) = default;
-    owned(owned&&) noexcept = default;
-    owned& operator=(const owned&) = default;
-    owned& operator=(owned&&) noexcept = default;
-    ~owned() {
-        if (is_forked) std::construct_at(&m_what);
-    }
+    /// `runs_tasks`: it has no state that is worth more than stopping a job.
+    interpreter(std::shared_ptr<interpreter_pool> pool, std::uint64_t its_number, const interpreter_kind& its_kind, bool runs_tasks,
+                covey::detail::descriptor socket);
 
-    const std::shared_ptr<T>& get() const {
-        refuse_if_forked();
-        return m_what;
-    }
-    T* operator->() const { return get().get(); }
+    const std::uint64_t number;
+    const interpreter_kind kind;
+    const bool is_for_tasks;
+    /// Set once the process and all its descendants have ended.
+    covey::event ended;
+
+    /// The job gets the status `crashed` if the process ends first. With `may_block`, this thread waits a moment for the answer if the
+    /// last job was short, which saves waking another.
+    void send(const job_ptr& work, bool may_block = false);
+    /// For an idle interpreter of tasks. Blocks until it has run the jobs, for some milliseconds at most. Returns how many of them it has
+    /// started; the others are taken back. Only the last of these can still be running.
+    std::size_t run_batch(const std::vector<job_ptr>& jobs);
+    /// Returns a job that it has not finished, or null.
+    job_ptr find(std::uint64_t job_number);
+    /// Gives a job its outcome now, and stops it: a task by killing the process, and a method by an exception.
+    void stop(const job_ptr& work, outcome answer);
+    /// Raises an exception in the job if it runs, and skips it otherwise.
+    void interrupt(const job_ptr& work);
+    /// The same, but a method that is no coroutine runs to its end.
+    void cancel(const job_ptr& work);
+
+    /// Ends the process at once.
+    void kill(std::string why);
+    /// Lets the process exit, and kills it if that takes seconds.
+    void close();
+    /// Returns false from the moment that it is known to end.
+    bool is_alive() const noexcept { return m_is_alive; }
+    /// Returns how it has ended.
+    std::string ending();
+
+    /// For the pool.
+    void on_exit(std::string description);
 
 private:
-    std::shared_ptr<T> m_what;
-};
+    struct outgoing {
+        std::string start;
+        payload_ptr rest{};
+        std::size_t sent = 0;
+    };
+    struct frame;
 
-/// Repeats `wait_for(duration)` without the GIL until it returns true or the time is up, and runs signal handlers in between.
-template <class Wait>
-bool wait_interruptibly(std::optional<double> seconds, Wait wait_for) {
-    using clock = std::chrono::steady_clock;
-    constexpr std::chrono::duration<double> slice(0.05);
-    const clock::time_point start = clock::now();
-    for (std::chrono::duration<double> left = seconds ? std::chrono::duration<double>(*seconds) : slice;;) {
-        {
-            const without_gil unlocked;
-            if (wait_for(std::chrono::duration_cast<covey::duration>(left > slice ? slice : left > left.zero() ? left : left.zero())))
-                return true;
-        }
-        if (PyErr_CheckSignals() != 0) throw nb::python_error();
-        if (!seconds) continue;
-        left = std::chrono::duration<double>(*seconds) - (clock::now() - start);
-        if (!(left > left.zero())) return false;
-    }
-}
+    /// `ticket`: see claims; 0 outside a batch.
+    static void append(outgoing& to, const job& work, action what, std::uint32_t ticket = 0, bool ends_batch = false);
+    void write(const job& work, action what);
+    void write(outgoing next);
+    /// With the mutex held. Returns false if the socket is full.
+    bool write_some();
+    static covey::task<void> flush(std::shared_ptr<interpreter> self);
+    /// Takes the answers that have arrived, and returns the bytes from the first frame that is no whole answer.
+    std::string read_answers();
+    /// Returns true if it has no jobs left, and is no longer the reader.
+    bool stop_reading();
+    /// Returns false at the end of the socket.
+    covey::task<bool> read_frames(std::string received);
+    static covey::task<void> read(std::shared_ptr<interpreter> self, std::string received);
+    void on_answer(const frame& head, std::string bytes);
+    static covey::task<void> enforce_time_limit(std::shared_ptr<interpreter> self, job_ptr work);
+
+    const std::shared_ptr<interpreter_pool> m_pool;
+    const covey::detail::descriptor m_socket;
+    std::atomic<bool> m_is_alive{true};
+
+    std::mutex m_mutex;  // guards the rest
+    std::unordered_map<std::uint64_t, job_ptr> m_jobs;
+    std::deque<outgoing> m_unsent;  // at most two for each job
+    std::string m_ending;
+    bool m_has_reader = false;  // while there are jobs
+    bool m_was_quick = false;
+    covey::time_point m_sent_at{};
+    bool m_is_at_end = false;
+    std::uint32_t m_next_ticket = 1;
+};
+using interpreter_ptr = std::shared_ptr<interpreter>;
+
+/// Waits for a descriptor without holding a thread. It has a copy of the descriptor.
+class readiness {
+public:
+    readiness(covey::scheduler& workers, int file);
+    readiness(const readiness&) = delete;
+    readiness& operator=(const readiness&) = delete;
+    ~readiness();
+
+    covey::task<void> wait(bool for_writing);
+
+private:
+    struct state;
+    std::unique_ptr<state> m_state;
+};
 
 }  // namespace pycovey

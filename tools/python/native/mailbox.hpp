@@ -1,8 +1,11 @@
 // What the runtime has to tell Python. The runtime's threads never take the GIL, so a Python thread collects it.
 #pragma once
 
+#include <python/native/call.hpp>
+
 #include <condition_variable>
 #include <cstdint>
+#include <map>
 #include <mutex>
 #include <string>
 #include <utility>
@@ -38,10 +41,10 @@ public:
         m_changed.notify_all();
     }
 
-    /// Waits for tokens or output. Returns false once it is closed and empty.
+    /// Waits up to a second for tokens or output. Returns false once it is closed and empty.
     bool wait(std::vector<std::uint64_t>& finished) {
         std::unique_lock lock(m_mutex);
-        m_changed.wait(lock, [this] { return m_is_closed || !m_finished.empty() || !m_output.empty(); });
+        m_changed.wait_for(lock, std::chrono::seconds(1), [this] { return m_is_closed || !m_finished.empty() || !m_output.empty(); });
         finished.swap(m_finished);
         return !finished.empty() || !m_output.empty() || !m_is_closed;
     }
@@ -51,11 +54,31 @@ public:
         return std::exchange(m_output, {});
     }
 
+    /// Keeps a failure until the program has looked at it. Of many, only the first are kept.
+    void add_failure(result_ptr failure);
+    /// Returns the failures that nobody has looked at: those that nobody can reach any more, or with `is_last` all.
+    std::vector<result_ptr> take_unseen_failures(bool is_last);
+
+    /// Notes a call or creation that needs resources, under a text that describes them.
+    void add_waiting(const std::string& text, const call_ptr& what);
+    /// A constructor has started, and so has its resources.
+    void remove_waiting(std::uint64_t id);
+    /// Returns each text, once, whose calls have waited for five seconds without one of them starting.
+    std::vector<std::string> take_long_waits();
+
 private:
+    struct waiters {
+        std::vector<std::weak_ptr<call>> calls;
+        claim::clock::time_point since;
+        bool is_reported = false;
+    };
+
     std::mutex m_mutex;
     std::condition_variable m_changed;
     std::vector<std::uint64_t> m_finished;
     std::vector<output> m_output;
+    std::vector<result_ptr> m_failures;
+    std::map<std::string, waiters> m_waiting;
     std::size_t m_unread = 0;
     bool m_is_closed = false;
 };

@@ -1,7 +1,7 @@
 // Memory and handles of the runtime as Python objects.
 #pragma once
 
-#include <python/native/interpreter.hpp>
+#include <python/native/gil.hpp>
 #include <python/native/session.hpp>
 
 #include <covey/object/private_copy.hpp>
@@ -30,23 +30,32 @@ struct memory {
     owned<const void> keeper;
     std::span<const std::uint8_t> bytes;
     bool is_writable = false;
-    std::optional<blob> whole{};  ///< if these are all bytes of an object
+    nb::object whole = nb::none();  ///< the Blob, if these are all bytes of an object
+    nb::object owner = nb::none();  ///< the Blob that they are part of
 
     static memory of(const blob& fetched) {
         const std::shared_ptr<const foreign::byte_view>& view = fetched.self->view;
         if (view == nullptr) throw std::logic_error("the object has not been fetched");
-        return {owned<const void>(view), **view, false, fetched};
+        return {owned<const void>(view), **view, false, nb::cast(fetched, nb::rv_policy::copy)};
     }
     static memory of(std::shared_ptr<const void> keeper, std::string_view text) {
         return {owned<const void>(std::move(keeper)), {reinterpret_cast<const std::uint8_t*>(text.data()), text.size()}};
     }
 
+    std::span<const std::uint8_t> part(std::size_t offset, std::size_t size) const {
+        if (offset > bytes.size() || size > bytes.size() - offset) throw std::out_of_range("the part is outside the memory");
+        return bytes.subspan(offset, size);
+    }
+    /// Returns the part that is an object of the worker's peer, which `proxy` keeps alive.
+    memory of_object(std::size_t offset, std::size_t size, const nb::object& proxy) const {
+        return {keeper, part(offset, size), false, proxy, proxy};
+    }
     /// Returns a writable copy of a part, which shares its pages until they are written.
     memory copy_on_write(std::size_t offset, std::size_t size) const {
-        if (offset > bytes.size() || size > bytes.size() - offset) throw std::out_of_range("the part is outside the memory");
         using both = std::pair<std::shared_ptr<const void>, covey::private_copy>;
-        const auto made = std::make_shared<const both>(keeper.get(), covey::private_copy(std::as_bytes(bytes.subspan(offset, size))));
-        return {owned<const void>(made), {reinterpret_cast<const std::uint8_t*>(made->second.bytes().data()), size}, true};
+        const auto made = std::make_shared<const both>(keeper.get(), covey::private_copy(std::as_bytes(part(offset, size))));
+        return {
+            owned<const void>(made), {reinterpret_cast<const std::uint8_t*>(made->second.bytes().data()), size}, true, nb::none(), owner};
     }
 
     static int get_buffer(PyObject* exporter, Py_buffer* view, int flags) {
@@ -82,7 +91,7 @@ struct actor_handle {
     owned<state> self;
 
     static actor_handle of(std::shared_ptr<session> home, call_ptr creation) {
-        return {owned<state>(std::make_shared<state>(state{std::move(home), {std::move(creation), nullptr}}))};
+        return {owned<state>(std::make_shared<state>(state{std::move(home), {std::move(creation)}}))};
     }
 };
 
@@ -109,8 +118,6 @@ inline payload payload_of(const std::shared_ptr<session>& current, nb::handle by
     }
     return made;
 }
-
-using fetched_objects = std::vector<std::pair<covey::byte_object, std::shared_ptr<const foreign::byte_view>>>;
 
 /// Returns a tuple of the bytes and the list of handles, which is None if it is empty.
 inline nb::object to_python(const std::shared_ptr<session>& home, const payload_ptr& from, const fetched_objects& fetched = {}) {

@@ -3,8 +3,10 @@
 
 #include <covey/actor/actor.hpp>
 #include <covey/object/range.hpp>
+#include <covey/python/detail/protocol.hpp>
 
 #include <atomic>
+#include <chrono>
 #include <memory>
 #include <stdexcept>
 #include <string>
@@ -12,6 +14,8 @@
 #include <vector>
 
 namespace pycovey {
+
+namespace foreign = covey::python::detail;
 
 class instance;
 
@@ -24,26 +28,35 @@ struct payload {
 };
 using payload_ptr = std::shared_ptr<const payload>;
 
+using fetched_objects = std::vector<std::pair<covey::byte_object, std::shared_ptr<const foreign::byte_view>>>;
+
 /// Decides between starting a call and cancelling it. Sending it to another peer starts it.
 class claim {
 public:
+    using clock = std::chrono::steady_clock;
     enum class state : std::uint8_t { pending, started, cancelled };
+    struct record {
+        std::atomic<state> is{state::pending};
+        std::atomic<clock::time_point> started_at{};
+    };
 
     claim() = default;
-    explicit claim(std::shared_ptr<std::atomic<state>> shared) noexcept : m_shared(std::move(shared)) {}
+    explicit claim(std::shared_ptr<record> shared) noexcept : m_shared(std::move(shared)) {}
 
     /// Returns false if the call was cancelled first.
     bool start() const noexcept {
         state before = state::pending;
         if (m_shared == nullptr) return m_may_start;
-        return m_shared->compare_exchange_strong(before, state::started) || before == state::started;
+        if (!m_shared->is.compare_exchange_strong(before, state::started)) return before == state::started;
+        m_shared->started_at.store(clock::now(), std::memory_order_relaxed);
+        return true;
     }
 
 private:
     friend covey::wire::layout<claim>;
 
-    std::shared_ptr<std::atomic<state>> m_shared;  // at the caller
-    bool m_may_start = true;                       // elsewhere
+    std::shared_ptr<record> m_shared;  // at the caller
+    bool m_may_start = true;           // elsewhere
 };
 
 }  // namespace pycovey
@@ -65,27 +78,80 @@ struct covey::wire::layout<pycovey::claim> {
 
 namespace pycovey {
 
-/// The same numbers are in _protocol.py.
-enum class action : std::uint8_t { call, create, call_method, open, open_method, next, drop, foreign };
-enum class status : std::uint8_t { returned, raised, raised_retryable, refused, ended, cancelled, failed };
+/// The same numbers are in _protocol.py. @{
+enum class action : std::uint8_t { call, create, call_method, open, open_method, next, drop, foreign, cancel, interrupt };
+enum class status : std::uint8_t {
+    returned,
+    raised,
+    raised_retryable,
+    refused,
+    ended,
+    cancelled,
+    failed,
+    stale,    ///< the interpreter has old code, and has not run it
+    crashed,  ///< the interpreter has ended; the bytes say how
+    pending,  ///< a task has not started, and must be queued again; a method has, and `instance::collect` gives its outcome
+    printed,  ///< this and the next are frames that precede an interpreter's answer
+    started,
+};
+/// What output is, besides the files 1 and 2.
+enum class output_kind : std::uint8_t { log_record = 3, warning };
+/// @}
+
+/// How a call or actor uses its interpreter.
+struct terms {
+    std::string title{};            ///< for messages
+    std::uint32_t threads = 0;      ///< of its thread pools; 0: a worker's share
+    std::uint32_t retries = 0;      ///< after its interpreter has ended
+    double time_limit_s = 0;        ///< of running time; 0: none
+    std::uint64_t initializer = 0;  ///< the key of code that the interpreter runs first
+    std::uint64_t holder = 0;       ///< the calls of one map hold their GPUs together; 0: it is alone
+    bool is_shared = false;         ///< with other actors
+};
 
 struct order {
     action what = action::call;
+    std::uint64_t id = 0;        ///< among the calls of `origin`
     std::uint64_t function = 0;  ///< the key of code that `origin` has; 0: `data` includes the function
-    std::uint64_t modules = 0;   ///< the key of the list of the caller's modules; 0: `data` includes it
+    std::uint64_t modules = 0;   ///< the key of the caller's modules and settings; 0: `data` includes them
     covey::peer_id origin{};
     covey::peer_id printer{};  ///< gets the output; none: it goes to the process's own files
+    terms how{};
     claim start{};
     payload_ptr data{};
     std::vector<payload_ptr> inputs{};  ///< the results of the futures among the arguments
 };
 
+/// What an actor needs besides the call of its constructor.
+struct actor_plan {
+    std::string identity;  ///< which each handle in Python knows
+    std::string name;
+    std::string description;  ///< for handles that find it by name
+    std::uint32_t restarts = 0;
+    bool may_share = false;      ///< an interpreter, if its host has too many
+    bool reports_start = false;  ///< its creator waits to hear that it has its resources
+};
+
 struct outcome {
     status is = status::returned;
+    covey::errc code{};  ///< after `failed`
     bool has_printed = false;
     covey::peer_id by{};
     payload data{};  ///< after `refused` and `failed`, its bytes are the reason
 };
+
+inline outcome outcome_of(status is, std::string text = {}) {
+    outcome made;
+    made.is = is;
+    made.data.bytes = std::move(text);
+    return made;
+}
+
+inline outcome failure_of(covey::errc code, const std::string& text) {
+    outcome made = outcome_of(status::failed, covey::error(code, text).what());
+    made.code = code;
+    return made;
+}
 
 /// Carries a pickled exception where the runtime must see a failure: for `retry_if`, and from a constructor.
 struct pickled_exception : std::runtime_error {

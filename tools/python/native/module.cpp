@@ -1,9 +1,10 @@
 // covey._native. _native.pyi describes what it defines.
-#include <python/native/lanes.hpp>
 #include <python/native/peers.hpp>
 #include <python/native/values.hpp>
 
 #include <covey/call/threw.hpp>
+#include <covey/object/detail/segment.hpp>
+#include <covey/object/detail/segment_files.hpp>
 #include <covey/sched/concurrency.hpp>
 
 #include <nanobind/stl/optional.h>
@@ -15,6 +16,8 @@
 #include <cstdlib>
 #include <deque>
 
+#include <sys/socket.h>
+
 namespace pycovey {
 namespace {
 
@@ -23,17 +26,26 @@ using session_ptr = std::shared_ptr<session>;
 
 // These live until the process ends.
 PyObject* error_factory = nullptr;
-PyObject* lane_loop = nullptr;
 bool has_had_peer = false;
 
 struct py_options {
     covey::call_options for_call;
     covey::actor_options for_actor;
+    terms how;
+    std::string needs;
+    bool may_share = false;
+    nb::object given;  ///< the arguments, with which the worker's peer makes the same
 };
 
 struct py_code {
     owned<const payload> self;
     std::uint64_t key;
+
+    /// Returns the key.
+    std::uint64_t keep_for(submission& user) const {
+        user.code.push_back(self.get());
+        return key;
+    }
 };
 
 struct py_call {
@@ -67,13 +79,11 @@ struct py_session {
     py_call wrap(call_ptr made) const { return {owned<call>(std::move(made)), self}; }
 };
 
-struct py_lane {
-    lane_ptr self;
-    session_ptr home;
-    job_ptr current{};
+struct py_job {
+    job_ptr self;
 };
 
-session_ptr worker_session;
+worker_peer worker;
 
 void translate_error(const std::exception_ptr& thrown, void* /*payload*/) {
     try {
@@ -84,30 +94,38 @@ void translate_error(const std::exception_ptr& thrown, void* /*payload*/) {
     }
 }
 
-py_options make_options(double cores, double gpus, std::uint32_t memory_mib, const std::string& resources, const std::string& where,
-                        int retries, bool retries_exceptions, double timeout, const std::string& name, std::uint32_t restarts) {
+py_options make_options(const nb::dict& given) {
+    const auto number = [&given](const char* name) { return nb::cast<double>(given[name]); };
+    const auto count = [&given](const char* name) { return nb::cast<std::uint32_t>(given[name]); };
+    const auto text = [&given](const char* name) { return text_from_python(nb::object(given[name])); };
     py_options made;
-    made.for_call.cores = made.for_actor.cores = cores;
-    made.for_call.gpus = made.for_actor.gpus = gpus;
-    made.for_call.memory_mib = made.for_actor.memory_mib = memory_mib;
-    made.for_call.resources = made.for_actor.resources = resources;
-    made.for_call.where = made.for_actor.where = where;
-    made.for_call.retries = retries;
-    if (retries_exceptions) made.for_call.retry_if = covey::threw<pickled_exception>;
-    made.for_call.deadline = covey::time_span(std::chrono::duration<double>(timeout));
-    made.for_actor.name = name;
-    made.for_actor.restarts = restarts;
+    made.given = given;
+    made.for_call.cores = made.for_actor.cores = number("cores");
+    made.for_call.gpus = made.for_actor.gpus = number("gpus");
+    made.for_call.memory_mib = made.for_actor.memory_mib = count("memory_mib");
+    made.for_call.resources = made.for_actor.resources = text("resources");
+    made.for_call.where = made.for_actor.where = text("where");
+    made.for_call.retries = nb::cast<int>(given["call_retries"]);
+    if (count("retries_exceptions") != 0) made.for_call.retry_if = covey::threw<pickled_exception>;
+    made.for_call.deadline = covey::time_span(std::chrono::duration<double>(number("timeout")));
+    made.for_actor.name = text("name");
+    made.for_actor.restarts = count("restarts");
+    made.how = {text("title"), count("threads"), count("retries"), number("time_limit"), 0, nb::cast<std::uint64_t>(given["holder"])};
+    made.needs = text("needs");
+    made.how.is_shared = count("shared") != 0;
+    made.may_share = count("may_share") != 0;
     return made;
 }
 
 /// `links` is None, or the lists of handles, inputs and needed objects.
-submission submission_of(const py_session& from, action what, const py_options& options, const py_code* function, const py_code* modules,
-                         nb::handle bytes, nb::handle links) {
+submission submission_of(const py_session& from, action what, const py_options& options, const py_code* modules, nb::handle bytes,
+                         nb::handle links) {
     submission made;
     made.options = options.for_call;
+    made.needs = options.needs;
     made.what.what = what;
-    if (function != nullptr) std::tie(made.function, made.what.function) = std::pair(function->self.get(), function->key);
-    if (modules != nullptr) std::tie(made.modules, made.what.modules) = std::pair(modules->self.get(), modules->key);
+    made.what.how = options.how;
+    if (modules != nullptr) made.what.modules = modules->keep_for(made);
     made.what.data =
         std::make_shared<const payload>(payload_of(from.self.get(), bytes, links.is_none() ? nb::none() : nb::object(links[0])));
     if (links.is_none()) return made;
@@ -125,121 +143,159 @@ actor_link& link_of(const py_session& from, const actor_handle& actor) {
     return actor.self->link;
 }
 
-py_call put_parts(const py_session& from, const nb::list& parts, std::size_t size, unsigned replicas) {
+/// Each part is an offset and a buffer. With a socket, it is an offset and the number of bytes to read from that.
+py_call put_parts(const py_session& from, const nb::list& parts, std::size_t size, unsigned replicas, int socket) {
     const session_ptr home = from.self.get();
     std::deque<borrowed_bytes> sources;
-    std::vector<std::size_t> offsets;
+    std::vector<std::pair<std::size_t, std::size_t>> ranges;
     for (const nb::handle each : parts) {
-        const std::size_t length = sources.emplace_back(nb::object(each[1])).text().size();
-        const std::size_t offset = offsets.emplace_back(nb::cast<std::size_t>(each[0]));
+        const auto offset = nb::cast<std::size_t>(each[0]);
+        const std::size_t length = socket >= 0 ? nb::cast<std::size_t>(each[1]) : sources.emplace_back(nb::object(each[1])).text().size();
         if (offset > size || length > size - offset) throw std::out_of_range("a part is outside the object");
+        ranges.emplace_back(offset, length);
     }
     covey::buffer<std::uint8_t> bytes;
     {
         const without_gil unlocked;
         bytes = covey::allocate<std::uint8_t>(size);
         std::size_t end = 0;
-        for (std::size_t i = 0; i < offsets.size(); ++i) {
-            const std::string_view source = sources[i].text();
-            std::fill(bytes.begin() + std::min(end, offsets[i]), bytes.begin() + offsets[i], 0);  // reused pages are not cleared
-            if (!source.empty()) std::memcpy(bytes.data() + offsets[i], source.data(), source.size());
-            end = offsets[i] + source.size();
+        for (std::size_t i = 0; i < ranges.size(); ++i) {
+            const auto [offset, length] = ranges[i];
+            std::fill(bytes.begin() + std::min(end, offset), bytes.begin() + offset, 0);  // reused pages are not cleared
+            if (socket < 0 && length != 0) std::memcpy(bytes.data() + offset, sources[i].text().data(), length);
+            for (std::size_t done = 0; socket >= 0 && done < length;) {
+                const ssize_t count = ::recv(socket, bytes.data() + offset + done, length - done, MSG_WAITALL);
+                if (count == 0 || (count < 0 && errno != EINTR)) throw std::runtime_error("the interpreter has ended during put");
+                done += static_cast<std::size_t>(std::max<ssize_t>(count, 0));
+            }
+            end = offset + length;
         }
     }
     return from.wrap(home->put(std::move(bytes), replicas));
+}
+
+/// Returns the descriptor of the segment that the memory is in, and its offset there.
+std::optional<std::pair<int, std::size_t>> locate(const memory& self) {
+    const auto at = covey::detail::segment_files::of_process().locate(std::as_bytes(self.bytes));
+    if (!at) return std::nullopt;
+    return std::pair(at->descriptor, at->offset);
+}
+
+memory map_segment(int descriptor, std::size_t size) {
+    const auto made = std::make_shared<const covey::detail::mapped_segment>(descriptor, size);
+    return memory::of(made, {reinterpret_cast<const char*>(made->data()), size});
 }
 
 void bind_memory(nb::module_& m) {
     static std::array<PyType_Slot, 2> slots{{{Py_bf_getbuffer, reinterpret_cast<void*>(&memory::get_buffer)}, {0, nullptr}}};
     nb::class_<memory>(m, "Memory", nb::type_slots(slots.data()))
         .def("copy_on_write", &memory::copy_on_write)
+        .def("of_object", &memory::of_object)
+        .def("locate", &locate)
         .def_ro("blob", &memory::whole)
         .def_prop_ro("address", [](const memory& self) { return reinterpret_cast<std::uintptr_t>(self.bytes.data()); });
+    m.def("map_segment", &map_segment);
     m.def("address_of", [](nb::handle buffer) { return reinterpret_cast<std::uintptr_t>(borrowed_bytes(buffer).text().data()); });
     nb::class_<blob>(m, "Blob")
         .def("memory", [](const blob& self) { return self.self->view != nullptr ? std::optional(memory::of(self)) : std::nullopt; })
         .def("fetch",
              [](const blob& self) { return py_call{owned<call>(self.self->home->get(self.self->data)), owned<session>(self.self->home)}; })
-        .def("keep", [](const blob& self, const py_call& fetched) { self.self->view = fetched.self->get()->view; })
+        .def("keep", [](const blob& self, const py_call& fetched) { self.self->view = fetched.self->get()->fetched.at(0).second; })
         .def_prop_ro("size", [](const blob& self) { return self.self->data.size_bytes(); });
     nb::class_<actor_handle>(m, "Actor").def_prop_ro("creation", [](const actor_handle& self) {
         return py_call{owned<call>(self.self->link.creation), owned<session>(self.self->home)};
     });
-    nb::class_<outgoing_array>(m, "Array")
-        .def(nb::new_([](std::string type, std::vector<std::uint64_t> shape, nb::handle elements, std::uint64_t offset) {
-            auto made = std::make_shared<foreign::tensor>();
-            made->type = std::move(type);
-            made->shape = std::move(shape);
-            made->offset = offset;
-            if (nb::isinstance<blob>(elements)) {
-                made->shared = nb::cast<const blob&>(elements).self->data;
-                made->view = nb::cast<const blob&>(elements).self->view;
-            } else {
-                made->copied = borrowed_bytes(elements).text();
-            }
-            return outgoing_array{owned<const foreign::tensor>(std::move(made))};
-        }));
 }
 
-bool wait_for_call(const py_call& self, std::optional<double> seconds, bool frees_worker) {
+nb::object encode_message(nb::handle value, std::uint8_t kind, const nb::list& texts) {
+    flat_message flat;
+    flat.kind = kind;
+    for (const nb::handle each : texts) flat.texts.push_back(text_from_python(each));
+    std::vector<outgoing_array> arrays;
+    flat.root = value_from_python(value, arrays);
+    nb::list handles;
+    for (outgoing_array& each : arrays) {
+        if (each.self.is_shared) handles.append(each.shared);
+        flat.arrays.push_back(std::move(each.self));
+    }
+    const std::string bytes = encode(flat);
+    return nb::make_tuple(nb::bytes(bytes.data(), bytes.size()), handles);
+}
+
+nb::object decode_message(nb::handle bytes, nb::handle handles, nb::handle make_array) {
+    const flat_message flat = decode(borrowed_bytes(bytes).text());
+    nb::list arrays, texts;
+    std::size_t used = 0;
+    for (const flat_message::array& each : flat.arrays) {
+        const nb::object elements = each.is_shared ? nb::object(handles[used++]) : nb::bytes(each.copied.data(), each.copied.size());
+        arrays.append(make_array(each.type, each.shape, elements, each.offset));
+    }
+    for (const std::string& each : flat.texts) texts.append(text_to_python(each));
+    return nb::make_tuple(flat.kind, flat.instance, texts, value_reader(arrays).root(flat));
+}
+
+void bind_messages(nb::module_& m) {
+    nb::class_<outgoing_array>(m, "Array")
+        .def(nb::new_([](std::string type, std::vector<std::uint64_t> shape, nb::handle elements, std::uint64_t offset) {
+            outgoing_array made{{std::move(type), std::move(shape), {}, offset, PyObject_CheckBuffer(elements.ptr()) == 0}, nb::none()};
+            if (made.self.is_shared) made.shared = nb::borrow(elements);
+            if (!made.self.is_shared) made.self.copied = borrowed_bytes(elements).text();
+            return made;
+        }));
+    m.def("encode_message", &encode_message, "value"_a.none(), "kind"_a, "texts"_a);
+    m.def("decode_message", &decode_message, "data"_a, "handles"_a.none(), "make_array"_a);
+}
+
+bool wait_for_call(const py_call& self, std::optional<double> seconds, bool /*frees_worker*/) {
     call& what = *self.self.get();
-    if (what.is_done()) return true;
-    std::optional<waiting> note;
-    if (frees_worker && worker_session != nullptr) note.emplace();
-    return wait_interruptibly(seconds, [&what](covey::duration limit) { return what.wait_for(limit); });
+    return what.is_done() || wait_interruptibly(seconds, [&what](covey::duration limit) { return what.wait_for(limit); });
 }
 
 nb::object result_to_python(const py_call& self) {
     const result_ptr ended = self.self->get();
     if (ended == nullptr) return nb::none();
     return nb::make_tuple(static_cast<int>(ended->is), ended->has_printed, static_cast<int>(ended->code),
-                          to_python(self.home.get(), payload_ptr(ended, &ended->data)));
+                          to_python(self.home.get(), payload_ptr(ended, &ended->data), ended->fetched));
 }
 
-nb::object cpp_reply_to_python(const py_call& self, nb::handle make_array) {
-    const std::shared_ptr<const foreign::reply> answer = self.self->get()->from_cpp;
-    if (answer->is != foreign::status::returned) return nb::make_tuple(answer->type, text_to_python(answer->text));
-    return nb::make_tuple(nb::none(), value_reader(self.home.get(), {answer, &answer->result}, make_array).root());
+/// Cancels the unfinished calls of a group, except among the `spared` oldest. With `interrupts`, also those that run.
+void cancel_group(const py_group& self, const py_session& home, std::size_t spared, bool interrupts) {
+    std::vector<call_ptr> chosen;
+    for (const std::weak_ptr<call>& each : self.calls) {
+        call_ptr alive = each.lock();
+        if (alive != nullptr && interrupts) alive->dismiss_failure();
+        if (alive == nullptr || alive->is_done()) continue;
+        if (spared == 0) chosen.push_back(std::move(alive));
+        if (spared != 0) --spared;
+    }
+    for (const call_ptr& each : chosen) each->cancel();
+    if (!interrupts) return;
+    for (const call_ptr& each : chosen) home.self->interrupt(each);  // last, so that no other takes the worker
 }
 
 void bind_calls(nb::module_& m) {
-    nb::class_<py_options>(m, "Options").def(nb::new_(&make_options));
-    const nb::class_<py_code> code(m, "Code");
+    nb::class_<py_options>(m, "Options").def(nb::new_(&make_options)).def_ro("given", &py_options::given);
+    nb::class_<py_code>(m, "Code").def_ro("key", &py_code::key);
     nb::class_<py_call>(m, "Call")
         .def("wait", &wait_for_call, "seconds"_a.none(), "frees_worker"_a)
         .def("result", &result_to_python)
-        .def("cpp_reply", &cpp_reply_to_python)
-        .def("poll",
-             [](const py_call& self) {
-                 if (self.self->is_done()) return true;
-                 if (worker_session != nullptr) waiting::from_now_on();
-                 return false;
-             })
+        .def("poll", [](const py_call& self) { return self.self->is_done(); })
         .def("subscribe", [](const py_call& self, std::uint64_t token) { return self.self->subscribe(self.home->news(), token); })
         .def("cancel", [](const py_call& self) { return self.self->cancel(); })
+        .def("interrupt", [](const py_call& self) { return self.home->interrupt(self.self.get()); })
+        .def("dismiss_failure", [](const py_call& self) { self.self->dismiss_failure(); })
         .def("is_done", [](const py_call& self) { return self.self->is_done(); })
         .def("is_cancelled", [](const py_call& self) { return self.self->is_cancelled(); })
         .def("is_running", [](const py_call& self) { return self.self->is_running(); })
         .def("reserve", [](const py_call& self) { return self.self->reserve(); })
         .def("release", [](const py_call& self) { self.self->release(); });
     nb::class_<py_group>(m, "Group")
-        .def(nb::new_([](std::size_t max_running) { return py_group{owned<group>(std::make_shared<group>(max_running))}; }))
-        .def("cancel",
-             [](const py_group& self, std::size_t spared) {
-                 refuse_if_forked();
-                 for (const std::weak_ptr<call>& each : self.calls) {
-                     const call_ptr alive = each.lock();
-                     if (alive == nullptr || alive->is_done()) continue;
-                     if (spared == 0) alive->cancel();
-                     if (spared != 0) --spared;
-                 }
-             })
+        .def("cancel", &cancel_group)
+        .def("unfinished", [](const py_group& self) { return self.self->unfinished(); })
         .def(
             "wait",
             [](const py_group& self, std::optional<double> seconds) {
                 group& what = *self.self.get();
-                std::optional<waiting> note;
-                if (worker_session != nullptr) note.emplace();
                 return wait_interruptibly(seconds, [&what](covey::duration limit) { return what.wait_for(limit); });
             },
             "seconds"_a.none());
@@ -249,46 +305,59 @@ void bind_calls(nb::module_& m) {
         .def("close", [](const py_items& self) {
             if (is_forked) return;
             self.self->pending.close();
+            self.self->opening->dismiss_failure();
             if (self.self->opening->stops_on_cancel) self.self->opening->running.request_stop();
         });
 }
 
-py_call submit_function(const py_session& self, const py_options& options, py_group* owner, const py_code* function, const py_code& modules,
-                        nb::handle bytes, nb::handle links) {
-    submission what = submission_of(self, action::call, options, function, &modules, bytes, links);
-    if (owner != nullptr) what.owner = owner->self.get();
+py_call submit_function(const py_session& self, const py_options& options, py_group& owner, const py_code* function, const py_code& modules,
+                        const py_code* initializer, nb::handle bytes, nb::handle links) {
+    submission what = submission_of(self, action::call, options, &modules, bytes, links);
+    if (function != nullptr) what.what.function = function->keep_for(what);
+    if (initializer != nullptr) what.what.how.initializer = initializer->keep_for(what);
+    what.owner = owner.self.get();
     call_ptr made = self.self->call_function(std::move(what));
-    if (owner != nullptr) owner->add(made);
+    owner.add(made);
     return self.wrap(std::move(made));
 }
 
 py_call submit_method(const py_session& self, const py_options& options, const py_group& owner, const actor_handle& actor,
-                      const py_code& modules, nb::handle bytes, nb::handle links) {
-    submission what = submission_of(self, action::call_method, options, nullptr, &modules, bytes, links);
+                      bool is_concurrent, const py_code& modules, nb::handle bytes, nb::handle links) {
+    submission what = submission_of(self, action::call_method, options, &modules, bytes, links);
     what.owner = owner.self.get();
-    return self.wrap(self.self->call_method(std::move(what), link_of(self, actor)));
+    return self.wrap(self.self->call_method(std::move(what), link_of(self, actor), is_concurrent));
 }
 
-py_items submit_generator(const py_session& self, const py_options& options, const actor_handle* actor, const py_code& modules,
-                          nb::handle bytes, nb::handle links) {
-    submission what = submission_of(self, actor != nullptr ? action::open_method : action::open, options, nullptr, &modules, bytes, links);
-    return {owned<item_requests>(self.self->open_generator(std::move(what), actor != nullptr ? &link_of(self, *actor) : nullptr)),
-            self.self};
+py_items submit_generator(const py_session& self, const py_options& options, const actor_handle* actor, bool is_concurrent,
+                          const py_code& modules, nb::handle bytes, nb::handle links) {
+    submission what = submission_of(self, actor != nullptr ? action::open_method : action::open, options, &modules, bytes, links);
+    actor_link* const link = actor != nullptr ? &link_of(self, *actor) : nullptr;
+    return {owned<item_requests>(self.self->open_generator(std::move(what), link, is_concurrent)), self.self};
 }
 
-actor_handle submit_actor(const py_session& self, const py_options& options, nb::handle bytes, nb::handle links) {
-    submission what = submission_of(self, action::create, options, nullptr, nullptr, bytes, links);
-    return actor_handle::of(self.self.get(), self.self->spawn_actor(std::move(what), options.for_actor));
+actor_handle submit_actor(const py_session& self, const py_options& options, std::string identity, nb::handle description, nb::handle bytes,
+                          nb::handle links) {
+    submission what = submission_of(self, action::create, options, nullptr, bytes, links);
+    actor_plan plan{std::move(identity), std::string(options.for_actor.name), std::string(borrowed_bytes(description).text()),
+                    options.for_actor.restarts, options.may_share};
+    return actor_handle::of(self.self.get(), self.self->spawn_actor(std::move(what), options.for_actor, std::move(plan)));
 }
 
-py_call submit_to_cpp(const py_session& self, const py_options& options, foreign::program which, std::string name, nb::handle arguments,
-                      std::vector<std::string> keywords) {
-    foreign::request what;
-    what.what = foreign::action::call_export;
-    what.name = std::move(name);
-    what.arguments.root = value_from_python(arguments, what.arguments.arrays);
-    what.keywords = std::move(keywords);
-    return self.wrap(self.self->call_cpp(options.for_call, std::move(which), std::move(what)));
+py_call submit_to_cpp(const py_session& self, const py_options& options, const py_group& owner, foreign::program which, nb::handle bytes,
+                      nb::handle links) {
+    submission what = submission_of(self, action::foreign, options, nullptr, bytes, links);
+    what.owner = owner.self.get();
+    return self.wrap(self.self->call_cpp(std::move(what), std::move(which)));
+}
+
+/// Returns the status, the error code and the bytes of each.
+nb::list take_unseen_failures(const py_session& self, bool is_last) {
+    nb::list all;
+    for (const result_ptr& each : self.self->news()->take_unseen_failures(is_last)) {
+        const std::string& bytes = each->data.bytes;
+        all.append(nb::make_tuple(static_cast<int>(each->is), static_cast<int>(each->code), nb::bytes(bytes.data(), bytes.size())));
+    }
+    return all;
 }
 
 std::optional<std::vector<std::uint64_t>> wait_for_news(const py_session& self) {
@@ -318,15 +387,21 @@ void bind_session(nb::module_& m) {
         .def_static("start_main", &start_main)
         .def("close", &close_main)
         .def("members", [](const py_session& self) { return self.self->members(); })
-        .def("call", &submit_function, "options"_a, "group"_a.none(), "function"_a.none(), "modules"_a, "data"_a, "links"_a.none())
-        .def("call_method", &submit_method, "options"_a, "group"_a, "actor"_a, "modules"_a, "data"_a, "links"_a.none())
-        .def("generate", &submit_generator, "options"_a, "actor"_a.none(), "modules"_a, "data"_a, "links"_a.none())
-        .def("spawn", &submit_actor, "options"_a, "data"_a, "links"_a.none())
+        .def("make_group", [](const py_session&, std::size_t limit) { return py_group{owned<group>(std::make_shared<group>(limit))}; })
+        .def("call", &submit_function, "options"_a, "group"_a, "function"_a.none(), "modules"_a, "initializer"_a.none(), "data"_a,
+             "links"_a.none())
+        .def("call_method", &submit_method, "options"_a, "group"_a, "actor"_a, "is_concurrent"_a, "modules"_a, "data"_a, "links"_a.none())
+        .def("generate", &submit_generator, "options"_a, "actor"_a.none(), "is_concurrent"_a, "modules"_a, "data"_a, "links"_a.none())
+        .def("spawn", &submit_actor, "options"_a, "identity"_a, "description"_a, "data"_a, "links"_a.none())
         .def("call_cpp", &submit_to_cpp)
+        .def("kill", [](const py_session& self, const actor_handle& actor,
+                        std::string identity) { return self.wrap(self.self->kill_actor(link_of(self, actor), std::move(identity))); })
+        .def("take_unseen_failures", &take_unseen_failures)
+        .def("take_long_waits", [](const py_session& self) { return self.self->news()->take_long_waits(); })
         .def("find", [](const py_session& self, std::string name) { return self.wrap(self.self->find_actor(std::move(name))); })
         .def("stop",
              [](const py_session& self, const actor_handle& actor) { return self.wrap(self.self->stop_actor(link_of(self, actor))); })
-        .def("put", &put_parts)
+        .def("put", &put_parts, "parts"_a, "size"_a, "replicas"_a, "socket"_a = -1)
         .def(
             "publish",
             [](const py_session& self, std::uint64_t key, nb::handle bytes, nb::handle handles) {
@@ -336,104 +411,55 @@ void bind_session(nb::module_& m) {
         .def("wait_for_news", &wait_for_news)
         .def("take_output", [](const py_session& self) {
             nb::list all;
-            for (const auto& [file, text] : self.self->news()->take_output()) all.append(nb::make_tuple(file, text_to_python(text)));
+            for (const auto& [file, text] : self.self->news()->take_output())
+                all.append(nb::make_tuple(file, nb::bytes(text.data(), text.size())));
             return all;
         });
 }
 
-/// The thread keeps one thread state, and with it its thread-local variables.
-void serve_lane(const lane_ptr& own) {
-    const nb::gil_scoped_acquire locked;
-    try {
-        const nb::handle loop(lane_loop);
-        loop(py_lane{own, worker_session});
-    } catch (nb::python_error& e) {
-        e.discard_as_unraisable("a thread of covey");
-        std::_Exit(1);  // its job would never finish
-    }
+/// Returns the handles of a job's arguments, and the results of its futures.
+nb::object links_of_job(const py_job& self) {
+    const order& what = self.self->what;
+    nb::list inputs;
+    for (const payload_ptr& each : what.inputs) inputs.append(to_python(worker.operations, each));
+    const auto handles = std::make_shared<const payload>(payload{{}, what.data->handles});
+    return nb::make_tuple(to_python(worker.operations, handles, self.self->fetched)[1], inputs);
 }
 
-nb::object next_job(py_lane& self) {
-    refuse_if_forked();
-    {
-        const without_gil unlocked;
-        self.current = nullptr;
-        self.current = self.self->advance();
-    }
-    if (self.current == nullptr) return nb::none();
-    const job& work = *self.current;
-    nb::object inputs = nb::none();
-    if (!work.what.inputs.empty()) {
-        nb::list all;
-        for (const payload_ptr& each : work.what.inputs) all.append(to_python(self.home, each));
-        inputs = all;
-    }
-    return nb::make_tuple(static_cast<int>(work.what.what), work.target, work.what.function, work.what.modules,
-                          work.what.data != nullptr ? to_python(self.home, work.what.data, work.fetched) : nb::none(), inputs);
+std::optional<py_job> find_job(std::uint64_t interpreter_number, std::uint64_t job_number) {
+    const interpreter_ptr process = worker.interpreters->find(interpreter_number);
+    job_ptr found = process != nullptr ? process->find(job_number) : nullptr;
+    if (found == nullptr) return std::nullopt;
+    return py_job{std::move(found)};
 }
 
-void answer_job(const py_lane& self, int is, nb::handle bytes, nb::handle handles) {
-    self.current->answer.data = payload_of(self.home, bytes, handles);
-    self.current->answer.is = static_cast<status>(is);
-}
-
-nb::object cpp_request_to_python(const py_lane& self, nb::handle make_array) {
-    const foreign::request& what = self.current->from_cpp.value();
-    return value_reader(self.home, {self.current, &what.arguments}, make_array).root();
-}
-
-void answer_cpp(const py_lane& self, int is, nb::handle returned, const std::array<nb::handle, 4>& texts) {
-    foreign::reply made;
-    made.is = static_cast<foreign::status>(is);
-    made.result.root = value_from_python(returned, made.result.arrays);
-    made.type = text_from_python(texts[0]);
-    made.text = text_from_python(texts[1]);
-    made.traceback = text_from_python(texts[2]);
-    made.version = text_from_python(texts[3]);
-    self.current->answer_to_cpp = std::move(made);
-}
-
-/// Returns nothing if this thread runs no job for a Python caller.
-std::optional<py_call> print_for_job(int file, nb::handle text) {
-    job* const work = is_forked ? nullptr : lane::of_this_thread();
-    if (work == nullptr || !work->what.printer) return std::nullopt;
-    work->answer.has_printed = true;
-    return py_call{owned<call>(worker_session->print(work->what.printer, file, text_from_python(text))), owned<session>(worker_session)};
-}
-
-std::pair<py_session, py_lane> start_worker(nb::object loop) {
+py_session start_worker(int forker, unsigned slots) {
     has_had_peer = true;
-    lane_loop = loop.release().ptr();
-    lane_ptr own = lanes::of_process().open(&serve_lane);
-    worker_session = start_worker_peer();  // with the GIL, so that no lane starts before it is set
-    return {{owned<session>(worker_session), owned<main_peer>(nullptr)}, {std::move(own), worker_session}};
+    worker = start_worker_peer(forker, slots);
+    return {owned<session>(worker.operations), owned<main_peer>(nullptr)};
 }
 
 void bind_worker(nb::module_& m) {
-    nb::class_<py_lane>(m, "Lane")
-        .def("next", &next_job)
-        .def("answer", &answer_job, "status"_a, "data"_a, "handles"_a.none())
-        .def("fetch_code",
-             [](const py_lane& self, std::uint64_t key) {
-                 return py_call{owned<call>(self.home->fetch_code(self.current->what.origin, key)), owned<session>(self.home)};
-             })
-        .def("cpp_request",
-             [](const py_lane& self) {
-                 const foreign::request& what = self.current->from_cpp.value();
-                 return nb::make_tuple(static_cast<int>(what.what), text_to_python(what.name), what.instance);
-             })
-        .def("cpp_arguments", &cpp_request_to_python)
+    nb::class_<py_job>(m, "Job")
+        .def("links", &links_of_job)
+        .def("attach", [](const py_job& self,
+                          nb::handle handles) { self.self->attach(payload_of(worker.operations, nb::bytes(""), handles).handles); })
+        .def("count_waits", [](const py_job& self, int change) { self.self->count_waits(change); })
         .def(
-            "answer_cpp",
-            [](const py_lane& self, int is, nb::handle returned, nb::handle type, nb::handle text, nb::handle traceback,
-               nb::handle version) { answer_cpp(self, is, returned, {type, text, traceback, version}); },
-            "status"_a, "value"_a.none(), "type"_a, "text"_a, "traceback"_a, "version"_a);
+            "set_awaited",
+            [](const py_job& self, const py_call* other) { self.self->set_awaited(other != nullptr ? other->self.get() : nullptr); },
+            "call"_a.none())
+        .def("fetch_code", [](const py_job& self, std::uint64_t key) {
+            return py_call{owned<call>(worker.operations->fetch_code(self.self->what.origin, key)), owned<session>(worker.operations)};
+        });
+    m.def("find_job", &find_job);
+    m.def("set_parent_job", [](const py_job* parent) { parent_job() = parent != nullptr ? parent->self : nullptr; }, "job"_a.none());
     m.def("start_worker", &start_worker);
     m.def("let_worker_join", &let_worker_join);
-    m.def("worker_exit_code", &worker_exit_code);
-    m.def("print_for_job", &print_for_job);
-    m.def("is_job_for_python", [] { return !is_forked && lane::of_this_thread() != nullptr && lane::of_this_thread()->what.printer; });
-    m.def("gpus_of_job", [] { return lane::of_this_thread() != nullptr ? lane::of_this_thread()->gpus : 0; });
+    m.def("share_claims", [] { claims::of(0); });
+    m.def("claim", [](std::uint64_t number, std::uint32_t ticket) { return claims::of(number).start(ticket); });
+    m.def("end_batch", [](std::uint64_t number, std::uint32_t ticket) { claims::of(number).end_batch(ticket); });
+    m.def("become_interpreter", [] { has_had_peer = true; });
 }
 
 /// The runtime's static objects would wait at exit for threads that a forked child does not have.
@@ -460,6 +486,7 @@ NB_MODULE(_native, m) {  // NOLINT(performance-unnecessary-value-param, readabil
     m.def("refuse_if_forked", &refuse_if_forked);
     m.def("available_cpus", [] { return covey::available_cpus(); });
     bind_memory(m);
+    bind_messages(m);
     bind_calls(m);
     bind_session(m);
     bind_worker(m);

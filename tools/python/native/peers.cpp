@@ -1,5 +1,5 @@
+#include <python/native/foreign.hpp>
 #include <python/native/peers.hpp>
-#include <python/native/serving.hpp>
 
 #include <covey/impl/scaling_agent.hpp>
 #include <covey/run.hpp>
@@ -8,16 +8,20 @@
 #include <future>
 #include <thread>
 
+#include <poll.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 namespace pycovey {
 
 namespace {
 
-std::atomic<int> exit_code{0};
+// For `on_start`, which captures nothing.
+int worker_forker = -1;
+unsigned worker_slots = 0;
 
-std::promise<std::shared_ptr<session>>& started_session() {
-    static auto* const one = new std::promise<std::shared_ptr<session>>;
+std::promise<worker_peer>& started_worker() {
+    static auto* const one = new std::promise<worker_peer>;
     return *one;
 }
 
@@ -32,13 +36,17 @@ covey::task<int> never_main(covey::peer* /*self*/) { co_return 2; }
     std::string name = "covey";
     std::array<char*, 2> arguments{name.data(), nullptr};
     covey::peer_config defaults;
+    defaults.for_gpus_only = worker_slots == 0;
     defaults.on_start = [](covey::peer& self) {
-        started_session().set_value(self.services().get<session>());
+        const worker_peer made{self.services().get<session>(), self.services().get<interpreter_pool>()};
+        made.interpreters->open(worker_forker, worker_slots);
+        started_worker().set_value(made);
         permission_to_join().get_future().wait();
     };
-    exit_code = covey::run(1, arguments.data(), [](covey::peer& self) { return never_main(&self); }, defaults);
-    lanes::of_process().close();
-    std::this_thread::sleep_for(std::chrono::seconds(2));
+    const int exit_code = covey::run(1, arguments.data(), [](covey::peer& self) { return never_main(&self); }, defaults);
+    // The forker ends the interpreters, and then itself.
+    pollfd end{worker_forker, POLLRDHUP, 0};
+    if (::shutdown(worker_forker, SHUT_WR) == 0) ::poll(&end, 1, 10000);
     ::_exit(exit_code);
 }
 
@@ -60,15 +68,15 @@ main_peer::main_peer() {
 
 main_peer::~main_peer() { m_peer->leave(covey::peer::farewell::give_up); }
 
-std::shared_ptr<session> start_worker_peer() {
+worker_peer start_worker_peer(int forker, unsigned slots) {
     foreign::set_interpreter(&run_for_cpp);
-    std::future<std::shared_ptr<session>> started = started_session().get_future();
+    std::future<worker_peer> started = started_worker().get_future();
+    worker_forker = forker;
+    worker_slots = slots;
     std::thread(&run_worker).detach();
     return started.get();
 }
 
 void let_worker_join() { permission_to_join().set_value(); }
-
-int worker_exit_code() noexcept { return exit_code; }
 
 }  // namespace pycovey

@@ -1,6 +1,7 @@
 // The two ways in which a Python process is a peer. Both read their configuration from the environment.
 #pragma once
 
+#include <python/native/pool.hpp>
 #include <python/native/session.hpp>
 
 namespace covey {
@@ -25,12 +26,15 @@ private:
     std::shared_ptr<session> m_session;
 };
 
-/// Runs covey::run on another thread, and returns once its peer exists. When that ends, it closes the main lane, and ends the process
-/// unless Python does so within two seconds.
-std::shared_ptr<session> start_worker_peer();
+struct worker_peer {
+    std::shared_ptr<session> operations;
+    std::shared_ptr<interpreter_pool> interpreters;
+};
+
+/// Runs covey::run on another thread, and returns once its peer exists. When that ends, so does the process, after its interpreters.
+/// See interpreter_pool::open for the arguments. With no slots, the peer offers nothing.
+worker_peer start_worker_peer(int forker, unsigned slots);
 /// The peer waits for this before it joins, so that Python can change the environment while no other thread reads it.
 void let_worker_join();
-/// Returns what covey::run has returned.
-int worker_exit_code() noexcept;
 
 }  // namespace pycovey

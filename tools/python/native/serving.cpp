@@ -1,7 +1,9 @@
+#include <python/native/batches.hpp>
 #include <python/native/serving.hpp>
+#include <python/native/session.hpp>
 
 #include <covey/call/service.hpp>
-#include <covey/task/on.hpp>
+#include <covey/task/timeout.hpp>
 
 namespace pycovey {
 
@@ -9,179 +11,144 @@ namespace {
 
 constexpr std::size_t max_carried_pickle = 60'000;  // an exposed exception has 64 KiB
 
-/// A peer service. Each task that waits has a thread, so the main peer's further tasks wait without one. Nested calls must not, because
-/// the others may wait for them.
-struct top_level_tasks {
-    covey::semaphore permits{256};
-};
-
-std::uint64_t new_target() {
-    static std::atomic<std::uint64_t> count{0};
-    return ++count;
+covey::task<outcome> run_alone(interpreter_pool* pool, task_run attempts, std::vector<covey::byte_object> needed) {
+    bool has_permit = attempts.work == nullptr && attempts.what.origin == attempts.what.printer;
+    if (has_permit && !pool->script_tasks.permits.try_acquire()) has_permit = co_await pool->script_tasks.pass(pool);
+    const at_exit release([&] { pool->script_tasks.permits.release(has_permit ? 1 : 0); });
+    if (!needed.empty()) attempts.fetched = co_await fetch_all(std::move(needed));
+    co_return co_await attempts.run();
 }
 
-job_ptr job_of(order what, std::uint64_t target, std::uint64_t gpus) {
-    auto made = std::make_shared<job>();
-    made->what = std::move(what);
-    made->target = target;
-    made->gpus = gpus;
-    return made;
-}
-
-job_ptr step_of(action what, std::uint64_t target, std::uint64_t gpus = 0, covey::peer_id printer = {}) {
-    order step;
-    step.what = what;
-    step.printer = printer;
-    return job_of(std::move(step), target, gpus);
-}
-
-covey::task<void> execute_on_worker(job_ptr work, lane_ptr own) {
+covey::task<outcome> answer_call(order what, std::uint64_t gpus, std::vector<covey::byte_object> needed) {
     const covey::task_context& here = co_await covey::get_context();
-    work->context.deadline = here.deadline;
-    work->context.job = here.job;
-    work->context.ancestry = here.ancestry;
-    work->answer.by = covey::service_host::of(here).calls().self();
-    if (own == nullptr) own = lanes::of_process().take();
-    own->push(work);
-    co_await work->follow();
-}
-
-/// Runs a job on an actor's lane, or on a shared one if that is null.
-covey::task<void> execute(job_ptr work, lane_ptr own, std::vector<covey::byte_object> needed = {}) {
-    if (!work->what.start.start()) {
-        work->answer.is = status::cancelled;
-        co_return;
+    covey::service_host& host = covey::service_host::of(here);
+    batches& short_tasks = *host.get<batches>();
+    batches::place place{.work = nullptr, .process = nullptr, .was_first = true};
+    if (gpus == 0 && needed.empty() && here.deadline == covey::never && short_tasks.suits(what) && what.start.start())
+        place = co_await short_tasks.run(what);
+    outcome answer = outcome_of(status::pending);  // the caller queues it again, so that any host can take it
+    if (place.work != nullptr && place.process == nullptr) answer = co_await place.work->follow(nullptr);
+    const bool has_not_run = answer.is == status::stale || answer.is == status::crashed || (place.work == nullptr && place.was_first);
+    if (has_not_run || place.process != nullptr) {
+        task_run attempts{.what = std::move(what), .gpus = gpus, .process = place.process, .work = has_not_run ? nullptr : place.work};
+        attempts.held = std::move(place.held);
+        answer = co_await run_alone(host.get<interpreter_pool>().get(), std::move(attempts), std::move(needed));
     }
-    for (covey::byte_object& each : needed) {
-        try {
-            auto view = std::make_shared<const foreign::byte_view>(co_await each.get());
-            work->fetched.emplace_back(std::move(each), std::move(view));
-        } catch (const covey::error&) {
-            // Python fetches it again, and raises the error as that of the task.
-        }
-    }
-    const covey::task_context& here = co_await covey::get_context();
-    covey::scheduler* const workers = covey::service_host::of(here).calls().root_context().scheduler;
-    covey::task<void> running = execute_on_worker(std::move(work), std::move(own));
-    // Python's calls start as control work, and a local actor runs on its caller's thread.
-    if (here.scheduler != workers) running = covey::starts_on(*workers, std::move(running));
-    co_await std::move(running);
-}
-
-/// Gives a permit back.
-class permit {
-public:
-    explicit permit(covey::semaphore* from) noexcept : m_from(from) {}
-    permit(const permit&) = delete;
-    permit& operator=(const permit&) = delete;
-    ~permit() {
-        if (m_from != nullptr) m_from->release();
-    }
-
-private:
-    covey::semaphore* m_from;
-};
-
-covey::task<outcome> answer_call(job_ptr work, std::vector<covey::byte_object> needed) {
-    covey::semaphore* limit = nullptr;
-    if (work->what.origin == work->what.printer) {
-        limit = &covey::service_host::of(co_await covey::get_context()).get<top_level_tasks>()->permits;
-        co_await limit->acquire();
-    }
-    const permit held(limit);
-    co_await execute(work, nullptr, std::move(needed));
-    outcome& answer = work->answer;
+    answer.by = host.calls().self();
     if (answer.is == status::raised_retryable && answer.data.handles.empty() && answer.data.bytes.size() <= max_carried_pickle)
         throw pickled_exception("a Python exception", std::move(answer.data.bytes));
-    co_return std::move(answer);
+    co_return answer;
 }
 
-/// Closes a generator whose reader has gone.
-class generator_guard {
-public:
-    generator_guard(std::uint64_t target, lane_ptr own) noexcept : m_target(target), m_lane(std::move(own)) {}
-    generator_guard(const generator_guard&) = delete;
-    generator_guard& operator=(const generator_guard&) = delete;
-    ~generator_guard() {
-        try {
-            if (m_target != 0) (m_lane != nullptr ? m_lane : lanes::of_process().take())->push(step_of(action::drop, m_target));
-        } catch (const std::exception&) {
-            // It stays until the process ends.
-        }
+/// Lets the `finally` blocks of a generator run, if they do so soon.
+covey::task<void> close_generator(std::shared_ptr<interpreter_pool> pool, interpreter_ptr process, job_ptr step, job_ptr drop) {
+    if (step != nullptr) process->interrupt(step);
+    process->send(drop);
+    try {
+        co_await covey::timeout(drop->ended.wait(), std::chrono::seconds(5));
+    } catch (const covey::error&) {
+        process->kill("its generator was closed");
     }
-    void dismiss() noexcept { m_target = 0; }
+    pool->give_back(std::move(process));
+}
 
-private:
-    std::uint64_t m_target;
-    lane_ptr m_lane;
-};
-
-covey::stream<outcome> items_of(job_ptr work, lane_ptr own, std::vector<covey::byte_object> needed) {
-    const std::uint64_t generator = work->target = new_target();
-    generator_guard guard(generator, own);
+covey::stream<outcome> items_of(order what, std::uint64_t gpus, std::vector<covey::byte_object> needed) {
+    covey::service_host& host = covey::service_host::of(co_await covey::get_context());
+    const std::shared_ptr<interpreter_pool> pool = host.get<interpreter_pool>();
+    const std::uint64_t generator = new_target();
+    order next = step_of(action::next, what);
+    interpreter_ptr process;
+    job_ptr step;
+    const at_exit close([&] {
+        if (process == nullptr) return;
+        pool->spawn(
+            close_generator(pool, process, step, std::make_shared<job>(step_of(action::drop, next), generator, covey::task_context())));
+    });
+    task_run opening{.what = std::move(what), .gpus = gpus, .target = generator};
+    opening.fetched = co_await fetch_all(std::move(needed));
+    outcome answer = co_await opening.run();
+    process = std::move(opening.process);
+    opening = {};
     for (;;) {
-        co_await execute(work, own, std::exchange(needed, {}));
-        const bool is_last = work->answer.is != status::returned;
-        if (is_last) guard.dismiss();
-        co_yield covey::moved(work->answer);
+        const bool is_last = answer.is != status::returned;
+        if (is_last && process != nullptr) pool->give_back(std::exchange(process, nullptr));
+        answer.by = host.calls().self();
+        co_yield covey::moved(answer);
         if (is_last) co_return;
-        work = step_of(action::next, generator, work->gpus, work->what.printer);
+        const covey::task_context here = co_await covey::get_context();
+        worker_slot held(*pool, here);
+        if (!held.try_take()) co_await held.take();
+        const covey::time_point began = pool->workers().now();
+        step = std::make_shared<job>(next, generator, here);
+        process->send(step);
+        answer = co_await step->follow(&held);
+        if (answer.is == status::crashed)
+            answer = failure_of(covey::errc::peer_lost, "the process of " + next.how.title + " has ended: " + answer.data.bytes);
+        const std::chrono::duration<double> took = pool->workers().now() - began;
+        if (next.how.time_limit_s != 0) next.how.time_limit_s = std::max(next.how.time_limit_s - took.count(), 1e-6);
     }
-}
-
-covey::task<foreign::reply> answer_cpp(job_ptr work) {
-    co_await execute(work, nullptr);
-    co_return std::move(work->answer_to_cpp);
 }
 
 }  // namespace
 
+std::uint64_t new_target() noexcept {
+    static std::atomic<std::uint64_t> count{0};
+    return ++count;
+}
+
+order step_of(action what, const order& first) {
+    order step;
+    step.what = what;
+    step.origin = first.origin;
+    step.printer = first.printer;
+    if (what != action::drop) step.how = first.how;
+    return step;
+}
+
+covey::task<void> wait_until_set(covey::event* which) { co_await which->wait(); }
+
+covey::task<outcome> task_run::run() {
+    const covey::task_context& here = co_await covey::get_context();
+    covey::service_host& host = covey::service_host::of(here);
+    interpreter_pool& pool = *host.get<interpreter_pool>();
+    const std::unique_ptr<worker_slot> slot = held != nullptr ? std::move(held) : std::make_unique<worker_slot>(pool, here);
+    if (work == nullptr && !slot->try_take()) co_await slot->take();
+    if (!what.start.start() && work == nullptr) co_return outcome_of(status::cancelled);
+    const terms& how = what.how;
+    const interpreter_kind kind{how.threads, gpus, how.initializer, gpus != 0 ? how.holder : 0};
+    for (std::uint32_t losses = 0, crashes = 0;; work = nullptr) {
+        const bool is_new = work == nullptr;
+        if (is_new) process = pool.take_idle(kind);
+        if (process == nullptr) process = co_await pool.start(kind, true);
+        if (is_new) work = std::make_shared<job>(what, target, here, fetched);
+        const covey::time_point began = pool.workers().now();
+        if (is_new) process->send(work);
+        outcome answer;
+        try {
+            answer = co_await work->follow(slot.get());
+        } catch (...) {
+            process->stop(work, outcome_of(status::cancelled));
+            pool.give_back(std::move(process));
+            throw;
+        }
+        if (is_new && what.what == action::call) host.get<batches>()->learn(what, pool.workers().now() - began);
+        if (target == 0 || answer.is != status::returned) pool.give_back(std::exchange(process, nullptr));
+        if (answer.is == status::stale) continue;  // only an interpreter that has run other tasks says so
+        if (answer.is != status::crashed) co_return answer;
+        // A kill may have another cause than the task, such as a lack of memory.
+        const bool is_loss = answer.data.bytes.starts_with("signal 9 ");
+        const std::string text = "the process of " + how.title + " has ended: " + answer.data.bytes;
+        if (how.retries == 0 || (is_loss ? ++losses > how.retries : ++crashes > 1)) co_return failure_of(covey::errc::peer_lost, text);
+        co_await send_warning(what.printer, text + "; it runs again");
+    }
+}
+
 covey::task<outcome> run_function(covey::context& about, order what, std::vector<covey::byte_object> needed) {
-    return answer_call(job_of(std::move(what), 0, about.gpus()), std::move(needed));
+    return answer_call(std::move(what), about.gpus(), std::move(needed));
 }
 
 covey::stream<outcome> run_generator(covey::context& about, order what, std::vector<covey::byte_object> needed) {
-    return items_of(job_of(std::move(what), 0, about.gpus()), nullptr, std::move(needed));
-}
-
-covey::task<foreign::reply> run_for_cpp(covey::context& about, foreign::request what) {
-    job_ptr work = step_of(action::foreign, 0, about.gpus());
-    work->from_cpp = std::move(what);
-    return answer_cpp(std::move(work));
-}
-
-instance::instance(order create) : m_create(std::move(create)), m_number(new_target()), m_lane(lanes::of_process().start_own()) {}
-
-instance::~instance() { m_lane->close(); }
-
-job_ptr instance::job_for(order what) const { return job_of(std::move(what), m_number, m_gpus); }
-
-covey::task<void> instance::on_start(covey::context& about) {
-    m_gpus = about.gpus();
-    return construct(about.self());
-}
-
-covey::task<void> instance::construct(covey::peer_id self) {
-    const job_ptr work = job_for(std::move(m_create));
-    co_await execute(work, m_lane);
-    outcome& answer = work->answer;
-    if (answer.is == status::returned) co_return;
-    if (answer.is != status::refused) throw pickled_exception("the constructor has raised an exception", std::move(answer.data.bytes));
-    pickled_exception refusal(answer.data.bytes);
-    refusal.refused_by = self;
-    throw pickled_exception(refusal);
-}
-
-covey::task<void> instance::on_stop() { return execute(step_of(action::drop, m_number), m_lane); }
-
-covey::task<outcome> instance::call_method(order what, std::vector<covey::byte_object> needed) {
-    const job_ptr work = job_for(std::move(what));
-    co_await execute(work, m_lane, std::move(needed));
-    co_return std::move(work->answer);
-}
-
-covey::stream<outcome> instance::generate(order what, std::vector<covey::byte_object> needed) {
-    return items_of(job_for(std::move(what)), m_lane, std::move(needed));
+    return items_of(std::move(what), about.gpus(), std::move(needed));
 }
 
 }  // namespace pycovey

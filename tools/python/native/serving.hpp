@@ -1,7 +1,7 @@
-// The remote functions and the actor class of Python peers.
+// The remote functions of Python peers.
 #pragma once
 
-#include <python/native/lanes.hpp>
+#include <python/native/pool.hpp>
 
 #include <covey/task/stream.hpp>
 
@@ -11,29 +11,37 @@ namespace pycovey {
 covey::task<outcome> run_function(covey::context& about, order what, std::vector<covey::byte_object> needed);
 /// The first item only says whether the generator has been created.
 covey::stream<outcome> run_generator(covey::context& about, order what, std::vector<covey::byte_object> needed);
-covey::task<foreign::reply> run_for_cpp(covey::context& about, foreign::request what);
 
-/// A Python object with a thread of its own, so that its thread-local state is its own and stays.
-class instance {
+/// Runs a task in an interpreter of the pool, and again while `retries` allows if that ends.
+struct task_run {
+    order what;
+    std::uint64_t gpus = 0;
+    fetched_objects fetched{};
+    std::uint64_t target = 0;   ///< of a generator, whose interpreter stays in `process` if it has returned
+    interpreter_ptr process{};  ///< these three: an attempt that has begun
+    job_ptr work{};
+    std::unique_ptr<worker_slot> held{};
+
+    covey::task<outcome> run();
+};
+
+covey::task<void> wait_until_set(covey::event* which);
+/// Returns a new number for an actor or generator.
+std::uint64_t new_target() noexcept;
+/// Returns the order for a later step of what `first` has made.
+order step_of(action what, const order& first);
+
+/// Calls a function when it is destroyed, as when a coroutine is cancelled.
+template <class Function>
+class at_exit {
 public:
-    explicit instance(order create);
-    instance(const instance&) = delete;
-    instance& operator=(const instance&) = delete;
-    ~instance();
-
-    covey::task<void> on_start(covey::context& about);
-    covey::task<void> on_stop();
-    covey::task<outcome> call_method(order what, std::vector<covey::byte_object> needed);
-    covey::stream<outcome> generate(order what, std::vector<covey::byte_object> needed);
+    explicit at_exit(Function function) : m_function(std::move(function)) {}
+    at_exit(const at_exit&) = delete;
+    at_exit& operator=(const at_exit&) = delete;
+    ~at_exit() { m_function(); }
 
 private:
-    job_ptr job_for(order what) const;
-    covey::task<void> construct(covey::peer_id self);
-
-    order m_create;
-    std::uint64_t m_number;
-    std::uint64_t m_gpus = 0;
-    lane_ptr m_lane;
+    Function m_function;
 };
 
 }  // namespace pycovey

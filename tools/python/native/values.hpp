@@ -1,6 +1,7 @@
 // Converts plain Python values to and from the values that C++ programs read. _convert.py makes other values plain.
 #pragma once
 
+#include <python/native/foreign.hpp>
 #include <python/native/memory.hpp>
 
 #include <nanobind/stl/string.h>
@@ -10,7 +11,8 @@ namespace pycovey {
 
 /// covey._native.Array: an array on its way to C++.
 struct outgoing_array {
-    owned<const foreign::tensor> self;
+    flat_message::array self;
+    nb::object shared;  ///< the Blob with its elements, unless they are copied
 };
 
 inline constexpr int max_depth = 200;
@@ -28,7 +30,7 @@ inline std::string text_from_python(nb::handle text) {
     return std::string(borrowed_bytes(checked(PyUnicode_AsEncodedString(text.ptr(), "utf-8", "surrogateescape"))).text());
 }
 
-inline foreign::value value_from_python(nb::handle from, std::vector<foreign::tensor>& arrays, int depth = 0) {
+inline foreign::value value_from_python(nb::handle from, std::vector<outgoing_array>& arrays, int depth = 0) {
     if (depth > max_depth) throw std::length_error("a value for C++ is nested more than 200 levels deep");
     foreign::value to;
     PyObject* const object = from.ptr();
@@ -57,19 +59,18 @@ inline foreign::value value_from_python(nb::handle from, std::vector<foreign::te
         }
     } else if (!from.is_none()) {
         to.data.emplace<foreign::array_index>().index = arrays.size();
-        arrays.push_back(*nb::cast<const outgoing_array&>(from).self.get());
+        arrays.push_back(nb::cast<const outgoing_array&>(from));
     }
     return to;
 }
 
-/// Converts the values of one message, whose arrays are fetched.
+/// Converts the values of one message.
 class value_reader {
 public:
-    /// `make_array(type, shape, memory, offset)` returns a NumPy array.
-    value_reader(std::shared_ptr<session> home, std::shared_ptr<const foreign::message> all, nb::handle make_array)
-        : m_home(std::move(home)), m_all(std::move(all)), m_make_array(make_array.ptr()) {}
+    /// `arrays` has a NumPy array for each of the message's.
+    explicit value_reader(nb::list arrays) : m_arrays(std::move(arrays)) {}
 
-    nb::object root() const { return read(m_all->root, 0); }
+    nb::object root(const flat_message& all) const { return read(all.root, 0); }
 
 private:
     nb::object read(const foreign::value& from, int depth) const {
@@ -99,16 +100,9 @@ private:
         }
         return all;
     }
-    nb::object convert(foreign::array_index at, int /*depth*/) const {
-        const foreign::tensor& from = m_all->arrays.at(at.index);
-        if (from.view != nullptr)
-            return nb::handle(m_make_array)(from.type, from.shape, memory::of(blob::of(m_home, from.shared, from.view)), from.offset);
-        return nb::handle(m_make_array)(from.type, from.shape, nb::bytes(from.copied.data(), from.copied.size()), from.offset);
-    }
+    nb::object convert(foreign::array_index at, int /*depth*/) const { return m_arrays[at.index]; }
 
-    std::shared_ptr<session> m_home;
-    std::shared_ptr<const foreign::message> m_all;
-    PyObject* m_make_array;
+    nb::list m_arrays;
 };
 
 }  // namespace pycovey

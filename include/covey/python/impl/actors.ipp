@@ -2,6 +2,7 @@
 #include <covey/actor/names.hpp>
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/python/actor.hpp>
+#include <covey/python/detail/candidates.hpp>
 #include <covey/python/impl/companions.hpp>
 #include <covey/task/event.hpp>
 
@@ -11,12 +12,15 @@ struct python_process_lost : std::runtime_error {
     using runtime_error::runtime_error;
 };
 
+/// The type of a reply that stands for an error of covey, whose code is then its `version`.
+inline constexpr std::string_view own_error_type = "covey::error";
+
 /// Starts a process for the object. Its reply names that process. The process ends with `*started`.
-inline task<reply> create_here(request what, companion_ptr* started) {
+inline task<reply> create_here(request what, companion_ptr* started, double cores) {
     const std::shared_ptr<companions> all = service_host::of(co_await get_context()).get<companions>();
     const program python;
     try {
-        *started = co_await all->start(python);
+        *started = co_await all->start(python, cores);
     } catch (const unavailable& e) {
         co_return reply_of(status::refused, e.what());
     }
@@ -27,7 +31,7 @@ inline task<reply> create_here(request what, companion_ptr* started) {
 /// The same for a proxy on another host, as long as the stream is open.
 inline stream<reply> create_for_caller(request what) {
     companion_ptr started;
-    task<reply> creating = create_here(std::move(what), &started);
+    task<reply> creating = create_here(std::move(what), &started, 0);
     reply answer = co_await std::move(creating);
     co_yield moved(answer);
     event never_set;
@@ -37,11 +41,12 @@ inline stream<reply> create_for_caller(request what) {
 class proxy {
 public:
     /// `may_use_others`: if this host cannot run the class, another may.
-    proxy(request create, bool may_use_others) : m_create(std::move(create)), m_may_use_others(may_use_others) {}
+    proxy(request create, bool may_use_others, double cores)
+        : m_create(std::move(create)), m_may_use_others(may_use_others), m_cores(cores) {}
 
     task<void> on_start() {
         call_service& calls = service_host::of(co_await get_context()).calls();
-        reply answer = co_await create_here(m_create, &m_companion);
+        reply answer = co_await create_here(m_create, &m_companion, m_cores);
         std::vector<peer_id> others;
         if (m_may_use_others) others = calls.in_reach();
         std::erase(others, calls.self());
@@ -68,8 +73,9 @@ public:
         try {
             answer = co_await std::move(calling);
         } catch (const error& e) {
-            answer = reply_of(is_loss(e) ? status::process_lost : status::raised, e.what());
-            answer.type = "covey::error";
+            answer = reply_of(is_loss(e) ? status::process_lost : status::raised, covey::detail::without_code(e.code(), e.what()));
+            answer.type = own_error_type;
+            answer.version = std::to_string(e.code().value());
         }
         if (answer.is == status::process_lost) throw python_process_lost(answer.text);
         co_return answer;
@@ -90,6 +96,7 @@ public:
 private:
     request m_create;
     bool m_may_use_others;
+    double m_cores;
     peer_id m_process;
     companion_ptr m_companion;
     stream<reply> m_elsewhere;
@@ -100,7 +107,7 @@ task<actor> spawn_proxy(actor_options options, request create) {
                            !options.resources.empty() || !options.where.empty();
     options.fails_on_exception = options.restarts != 0;
     try {
-        co_return actor(co_await covey::spawn_actor<proxy>(options, create, !is_placed));
+        co_return actor(co_await covey::spawn_actor<proxy>(options, create, !is_placed, options.cores));
     } catch (const remote_error& e) {
         const std::size_t refusal = e.message().find("no peer can run ");
         if (refusal != std::string::npos) throw error(errc::unknown_function, e.message().substr(refusal), e.peer());
@@ -111,24 +118,39 @@ task<actor> spawn_proxy(actor_options options, request create) {
     }
 }
 
-task<reply> call_proxy(covey::actor<proxy> to, call_options options, request what) {
-    bool was_repeated = false;
-    for (attempts tries(1);;) {
-        co_await tries.prepare(&what);
+/// `calling` is the first attempt, which has its place in the caller's order.
+inline task<reply> finish_proxy_call(task<reply> calling, covey::actor<proxy> to, call_options options, request what) {
+    bool may_repeat = options.retries != 0 && options.retry_on.contains(errc::peer_lost);
+    const peer_id host = to.where();
+    for (attempts tries(1);; calling = to.call_with<&proxy::call>(options, what)) {
         reply answer;
+        std::string restart;
         try {
-            answer = co_await to.call_with<&proxy::call>(options, what);
+            answer = co_await std::move(calling);
+            if (host && to.where() != host) restart = "its actor has restarted on another host";
         } catch (const remote_error& e) {
             if (!threw<python_process_lost>(e)) throw;
             // As with any actor, a call that may have caused a crash is delivered once more.
-            if (std::exchange(was_repeated, true)) throw error(errc::actor_lost, what.name + ": " + e.message(), e.peer());
-            continue;
+            if (!std::exchange(may_repeat, false) || to.name().empty())
+                throw error(errc::actor_lost, what.name + ": " + e.message(), e.peer());
+            restart = e.message();
+            answer.is = status::process_lost;
         } catch (const error& e) {
             rethrow_with_name(e, what.name);
         }
+        if (!restart.empty()) warn_once(service_host::of(co_await get_context()).calls(), what.name + " may run twice: " + restart);
+        if (answer.is == status::process_lost) continue;
+        if (answer.type == own_error_type && !answer.version.empty())
+            throw error(static_cast<errc>(std::stoi(answer.version)), what.name + ": " + answer.text);
         const bool is_settled = co_await tries.settle(&what, &answer);
         if (is_settled) co_return answer;
     }
+}
+
+task<reply> call_proxy(covey::actor<proxy> to, call_options options, request what) {
+    task<reply> calling = to.call_with<&proxy::call>(options, what);
+    covey::detail::order_ticket* const ticket = covey::detail::ticket_of(calling);
+    return covey::detail::as_ordered(finish_proxy_call(std::move(calling), std::move(to), options, std::move(what)), ticket);
 }
 
 }  // namespace covey::python::detail

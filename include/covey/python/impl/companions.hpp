@@ -8,6 +8,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <thread>
 
 namespace covey::python::detail {
@@ -35,7 +36,8 @@ public:
     void on_close();
 
     /// Starts a process, which sees the GPUs that the awaiting call holds, and waits until it has joined. Throws `unavailable`.
-    task<companion_ptr> start(program which);
+    /// That of an actor sees no other GPUs, and has thread pools of the size of its cores, unless those are 0.
+    task<companion_ptr> start(program which, std::optional<double> actor_cores = std::nullopt);
 
     /// Lends out a process that runs no call. `gpus` are those of the calls that it serves. Returns null if there is none.
     companion_ptr take_idle(const program& which, std::uint64_t gpus);
@@ -57,7 +59,7 @@ private:
         std::string why;
     };
 
-    task<companion_ptr> launch(program which);
+    task<companion_ptr> launch(program which, std::optional<double> actor_cores);
 
     std::mutex m_mutex;
     service_host* m_host;

@@ -4,6 +4,7 @@
 #include <covey/task/sync_wait.hpp>
 #include <covey/task/timeout.hpp>
 
+#include <cmath>
 #include <cstdlib>
 
 namespace covey::python::detail {
@@ -38,6 +39,12 @@ command command_of(const program& words, service_host& host, const std::string& 
         .variable("COVEY_GPUS", "0");
 }
 
+command limited_to_holder(command what, call_service& calls, const task_context& here, double cores) {
+    if (here.ancestry.holder() == 0 || calls.gpus_held_by(here) == 0) what = what.variable("CUDA_VISIBLE_DEVICES", "");
+    if (cores <= 0) return what;
+    return what.variable("OMP_NUM_THREADS", std::to_string(std::lround(std::ceil(cores)))).variable("COVEY_OPENMP_SHARE", "");
+}
+
 }  // namespace
 
 task<reply> companion::call(request what) const {
@@ -60,7 +67,7 @@ void companions::on_close() {
     m_of_threads.clear();
 }
 
-task<companion_ptr> companions::launch(program which) {
+task<companion_ptr> companions::launch(program which, std::optional<double> actor_cores) {
     call_service& calls = m_host->calls();
     const bool is_python = which.empty();
     if (is_python) which = python_program();
@@ -72,7 +79,10 @@ task<companion_ptr> companions::launch(program which) {
     const std::string name = calls.members()->members.front().name().substr(0, 40) + (is_python ? "/python-" : "/program-") + number;
     const std::string advice = is_python ? "; install the package covey for it, or name another Python in COVEY_PYTHON"
                                          : "; its main function must call covey::run";
-    task<process> starting = process::start(command_of(which, *m_host, label, name));
+    command what = command_of(which, *m_host, label, name);
+    const task_context& here = co_await get_context();
+    if (actor_cores) what = limited_to_holder(what, calls, here, *actor_cores);
+    task<process> starting = process::start(what);
     std::optional<process> child;
     try {
         child = co_await std::move(starting);
@@ -90,7 +100,7 @@ task<companion_ptr> companions::launch(program which) {
     throw unavailable(which.front() + (end ? " ended before it joined, with " + end->describe() : " did not join within 60 s") + advice);
 }
 
-task<companion_ptr> companions::start(program which) {
+task<companion_ptr> companions::start(program which, std::optional<double> actor_cores) {
     constexpr std::size_t max_failures = 64;
     const environment& env = m_host->calls().env();
     {
@@ -99,7 +109,7 @@ task<companion_ptr> companions::start(program which) {
         if (known != m_failures.end() && env.now() < known->second.at + failure_memory) throw unavailable(known->second.why);
     }
     try {
-        co_return co_await launch(which);
+        co_return co_await launch(which, actor_cores);
     } catch (const unavailable& e) {
         const std::lock_guard lock(m_mutex);
         if (m_failures.size() == max_failures) m_failures.clear();

@@ -1,0 +1,46 @@
+"""Keeps one copy of each class that is pickled by value, and decides whether a pickle may change it."""
+
+import weakref
+from collections.abc import Callable
+from typing import Any
+
+SetState = Callable[[type, Any], Any]
+
+_known: "weakref.WeakValueDictionary[str, type]" = weakref.WeakValueDictionary()
+_received: "weakref.WeakSet[type]" = weakref.WeakSet()
+_empty: "weakref.WeakSet[type]" = weakref.WeakSet()
+# By identity, the classes that an interpreter has from the script, with the digest of their attributes.
+installed: dict[str, tuple[type, int | None]] = {}
+# In an interpreter, the classes that its current call or its actor has brought, and that are therefore up to date. Any other class may be
+# older than the one in a pickle. None in a script, whose classes never change.
+current: set[str] | None = None
+
+
+def identify(kind: type, arguments: tuple[Any, ...]) -> str:
+    """`arguments` are those with which cloudpickle makes the class without its attributes."""
+    identity: str = arguments[-2]
+    _known[identity] = kind
+    return identity
+
+
+def make(maker: Callable[..., type], arguments: tuple[Any, ...]) -> type:
+    """Unlike cloudpickle, it makes no second class, which `__init_subclass__` or a metaclass would notice."""
+    kind = _known.get(arguments[-2])
+    if kind is None:
+        kind = _known[arguments[-2]] = maker(*arguments)
+        _received.add(kind)
+        _empty.add(kind)
+    return kind
+
+
+def fill(kind: type, setter: SetState, state: Any) -> type:
+    setter(kind, state)
+    _empty.discard(kind)
+    return kind
+
+
+def fill_if_needed(kind: type, parts: tuple[str, SetState, Any]) -> None:
+    identity, setter, state = parts
+    if kind in _empty or (current is not None and identity not in current and kind in _received):
+        installed.pop(identity, None)
+        fill(kind, setter, state)

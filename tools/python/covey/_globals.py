@@ -1,0 +1,389 @@
+"""Sends the globals and classes that a call uses, so that an interpreter keeps its copy of each until the caller's has changed.
+
+The functions of a script share one namespace in the interpreter, as they do in the script. Each variable, and the attributes of each class,
+are a *part* with a pickle and a digest of its own. Parts that share a mutable object are pickled together, so they still share it.
+"""
+
+import contextlib
+import enum
+import importlib.util
+import io
+import logging
+import pickle
+import sys
+import types
+import warnings
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from . import _channel, _classes, _pickling
+from ._pickling import PROTOCOL, Links
+from ._protocol import ATOMS, WARNING, Payload
+
+# A module and the name of its variable; "" and the identity of a class; or _VALUE, for what is being pickled.
+Key = tuple[str, str]
+_VALUE: Key = "", ""
+_MAX_CLASSES = 1024
+_MAX_WARNINGS = 64
+_MAX_WATCHED_BYTES = 256 << 20
+
+_namespaces: dict[str, dict[str, Any]] = {}  # of modules other than the script, for their local functions
+_digests: dict[Key, int] = {}  # of the variables that this process has received
+with_handles: set[Key] = set()
+_warned: set[str] = set()
+_watched: "dict[Key, _Watch]" = {}
+
+_UNCHANGING = (
+    *(*ATOMS, tuple, frozenset, range, type, enum.Enum, logging.Logger),
+    *(types.CodeType, types.ModuleType, types.BuiltinFunctionType, types.MappingProxyType, types.GenericAlias, types.UnionType),
+)
+_UNCHANGING_MODULES = frozenset({"typing", "dataclasses", "re", "pathlib", "numpy.dtypes", "covey._objects", "covey._options"})
+_UNCHANGING_NAMES = frozenset({"dtype", "ufunc", "device", "ActorHandle", "ActorClass", "Description", "_ArrayFunctionDispatcher"})
+_GENERATORS = {"random": ("Random",), "numpy.random": ("RandomState", "BitGenerator", "Generator"), "torch": ("Generator",)}
+
+
+def _namespace(module: str) -> dict[str, Any]:
+    if module == "__main__":
+        return vars(sys.modules[module])
+    return _namespaces.get(module) or _namespaces.setdefault(module, {"__name__": module})
+
+
+def _module_of(variables: dict[str, Any]) -> str | None:
+    """Returns None for globals that no module has, such as those of a function that a task has returned."""
+    name = variables.get("__name__")
+    is_known = isinstance(name, str) and (
+        variables is getattr(sys.modules.get(name), "__dict__", None) or variables is _namespaces.get(name)
+    )
+    return name if is_known and name else None
+
+
+def _make_function(code: types.CodeType, module: str, names: dict[str, Any], closure: Any) -> types.FunctionType:
+    variables = _namespace(module)
+    variables.update(names)
+    return types.FunctionType(code, variables, None, None, closure)
+
+
+def _is_generator(value: Any) -> bool:
+    module = type(value).__module__
+    if not isinstance(module, str) or not module.startswith(("random", "numpy.random", "torch")):
+        return False
+    kinds = tuple(getattr(sys.modules[module], name) for module, names in _GENERATORS.items() if module in sys.modules for name in names)
+    return isinstance(value, kinds) and type(value).__name__ != "SystemRandom" and not _pickling.is_hidden_generator(value)
+
+
+def check_generator(value: Any, title: str) -> None:
+    """Warns once if the value is a random generator, which each interpreter gets a copy of."""
+    if _classes.current is not None or not _is_generator(value):
+        return
+    if title in _warned or len(_warned) >= _MAX_WARNINGS:
+        return
+    _warned.add(title)
+    frame, level = sys._getframe(), 1
+    while frame.f_back is not None and frame.f_globals.get("__package__") in (__package__, "cloudpickle", "concurrent.futures"):
+        frame, level = frame.f_back, level + 1
+    warnings.warn(
+        f"covey copies the random generator {title} to each process, so calls can draw the same numbers; "
+        "pass each call a seed, or make the generator in the task or actor",
+        RuntimeWarning,
+        stacklevel=level,
+    )
+
+
+class _Attributes:
+    """Sets the attributes of a class when it is loaded."""
+
+    def __init__(self, kind: type, setter: _classes.SetState, state: Any) -> None:
+        self.parts = kind, setter, state
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _classes.fill, self.parts
+
+
+class _PartPickler(_pickling.Pickler):
+    """Leaves out the globals of functions and the attributes of classes, and adds them to `found`."""
+
+    def __init__(self, found: dict[Key, Any], title: str | None) -> None:
+        self.file = io.BytesIO()
+        super().__init__(self.file, protocol=PROTOCOL)
+        self.classes: list[Key] = []
+        self._found, self._title = found, title
+
+    def reducer_override(self, value: Any) -> Any:
+        if self._title is not None:
+            check_generator(value, self._title)
+        return super().reducer_override(value)
+
+    def _add_own_name(self, value: Any) -> None:
+        """pickle, and so multiprocessing, looks for a function or class under its name."""
+        if value.__module__ == "__main__" and _namespace("__main__").get(value.__qualname__) is value:
+            self._found.setdefault(("__main__", value.__qualname__), value)
+
+    def reduce_function(self, function: types.FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
+        _, (code, names, _, _, closure), state, *rest = reduced
+        for name, cell in zip(code.co_freevars, function.__closure__ or ()):
+            with contextlib.suppress(ValueError):  # it is empty
+                check_generator(cell.cell_contents, repr(name))
+        for each in (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()):
+            check_generator(each, f"in the defaults of {function.__name__}")
+        module = _module_of(function.__globals__)
+        if module is None:
+            return reduced
+        self._add_own_name(function)
+        for name, value in state[1]["__globals__"].items():
+            self._found.setdefault((module, name), value)
+        state[1]["__globals__"] = {}
+        # With `__file__`, multiprocessing would run the script in the processes that it spawns.
+        kept = {name: names[name] for name in ("__package__", "__path__") if name in names}
+        return _make_function, (code, module, kept, closure), state, *rest
+
+    def reduce_class(self, kind: type, identity: str, empty: tuple[Any, ...], setter: _classes.SetState, state: Any) -> tuple[Any, ...]:
+        self._found.setdefault(("", identity), _Attributes(kind, setter, state))
+        self._add_own_name(kind)
+        self.classes.append(("", identity))
+        return empty
+
+
+def _can_change(value: Any) -> bool:
+    kind = type(value)
+    if isinstance(value, _UNCHANGING) or kind.__module__ in _UNCHANGING_MODULES or kind.__name__ in _UNCHANGING_NAMES:
+        return False
+    return not callable(value) or not _pickling.is_importable(value, value)
+
+
+class _Group:
+    """Parts in one pickle."""
+
+    def __init__(self, keys: list[Key], found: dict[Key, Any], links: Links) -> None:
+        self.keys = keys
+        self.values = [found[key] for key in keys]
+        self.pickler: _PartPickler | None = None
+        self.classes: list[Key] = []
+        self.has_handles = False
+        first = self.values[0]
+        if len(keys) == 1 and type(first) in ATOMS:
+            self.data = pickle.dumps(self.values, PROTOCOL)
+            return
+        title = f"in the class {first.parts[0].__name__}" if type(first) is _Attributes else repr(keys[0][1])
+        self.pickler = _PartPickler(found, title if len(keys) == 1 and keys[0] != _VALUE else None)
+        before = len(links[0]), len(links[1] or ())
+        _pickling.dump_with(self.pickler, self.values, links)
+        self.data, self.classes = self.pickler.file.getvalue(), self.pickler.classes
+        self.has_handles = before != (len(links[0]), len(links[1] or ()))
+
+    def objects(self) -> dict[int, tuple[int, Any]]:
+        return {} if self.pickler is None else self.pickler.memo.copy()  # type: ignore[no-any-return]
+
+    def digest(self) -> int | None:
+        """Assigning an equal but new object counts as a change. The same bytes can stand for different handles."""
+        if self.has_handles:
+            return None
+        places = [id(value) for key, value in zip(self.keys, self.values) if key[0] and type(value) not in ATOMS]
+        return hash((int.from_bytes(importlib.util.source_hash(self.data), "little"), *places))  # type: ignore[arg-type]
+
+    def rank(self) -> int:
+        """Loading an instance may run its methods, which need the plain values and functions."""
+        if not self.classes:
+            return 0
+        if _VALUE in self.keys:
+            return 4
+        first = self.values[0]
+        return 1 if type(first) is types.FunctionType else 2 if isinstance(first, (_Attributes, type)) else 3
+
+
+def _in_order(groups: list[_Group]) -> Iterator[_Group]:
+    """Each comes after the classes in it, unless they form a cycle."""
+    owners = {key: group for group in groups for key in group.keys}
+    seen: set[_Group] = set()
+
+    def visit(group: _Group) -> Iterator[_Group]:
+        if group not in seen:
+            seen.add(group)
+            for key in group.classes:
+                yield from visit(owners[key])
+            yield group
+
+    for group in sorted(groups, key=lambda each: 4 if each.keys == [_VALUE] else each.rank()):
+        yield from visit(group)
+
+
+def _join_sharing(parts: list[_Group], found: dict[Key, Any], links: Links) -> list[_Group]:
+    """The first part is the value, which may have many objects that need no look."""
+    leaders = {part: part for part in parts}
+
+    def leader_of(part: _Group) -> _Group:
+        while leaders[part] is not part:
+            part = leaders[part]
+        return part
+
+    owners: dict[int, tuple[_Group, Any]] = {}
+    for part in parts[1:]:
+        for address, (_, value) in part.objects().items():
+            owner = owners.setdefault(address, (part, value))[0]
+            if owner is not part and _can_change(value):
+                leaders[leader_of(part)] = leader_of(owner)
+    for address in owners.keys() & parts[0].objects().keys() if owners else ():
+        if _can_change(owners[address][1]):
+            leaders[leader_of(parts[0])] = leader_of(owners[address][0])
+    members: dict[_Group, list[_Group]] = {}
+    for part in _in_order(sorted(parts, key=lambda each: each.keys)):
+        members.setdefault(leader_of(part), []).append(part)
+    return [same[0] if len(same) == 1 else _Group([each.keys[0] for each in same], found, links) for same in members.values()]
+
+
+class _Installs:
+    count = 0
+
+
+class _Watch:
+    """Notices that a task has changed a global in place, which later tasks see in one process and not in another. Filling a cache is fine."""
+
+    def __init__(self, key: Key, value: Any) -> None:
+        self._key, self._value, self._uses = key, value, 0
+        self._filled = self._count_filled()
+        self._state = self._pickled()
+
+    def _count_filled(self) -> int:
+        entries = self._value if isinstance(self._value, dict) else getattr(self._value, "__dict__", {})
+        return sum(each is not None for each in entries.values())
+
+    def _pickled(self) -> Any:
+        with contextlib.suppress(Exception):
+            return importlib.util.source_hash(_Group([self._key], {self._key: self._value}, ([], None, [])).data)
+        return None
+
+    def check(self) -> None:
+        """Pickling takes time, so it does that ever more rarely."""
+        self._uses += 1
+        if self._uses & (self._uses - 1):
+            return
+        is_cache = _namespace(self._key[0]).get(self._key[1]) is not self._value or self._count_filled() > self._filled
+        if not is_cache and self._pickled() == self._state:
+            return
+        del _watched[self._key]
+        if not is_cache:
+            text = (
+                f"a task has changed the global {self._key[1]!r}, which only later tasks in its process see; change a copy instead"
+            )
+            _channel.send_output(WARNING, text.encode())
+
+
+class Bundle(NamedTuple):
+    """A value, with the globals and classes that it uses: the keys, digest and pickle of each group."""
+
+    groups: list[tuple[list[Key], int | None, bytes]]
+    # The classes without their attributes. They come first, so that no `__init_subclass__` or metaclass of the script runs for them again.
+    classes: bytes | None
+
+    def open(self, loaded: list[Any] | None = None) -> Any:
+        """Updates the globals and classes, and returns the value. `loaded` keeps that for further calls; it is empty at first."""
+        if loaded and loaded[1] == _Installs.count and not _watched:
+            return loaded[0]
+        if len(_classes.installed) > _MAX_CLASSES:
+            _classes.installed.clear()
+        if _classes.current is not None:
+            _classes.current.update(name for keys, _, _ in self.groups for module, name in keys if not module)
+        loaded = [] if loaded is None else loaded
+        job = _channel.current.get()
+        is_task = job is not None and job.actor is None and not job.initializer
+        classes = None  # keeps them alive
+        for keys, digest, data in self.groups:
+            if digest is not None and all(loaded if key == _VALUE else _digest_of(key) == digest for key in keys):
+                for key in _watched.keys() & keys if _watched else ():
+                    _watched[key].check()
+                continue
+            classes = classes or (self.classes and pickle.loads(self.classes))
+            for key, value in zip(keys, pickle.loads(data), strict=True):
+                if key == _VALUE:
+                    loaded[:] = [value, None]
+                else:
+                    _install(key, digest, value)
+                    _watched.pop(key, None)
+                    is_data = key[0] and type(value) is not types.FunctionType and not _is_generator(value)
+                    if is_task and is_data and digest and _VALUE not in keys and len(data) < _MAX_WATCHED_BYTES and _can_change(value):
+                        _watched[key] = _Watch(key, value)
+        if all(module or not name for keys, _, _ in self.groups for module, name in keys):  # it has no classes
+            loaded[1] = _Installs.count
+        return loaded[0]
+
+
+def _digest_of(key: Key) -> int | None:
+    return _digests.get(key) if key[0] else _classes.installed.get(key[1], (None, None))[1]
+
+
+def _install(key: Key, digest: int | None, value: Any) -> None:
+    module, name = key
+    _Installs.count += 1
+    if not module:
+        _classes.installed[name] = value, digest
+        return
+    _namespace(module)[name] = value
+    if digest is None:
+        _digests.pop(key, None)
+        with_handles.add(key)
+    else:
+        _digests[key] = digest
+        with_handles.discard(key)
+
+
+def release_handles() -> None:
+    """After a task, its globals must not keep actors and objects alive."""
+    while with_handles:
+        module, name = with_handles.pop()
+        _namespace(module).pop(name, None)
+
+
+def dump(value: Any, links: Links) -> bytes:
+    """Returns the pickle of a Bundle, or of a list with only the value if that uses no globals and classes."""
+    found: dict[Key, Any] = {_VALUE: value}
+    parts = [_Group([_VALUE], found, links)]
+    if len(found) == 1:
+        return parts[0].data
+    while len(parts) < len(found):
+        parts += [_Group([key], found, links) for key in list(found)[len(parts) :]]
+    groups = _in_order(_join_sharing(parts, found, links))
+    kinds = [each.parts[0] for each in found.values() if type(each) is _Attributes and not issubclass(each.parts[0], enum.Enum)]
+    has_hooks = any(type(each) in kinds or "__init_subclass__" in vars(each) for each in kinds)
+    classes = _Group([_VALUE], {_VALUE: kinds}, links).data if has_hooks else None
+    return pickle.dumps(
+        Bundle([(each.keys, 0 if each.keys == [_VALUE] else each.digest(), each.data) for each in groups], classes), PROTOCOL
+    )
+
+
+def dump_code(value: Any) -> Payload:
+    handles: list[Any] = []
+    return dump(value, (handles, None, [])), handles or None
+
+
+def unpack(loaded: Any) -> Any:
+    """Returns the value of what `dump` has pickled. Any other pickle must be that of a tuple."""
+    return loaded.open() if type(loaded) is Bundle else loaded[0] if type(loaded) is list else loaded
+
+
+class _Restore:
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _restore, (self._data,)
+
+
+def _restore(data: bytes) -> None:
+    unpack(pickle.loads(data))
+
+
+def share_with_spawned_processes() -> None:
+    """A process that multiprocessing spawns from a task cannot import the script, so it gets the functions and classes."""
+    import multiprocessing.spawn
+
+    original = multiprocessing.spawn.get_preparation_data
+
+    def get_preparation_data(name: str) -> dict[str, Any]:
+        definitions = []
+        for value in list(_namespace("__main__").values()):
+            if isinstance(value, (type, types.FunctionType)) and value.__module__ == "__main__":
+                with contextlib.suppress(Exception):  # it uses what cannot be pickled, and only matters if the child needs it
+                    data, handles = dump_code(value)
+                    definitions += [] if handles else [_Restore(data)]
+        return original(name) | {"covey": definitions}
+
+    multiprocessing.spawn.get_preparation_data = get_preparation_data

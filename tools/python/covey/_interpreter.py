@@ -1,0 +1,411 @@
+"""Runs the jobs of one interpreter: tasks, one actor, or the actors that share it."""
+
+import atexit
+import collections
+import contextlib
+import contextvars
+import ctypes
+import faulthandler
+import gc
+import inspect
+import io
+import os
+import pickle
+import socket
+import sys
+import threading
+import types
+from typing import Any, NoReturn
+
+from . import _channel, _classes, _globals, _loading, _modules, _native, _output, _proxy, _session, _settings
+from ._actors import Description
+from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
+from ._code import Wrapper
+from ._errors import RemoteTraceback, dump_exception, error
+from ._pickling import dump_result
+from ._protocol import (
+    CALL,
+    CALL_METHOD,
+    CANCELLED,
+    CREATE,
+    DROP,
+    ENDED,
+    FOREIGN,
+    NEXT,
+    OPEN,
+    OPEN_METHOD,
+    RAISED,
+    RAISED_RETRYABLE,
+    REFUSED,
+    RETURNED,
+    STALE,
+    STARTED,
+    Payload,
+)
+
+_NOTHING: Payload = b"", None
+_END = object()
+_flush_c_files = ctypes.CDLL(None).fflush
+_COPIED_KIB = 2048  # about what an interpreter writes of the pages that it has inherited
+
+_generators: dict[tuple[int, int], tuple[Any, _loading.Context]] = {}  # by target and opening job; the latter is 0 for a function
+
+
+class _Forked:
+    kib = 0
+
+
+def _anonymous_kib() -> int:
+    with contextlib.suppress(OSError), open("/proc/self/statm", "rb") as file:
+        _, resident, shared, *_ = map(int, file.read().split())
+        return (resident - shared) * os.sysconf("SC_PAGESIZE") >> 10
+    return 0
+
+
+class _Actor:
+    def __init__(self, description: Description) -> None:
+        self.description = description
+        self.instance: Any = None
+        self.thread = threading.get_ident()
+        self.threads: Any = None
+        self.permits: Any = None
+        if description.max_concurrency > 1:
+            from concurrent.futures import ThreadPoolExecutor
+
+            self.threads = ThreadPoolExecutor(description.max_concurrency, description.title)
+
+
+class _Call:
+    """A job that is loaded."""
+
+    def __init__(self, function: Any, args: Any = (), kwargs: Any = None, retry_on: Any = (), context: Any = None) -> None:
+        self.function, self.args, self.kwargs, self.retry_on, self.context = function, args, kwargs, retry_on, context
+
+
+def _has_broken_gpu(failure: BaseException) -> bool:
+    """Most errors of CUDA persist until the process ends."""
+    if not isinstance(failure, RuntimeError) or isinstance(failure.__cause__, RemoteTraceback):
+        return False
+    text = str(failure)
+    return text.startswith(("CUDA error", "cudaError", "CUDA_ERROR")) and "memory" not in text.partition("\n")[0].replace(
+        "memory access", ""
+    )
+
+
+async def _next_item(generator: Any) -> Any:
+    return await anext(generator, _END)
+
+
+async def _close(generator: Any) -> None:
+    await generator.aclose()
+
+
+class _Runner:
+    """Runs jobs on one thread. Between them, that runs the event loop of their coroutines."""
+
+    def __init__(self, channel: Channel) -> None:
+        self._channel = channel
+        self._loop: Any = None
+        self._wakeup: Any = None  # the future that ends the loop's run
+        self._coroutines = 0
+        self._must_end = False
+        self._actor: _Actor | None = None
+
+    def _event_loop(self) -> Any:
+        if self._loop is None:
+            import asyncio
+
+            self._loop = asyncio.new_event_loop()
+            asyncio.set_event_loop(self._loop)
+        return self._loop
+
+    def _wake(self) -> None:
+        if self._wakeup is not None and not self._wakeup.done():
+            self._wakeup.set_result(None)
+
+    def _run_loop(self, is_brief: bool) -> None:
+        """Runs until `_wake`, or if it is brief until the coroutines that are ready have had their turn."""
+        self._wakeup = self._loop.create_future()
+        if is_brief:
+            self._loop.call_soon(self._wake)
+        while not self._wakeup.done():
+            with contextlib.suppress(SystemExit, KeyboardInterrupt, RuntimeError):  # a background task has raised it, or stopped the loop
+                self._loop.run_until_complete(self._wakeup)
+            if self._loop.is_closed():
+                self._loop = None
+                return
+
+    def run(self, job: Job) -> None:
+        if self._coroutines:
+            self._run_loop(is_brief=True)  # methods start in the order of their calls
+        _channel.current.set(job)
+        try:
+            job.actor = self._actor
+            call = self._load(job)
+            threads = job.actor and job.actor.threads
+            if threads and job.action in (CALL_METHOD, NEXT) and not inspect.iscoroutinefunction(call.function):
+                threads.submit(contextvars.copy_context().run, self._call, job, call)
+            else:
+                self._call(job, call)
+        except BaseException as failure:  # noqa: BLE001
+            self._fail(job, failure)
+        finally:
+            _channel.current.set(None)
+
+    def _load(self, job: Job) -> _Call:
+        action = job.action
+        if job.is_cancelled and action != DROP:
+            raise _channel.Interrupted
+        if action == CALL or action == OPEN:
+            function, args, kwargs, retry_on, context = _loading.load_task(job)
+            return _Call(function.__wrapped__ if isinstance(function, Wrapper) else function, args, kwargs, retry_on, context)
+        if action == CALL_METHOD or action == OPEN_METHOD:
+            name, args, kwargs, _, context = _loading.load_method(job)
+            return _Call(getattr(job.actor.instance, name), args, kwargs, (), context)
+        if action == NEXT:
+            generator, context = _generators[job.target, job.function]
+            if hasattr(generator, "__anext__"):
+                return _Call(_next_item, (generator,), context=context)
+            return _Call(next, (generator, _END), context=context)
+        if action == DROP:
+            return self._drop(job)
+        if action == FOREIGN:
+            from ._foreign import answer
+
+            return _Call(answer, (_loading.payload_of(job)[0],))
+        assert action == CREATE
+        description, (key, pickled_context), job.data = pickle.loads(job.data)
+        job.actor = self._actor = _Actor(description)
+        kind, args, kwargs, _, context = _loading.load_constructor(job, key, pickled_context)
+        if description.is_concurrent:
+            self._event_loop()
+        return _Call(kind.__wrapped__ if isinstance(kind, Wrapper) else kind, args, kwargs, (), context)
+
+    def _drop(self, job: Job) -> _Call:
+        if job.actor is not None and not job.function:
+            return _Call(setattr, (job.actor, "instance", None))
+        generator = _generators.pop((job.target, job.function), [None])[0]
+        return _Call(_close, (generator,)) if hasattr(generator, "aclose") else _Call(getattr(generator, "close", int))
+
+    def _call(self, job: Job, call: _Call) -> None:
+        try:
+            if job.flags & REPORTS_START and not inspect.iscoroutinefunction(call.function):
+                self._report_start(job)
+            result = self._channel.call(job, call.function, call.args, call.kwargs)
+            if type(result) is not types.CoroutineType:
+                self._conclude(job, call, result)
+            elif job.actor is not None and job.actor.thread != threading.get_ident():
+                self._loop.call_soon_threadsafe(self._schedule, job, call, result)
+            else:
+                self._schedule(job, call, result)
+        except BaseException as failure:  # noqa: BLE001
+            self._fail(job, failure, call.retry_on)
+
+    def _report_start(self, job: Job) -> None:
+        job.flags &= ~REPORTS_START
+        self._channel.send(job, STARTED)
+
+    def _schedule(self, job: Job, call: _Call, coroutine: Any) -> None:
+        self._coroutines += 1
+        self._event_loop().create_task(self._await(job, call, coroutine))
+
+    async def _await(self, job: Job, call: _Call, coroutine: Any) -> None:
+        import asyncio
+
+        job.task, actor = asyncio.current_task(), job.actor
+        try:
+            if job.is_cancelled:
+                raise _channel.Interrupted
+            if actor is not None and actor.description.max_concurrency > 1:
+                actor.permits = actor.permits or asyncio.Semaphore(actor.description.max_concurrency)
+            async with actor and actor.permits or contextlib.nullcontext():
+                if job.flags & REPORTS_START:
+                    self._report_start(job)
+                self._conclude(job, call, await coroutine)
+        except BaseException as failure:  # noqa: BLE001
+            coroutine.close()
+            self._fail(job, failure, call.retry_on)
+        finally:
+            self._coroutines -= 1
+            job.task = None
+            if _proxy.released:
+                self._loop.call_soon(_release)
+
+    def _conclude(self, job: Job, call: _Call, result: Any) -> None:
+        action, status, payload = job.action, RETURNED, _NOTHING
+        if call.context is not None:
+            _loading.check_late_imports(call.context)
+        if action == NEXT and result is _END:
+            status = ENDED
+            del _generators[job.target, job.function]
+        elif action == CALL or action == CALL_METHOD or action == NEXT:
+            payload = dump_result(result)
+        elif action == FOREIGN:
+            payload = result
+        elif action == CREATE:
+            job.actor.instance = result
+            payload = b"%d" % (_anonymous_kib() - _Forked.kib + _COPIED_KIB), None
+        elif action != DROP:
+            key = job.target, job.number if action == OPEN_METHOD else 0
+            _generators[key] = result if hasattr(result, "__anext__") else iter(result), call.context
+        self._answer(job, status, payload)
+
+    def _fail(self, job: Job, failure: BaseException, retry_on: Any = ()) -> None:
+        if _native.is_forked():
+            raise failure
+        if job.action == NEXT and not job.is_cancelled:
+            _generators.pop((job.target, job.function), None)
+        if job.is_cancelled:
+            self._answer(job, CANCELLED, _NOTHING)
+        elif isinstance(failure, _loading.Stale):
+            self._answer(job, STALE, _NOTHING)
+        elif isinstance(failure, _loading.Refusal) and job.action != CALL_METHOD:
+            self._answer(job, REFUSED, (str(failure).encode(errors="replace"), None))
+        elif isinstance(failure, _loading.Refusal):
+            self._answer(job, RAISED, dump_exception(error(f"the actor's worker cannot run this: {failure}", "build_mismatch")))
+        else:
+            self._answer(
+                job, RAISED_RETRYABLE if isinstance(failure, retry_on) else RAISED, dump_exception(failure), _has_broken_gpu(failure)
+            )
+
+    def _answer(self, job: Job, status: int, payload: Payload, must_end: bool = False) -> None:
+        _native.refuse_if_forked()  # a child of the task has returned from it
+        if job.unsent:
+            _output.flush(job)
+        if payload[1]:
+            _proxy.request("attach", payload[1])
+        job.is_done, job.data, self._must_end = True, None, must_end or status == STALE
+        self._channel.unfinished.pop(job.number, None)
+        self._channel.send(job, status, payload[0], must_end)
+        if _globals.with_handles and job.actor is None and not _generators:
+            _globals.release_handles()
+
+
+def _release() -> None:
+    if _proxy.released:
+        _proxy.request("release")
+
+
+class _SharedRunner(_Runner):
+    """The thread of an actor that shares the interpreter."""
+
+    ending: list[threading.Thread] = []  # noqa: RUF012
+
+    def __init__(self, channel: Channel) -> None:
+        super().__init__(channel)
+        self._jobs: collections.deque[Job] = collections.deque()
+        self._has_jobs = threading.Event()
+        self.thread = threading.Thread(target=self._serve, name="covey-actor", daemon=True)
+        self.thread.start()
+
+    def put(self, job: Job) -> None:
+        self._jobs.append(job)
+        self._has_jobs.set()
+        if (loop := self._loop) is not None:
+            with contextlib.suppress(RuntimeError):  # a method has closed it
+                loop.call_soon_threadsafe(self._wake)
+
+    def _serve(self) -> None:
+        while True:
+            self._has_jobs.clear()
+            if not self._jobs:
+                self._run_loop(is_brief=False) if self._loop is not None else self._has_jobs.wait()
+                continue
+            action, function = self._jobs[0].action, self._jobs[0].function
+            self.run(self._jobs.popleft())
+            _release()
+            if (action == DROP and not function) or (action == CREATE and (self._actor is None or self._actor.instance is None)):
+                break
+        if self._loop is not None:
+            self._loop.close()
+
+
+class _MainRunner(_Runner):
+    def serve(self, number: int) -> None:
+        channel, jobs = self._channel, self._channel.jobs
+        shared: dict[int, _SharedRunner] = {}
+        while True:
+            if not jobs:
+                if _proxy.released:
+                    _release()
+                # The background work of an actor goes on between its calls, and that of a task does not.
+                if self._loop is not None and (self._coroutines or self._actor is not None) and not self._wait_in_loop():
+                    continue
+                if not channel.read():
+                    if self._actor is not None:
+                        self._actor.instance = None
+                    for each in _SharedRunner.ending:
+                        each.join()  # the forker kills a process that takes too long
+                    return
+                continue
+            job = jobs.popleft()
+            if job.action == CREATE and job.flags & IS_SHARED:
+                shared[job.target] = _SharedRunner(channel)
+            if job.ticket:
+                # The worker takes back the jobs of a batch that wait too long.
+                if not self._coroutines and not self._must_end and _native.claim(number, job.ticket):
+                    self.run(job)
+                else:
+                    del channel.unfinished[job.number]
+                if job.flags & ENDS_BATCH:
+                    _native.end_batch(number, job.ticket)
+            elif job.target not in shared:
+                self.run(job)
+            elif job.action == DROP and not job.function:
+                _SharedRunner.ending = [*filter(threading.Thread.is_alive, _SharedRunner.ending), shared[job.target].thread]
+                shared.pop(job.target).put(job)
+            else:
+                shared[job.target].put(job)
+            del job
+
+    def _wait_in_loop(self) -> bool:
+        """Returns True once the channel can be read."""
+        loop = self._loop
+        if not loop.is_closed():
+            loop.add_reader(self._channel.file, self._wake)
+            self._run_loop(is_brief=False)
+        if loop.is_closed():
+            self._loop = None
+            return False
+        loop.remove_reader(self._channel.file)
+        return True
+
+
+def _exit() -> NoReturn:
+    """Python's own exit would copy every page that the forker has shared, to free what is in it."""
+    threading._shutdown()  # type: ignore[attr-defined]
+    atexit._run_exitfuncs()
+    vars(sys.modules["__main__"]).clear()
+    gc.collect()
+    for each in [each for each in gc.get_objects() if issubclass(type(each), io.IOBase.__base__)]:
+        with contextlib.suppress(Exception):
+            (each.close if type(each).__module__ in ("gzip", "bz2", "lzma") else each.flush)()
+    for each in (sys.stdout, sys.stderr):
+        with contextlib.suppress(Exception):
+            each.flush()
+    _flush_c_files(None)
+    os._exit(0)
+
+
+def prepare() -> None:
+    """Does once, before the forks, what each interpreter needs."""
+    sys.path[:] = [os.path.abspath(each) for each in sys.path]  # tasks follow the script to other folders
+    _settings.note_start()
+    _settings.keep_directory()
+    _globals.share_with_spawned_processes()
+    _modules.generation()
+    _classes.current = set()
+    _output.install()
+    faulthandler.enable(2)
+    _Forked.kib = _anonymous_kib()
+
+
+def main(number: int, connection: socket.socket, connector: socket.socket, worker: int, gpu_count: int) -> NoReturn:
+    """Exits when the worker has closed the connection."""
+    sys.modules["__mp_main__"] = sys.modules["__main__"] = types.ModuleType("__main__")  # for the script's globals
+    _native.become_interpreter()
+    _proxy.attach(connector, worker, number)
+    _session.become_interpreter(_proxy.session, gpu_count)
+    _channel.channel = Channel(connection)
+    _MainRunner(_channel.channel).serve(number)
+    _exit()

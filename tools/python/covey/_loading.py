@@ -1,0 +1,165 @@
+"""Turns the pickles of a job into a function and its arguments, with the caller's code and settings."""
+
+import pickle
+import threading
+from typing import Any
+
+from . import _classes, _globals, _modules, _pickling, _proxy, _settings
+from ._channel import HAS_LINKS, IS_FROM_SCRIPT, Job
+from ._code import REUSABLE
+from ._errors import Error, error
+from ._protocol import Payload
+
+_MAX_CACHED = 256
+_MAX_CACHED_BYTES = 256 << 20
+
+# What is called, its arguments and keywords, the exceptions to retry, and the caller's context.
+Loaded = tuple[Any, tuple[Any, ...], dict[str, Any] | None, tuple[Any, ...], "Context"]
+
+
+class Refusal(Exception):
+    """This worker cannot load a call, and has not run it."""
+
+
+class Stale(Exception):
+    """A new interpreter could load it."""
+
+
+class Context:
+    """The modules and settings of a caller."""
+
+    def __init__(self, data: Any) -> None:
+        self.modules: _modules.Listing
+        self.settings: _settings.Settings
+        self.modules, self.settings = pickle.loads(data)
+        self.generation: int | None = None  # of this process's modules, when they were found to fit
+
+
+class _State:
+    lock = threading.RLock()  # of the actors that share the interpreter
+    contexts: dict[int, Context] = {}  # noqa: RUF012
+    functions: dict[int, tuple[Any, list[Any]]] = {}  # noqa: RUF012
+    cached_bytes = 0
+    initializer = 0
+    has_run_task = False
+    own_classes: frozenset[str] = frozenset()  # of the actors
+
+
+def payload_of(job: Job) -> tuple[Payload, list[Payload] | None]:
+    """Also returns the results of the futures among the arguments."""
+    handles, inputs = _proxy.request("links") if job.flags & HAS_LINKS else (None, None)
+    return (job.data, handles), inputs
+
+
+def _context(key: int, data: bytes | None = None) -> Context:
+    known = _State.contexts.get(key)
+    if known is None:
+        if len(_State.contexts) >= _MAX_CACHED:
+            _State.contexts.clear()
+        known = _State.contexts[key] = Context(data or _proxy.request("code", key)[0])
+    return known
+
+
+def _function(key: int) -> Any:
+    """The cache has its Bundle, or its pickle if it has none, and the function itself if that is reusable."""
+    known = _State.functions.get(key)
+    if known is None:
+        payload = _proxy.request("code", key)
+        if payload[1] is not None:  # handles would keep their objects alive
+            return _pickling.load(payload, then=_globals.unpack)
+        _State.cached_bytes += len(payload[0])
+        if len(_State.functions) >= _MAX_CACHED or _State.cached_bytes > _MAX_CACHED_BYTES:
+            _State.functions.clear()
+            _State.cached_bytes = len(payload[0])
+        first = pickle.loads(payload[0])
+        known = _State.functions[key] = (first, []) if type(first) is _globals.Bundle else (payload[0], first)
+        if type(first) is list:
+            return first[0]
+    source, loaded = known
+    if type(source) is _globals.Bundle:
+        return source.open(loaded if key & REUSABLE else None)
+    return loaded[0] if key & REUSABLE else pickle.loads(source)[0]
+
+
+def _compare(context: Context, may_reload: bool = False) -> None:
+    """Raises Mismatch."""
+    context.generation = None
+    _modules.adopt_paths(context.modules)
+    if _modules.compare(context.modules, may_reload):
+        _State.functions.clear()
+    context.generation = _modules.generation()
+
+
+def check_late_imports(context: Context) -> None:
+    try:
+        if context.generation != _modules.generation():
+            _compare(context)
+    except _modules.Mismatch as failure:
+        raise error(f"the result of a worker is not used, because {failure}", "build_mismatch") from None
+
+
+def _initialize(key: int, context: Context) -> None:
+    function, args, _ = _function(key)
+    _settings.apply(context.settings)
+    try:
+        function(*args)
+    except Exception as failure:
+        raise Error(f"the executor's initializer has raised {failure!r}") from failure
+    _settings.keep_directory()
+    _State.initializer = key
+
+
+def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> Loaded:
+    """Raises Refusal and Stale."""
+    try:
+        if context.generation != _modules.generation():
+            _compare(context, may_reload=is_method)
+    except _modules.Mismatch as failure:
+        is_stale = isinstance(failure, _modules.Outdated) and _State.has_run_task
+        raise (Stale if is_stale else Refusal)(str(failure)) from None
+    takes_settings = takes_settings and context.settings is not _settings.Applied.settings
+    if takes_settings:
+        _settings.apply_before_loading(context.settings)
+    _classes.current = set(_State.own_classes)
+    try:
+        try:
+            if job.initializer != _State.initializer:
+                _initialize(job.initializer, context)
+            function = _function(job.function) if job.function else None
+            if job.flags & HAS_LINKS:
+                payload, inputs = payload_of(job)
+                target, args, kwargs, retry_on = _pickling.load(payload, inputs, then=_globals.unpack)
+            else:
+                target, args, kwargs, retry_on = _globals.unpack(pickle.loads(job.data))
+            job.data = None
+        finally:
+            if context.generation != _modules.generation():
+                _compare(context)
+    except _modules.Mismatch as failure:
+        raise Refusal(str(failure)) from None
+    except ImportError as failure:
+        raise Refusal(f"{type(failure).__name__}: {failure}") from None
+    if takes_settings:
+        _settings.apply(context.settings)
+    return function if job.function else target, args, kwargs, retry_on, context
+
+
+def load_task(job: Job) -> Loaded:
+    _settings.restore_directory()
+    try:
+        return _load(job, _context(job.context), is_method=False, takes_settings=True)
+    finally:
+        _State.has_run_task = True
+
+
+def load_constructor(job: Job, key: int, data: bytes) -> Loaded:
+    with _State.lock:
+        loaded = _load(job, _context(key, data), is_method=True, takes_settings=True)
+        _State.own_classes = frozenset(_classes.current or ())
+        return loaded
+
+
+def load_method(job: Job) -> Loaded:
+    """What a task or another actor has set does not reach an actor."""
+    with _State.lock:
+        return _load(job, _context(job.context), is_method=True, takes_settings=bool(job.flags & IS_FROM_SCRIPT))

@@ -1,0 +1,192 @@
+"""Gives tasks the script's working directory, warning filters and logging, and the key of its multiprocessing managers."""
+
+import contextlib
+import logging
+import os
+import pickle
+import re
+import sys
+import warnings
+from typing import Any, NamedTuple
+
+from . import _channel
+from ._protocol import LOG_RECORD, WARNING
+
+# A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
+LoggerState = tuple[int, bool, bool, bool]
+_PLAIN_LOGGER: LoggerState = logging.NOTSET, True, False, False
+_MARK = -1  # a level that nobody logs at
+
+
+class Settings(NamedTuple):
+    start_directory: str  # in which the workers have started
+    directory: str
+    filters: list[tuple[Any, ...]]  # each category as its module and name, so that it needs no import
+    loggers: dict[str, LoggerState]
+    disabled_level: int
+    authkey: bytes | None
+
+
+def _directory() -> str:
+    try:
+        return os.getcwd()
+    except OSError:  # it was deleted
+        return _start_directory
+
+
+_start_directory = ""
+_current: tuple[tuple[Any, ...], Settings] | None = None
+
+
+def note_start() -> None:
+    global _current, _start_directory
+    _start_directory, _current = _directory(), None
+
+
+def current() -> Settings:
+    """Returns the same object until a setting changes. This runs for each call, so it looks at the loggers only after a change."""
+    global _current
+    root: Any = logging.root
+    # Each change of a level clears `_cache`, and each new handler is in `_handlerList`.
+    handlers = len(logging._handlerList)  # type: ignore[attr-defined]
+    signs = _directory(), warnings.filters, _MARK in root._cache, len(root.handlers), handlers, len(sys.modules)
+    if _current is not None and signs == _current[0]:
+        return _current[1]
+    root._cache[_MARK] = False
+    named = {name: each for name, each in root.manager.loggerDict.copy().items() if isinstance(each, logging.Logger)}
+    states = {name: _state_of(each) for name, each in {"": root, **named}.items()}
+    process = sys.modules.get("multiprocessing.process")
+    settings = Settings(
+        _start_directory,
+        signs[0],
+        [(action, text, _name_of(category), *rest) for action, text, category, *rest in warnings.filters],
+        {name: state for name, state in states.items() if state != _PLAIN_LOGGER or not name},
+        root.manager.disable,
+        bytes(process.current_process().authkey) if hasattr(process, "current_process") else None,  # type: ignore[union-attr]
+    )
+    if _current is not None and settings == _current[1]:
+        settings = _current[1]
+    _current = (signs[0], list(signs[1]), True, *signs[3:]), settings
+    return settings
+
+
+def _state_of(logger: logging.Logger) -> LoggerState:
+    return logger.level, bool(logger.propagate), logger.disabled, any(type(each) is not logging.NullHandler for each in logger.handlers)
+
+
+def _name_of(category: Any) -> list[tuple[str, str]]:
+    if isinstance(category, _CategoryByName):
+        return category.names
+    return [(each.__module__, each.__qualname__) for each in (category if isinstance(category, tuple) else (category,))]
+
+
+class _CategoryByName(type):
+    """The type of a stand-in for a category of warnings."""
+
+    names: list[tuple[str, str]]
+
+    def __subclasscheck__(cls, other: type) -> bool:
+        return any((each.__module__, each.__qualname__) in cls.names for each in other.__mro__)
+
+
+def _category(names: list[tuple[str, str]]) -> type:
+    if len(names) == 1 and names[0][0] == "builtins" and hasattr(sys.modules["builtins"], names[0][1]):
+        return getattr(sys.modules["builtins"], names[0][1])  # type: ignore[no-any-return]
+    return _CategoryByName(re.sub(r"\W", "_", names[0][1]) if names else "Nothing", (Warning,), {"names": names})
+
+
+def _signature_of(handler: logging.Handler) -> tuple[str, str]:
+    return type(handler).__qualname__, getattr(handler, "baseFilename", "")
+
+
+class _Forwarder(logging.Handler):
+    """Stands for the handlers that a logger has in the script."""
+
+    def __init__(self, logger: str) -> None:
+        super().__init__()
+        self._logger = logger
+
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            # A module that adds a handler when it is imported has done so in both processes.
+            own = [_signature_of(each) for each in logging.getLogger(self._logger).handlers]
+            plain = (str, int, float, bool, type(None))
+            fields = {name: value if type(value) in plain else str(value) for name, value in vars(record).items()}
+            text = logging.Formatter().formatException(record.exc_info) if record.exc_info else record.exc_text
+            fields.update(msg=record.getMessage(), args=None, exc_info=None, exc_text=text)
+            if not _channel.send_output(LOG_RECORD, pickle.dumps((self._logger, own, fields))) and len(own) == 1:
+                print(self.format(record), file=sys.stderr)
+        except Exception:  # noqa: BLE001
+            self.handleError(record)
+
+
+def handle_record(data: bytes) -> None:
+    """Gives the record of a task to the script's handlers."""
+    name, served, fields = pickle.loads(data)
+    record = logging.makeLogRecord(fields)
+    for handler in logging.getLogger(name).handlers:
+        if record.levelno >= handler.level and _signature_of(handler) not in served:
+            handler.handle(record)
+
+
+class Applied:
+    """What this interpreter has taken from its callers. Only what they change replaces what a task or actor has set itself."""
+
+    settings: Settings | None = None
+    filters: list[tuple[Any, ...]] = []  # noqa: RUF012
+    directory = ""
+
+
+def _apply_directory(theirs: Settings) -> None:
+    inner = os.path.relpath(theirs.directory, theirs.start_directory) if theirs.directory and theirs.start_directory else "."
+    wanted = theirs.directory if inner.partition("/")[0] == ".." else os.path.join(_start_directory, inner)
+    try:
+        os.chdir(wanted)
+    except OSError:
+        _channel.send_output(
+            WARNING, f"a worker has no folder {wanted} for the script's working directory, and stays in {_directory()}".encode()
+        )
+    keep_directory()
+
+
+def keep_directory() -> None:
+    Applied.directory = _directory()
+
+
+def restore_directory() -> None:
+    """Undoes what an earlier task has done."""
+    if _directory() != Applied.directory:
+        with contextlib.suppress(OSError):
+            os.chdir(Applied.directory)
+
+
+def _apply_logger(name: str, state: LoggerState) -> None:
+    logger = logging.getLogger(name)
+    level, logger.propagate, logger.disabled, has_handlers = state
+    logger.setLevel(level)
+    logger.handlers = [each for each in logger.handlers if not isinstance(each, _Forwarder)] + ([_Forwarder(name)] if has_handlers else [])
+
+
+def apply_before_loading(theirs: Settings) -> None:
+    """Arguments may connect to a manager, and modules may read files when they are imported."""
+    before = Applied.settings
+    if theirs.authkey is not None and (before is None or theirs.authkey != before.authkey):
+        sys.modules["multiprocessing"].current_process().authkey = theirs.authkey
+    if before is None or before[:2] != theirs[:2]:
+        _apply_directory(theirs)
+
+
+def apply(theirs: Settings) -> None:
+    """Comes after the imports, as the settings of a script do."""
+    before, Applied.settings = Applied.settings, theirs
+    if before is None or before.filters != theirs.filters:
+        own = [each for each in warnings.filters if each not in Applied.filters] if before is not None else []
+        Applied.filters = [(action, text, _category(names), *rest) for action, text, names, *rest in theirs.filters]
+        warnings.resetwarnings()
+        warnings.filters.extend([*Applied.filters, *own])  # type: ignore[attr-defined]
+    loggers = before.loggers if before is not None else {}
+    for name in loggers.keys() | theirs.loggers.keys():
+        if loggers.get(name) != theirs.loggers.get(name):
+            _apply_logger(name, theirs.loggers.get(name, _PLAIN_LOGGER))
+    if before is None or before.disabled_level != theirs.disabled_level:
+        logging.disable(theirs.disabled_level)

@@ -1,0 +1,352 @@
+#include <python/native/instance.hpp>
+#include <python/native/session.hpp>
+
+#include <covey/call/service.hpp>
+#include <covey/mesh/view.hpp>
+#include <covey/task/shield.hpp>
+#include <covey/task/timeout.hpp>
+
+#include <set>
+
+namespace pycovey {
+
+/// A peer service. Thread-safe.
+class residents {
+public:
+    void add(const std::shared_ptr<resident>& one) {
+        const std::lock_guard lock(m_mutex);
+        std::erase_if(m_all, [](const std::weak_ptr<resident>& each) { return each.expired(); });
+        m_all.push_back(one);
+    }
+    /// Returns the newest first.
+    std::vector<std::shared_ptr<resident>> list() {
+        std::vector<std::shared_ptr<resident>> alive;
+        const std::lock_guard lock(m_mutex);
+        for (auto each = m_all.rbegin(); each != m_all.rend(); ++each) {
+            if (auto one = each->lock()) alive.push_back(std::move(one));
+        }
+        return alive;
+    }
+
+    /// The calls that must not start. One that had finished before stays until there are too many. @{
+    void add_interrupted(const call_key& key) {
+        constexpr std::size_t max_interrupted = 1 << 18;
+        const std::lock_guard lock(m_mutex);
+        if (m_interrupted.size() == max_interrupted) m_interrupted.erase(m_interrupted.begin());
+        m_interrupted.insert(key);
+    }
+    bool take_interrupted(const call_key& key) {
+        const std::lock_guard lock(m_mutex);
+        return m_interrupted.erase(key) != 0;
+    }
+    /// @}
+
+private:
+    std::mutex m_mutex;
+    std::vector<std::weak_ptr<resident>> m_all;
+    std::set<call_key> m_interrupted;
+};
+
+resident::resident(order create, actor_plan plan) : m_create(std::move(create)), m_plan(std::move(plan)) {}
+
+resident::~resident() {
+    if (m_process != nullptr && !m_is_shared) m_process->close();
+    if (m_counted_kib) m_pool->count_actor(-1, -*m_counted_kib);
+}
+
+covey::task<outcome> resident::construct() {
+    const interpreter_kind kind{.threads = m_create.how.threads, .gpus = m_gpus};
+    interpreter_ptr process;
+    if (m_is_shared) process = m_pool->shared_by_actors();
+    if (process == nullptr) process = co_await m_pool->start(kind, false);
+    const auto work = std::make_shared<job>(m_create, m_number, co_await covey::get_context());
+    {
+        const std::lock_guard lock(m_mutex);
+        m_process = process;
+        m_is_constructed = false;
+        if (!m_loss.empty()) work->settle(outcome_of(status::cancelled));
+    }
+    process->send(work);
+    outcome answer;
+    try {
+        answer = co_await work->follow(nullptr);
+    } catch (...) {
+        process->stop(work, outcome_of(status::cancelled));
+        if (!m_is_shared) process->kill("its creation was cancelled");
+        throw;
+    }
+    m_constructed_at = m_pool->workers().now();
+    const std::lock_guard lock(m_mutex);
+    m_is_constructed = answer.is == status::returned;
+    co_return answer;
+}
+
+covey::task<void> resident::start(covey::peer_id self, std::uint64_t gpus) {
+    covey::service_host& host = covey::service_host::of(co_await covey::get_context());
+    m_gpus = gpus;
+    m_pool = host.get<interpreter_pool>();
+    m_all = host.get<residents>();
+    m_all->add(shared_from_this());
+    if (m_plan.reports_start) m_pool->spawn(send_start_notice(m_create.origin, m_create.id));
+    const bool may_share = m_plan.may_share && m_pool->has_many_actors();
+    bool has_permit = false;
+    if (may_share && !m_pool->is_crowded()) has_permit = co_await m_pool->constructors.pass(nullptr);
+    const bool must_share = may_share && m_pool->is_crowded();
+    m_pool->constructors.permits.release(must_share && std::exchange(has_permit, false) ? 1 : 0);
+    const at_exit release([&] { m_pool->constructors.permits.release(has_permit ? 1 : 0); });
+    m_is_shared = m_create.how.is_shared = m_create.how.is_shared || must_share;
+    if (!m_is_shared) m_pool->count_actor(1, m_counted_kib.emplace(0));
+    if (must_share) {
+        co_await send_warning(m_create.printer,
+                              "a host has so many actors that further ones of " + m_create.how.title +
+                                  " share processes, with their globals and random state; say shared=True or shared=False");
+    }
+    outcome answer = co_await construct();
+    if (answer.is == status::returned && m_counted_kib) m_pool->count_actor(0, m_counted_kib.emplace(std::stoll(answer.data.bytes)));
+    if (m_plan.restarts == 0) m_create = step_of(action::create, m_create);  // its arguments need not stay alive
+    m_has_started = answer.is == status::returned;
+    if (m_has_started) co_return;
+    if (answer.is == status::crashed)
+        throw covey::error(covey::errc::actor_lost, "the process of " + m_create.how.title + " has ended: " + answer.data.bytes);
+    if (answer.is != status::refused) throw pickled_exception("the constructor has raised an exception", std::move(answer.data.bytes));
+    pickled_exception refusal(answer.data.bytes);
+    refusal.refused_by = self;
+    throw pickled_exception(refusal);
+}
+
+covey::task<void> resident::stop() {
+    std::unique_lock lock(m_mutex);
+    const interpreter_ptr process = m_process;
+    lock.unlock();
+    if (process == nullptr) co_return;
+    const covey::task_context& here = co_await covey::get_context();
+    const auto view = covey::service_host::of(here).calls().members();
+    const bool has_main = std::ranges::any_of(view->members, [](const auto& each) { return each.role() == covey::member_role::main; });
+    lock.lock();
+    const bool is_killed = !m_loss.empty();
+    // At the end of the job, all actors must stop within a second. The pool then closes their interpreters, which drop the objects.
+    if (!has_main) m_process = nullptr;
+    lock.unlock();
+    if (!has_main && !m_is_shared) co_return;
+    const auto drop = std::make_shared<job>(step_of(action::drop, m_create), m_number, here);
+    process->send(drop);
+    if (!is_killed && has_main) co_await drop->follow(nullptr);
+    if (m_is_shared) co_return;
+    process->close();
+    co_await process->ended.wait();
+}
+
+covey::task<void> resident::restart() {
+    constexpr std::chrono::minutes healthy_uptime(1);
+    co_await m_restarting.acquire();
+    const at_exit release([this] { m_restarting.release(); });
+    for (;;) {
+        std::unique_lock lock(m_mutex);
+        const interpreter_ptr process = m_process;
+        const bool is_settled = !m_loss.empty() || (m_is_constructed && process->is_alive());
+        lock.unlock();
+        if (is_settled) co_return;
+        co_await process->ended.wait();
+        std::string loss = "the process of the actor " + m_create.how.title + " has ended: " + process->ending();
+        if (m_pool->workers().now() - m_constructed_at > healthy_uptime) m_restarts = 0;
+        if (m_restarts++ < m_plan.restarts) {
+            co_await send_warning(m_create.printer, loss + "; it is constructed again, without its state");
+            const outcome answer = co_await construct();
+            if (answer.is == status::returned || answer.is == status::crashed) continue;
+            loss += "; its constructor has then failed";
+        } else {
+            loss += m_plan.restarts == 0 ? "; an actor outlives its process only with `restarts`" : "; it has no restarts left";
+        }
+        lock.lock();
+        if (m_loss.empty()) m_loss = std::move(loss);
+    }
+}
+
+covey::task<resident::running> resident::send(order what, std::uint64_t target, fetched_objects fetched, bool is_exclusive) {
+    if (is_exclusive && m_last != nullptr) co_await m_last->ended.wait();
+    const covey::task_context& here = co_await covey::get_context();
+    running sent{nullptr, std::make_shared<job>(std::move(what), target, here, std::move(fetched))};
+    const order& placed = sent.work->what;
+    const call_key key(placed.origin, placed.id);
+    std::unique_lock lock(m_mutex);
+    while (m_loss.empty() && !(m_is_constructed && m_process->is_alive())) {
+        lock.unlock();
+        co_await covey::shield(restart());
+        lock.lock();
+    }
+    if (!m_loss.empty()) {
+        sent.work->settle(failure_of(covey::errc::actor_lost, m_loss));
+    } else if (m_all->take_interrupted(key) || !placed.start.start()) {
+        sent.work->settle(outcome_of(status::cancelled));
+    } else {
+        sent.process = m_process;
+        sent.process->send(sent.work, is_exclusive);  // with the lock, so that an interruption follows it
+        if (is_exclusive) m_last = sent.work;
+    }
+    sent.asked_at = m_pool->workers().now();
+    if (m_calls.size() >= m_sweep_at) {
+        const covey::time_point long_ago = sent.asked_at - std::chrono::hours(1);  // its caller has gone
+        std::erase_if(m_calls,
+                      [long_ago](const auto& each) { return each.second.asked_at < long_ago && each.second.work->ended.is_set(); });
+        m_sweep_at = 64 + 2 * m_calls.size();
+    }
+    m_calls[key] = sent;
+    lock.unlock();
+    co_return sent;
+}
+
+covey::task<outcome> resident::finish(running sent, bool is_exclusive) {
+    const covey::peer_id self = covey::service_host::of(co_await covey::get_context()).calls().self();
+    const call_key key(sent.work->what.origin, sent.work->what.id);
+    const at_exit forget([&] {
+        if (sent.process != nullptr) sent.process->cancel(sent.work);  // if its caller has given up
+        if (is_exclusive && sent.work->ended.is_set()) m_last = nullptr;
+        const std::lock_guard lock(m_mutex);
+        m_calls.erase(key);
+    });
+    for (std::uint32_t repeats = 0;; ++repeats) {
+        outcome answer = co_await sent.work->follow(nullptr);
+        answer.by = self;
+        if (answer.is != status::crashed) co_return answer;
+        co_await covey::shield(restart());
+        const order& what = sent.work->what;
+        std::unique_lock lock(m_mutex);
+        const std::string loss = m_loss;
+        lock.unlock();
+        if (!loss.empty()) co_return failure_of(covey::errc::actor_lost, loss);
+        const std::string text = "the actor's process has ended during " + what.how.title + ": " + answer.data.bytes;
+        if (repeats >= what.how.retries || what.what != action::call_method)
+            co_return failure_of(covey::errc::peer_lost, text + "; the actor has restarted, and the call is not repeated");
+        co_await send_warning(what.printer, text + "; the call runs again, which retries=0 would forbid");
+        sent = co_await send(what, m_number, sent.work->fetched, is_exclusive);
+    }
+}
+
+covey::task<outcome> resident::call_method(order what, std::vector<covey::byte_object> needed) {
+    fetched_objects fetched;
+    if (!needed.empty()) fetched = co_await fetch_all(std::move(needed));
+    running sent = co_await send(std::move(what), m_number, std::move(fetched), true);
+    co_return co_await finish(std::move(sent), true);
+}
+
+covey::task<outcome> resident::begin(order what, std::vector<covey::byte_object> needed) {
+    fetched_objects fetched = co_await fetch_all(std::move(needed));
+    co_await send(std::move(what), m_number, std::move(fetched), false);
+    co_return outcome_of(status::pending);
+}
+
+covey::task<outcome> resident::collect(call_key key) {
+    std::unique_lock lock(m_mutex);
+    const auto found = m_calls.find(key);
+    if (found == m_calls.end()) co_return outcome_of(status::crashed);
+    found->second.asked_at = m_pool->workers().now();
+    running sent = found->second;
+    lock.unlock();
+    try {
+        if (!sent.work->settled.is_set()) co_await covey::timeout(sent.work->settled.wait(), std::chrono::seconds(1));
+    } catch (const covey::error&) {
+        co_return outcome_of(status::pending);
+    } catch (const covey::stopped&) {
+        // The next wait throws it again, and cancels the method.
+    }
+    co_return co_await finish(std::move(sent), false);
+}
+
+covey::stream<outcome> resident::items_of(order what, std::vector<covey::byte_object> needed, bool is_exclusive) {
+    const order next = step_of(action::next, what);
+    fetched_objects fetched = co_await fetch_all(std::move(needed));
+    running sent = co_await send(std::move(what), m_number, std::move(fetched), is_exclusive);
+    // The generator goes by the number of the job that has opened it.
+    order step = next;
+    step.function = sent.work->number;
+    step.id = sent.work->what.id;
+    interpreter_ptr process = sent.process;
+    const at_exit close([&process, &step, target = m_number] {
+        step.what = action::drop;
+        if (process != nullptr) process->send(std::make_shared<job>(step, target, covey::task_context()));
+    });
+    for (;;) {
+        outcome answer = co_await finish(std::move(sent), is_exclusive);
+        const bool is_last = answer.is != status::returned;
+        co_yield covey::moved(answer);
+        if (is_last) co_return;
+        if (!process->is_alive()) break;
+        sent = co_await send(step, m_number, fetched_objects(), is_exclusive);
+    }
+    outcome lost = failure_of(covey::errc::peer_lost, "the actor's process has ended during " + step.how.title);
+    co_yield covey::moved(lost);
+}
+
+bool resident::interrupt(const call_key& key) {
+    std::unique_lock lock(m_mutex);
+    const auto found = m_calls.find(key);
+    if (found == m_calls.end()) return false;
+    const running sent = found->second;
+    lock.unlock();
+    if (sent.process != nullptr) sent.process->stop(sent.work, outcome_of(status::cancelled));
+    return true;
+}
+
+void resident::kill() {
+    std::unique_lock lock(m_mutex);
+    if (m_loss.empty()) m_loss = "the actor was killed";
+    const outcome lost = failure_of(covey::errc::actor_lost, m_loss);
+    const interpreter_ptr process = m_process;
+    const std::map<call_key, running> calls = m_calls;
+    lock.unlock();
+    if (process != nullptr && !m_is_shared) return process->kill("the actor was killed");
+    for (const auto& [key, sent] : calls) {
+        if (sent.process != nullptr) sent.process->stop(sent.work, lost);
+    }
+}
+
+covey::task<void> instance::on_start(covey::context& about) { return m_self->start(about.self(), about.gpus()); }
+
+covey::task<void> instance::on_stop() { return m_self->stop(); }
+
+covey::task<outcome> instance::call_method(order what, std::vector<covey::byte_object> needed) {
+    return m_self->call_method(std::move(what), std::move(needed));
+}
+
+covey::stream<outcome> instance::generate(order what, std::vector<covey::byte_object> needed) {
+    return m_self->items_of(std::move(what), std::move(needed), true);
+}
+
+covey::task<outcome> instance::begin(order what, std::vector<covey::byte_object> needed) {
+    return m_self->begin(std::move(what), std::move(needed));
+}
+
+covey::task<outcome> instance::collect(covey::peer_id origin, std::uint64_t id) const { return m_self->collect({origin, id}); }
+
+covey::stream<outcome> instance::generate_concurrently(order what, std::vector<covey::byte_object> needed) const {
+    return m_self->items_of(std::move(what), std::move(needed), false);
+}
+
+covey::task<void> interrupt_method(covey::peer_id origin, std::uint64_t id) {
+    residents& all = *covey::service_host::of(co_await covey::get_context()).get<residents>();
+    const call_key key(origin, id);
+    all.add_interrupted(key);  // first, so that a call that starts meanwhile is found in one place or the other
+    for (const std::shared_ptr<resident>& each : all.list()) {
+        if (each->interrupt(key)) all.take_interrupted(key);
+    }
+}
+
+covey::task<bool> kill_resident(std::string identity) {
+    residents& all = *covey::service_host::of(co_await covey::get_context()).get<residents>();
+    for (const std::shared_ptr<resident>& each : all.list()) {
+        if (each->plan().identity != identity) continue;
+        each->kill();
+        co_return true;
+    }
+    co_return false;
+}
+
+covey::task<std::string> describe_resident(std::string name) {
+    residents& all = *covey::service_host::of(co_await covey::get_context()).get<residents>();
+    for (const std::shared_ptr<resident>& each : all.list()) {
+        if (each->plan().name == name && each->is_constructed()) co_return each->plan().description;
+    }
+    co_return std::string();
+}
+
+}  // namespace pycovey

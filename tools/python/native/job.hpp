@@ -1,0 +1,62 @@
+// One piece of work for an interpreter, as the worker's peer follows it.
+#pragma once
+
+#include <python/native/call.hpp>
+
+#include <vector>
+
+namespace pycovey {
+
+class worker_slot;
+
+/// Thread-safe, once its public fields are set.
+class job {
+public:
+    /// `here` is the context of the call that it serves.
+    job(order work, std::uint64_t for_target, const covey::task_context& here, fetched_objects objects = {});
+
+    const std::uint64_t number;  ///< in this process
+    const order what;
+    const std::uint64_t target;     ///< the actor or generator in the interpreter
+    const fetched_objects fetched;  ///< the objects that are arguments
+    covey::task_context context;    ///< what the calls that it makes inherit
+    covey::event settled;           ///< set when it has its outcome
+    covey::event ended;             ///< set when the interpreter is done with it, which may be long after it was abandoned
+    std::atomic<bool> has_printed{false};
+
+    /// Gives it its outcome. Returns false if it has one.
+    bool settle(outcome answer);
+    /// Waits for the outcome, and takes it. While Python waits for other calls, `held` is given up; it may be null. Throws `stopped`.
+    covey::task<outcome> follow(worker_slot* held);
+
+    /// A positive sum means that Python waits for other calls.
+    void count_waits(int change);
+    /// Names the call without which Python cannot go on, or null. The runtime then sees that wait when it looks for deadlocks.
+    void set_awaited(call_ptr other);
+    /// The handles of the answer that follows.
+    void attach(std::vector<handle> handles);
+    std::vector<handle> take_attached();
+    /// Notes a task that it has started.
+    void adopt(const call_ptr& child);
+    /// Cancels those that are unfinished.
+    void abort_children();
+
+private:
+    covey::event m_changed;
+    std::mutex m_mutex;  // guards the rest
+    std::optional<outcome> m_answer;
+    int m_waits = 0;
+    call_ptr m_awaited;
+    std::vector<handle> m_attached;
+    std::vector<std::weak_ptr<call>> m_children;
+    std::size_t m_sweep_at = 64;
+};
+using job_ptr = std::shared_ptr<job>;
+
+/// The job for which this thread starts calls, or null.
+job_ptr& parent_job() noexcept;
+
+/// Fetches the objects that can be fetched. Python tries the others again, and raises the error as that of the task.
+covey::task<fetched_objects> fetch_all(std::vector<covey::byte_object> needed);
+
+}  // namespace pycovey

@@ -1,0 +1,233 @@
+#include <python/native/pool.hpp>
+
+#include <covey/place/placement.hpp>
+#include <covey/sched/machine.hpp>
+#include <covey/task/timeout.hpp>
+
+#include <algorithm>
+#include <array>
+#include <cstring>
+
+#include <sys/socket.h>
+
+namespace pycovey {
+
+using namespace std::chrono_literals;
+
+interpreter_pool::interpreter_pool(covey::service_host& host) : m_workers(host.calls().env().workers()), m_host(&host) {}
+
+void interpreter_pool::open(int forker, unsigned slots) {
+    m_forker = forker;
+    m_slot_count = slots;
+    m_slots.release(slots);
+    script_tasks.permits.release(2 * slots + 2);
+    constructors.permits.release(2 * slots + 2);
+    m_placement = m_host->get<covey::place::placement>().get();
+    const unsigned threads = m_workers.concurrency();
+    m_placement->occupy_workers(static_cast<int>(threads - std::min(threads, slots)), {});  // their cores are for `cores` only
+    if (forker < 0) return;
+    m_host->add_maintenance([this] { retire_idle(); }, 500ms);
+    m_host->spawn(read_exits());
+}
+
+void interpreter_pool::on_close() {
+    const std::scoped_lock lock(m_shared_mutex, m_mutex);
+    m_host = nullptr;
+    for (const auto& [number, each] : m_all) each->close();
+    m_all.clear();
+    m_idle.clear();
+    m_shared.clear();
+}
+
+void interpreter_pool::spawn(covey::task<void> work) {
+    std::unique_lock lock(m_mutex);
+    covey::service_host* const host = m_host;
+    if (host == nullptr) return;
+    const covey::service_host::shutdown_guard guard(*host);
+    lock.unlock();
+    if (guard) host->spawn(std::move(work));
+}
+
+void interpreter_pool::release_ticket(const covey::task_context& call) noexcept {
+    if (call.ancestry.ticket() != 0) m_placement->occupy_workers(0, call);
+}
+
+void interpreter_pool::command(verb what, const interpreter& to, int socket) const noexcept {
+    std::array<std::uint64_t, 5> words{static_cast<std::uint64_t>(what), to.number, to.kind.threads, to.kind.gpus,
+                                       to.is_for_tasks ? 1U : 0U};
+    iovec part{words.data(), sizeof words};
+    alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof socket)> rights{};
+    msghdr message{};
+    message.msg_iov = &part;
+    message.msg_iovlen = 1;
+    if (socket >= 0) {
+        message.msg_control = rights.data();
+        message.msg_controllen = rights.size();
+        cmsghdr* const head = CMSG_FIRSTHDR(&message);
+        head->cmsg_len = CMSG_LEN(sizeof socket);
+        head->cmsg_level = SOL_SOCKET;
+        head->cmsg_type = SCM_RIGHTS;
+        std::memcpy(CMSG_DATA(head), &socket, sizeof socket);
+    }
+    // The forker never waits for this process, so this blocks for the time of a fork at most.
+    while (::sendmsg(m_forker, &message, MSG_NOSIGNAL) < 0 && errno == EINTR) {}
+}
+
+covey::task<void> interpreter_pool::read_exits() {
+    readiness socket(m_workers, m_forker);
+    for (std::array<char, 256> message{};;) {
+        const ssize_t size = ::recv(m_forker, message.data(), message.size(), MSG_DONTWAIT);
+        std::uint64_t number = 0;
+        if (size < 0 && errno == EAGAIN) {
+            co_await socket.wait(false);
+            continue;
+        }
+        if (size < static_cast<ssize_t>(sizeof number)) co_return;  // _worker.py ends the process
+        std::memcpy(&number, message.data(), sizeof number);
+        std::unique_lock lock(m_mutex);
+        const auto found = m_all.extract(number);
+        m_used_claims.reset(number % max_interpreters);
+        lock.unlock();
+        if (found) found.mapped()->on_exit(std::string(message.data() + sizeof number, message.data() + size));
+    }
+}
+
+interpreter_ptr interpreter_pool::fork(const interpreter_kind& kind, bool runs_tasks) {
+    if (m_forker < 0) throw covey::error(covey::errc::bad_argument, "this Python process is no worker, and runs no tasks");
+    std::array<int, 2> ends{};
+    if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends.data()) != 0)
+        throw covey::error(covey::errc::overloaded, "cannot start a Python process: too many open files; raise ulimit -n");
+    covey::detail::descriptor own(ends[0]);
+    const covey::detail::descriptor theirs(ends[1]);
+    std::unique_lock lock(m_mutex);
+    if (m_all.size() == max_interpreters)
+        throw covey::error(covey::errc::overloaded, "a host has 8,192 actors and waiting tasks; nest less deeply, or use shared=True");
+    while (m_used_claims[++m_started % max_interpreters]) {}
+    m_used_claims.set(m_started % max_interpreters);
+    const auto made = std::make_shared<interpreter>(shared_from_this(), m_started, kind, runs_tasks, std::move(own));
+    m_all.emplace(made->number, made);
+    lock.unlock();
+    command(verb::start, *made, theirs.get());
+    return made;
+}
+
+covey::task<interpreter_ptr> interpreter_pool::start(interpreter_kind kind, bool runs_tasks) {
+    std::vector<interpreter_ptr> leaving;
+    if (kind.gpus != 0) {
+        const auto overlaps = [&kind](const interpreter_ptr& each) { return (each->kind.gpus & kind.gpus) != 0; };
+        const std::lock_guard lock(m_mutex);
+        for (const auto& [number, each] : m_all) {
+            if (overlaps(each) && !each->is_alive()) leaving.push_back(each);
+        }
+        std::erase_if(m_idle, [&](const idle_interpreter& each) {
+            if (overlaps(each.process)) leaving.push_back(each.process);
+            return overlaps(each.process);
+        });
+    }
+    for (const interpreter_ptr& each : leaving) each->close();
+    for (const interpreter_ptr& each : leaving) co_await each->ended.wait();
+    co_return fork(kind, runs_tasks);
+}
+
+interpreter_ptr interpreter_pool::take_idle(const interpreter_kind& kind) {
+    const std::lock_guard lock(m_mutex);
+    const auto found =
+        std::ranges::find_if(m_idle, [&](const auto& each) { return each.process->kind == kind && each.process->is_alive(); });
+    if (found == m_idle.end()) return nullptr;
+    interpreter_ptr taken = std::move(found->process);
+    m_idle.erase(found);
+    return taken;
+}
+
+void interpreter_pool::give_back(interpreter_ptr done) {
+    if (!done->is_alive() || (done->kind.gpus != 0 && done->kind.holder == 0)) return done->close();
+    const covey::time_point now = m_workers.now();
+    const std::lock_guard lock(m_mutex);
+    if (m_host == nullptr) return;
+    const auto younger = std::ranges::find_if(m_idle, [&](const auto& each) { return each.process->number > done->number; });
+    m_idle.insert(younger, {std::move(done), now});
+}
+
+/// Each kind keeps one for each slot, and the four kinds that were used last keep theirs for good.
+void interpreter_pool::retire_idle() {
+    constexpr std::size_t kept_kinds = 4;
+    const covey::time_point now = m_workers.now();
+    std::vector<interpreter_ptr> retired;
+    std::unique_lock lock(m_mutex);
+    std::vector<const idle_interpreter*> by_use;
+    by_use.reserve(m_idle.size());
+    for (const idle_interpreter& each : m_idle) by_use.push_back(&each);
+    std::ranges::sort(by_use, std::greater(), &idle_interpreter::since);
+    std::vector<std::pair<interpreter_kind, unsigned>> kinds;
+    for (const idle_interpreter* each : by_use) {
+        const interpreter_kind& kind = each->process->kind;
+        auto same = std::ranges::find(kinds, kind, [](const auto& counted) { return counted.first; });
+        if (same == kinds.end() && kinds.size() < kept_kinds && kind.gpus == 0) same = kinds.insert(same, {kind, 0});
+        const bool is_kept = same != kinds.end() && same->second++ < m_slot_count;
+        if (!each->process->is_alive() || (!is_kept && now - each->since > (kind.gpus != 0 ? 1s : 5s))) retired.push_back(each->process);
+    }
+    std::erase_if(m_idle, [&](const idle_interpreter& each) { return std::ranges::find(retired, each.process) != retired.end(); });
+    lock.unlock();
+    for (const interpreter_ptr& each : retired) each->close();
+}
+
+interpreter_ptr interpreter_pool::shared_by_actors() {
+    const std::lock_guard lock(m_shared_mutex);
+    m_shared.resize(std::max(m_slot_count, 1U));
+    interpreter_ptr& next = m_shared[m_shared_uses++ % m_shared.size()];
+    if (next == nullptr || !next->is_alive()) next = fork({}, false);
+    return next;
+}
+
+interpreter_ptr interpreter_pool::find(std::uint64_t number) {
+    const std::lock_guard lock(m_mutex);
+    const auto found = m_all.find(number);
+    return found != m_all.end() ? found->second : nullptr;
+}
+
+void interpreter_pool::count_actor(int change, std::int64_t kib) noexcept {
+    m_actors += change;
+    m_actor_kib += kib;
+}
+
+bool interpreter_pool::has_many_actors() const noexcept {
+    return m_actors >= std::max<std::int64_t>(128, std::int64_t{4} * m_workers.concurrency());
+}
+
+bool interpreter_pool::is_crowded() const noexcept {
+    static const std::int64_t budget_kib = static_cast<std::int64_t>(covey::machine_memory_mib()) * 1024 / 8;
+    return has_many_actors() && (m_actor_kib > budget_kib || std::cmp_greater(m_actors.load(), max_interpreters / 2));
+}
+
+covey::task<bool> throttle::pass(const interpreter_pool* pool) {
+    co_await first_in_line.acquire();
+    const std::unique_ptr<covey::semaphore, void (*)(covey::semaphore*)> first(&first_in_line, [](covey::semaphore* s) { s->release(); });
+    for (;;) {
+        try {
+            co_await covey::timeout(permits.acquire(), 100ms);
+            co_return true;
+        } catch (const covey::error&) {
+            if (pool == nullptr || pool->has_free_slot()) break;
+        }
+    }
+    co_return false;
+}
+
+worker_slot::worker_slot(interpreter_pool& pool, const covey::task_context& call) noexcept : m_pool(pool) {
+    m_pool.m_placement->occupy_workers(1, call);
+}
+
+covey::task<void> worker_slot::take() {
+    co_await m_pool.m_slots.acquire();
+    m_has_permit = true;
+}
+
+void worker_slot::set_waiting(bool is_waiting) noexcept {
+    if (m_is_counted != is_waiting) return;
+    m_is_counted = !is_waiting;
+    if (std::exchange(m_has_permit, false)) m_pool.m_slots.release();
+    if (!is_waiting) try_take();
+    m_pool.m_placement->occupy_workers(is_waiting ? -1 : 1, {});
+}
+
+}  // namespace pycovey
