@@ -1,4 +1,4 @@
-"""A pretrained sentence encoder, for pipeline.cpp. Needs: pip install onnxruntime tokenizers huggingface_hub"""
+"""A pretrained sentence encoder, for pipeline.cpp and embed_parquet.py. Needs: pip install onnxruntime tokenizers huggingface_hub"""
 
 import os
 

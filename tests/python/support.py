@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 import subprocess
 import sys
 import textwrap
@@ -37,6 +38,18 @@ def is_running(pid):
     with contextlib.suppress(OSError):
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
     return False
+
+
+def _peer_of_interpreter():
+    forker = Path(f"/proc/{os.getppid()}/stat").read_text()
+    return int(forker.rpartition(") ")[2].split()[1])
+
+
+def kill_worker():
+    """Kills the peer of a worker that this process has started, with its objects and actors. The launcher replaces it."""
+    pid = covey.remote(_peer_of_interpreter).remote().result()
+    os.kill(pid, signal.SIGKILL)
+    until(lambda: not is_running(pid))
 
 
 def write(name, text):

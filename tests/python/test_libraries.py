@@ -2,17 +2,23 @@
 
 import os
 import signal
+import time
 
 import covey
+import covey.dask
 import covey.joblib
 import dask.array
+import dask.bag
+import dask.dataframe
 import joblib
 import numpy as np
+import pandas as pd
+import pytest
 from jupyter_client.manager import start_new_kernel
 from sklearn.datasets import load_digits
 from sklearn.model_selection import GridSearchCV
 from sklearn.svm import SVC
-from support import LIMIT_S, first_time, is_running, script, until
+from support import LIMIT_S, RUN, first_time, is_running, kill_worker, script, until
 
 
 def kill_once(marker, caller):
@@ -34,6 +40,34 @@ def test_dask_gives_the_serial_result_while_a_worker_is_killed(tmp_path):
         parallel = graph.compute(scheduler=executor)
     assert os.path.exists("killed")
     np.testing.assert_allclose(parallel, graph.compute(scheduler="sync"), rtol=1e-12)
+
+
+def test_the_scheduler_for_dask_gives_the_serial_results_while_its_worker_is_killed(two_workers):
+    matrix = dask.array.random.default_rng(1).normal(size=(900, 900), chunks=300)
+    frame = dask.dataframe.from_pandas(pd.DataFrame({"key": np.arange(200_000) % 1009, "value": np.arange(200_000.0)}), npartitions=5)
+    words = dask.bag.from_sequence([f"word {each % 7}" for each in range(100)], npartitions=4)
+    graphs = (matrix @ matrix.T).std(axis=0), frame.shuffle("key").groupby("key").value.median(), words.groupby(str).starmap(lambda k, v: (k, len(v)))
+    expected = dask.compute(*graphs, scheduler="sync")
+    late = dask.delayed(lambda block: (first_time("killed") and kill_worker()) or block)(matrix.blocks[0, 0])
+    *found, _ = dask.compute(*graphs, dask.delayed(np.add)(late, matrix.blocks[1, 1]), scheduler=covey.dask.get)
+    assert os.path.exists("killed")
+    np.testing.assert_allclose(found[0], expected[0], rtol=1e-12)
+    pd.testing.assert_series_equal(found[1].sort_index(), expected[1].sort_index())
+    assert sorted(found[2]) == sorted(expected[2])
+    assert covey.dask.get({"a": 1, "b": (abs, "a"), "c": "b"}, [["a", "c"], "b"]) == ((1, 1), 1)
+
+
+def test_a_failure_stops_the_rest_of_a_graph_of_dask(two_workers):
+    endless = dask.delayed(lambda: first_time(f"pid {os.getpid()}") and time.sleep(600))()
+    failing = dask.delayed(lambda: until(os.listdir) and divmod(1, 0))()
+    with pytest.raises(ZeroDivisionError):
+        dask.compute(endless, failing, scheduler=covey.dask.get)
+    until(lambda: not is_running(os.listdir()[0].split()[1]))
+
+
+def test_a_shuffle_on_disk_is_refused_on_several_hosts():
+    text = "import covey.dask, dask.bag; dask.bag.range(9, 3).groupby(str, shuffle='disk').compute(scheduler=covey.dask.get)"
+    assert "would lose the rows" in script(text, *RUN, "-n", "3", "--threads", "1", code=1).stderr
 
 
 def test_a_grid_search_gives_the_serial_result_while_a_worker_is_killed(tmp_path, two_workers):

@@ -1,13 +1,16 @@
-"""The C++ examples."""
+"""The examples with pretrained models and Gymnasium."""
 
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from huggingface_hub import snapshot_download
 from support import TOP, program
@@ -15,20 +18,55 @@ from support import TOP, program
 EXAMPLES = TOP / "examples/python"
 
 
-def test_the_pipeline_equals_the_model_and_survives_the_loss_of_its_host(monkeypatch):
+def on_hosts(driver, *arguments):
     namespace = ["unshare", "--map-root-user", "--net"]
     if not shutil.which("unshare") or subprocess.run([*namespace, "true"], check=False).returncode != 0:
         pytest.skip("it needs unshare, and user and network namespaces")
-    monkeypatch.syspath_prepend(EXAMPLES)
-    from encoder import Encoder
+    command = [*namespace, sys.executable, Path(__file__).with_name(driver), *arguments]
+    done = subprocess.run(command, text=True, capture_output=True, timeout=900, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done
 
-    model = snapshot_download("Xenova/all-MiniLM-L6-v2", allow_patterns=["tokenizer.json", "onnx/model.onnx"])
+
+@pytest.fixture
+def model(monkeypatch):
+    monkeypatch.syspath_prepend(EXAMPLES)
+    return snapshot_download("Xenova/all-MiniLM-L6-v2", allow_patterns=["tokenizer.json", "onnx/model.onnx"])
+
+
+def sentences(count):
     choose = random.Random(1)
     words = ["the", "engine", "market", "rain", "falls", "slowly", "over", "a", "bridge", "price", "of", "steel", "rises"]
-    lines = [" ".join(choose.choices(words, k=choose.randrange(2, 12))) for _ in range(299)] + ["my dog sleeps on the sofa"]
+    return [" ".join(choose.choices(words, k=choose.randrange(2, 12))) for _ in range(count)]
+
+
+def test_batch_inference_equals_the_model_and_survives_the_loss_of_a_host(model):
+    from encoder import Encoder
+
+    texts = sentences(2000)
+    pq.write_table(pa.table({"id": range(len(texts)), "text": texts}), "input.parquet")
+    done = on_hosts("script_on_hosts.py", "320 of", "embed_parquet.py", *map(os.path.abspath, ("input.parquet", "output.parquet")), model)
+    assert "host 2 is lost" in done.stdout and "Embedder.embed runs again" in done.stderr
+    rows = pq.read_table("output.parquet").sort_by("id")
+    assert rows["text"].to_pylist() == texts
+    np.testing.assert_allclose(np.stack(rows["embedding"].to_numpy()), Encoder(model).embed(texts), atol=1e-5)
+
+
+def test_a_language_model_learns_through_the_loss_of_a_host():
+    folder = snapshot_download("distilbert/distilgpt2", allow_patterns=["*.json", "merges.txt", "model.safetensors"])
+    output = on_hosts("script_on_hosts.py", "step 3:", "rl_language_model.py", "12", folder).stdout
+    print(output)
+    rewards = [float(each) for each in re.findall(r"reward (\S+)", output)]
+    assert output.count("the gang is formed again") == 1 and len(rewards) == 12
+    assert rewards[0] < 0.75 and rewards[-1] > 0.9
+
+
+def test_the_pipeline_equals_the_model_and_survives_the_loss_of_its_host(model):
+    from encoder import Encoder
+
+    lines = [*sentences(299), "my dog sleeps on the sofa"]
     Path("lines").write_text("\n".join(lines) + "\n")
-    command = [*namespace, sys.executable, Path(__file__).with_name("pipeline_on_hosts.py"), "a pet", model, "lines"]
-    rows = [each.split(" ", 1) for each in subprocess.check_output(command, text=True, timeout=600).splitlines()]
+    rows = [each.split(" ", 1) for each in on_hosts("pipeline_on_hosts.py", "a pet", model, "lines").stdout.splitlines()]
 
     encoder = Encoder(model)
     scores = np.array([float(score) for score, _ in rows])

@@ -330,7 +330,7 @@ def test_the_public_names_have_docstrings_whose_examples_work():
             assert all(f"{each}:" in value.__doc__ for each in inspect.signature(value).parameters if each != "options"), name
     covey.init(2)
     try:
-        modules = {each: __import__(each) for each in ("covey", "collections", "threading", "time")}
+        modules = {each: __import__(each) for each in ("covey", "collections", "itertools", "threading", "time")}
         for name, value in public.items():
             for test in doctest.DocTestFinder().find(value, name, module=False, globs=modules) if name != "shutdown" else ():
                 runner.run(test)

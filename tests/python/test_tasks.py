@@ -83,8 +83,7 @@ def test_futures_are_arguments():
     assert chain.result() == 2001
     with pytest.raises(ZeroDivisionError):
         apply.remote(str, apply.remote(divmod, 1, 0)).result()
-    with pytest.raises(TypeError, match="not a result"):
-        apply.remote(lambda: apply.remote(int)).result()
+    assert apply.remote(lambda: apply.remote(int)).result().result() == 0
 
 
 def test_futures_and_streams_can_be_awaited():

@@ -81,3 +81,20 @@ def test_eight_actors_on_two_hosts_meet_over_gloo(address):  # noqa: F811
     meet = "    print(set(covey.get([each.meet.remote(rank, os.path.abspath('store')) for rank, each in enumerate(ranks)])))"
     done = script(EIGHT_ACTORS.format(workers=2, address=address) + meet, **FOUR_GPUS_EACH["a"])
     assert done.stdout == EIGHT_DEVICES + "{28}\n"
+
+
+def test_a_gang_meets_in_torch_distributed_and_reduces_tensors(two_workers):
+    class Rank:
+        def __init__(self):
+            torch.distributed.init_process_group()
+
+        def run(self):
+            own = torch.distributed.get_rank() + 1.0
+            theirs, ours = torch.full([3], own), torch.full([2, 3], own, dtype=torch.bfloat16, requires_grad=True).T
+            torch.distributed.all_reduce(theirs)
+            covey.collective.all_reduce(ours)
+            gathered = covey.collective.all_gather(torch.tensor(own, dtype=torch.float16))
+            return theirs.tolist(), ours[:, 0].tolist(), gathered.tolist(), gathered.dtype
+
+    with covey.Gang(Rank, 2) as gang:
+        assert gang.run.remote().result() == [([3] * 3, [3] * 3, [1, 2], torch.float16)] * 2

@@ -5,17 +5,19 @@ find_package(nanobind CONFIG REQUIRED)
 
 # The part without Python's headers, which is most of the work, is the same for every interpreter.
 add_library(covey_python_core OBJECT
-  native/batches.cpp native/calls.cpp native/foreign.cpp native/instance.cpp native/interpreter.cpp native/job.cpp
-  native/peers.cpp native/pool.cpp native/serving.cpp native/session.cpp)
+  native/actor_calls.cpp native/batches.cpp native/calls.cpp native/collectives.cpp native/ensembles.cpp native/foreign.cpp
+  native/functions.cpp native/instance.cpp native/interpreter.cpp native/job.cpp native/peers.cpp native/pool.cpp native/results.cpp
+  native/serving.cpp native/session.cpp native/submission.cpp)
 target_link_libraries(covey_python_core PUBLIC covey::python)
 target_include_directories(covey_python_core PUBLIC ${PROJECT_SOURCE_DIR}/tools)
 covey_library_options(covey_python_core)
 set_target_properties(covey_python_core PROPERTIES UNITY_BUILD ${COVEY_UNITY} UNITY_BUILD_BATCH_SIZE 0)
 
-nanobind_add_module(_native NOMINSIZE NB_SUPPRESS_WARNINGS native/module.cpp)
+nanobind_add_module(_native NOMINSIZE NB_SUPPRESS_WARNINGS
+  native/bind_calls.cpp native/bind_memory.cpp native/bind_session.cpp native/bind_worker.cpp native/module.cpp)
 target_link_libraries(_native PRIVATE covey_python_core)
 # The runtime keeps its thread-local state and function table in inline variables, so all its code must agree on their visibility.
-set_target_properties(_native PROPERTIES CXX_VISIBILITY_PRESET default)
+set_target_properties(_native PROPERTIES CXX_VISIBILITY_PRESET default UNITY_BUILD ${COVEY_UNITY} UNITY_BUILD_BATCH_SIZE 0)
 file(CONFIGURE OUTPUT exports.map CONTENT "{ global: PyInit__native; local: *; };\n")
 target_link_options(_native PRIVATE LINKER:--version-script=${CMAKE_CURRENT_BINARY_DIR}/exports.map)
 covey_own_target(_native)

@@ -4,8 +4,9 @@ from . import _bootstrap
 
 _bootstrap.become_worker_if_asked()
 
-from . import _session, tune
-from ._actors import ActorClass, ActorHandle, get_actor, kill, stop
+from . import _session, collective, tune
+from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
+from ._context import Context, context
 from ._errors import (
     ActorLostError,
     ActorNotFoundError,
@@ -13,6 +14,7 @@ from ._errors import (
     CppError,
     DeadlockError,
     Error,
+    GroupBrokenError,
     NameTakenError,
     ObjectLostError,
     RemoteTraceback,
@@ -23,12 +25,16 @@ from ._errors import (
 )
 from ._executor import Executor
 from ._future import Future, cancel
+from ._gangs import Gang
 from ._native import version as __version__
 from ._objects import Ref, get, put
+from ._pools import Pool
 from ._programs import Program
+from ._queue import Queue
 from ._remote import RemoteFunction, RemoteGenerator, remote
 from ._session import gpus, init, shutdown, workers
 from ._streams import Stream
+from ._waiting import wait
 
 __all__ = [
     "ActorClass",
@@ -36,14 +42,19 @@ __all__ = [
     "ActorLostError",
     "ActorNotFoundError",
     "CodeMismatchError",
+    "Context",
     "CppError",
     "DeadlockError",
     "Error",
     "Executor",
     "Future",
+    "Gang",
+    "GroupBrokenError",
     "NameTakenError",
     "ObjectLostError",
+    "Pool",
     "Program",
+    "Queue",
     "Ref",
     "RemoteFunction",
     "RemoteGenerator",
@@ -55,8 +66,11 @@ __all__ = [
     "WorkerLostError",
     "__version__",
     "cancel",
+    "collective",
+    "context",
     "get",
     "get_actor",
+    "get_or_create",
     "gpus",
     "init",
     "kill",
@@ -65,6 +79,7 @@ __all__ = [
     "shutdown",
     "stop",
     "tune",
+    "wait",
     "workers",
 ]
 

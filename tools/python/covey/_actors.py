@@ -7,20 +7,26 @@ import os
 import pickle
 import sys
 import threading
+import time
 import types
 from collections.abc import Generator
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
 from . import _channel, _native, _pickling, _session
-from ._calls import dump_call
+from ._calls import dump_call, futures_of
 from ._code import Wrapper
-from ._errors import ActorNotFoundError, error
+from ._errors import ActorNotFoundError, NameTakenError, error
 from ._future import Future, Outcome, finish
-from ._options import FOR_METHODS, Options
+from ._options import FOR_ACTORS, FOR_METHODS, Options
 from ._pickling import is_importable, look_up
 from ._streams import Stream
 
+if TYPE_CHECKING:
+    from ._gangs import Gang
+    from ._pools import Pool
+
 T = TypeVar("T")
+_MAX_ROUNDS = 100
 _SUPER = "_covey_super"
 
 
@@ -33,6 +39,9 @@ class Description(NamedTuple):
     max_concurrency: int  # 0: none was given
     is_concurrent: bool
     retries: int | None
+    name: str
+    held: str  # its resources
+    gang: str
 
 
 class _OwnCall(Future[Any]):
@@ -67,15 +76,15 @@ def is_generator(function: Any) -> bool:
     )
 
 
-def _describe(kind: type, options: Options) -> Description:
+def _describe(kind: type, options: Options, gang: str) -> Description:
     methods = {name: each for name, each in inspect.getmembers(kind, callable) if not name.startswith("_") or name == "__call__"}
     plain = [inner for each in methods.values() for inner in (each, inspect.unwrap(each))]
     is_async = any(inspect.iscoroutinefunction(each) or inspect.isasyncgenfunction(each) for each in plain)
     limit = options.max_concurrency
     generators = {name: is_generator(each) for name, each in methods.items()}
-    return Description(
-        kind.__qualname__, generators, os.urandom(16).hex(), limit, limit > 1 or (is_async and not limit), options.given.get("retries")
-    )
+    is_concurrent, given = limit > 1 or (is_async and not limit), options.given
+    identity, name = os.urandom(16).hex(), given.get("name") or ""
+    return Description(kind.__qualname__, generators, identity, limit, is_concurrent, given.get("retries"), name, options.held, gang)
 
 
 def _super(*args: Any) -> Any:
@@ -102,7 +111,7 @@ def _allow_named_super(kind: type) -> None:
 
 
 @functools.lru_cache(maxsize=1024)
-def _method_options(title: str, name: str, retries: int | None) -> Options:
+def method_options(title: str, name: str, retries: int | None) -> Options:
     return Options({"retries": retries}, FOR_METHODS, "a method", f"{title}.{name}")
 
 
@@ -116,20 +125,20 @@ class ActorMethod:
         """Starts a call, with arguments as for a remote function. Returns a Future, or a Stream if the method is a generator."""
         actor = self._actor
         session, description = actor._session, actor._description
-        data, links = dump_call(self._name, args, kwargs, sets_globals=not _session.is_interpreter())
+        data, links = dump_call(session, self._name, args, kwargs, sets_globals=not _session.is_interpreter())
         options, target = self._options.native, (actor._native, description.is_concurrent, session.code.context())
-        if description.methods[self._name]:
+        if description.methods[self._name] and not self._options.returns:
             return Stream(session.native.generate(options, *target, data, links), session)
         call = session.native.call_method(options, session.actor_calls, *target, data, links)
         caller = _running_actor()
-        if caller is None or caller.description.identity != description.identity:
-            return Future(call, session)
+        if caller is None or caller.description.identity != description.identity or self._options.returns:
+            return futures_of(call, session, self._options)
         own = _OwnCall(call, session)
         own.identity = description.identity
         return own
 
     def options(self, **options: float | None) -> "ActorMethod":
-        """Returns the same method with `timeout`, `time_limit` or `retries`; see `covey.remote`."""
+        """Returns the same method with `timeout`, `time_limit`, `retries` or `returns`; see `covey.remote`."""
         return ActorMethod(self._actor, self._name, self._options.updated(options))
 
     def __call__(self, *args: Any, **kwargs: Any) -> None:
@@ -153,7 +162,7 @@ class ActorHandle(Generic[T]):
     def __getattr__(self, name: str) -> ActorMethod:
         if name.startswith("_") and name != "__call__" or name not in self._description.methods:
             raise AttributeError(f"the actor has no method {name!r}")
-        return ActorMethod(self, name, _method_options(self._description.title, name, self._description.retries))
+        return ActorMethod(self, name, method_options(self._description.title, name, self._description.retries))
 
     def __dir__(self) -> list[str]:
         return list(self._description.methods)
@@ -236,14 +245,12 @@ class ActorClass(Wrapper, Generic[T]):
             1
         """
         session = _session.kept()
-        data, links = dump_call(self._original, args, kwargs)
-        description, given = _describe(self.__wrapped__, self._options), self._options.given
-        data = pickle.dumps((description, session.code.pickled_context(), data), _pickling.PROTOCOL)
+        description, data, links = dump_constructor(session, self, args, kwargs)
         native = session.native.spawn(
             self._options.native, description.identity, pickle.dumps(description, _pickling.PROTOCOL), data, links
         )
         actor: ActorHandle[T] = ActorHandle(native, description, session)
-        if given.get("name"):
+        if description.name:
             try:
                 actor._wait_for_constructor()
             except KeyboardInterrupt:
@@ -258,6 +265,59 @@ class ActorClass(Wrapper, Generic[T]):
         if self._original is not self:
             return functools.partial(ActorClass.options, self._original, **self._options.given), ()
         return ActorClass, (kind, self._options)
+
+
+def dump_constructor(
+    session: _session.Session, kind: ActorClass[Any], args: tuple[Any, ...], kwargs: dict[str, Any], gang: str = ""
+) -> tuple[Description, bytes, _pickling.Links | None]:
+    may_outlive_caller = kind._options.given.get("name") or kind._options.given.get("restarts")
+    data, links = dump_call(None if may_outlive_caller else session, kind._original, args, kwargs)
+    description = _describe(kind.__wrapped__, kind._options, gang)
+    return description, pickle.dumps((description, session.code.pickled_context(), data), _pickling.PROTOCOL), links
+
+
+def actor_class_of(kind: ActorClass[T] | type[T], what: str, without: tuple[str, ...] = ()) -> ActorClass[T]:
+    """Makes a class remote unless it is, and checks that it has none of these options."""
+    if not isinstance(kind, (ActorClass, type)):
+        raise TypeError(f"{what} needs a class, not {kind!r}")
+    remote = kind if isinstance(kind, ActorClass) else ActorClass(kind, Options({}, FOR_ACTORS, "an actor", kind.__name__))
+    for name in without:
+        if remote._options.given.get(name):
+            raise ValueError(f"the actors of {what} cannot have the option {name}")
+    return remote
+
+
+def get_or_create(kind: ActorClass[T], /, *args: Any, **kwargs: Any) -> ActorHandle[T]:
+    """Returns the actor with the class's option `name`, and starts it if there is none. Of several callers at once, one starts it.
+
+    Args:
+        kind: A remote class with a name.
+        args, kwargs: Those of the constructor, if it runs.
+
+    Raises:
+        NameTakenError: An actor of another class has the name.
+
+    Example:
+        >>> seen = covey.remote(set).options(name="seen")
+        >>> covey.get_or_create(seen, [1]).copy.remote().result(), covey.get_or_create(seen, [2]).copy.remote().result()
+        ({1}, {1})
+    """
+    name = kind._options.given.get("name") if isinstance(kind, ActorClass) else None
+    if not name:
+        raise ValueError("get_or_create needs a remote class with the option name, as in Counter.options(name=...)")
+    for _ in range(_MAX_ROUNDS):
+        try:
+            found = get_actor(name)
+        except ActorNotFoundError:
+            try:
+                return kind.remote(*args, **kwargs)
+            except NameTakenError:
+                time.sleep(0.05)
+                continue
+        if found._description.title != kind.__wrapped__.__qualname__:
+            raise NameTakenError(f"the actor {name!r} is a {found._description.title}, not a {kind.__name__}", "name_taken")
+        return found
+    raise NameTakenError(f"an actor has the name {name!r}, and cannot be found", "name_taken")
 
 
 def get_actor(name: str) -> ActorHandle[Any]:
@@ -283,11 +343,11 @@ def get_actor(name: str) -> ActorHandle[Any]:
     return ActorHandle(found[1][0], pickle.loads(found[0]), session)
 
 
-def stop(actor: ActorHandle[Any]) -> None:
+def stop(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
     """Waits for the earlier calls through a handle, and ends the actor for all handles, with the programs that it has started.
 
     Args:
-        actor: Its handle. Its name and resources are free when this returns.
+        actor: Its handle, or a pool or gang. Its name and resources are free when this returns.
 
     Example:
         >>> actor = covey.remote(list).remote()
@@ -295,16 +355,18 @@ def stop(actor: ActorHandle[Any]) -> None:
         >>> actor.pop.remote().exception().code
         'actor_lost'
     """
+    if not isinstance(actor, ActorHandle):
+        return actor._stop()
     call = actor._session.native.stop(actor._native)
     call.wait(None, True)
     finish(call, actor._session)
 
 
-def kill(actor: ActorHandle[Any]) -> None:
+def kill(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
     """Ends an actor at once, with the programs that it has started. It does not restart, and its unfinished calls raise ActorLostError.
 
     Args:
-        actor: Its handle. Its name and resources are free when this returns.
+        actor: Its handle, or a pool or gang. Its name and resources are free when this returns.
 
     Example:
         >>> event = covey.remote(threading.Event).remote()
@@ -313,6 +375,8 @@ def kill(actor: ActorHandle[Any]) -> None:
         >>> waiting.exception().code
         'actor_lost'
     """
+    if not isinstance(actor, ActorHandle):
+        return actor._kill()
     call = actor._session.native.kill(actor._native, actor._description.identity)
     call.wait(None, True)
     finish(call, actor._session)

@@ -19,7 +19,7 @@ from ._future import finish
 from ._proxy import NUMBER, Location, receive_message, send_message
 from ._session import Session
 
-_KEPT = (_native.Call, _native.Group, _native.Code, _native.Actor, _native.Items, _native.Blob, _native.Session)
+_KEPT = (_native.Call, _native.Group, _native.Code, _native.Actor, _native.Input, _native.Items, _native.Blob, _native.Session)
 _SLICE_S = 0.25
 _MAX_SENT_AHEAD = 1 << 16
 
@@ -146,9 +146,20 @@ class _Connection:
         assert self._job is not None
         return self._job.links()
 
-    def attach(self, handles: list[Any]) -> None:
+    def attach(self, handles: list[Any] | None, parts: list[Any]) -> None:
         assert self._job is not None
-        self._job.attach(handles)
+        self._job.attach(handles, parts)
+
+    def adopt(self, call: _native.Call) -> None:
+        if self._job is not None:
+            self._job.adopt(call)
+
+    def describe(self) -> Any:
+        return (0, "", []) if self._job is None else self._job.describe()
+
+    def set_awaited(self, call: _native.Call | None) -> None:
+        if self._job is not None:
+            self._job.set_awaited(call)
 
     def code(self, key: int) -> Any:
         assert self._job is not None
@@ -168,7 +179,7 @@ class _Connection:
 
     def poll(self, call: _native.Call) -> bool:
         """A task gives up its worker for good, because it may now wait in any way."""
-        if not call.is_done():
+        if not call.poll():
             self._count_waits(1)
         return call.is_done()
 

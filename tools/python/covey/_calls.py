@@ -4,7 +4,7 @@ import pickle
 from collections.abc import Callable
 from typing import Any
 
-from . import _globals, _native, _pickling
+from . import _globals, _native, _pickling, _sharing
 from ._code import Published
 from ._future import Future
 from ._objects import Ref
@@ -23,24 +23,46 @@ class _ValueOf:
         self._ref = ref
 
     def __reduce__(self) -> tuple[Any, ...]:
-        _pickling.links_of_pickle("an object")[2].append(self._ref._blob)
+        needed = _pickling.links_of_pickle("an object")[2]
+        assert needed is not None
+        needed.append(self._ref._blob)
         return Ref.get, (self._ref,)
 
 
 def dump_call(
-    target: Any, args: tuple[Any, ...], kwargs: dict[str, Any], retry_on: tuple[Any, ...] = (), sets_globals: bool = True
+    session: Session | None,
+    target: Any,
+    args: tuple[Any, ...],
+    kwargs: dict[str, Any],
+    retry_on: tuple[Any, ...] = (),
+    sets_globals: bool = True,
 ) -> tuple[bytes, Links | None]:
     """`target` is a function, a class or the name of a method. None stands for a function that is published.
 
-    Without `sets_globals`, the receiver's globals and classes stay as they are.
+    With a session, large arguments become its objects. Without `sets_globals`, the receiver's globals and classes stay as they are.
     """
+    links: Links | None = None
     if not kwargs and not retry_on and type(target) in ATOMS and _are_atoms(map(type, args)):
-        return pickle.dumps((target, args, None, ()), PROTOCOL), None
-    args = tuple(_ValueOf(each) if type(each) is Ref else each for each in args)
-    kwargs = {name: _ValueOf(each) if type(each) is Ref else each for name, each in kwargs.items()}
-    links: Links = [], [], []
-    call = target, args, kwargs, retry_on
-    return _globals.dump(call, links) if sets_globals else _pickling.dump(call, links), links
+        data = pickle.dumps((target, args, None, ()), PROTOCOL)
+    else:
+        args = tuple(_ValueOf(each) if type(each) is Ref else each for each in args)
+        kwargs = {name: _ValueOf(each) if type(each) is Ref else each for name, each in kwargs.items()}
+        links = [], [], []
+        call = target, args, kwargs, retry_on
+        outer = _pickling.swap_array_reducer(session and _sharing.arguments_of(session).reduce_array)
+        try:
+            data = _globals.dump(call, links) if sets_globals else _pickling.dump(call, links)
+        finally:
+            _pickling.swap_array_reducer(outer)
+    if len(data) < _sharing.MIN_ARGUMENT_BYTES or session is None:
+        return data, links
+    links = links or ([], [], [])
+    return _sharing.arguments_of(session).shorten(data, links), links
+
+
+def futures_of(call: _native.Call, session: Session, options: Options) -> Any:
+    """Returns its future, or a tuple of them if it has several results."""
+    return tuple(Future(call.part(each), session) for each in range(options.returns)) if options.returns else Future(call, session)
 
 
 def submit(
@@ -51,7 +73,7 @@ def submit(
     args: tuple[Any, ...],
     kwargs: dict[str, Any],
     initializer: _native.Code | None = None,
-) -> Future[Any]:
+) -> Any:
     code = session.code.code_of(function)
-    data, links = dump_call(function if code is None else None, args, kwargs, options.retry_on)
-    return Future(session.native.call(options.native, group, code, session.code.context(), initializer, data, links), session)
+    data, links = dump_call(session, function if code is None else None, args, kwargs, options.retry_on)
+    return futures_of(session.native.call(options.native, group, code, session.code.context(), initializer, data, links), session, options)

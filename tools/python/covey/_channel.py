@@ -15,7 +15,7 @@ from ._protocol import CANCEL, INTERRUPT, PRINTED
 
 HAS_LINKS, HAS_PRINTER, IS_FROM_SCRIPT, REPORTS_START, ENDS_BATCH, IS_SHARED = 1, 2, 4, 8, 16, 32
 INTERRUPT_SIGNAL = signal.SIGRTMIN + 2  # says that there is something to read
-_INCOMING = struct.Struct("=6Q2B2xI")
+_INCOMING = struct.Struct("=6Q2BHI")
 _OUTGOING = struct.Struct("=2Q2B6x")
 _READ_SIZE = 1 << 14
 
@@ -36,7 +36,9 @@ class Job:
     is_done = False
 
     def __init__(self, head: tuple[int, ...], data: Any) -> None:
-        _, self.number, self.target, self.function, self.context, self.initializer, self.action, self.flags, self.ticket = head
+        _, self.number, self.target, self.function, self.context, self.initializer, self.action, self.flags, self.returns, self.ticket = (
+            head
+        )
         self.data = data
 
 
@@ -85,6 +87,9 @@ class Channel:
         except ConnectionError:
             return False
         return bool(data)
+
+    def has_unread(self) -> bool:
+        return bool(self.jobs or self._readable.poll(0))
 
     def _complete(self, start: bytes, size: int) -> bytearray:
         whole = bytearray(size)
@@ -164,6 +169,7 @@ class Channel:
 
 
 channel: Channel | None = None  # in an interpreter
+only_actor: Any = None  # unless the interpreter is shared
 current: contextvars.ContextVar[Job | None] = contextvars.ContextVar("job", default=None)
 
 

@@ -13,6 +13,7 @@ _CODES = """failed timed_out peer_lost link_lost unreachable unknown_peer unknow
     protocol_error auth_failed wrong_cluster insecure_bind address_in_use bad_address overloaded shut_down no_peer bad_argument no_gpu
     gpu_failed gpu_context_lost group_broken out_of_memory object_lost actor_lost deadlock_suspected name_taken
     no_such_resources""".split()  # noqa: SIM905
+SHUT_DOWN = _CODES.index("shut_down")
 
 
 class Error(RuntimeError):
@@ -69,6 +70,10 @@ class DeadlockError(Error):
     """Calls wait for each other in a cycle."""
 
 
+class GroupBrokenError(Error):
+    """A collective has failed, because a rank has ended, or has called another one."""
+
+
 class ShutdownError(Error):
     """The workers have shut down."""
 
@@ -97,6 +102,7 @@ _CLASSES: dict[str, type[Error]] = {
     **dict.fromkeys(("no_such_resources", "no_gpu", "out_of_memory", "overloaded"), ResourceError),
     **dict.fromkeys(("build_mismatch", "unknown_function"), CodeMismatchError),
     "deadlock_suspected": DeadlockError,
+    "group_broken": GroupBrokenError,
     "shut_down": ShutdownError,
 }
 _CYCLE = (
@@ -162,7 +168,7 @@ def _pickle_faithfully(exception: BaseException) -> Payload:
     arriving: list[Payload] = []
     for form in (lambda: exception, lambda: _Parts(exception, True), lambda: _Parts(exception, False)):
         try:
-            payload = _pickling.dump_result(form())  # type: ignore[no-untyped-call]
+            payload = _pickling.dump_value(form())  # type: ignore[no-untyped-call]
             copy = _pickling.load(payload)
             if type(copy) is type(exception):
                 arriving.append(payload)
@@ -175,7 +181,7 @@ def _pickle_faithfully(exception: BaseException) -> Payload:
 
 def dump_exception(exception: BaseException) -> Payload:
     data, handles = _pickle_faithfully(exception)
-    return _pickling.dump_result((data, format_traceback(exception)))[0], handles
+    return _pickling.dump_value((data, format_traceback(exception)))[0], handles
 
 
 def load_exception(payload: Payload) -> BaseException:

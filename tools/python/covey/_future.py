@@ -1,14 +1,15 @@
 """The future of a call."""
 
 import concurrent.futures
+import contextlib
 import sys
 import threading
 from collections.abc import Generator, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from . import _native, _pickling
-from ._errors import error_of, load_exception
-from ._protocol import CANCELLED, ENDED, RAISED, RAISED_RETRYABLE, RETURNED
+from . import _native, _pickling, _stalls
+from ._errors import SHUT_DOWN, ShutdownError, error_of, load_exception
+from ._protocol import CANCELLED, ENDED, FAILED, RAISED, RAISED_RETRYABLE, RETURNED
 
 if TYPE_CHECKING:
     from ._session import Session
@@ -20,6 +21,7 @@ Outcome = tuple[Any, BaseException | None]
 END = object()  # the value after a generator's last item
 _BASE_STATE = frozenset(vars(concurrent.futures.Future()))
 _SKIP_S = 0.005
+_PRINT_S = 0.1
 SKIP_COUNT = 256
 _attach_lock = threading.Lock()
 
@@ -31,7 +33,8 @@ def _same(value: T) -> T:
 class Future(concurrent.futures.Future[T]):
     """A `concurrent.futures.Future` that can also be awaited, and passed to other calls in place of its result.
 
-    Dropping it does not cancel the call. Its method `cancel` succeeds until the call has been sent to a worker, and `covey.cancel` also
+    A large result stays on its worker until `result` or `exception` reads it. A task or actor can return or yield a future, which arrives
+    as one. Dropping it does not cancel the call. Its method `cancel` succeeds until the call has been sent to a worker, and `covey.cancel` also
     afterwards. Ctrl-C during `result` or `exception` stops the call. A failure that nobody looks at is reported on standard error.
 
     Example:
@@ -43,6 +46,7 @@ class Future(concurrent.futures.Future[T]):
     # The runtime has the state. The base class gets its own, with a lock and an update from another thread, only when something
     # looks at it, such as `add_done_callback` or `concurrent.futures.wait`. That would otherwise be most of the cost of a call.
     _outcome: Outcome | None = None
+    _reading: _native.Call | None = None
     _is_attached = False
     _condition: threading.Condition
     _done_callbacks: list[Any]
@@ -87,16 +91,40 @@ class Future(concurrent.futures.Future[T]):
     def __await__(self) -> Generator[Any, None, T]:
         import asyncio
 
-        return asyncio.wrap_future(self).__await__()
+        with _stalls.waiting(self._call, blocks_thread=False):
+            yield from self._until_done()
+            if (reading := self._start_reading()) is not None:
+                yield from Future(reading, self._session)._until_done()
+        return (yield from asyncio.wrap_future(self).__await__())
+
+    def _until_done(self) -> Generator[Any, None, None]:
+        """Unlike `asyncio.wrap_future`, it does not read the result on the event loop."""
+        import asyncio
+
+        signal: concurrent.futures.Future[None] = concurrent.futures.Future()
+        self.add_done_callback(lambda _: signal.set_result(None) if signal.set_running_or_notify_cancel() else None)
+        try:
+            yield from asyncio.wrap_future(signal).__await__()
+        except asyncio.CancelledError:
+            self.cancel()
+            raise
 
     def __reduce__(self) -> tuple[Any, ...]:
-        inputs = _pickling.links_of_pickle("a future")[1]
-        if inputs is None:
-            raise TypeError("a future can be an argument of a call, but not a result or an object; use its result()")
-        if not self._call.reserve():
+        _, inputs, needed = _pickling.links_of_pickle("a future")
+        if inputs is None and needed is not None:
+            raise TypeError("a function that is sent once, as by map, cannot refer to a future; pass that as an argument")
+        source = self._call.input()
+        if inputs is not None and source is None:
             return _same, (self.result(),)
-        inputs.append(self._call)
-        return _pickling.read_input, (len(inputs) - 1,)
+        if inputs is not None:
+            inputs.append(source)
+            return _pickling.read_input, (len(inputs) - 1,)
+        if source is None:
+            return _compute_again, (self.result(),)
+        self._call.dismiss_failure()  # its receiver reports that
+        shared = source.share()
+        finish(shared.creation, self._session)
+        return _follow, (_pickling.write_handle(shared, "a future"),)
 
     if not TYPE_CHECKING:
 
@@ -114,7 +142,7 @@ class Future(concurrent.futures.Future[T]):
 
     def _wait(self, timeout: float | None) -> Outcome:
         try:
-            if self._outcome is None and not self._call.wait(timeout, True):
+            if self._outcome is None and not _stalls.wait(self._call, timeout):
                 raise concurrent.futures.TimeoutError
         except KeyboardInterrupt:
             self._interrupt()
@@ -128,9 +156,35 @@ class Future(concurrent.futures.Future[T]):
             raise concurrent.futures.CancelledError
         return outcome
 
-    def _load(self) -> Outcome:
-        """The call is done. Of several threads, the first to finish decides."""
+    def _start_reading(self) -> _native.Call | None:
+        """Returns the call that fetches the result, if that is large and unread. This call is done."""
+        if self._reading is None and self._outcome is None:
+            ended = self._call.result()
+            source = self._call.input() if ended is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3]) else None
+            with contextlib.suppress(ShutdownError):
+                self._reading = source and source.read()
+        return self._reading
+
+    def _read(self) -> Any:
+        """Returns what `result` of the native call does, with the object of a large result fetched."""
+        reading = self._start_reading()
+        while reading is not None and not reading.wait(_PRINT_S, True):
+            self._session.print_output()  # of a recomputation, because this may be the thread that prints
+        self._reading = None
         ended = self._call.result()
+        if ended is None or not _pickling.is_stored(ended[3]):
+            return ended  # another thread has read it, or the session has copied it before its end
+        if reading is None:
+            return FAILED, False, SHUT_DOWN, (b"covey has shut down, and the workers had this result", None)
+        self._session.print_output()
+        return reading.result()
+
+    def _load(self, ended: Any = None) -> Outcome:
+        """The call is done. Of several threads, the first to finish decides."""
+        ended = ended or self._call.result()
+        is_stored = ended is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3])
+        if is_stored:
+            ended = self._read()
         if ended is None:
             assert self._outcome is not None
             return self._outcome
@@ -150,12 +204,12 @@ class Future(concurrent.futures.Future[T]):
         except Exception as error:  # noqa: BLE001
             loaded = None, error
         outcome: Outcome = self.__dict__.setdefault("_outcome", loaded)
-        if type(payload[0]) is not bytes and outcome[1] is None:
+        if (is_stored or type(payload[0]) is not bytes) and outcome[1] is None:
             self._call.release()  # a large value is not kept twice
         return outcome
 
     def _load_value(self, payload: Any) -> Any:
-        return _pickling.load(payload)
+        return _pickling.load_result(payload)
 
     def _attach(self) -> None:
         self._call.poll()
@@ -169,7 +223,14 @@ class Future(concurrent.futures.Future[T]):
 
     def _settle(self) -> None:
         """Gives the base class the outcome of the call, which is done."""
-        outcome = self._outcome or self._load()
+        outcome = self._outcome
+        if outcome is None:
+            ended = self._call.result()
+            if ended is not None and ended[1]:
+                self._session.print_output()
+            # `result` and `exception` do not ask the base class, so a large result can stay where it is.
+            is_stored = ended is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3])
+            outcome = (None, None) if is_stored else self._load(ended)
         base, token = concurrent.futures.Future, object()
         if self.__dict__.setdefault("_settled_by", token) is not token:
             with self._condition:
@@ -185,6 +246,24 @@ class Future(concurrent.futures.Future[T]):
             self.set_result(outcome[0])
         else:
             self.set_exception(outcome[1])
+
+
+def _follow(index: int) -> Future[Any]:
+    from ._session import kept
+
+    session = kept()
+    return Future(session.native.follow(_pickling.read_handle(index)), session)
+
+
+def _compute_again(value: Any) -> Future[Any]:
+    """Returns a future in place of one whose result was read before it was sent."""
+    from ._remote import remote
+
+    return remote(_first).options(retries=0).remote([value])  # type: ignore[no-any-return]
+
+
+def _first(values: list[T]) -> T:
+    return values[0]
 
 
 def cancel(what: Future[Any] | Iterable[Future[Any]]) -> bool:

@@ -165,6 +165,7 @@ class _Group:
             return
         title = f"in the class {first.parts[0].__name__}" if type(first) is _Attributes else repr(keys[0][1])
         self.pickler = _PartPickler(found, title if len(keys) == 1 and keys[0] != _VALUE else None)
+        self.pickler.may_share_arrays = keys == [_VALUE]  # a global must have its bytes in its digest
         before = len(links[0]), len(links[1] or ())
         _pickling.dump_with(self.pickler, self.values, links)
         self.data, self.classes = self.pickler.file.getvalue(), self.pickler.classes
@@ -261,9 +262,7 @@ class _Watch:
             return
         del _watched[self._key]
         if not is_cache:
-            text = (
-                f"a task has changed the global {self._key[1]!r}, which only later tasks in its process see; change a copy instead"
-            )
+            text = f"a task has changed the global {self._key[1]!r}, which only later tasks in its process see; change a copy instead"
             _channel.send_output(WARNING, text.encode())
 
 

@@ -9,6 +9,7 @@ import faulthandler
 import gc
 import inspect
 import io
+import itertools
 import os
 import pickle
 import socket
@@ -17,12 +18,12 @@ import threading
 import types
 from typing import Any, NoReturn
 
-from . import _channel, _classes, _globals, _loading, _modules, _native, _output, _proxy, _session, _settings
+from . import _channel, _classes, _context, _globals, _loading, _modules, _native, _output, _proxy, _session, _settings, _sharing
 from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
 from ._errors import RemoteTraceback, dump_exception, error
-from ._pickling import dump_result
+from ._pickling import dump_value
 from ._protocol import (
     CALL,
     CALL_METHOD,
@@ -69,6 +70,7 @@ class _Actor:
         self.thread = threading.get_ident()
         self.threads: Any = None
         self.permits: Any = None
+        self.waits: dict[object, Job] = {}  # see _stalls.py
         if description.max_concurrency > 1:
             from concurrent.futures import ThreadPoolExecutor
 
@@ -90,6 +92,16 @@ def _has_broken_gpu(failure: BaseException) -> bool:
     return text.startswith(("CUDA error", "cudaError", "CUDA_ERROR")) and "memory" not in text.partition("\n")[0].replace(
         "memory access", ""
     )
+
+
+def _dump_results(values: Any, count: int) -> list[Payload]:
+    """Each is stored before a generator makes the next one."""
+    if isinstance(values, (str, bytes, dict)) or not hasattr(values, "__iter__"):
+        raise TypeError(f"with returns={count}, a function must return a sequence or yield its values, not a {type(values).__name__}")
+    payloads = list(map(_sharing.dump_result, itertools.islice(values, count + 1)))
+    if len(payloads) != count:
+        raise ValueError(f"with returns={count}, a function has returned {'more' if len(payloads) > count else len(payloads)} values")
+    return payloads
 
 
 async def _next_item(generator: Any) -> Any:
@@ -176,6 +188,10 @@ class _Runner:
         assert action == CREATE
         description, (key, pickled_context), job.data = pickle.loads(job.data)
         job.actor = self._actor = _Actor(description)
+        if not job.flags & IS_SHARED:
+            _channel.only_actor = job.actor
+        if description.gang:
+            _context.become_rank(description.gang)
         kind, args, kwargs, _, context = _loading.load_constructor(job, key, pickled_context)
         if description.is_concurrent:
             self._event_loop()
@@ -238,8 +254,12 @@ class _Runner:
         if action == NEXT and result is _END:
             status = ENDED
             del _generators[job.target, job.function]
-        elif action == CALL or action == CALL_METHOD or action == NEXT:
-            payload = dump_result(result)
+        elif action == NEXT:
+            payload = dump_value(result)
+        elif job.returns:
+            _proxy.request("attach", None, self._channel.call(job, _dump_results, (result, job.returns), None))
+        elif action == CALL or action == CALL_METHOD:
+            payload = _sharing.dump_result(result)
         elif action == FOREIGN:
             payload = result
         elif action == CREATE:
@@ -273,10 +293,12 @@ class _Runner:
         if job.unsent:
             _output.flush(job)
         if payload[1]:
-            _proxy.request("attach", payload[1])
+            _proxy.request("attach", payload[1], [])
         job.is_done, job.data, self._must_end = True, None, must_end or status == STALE
         self._channel.unfinished.pop(job.number, None)
         self._channel.send(job, status, payload[0], must_end)
+        if job.actor is None:
+            _session.forget_arguments()
         if _globals.with_handles and job.actor is None and not _generators:
             _globals.release_handles()
 

@@ -2,19 +2,15 @@
 
 import concurrent.futures
 import pickle
-import struct
 import sys
 import time
 from collections.abc import Iterable, Sequence
 from typing import Any, Generic, TypeVar, overload
 
-from . import _native, _pickling, _session, _tensors
+from . import _layout, _native, _pickling, _session, _tensors
 from ._future import SKIP_COUNT, Future, cancel, finish, skip_ahead
 
 T = TypeVar("T")
-
-# An object holds the number of its parts, each part's offset and size, and the parts: a pickle, and then its buffers.
-_ALIGNMENT = 64
 
 
 class Ref(Generic[T]):
@@ -36,9 +32,7 @@ class Ref(Generic[T]):
     def get(self) -> T:
         """Returns the value. Its NumPy arrays and Arrow buffers are read-only, and its tensors copy the pages that are written."""
         whole = memoryview(fetch(self._blob, self._session))  # type: ignore[arg-type]
-        (count,) = struct.unpack_from("<Q", whole)
-        table = struct.unpack_from(f"<{2 * count}Q", whole, 8)
-        parts = [whole[offset : offset + size] for offset, size in zip(table[::2], table[1::2], strict=True)]
+        parts = [whole[offset : offset + size] for offset, size in _layout.ranges_of(whole)]
         return _pickling.load((parts[0], self._handles or None), buffers=parts[1:])  # type: ignore[no-any-return]
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -61,7 +55,7 @@ def _read_ref(indices: list[int]) -> Ref[Any]:
 
 def fetch(blob: _native.Blob, session: _session.Session) -> _native.Memory:
     while (memory := blob.memory()) is None:
-        call = blob.fetch()
+        call = blob.fetch(False)
         finish(call, session)
         blob.keep(call)
     return memory
@@ -106,15 +100,8 @@ def put(value: T, *, replicas: int = 0) -> Ref[T]:
     handles: list[Any] = []
     buffers: list[pickle.PickleBuffer] = []
     pickler = _SharingPickler if "torch" in sys.modules else _pickling.Pickler
-    data = _pickling.dump(value, (handles, None, []), pickler, buffer_callback=buffers.append)
-    parts = [memoryview(data), *(each.raw() for each in buffers)]
-    table: list[int] = []
-    end = 8 + 16 * len(parts)
-    for part in parts:
-        table += [-(-end // _ALIGNMENT) * _ALIGNMENT, part.nbytes]
-        end = table[-2] + table[-1]
-    header = struct.pack(f"<{1 + len(table)}Q", len(parts), *table)
-    return Ref(store(session, [(0, header), *zip(table[::2], parts, strict=True)], end, replicas), handles, session)
+    data = _pickling.dump(value, (handles, None, None), pickler, buffer_callback=buffers.append)
+    return Ref(store(session, *_layout.lay_out(data, buffers), replicas), handles, session)
 
 
 def _result_in_batch(items: list[Any], index: int) -> Any:

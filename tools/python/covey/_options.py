@@ -9,13 +9,14 @@ from . import _native
 from ._session import joined
 
 _PLACEMENT = ("cores", "gpus", "memory_mib", "resources", "where")
-FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout", "time_limit")
-FOR_GENERATORS = (*_PLACEMENT, "timeout", "time_limit")
+FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout", "time_limit", "returns")
+FOR_GENERATORS = (*_PLACEMENT, "timeout", "time_limit", "returns")
 FOR_ACTORS = (*_PLACEMENT, "name", "restarts", "retries", "max_concurrency", "shared")
-FOR_METHODS = ("retries", "timeout", "time_limit")
+FOR_METHODS = ("retries", "timeout", "time_limit", "returns")
 FOR_CPP = (*_PLACEMENT, "retries", "timeout")
 
 _MAX_NUMBER = 2**31 - 1
+_MAX_RETURNS = 2**16 - 1
 
 
 def _number(given: Mapping[str, Any], name: str, kind: type[int] | type[float], default: int = 0) -> Any:
@@ -59,6 +60,10 @@ class Options:
         if given.get("shared") and (needs["gpus"] or needs["cores"] > 1):
             raise ValueError("an actor with gpus or several cores needs a process of its own; leave out shared")
         self.max_concurrency: int = _number(given, "max_concurrency", int)
+        self.returns: int = _number(given, "returns", int)
+        if given.get("returns") is not None and not 2 <= self.returns <= _MAX_RETURNS:
+            raise ValueError(f"returns must be from 2 to {_MAX_RETURNS}, or None for one result")
+        self.held = ",".join(value if name == "resources" else f"{name}={value:.10g}" for name, value in needs.items() if value)
         needed = ", ".join(value if name == "resources" else f"{name}={value:g}" for name, value in needs.items() if value)
         is_for_method = allowed in (FOR_METHODS, FOR_ACTORS)
         self.native = _native.Options(
@@ -69,8 +74,11 @@ class Options:
                 "needs": needed and f"{title} needs {needed}",
                 "threads": math.ceil(needs["cores"]),
                 "call_retries": -1 if is_for_method else _number(given, "retries", int, -1),
-                "retries": 0 if allowed == FOR_GENERATORS else _number(given, "retries", int, 1 if is_for_method else 3),
-                "retries_exceptions": int(bool(self.retry_on)),
+                "retries": 0
+                if allowed == FOR_GENERATORS and not self.returns
+                else _number(given, "retries", int, 1 if is_for_method else 3),
+                "returns": self.returns,
+                "held": self.held,
                 "timeout": _number(given, "timeout", float),
                 "time_limit": _number(given, "time_limit", float),
                 "holder": holder,
@@ -83,6 +91,8 @@ class Options:
 
     def for_map(self) -> "Options":
         """A map may queue more calls than the workers finish within `timeout`, so that starts when a worker has the call."""
+        if self.returns:
+            raise TypeError("a map gives one result for each call; leave out returns")
         limits = [self.given[name] for name in ("timeout", "time_limit") if self.given.get(name)]
         holder = int.from_bytes(os.urandom(8), "little") | 1
         return Options({**self.given, "timeout": None, "time_limit": min(limits, default=None)}, *self._rules, holder)

@@ -12,18 +12,21 @@ from typing import Any
 
 import cloudpickle
 
-from . import _classes, _tensors
+from . import _classes, _layout, _native, _tensors
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
-# The handles in a call's arguments, the calls whose results it needs, and the objects that are fetched before it starts.
-Links = tuple[list[Any], list[Any] | None, list[Any]]
+# The handles in a pickle, the results that a call needs, and the objects that are fetched before it starts. Code lacks the second, and a
+# value that is no call lacks both.
+Links = tuple[list[Any], list[Any] | None, list[Any] | None]
 
 
 class _State(threading.local):
     writing: Links | None = None
     handles: list[Any] | None = None
     inputs: list[Payload] | None = None
+    reduce_array: Callable[[Any], Any] | None = None  # while the arguments of a call are pickled
+    reads_in_place = False  # while those of a task are loaded
 
 
 _state = _State()
@@ -98,6 +101,8 @@ _REDUCERS: dict[str, Callable[[Any], Any]] = {
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """A function that is pickled by value takes a copy of the globals that it uses."""
 
+    may_share_arrays = True
+
     def reducer_override(self, value: Any) -> Any:
         kind = type(value)
         if kind is types.FunctionType:
@@ -110,6 +115,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             maker, arguments, state, _, _, setter = reduced
             state[0].pop("__slotnames__", None)  # a cache of pickle's
             return self.reduce_class(value, _classes.identify(value, arguments), (_classes.make, (maker, arguments)), setter, state)
+        if kind.__name__ == "ndarray" and self.may_share_arrays and _state.reduce_array is not None:
+            return _state.reduce_array(value)
         reducer = _REDUCERS.get(kind.__name__)
         return NotImplemented if reducer is None else reducer(value)
 
@@ -135,11 +142,17 @@ def dump(value: Any, links: Links, pickler: Callable[..., Any] = Pickler, **opti
     return file.getvalue()
 
 
-def dump_result(value: Any) -> Payload:
+def swap_array_reducer(reducer: Callable[[Any], Any] | None) -> Callable[[Any], Any] | None:
+    """Sets what this thread's picklers do with NumPy arrays, and returns what they have done."""
+    outer, _state.reduce_array = _state.reduce_array, reducer
+    return outer
+
+
+def dump_value(value: Any) -> Payload:
     if type(value) in ATOMS:
         return pickle.dumps(value, PROTOCOL), None
     handles: list[Any] = []
-    return dump(value, (handles, None, [])), handles or None
+    return dump(value, (handles, None, None)), handles or None
 
 
 def load(
@@ -156,6 +169,36 @@ def load(
         return value if then is None else then(value)
     finally:
         _state.handles, _state.inputs = outer
+
+
+def read_in_place(is_allowed: bool) -> None:
+    """A task's arguments may keep their objects in memory, because they end with it."""
+    _state.reads_in_place = is_allowed
+
+
+def own_copy(memory: Any, offset: int, size: int) -> Any:
+    """Returns a writable copy of a part of a buffer."""
+    if _state.reads_in_place and type(memory) is _native.Memory and size:
+        return memoryview(memory.copy_on_write(offset, size))  # type: ignore[arg-type]
+    return bytearray(memoryview(memory)[offset : offset + size])
+
+
+def is_stored(payload: Payload) -> bool:
+    return payload[0] == b"" and payload[1] is not None
+
+
+def load_result(payload: Payload) -> Any:
+    """A result is a pickle, the parts of _layout.py, or no bytes and a last handle whose fetched object has those parts."""
+    data, handles = payload
+    if is_stored(payload):
+        assert handles is not None
+        memory, handles = handles[-1].memory(), handles[:-1] or None
+    elif (data if type(data) is bytes else memoryview(data))[0] == 0:
+        memory = memoryview(data)[len(_layout.ON_HEAP) :]
+    else:
+        return load(payload)
+    (start, size), *buffers = _layout.ranges_of(memoryview(memory))
+    return load((memoryview(memory)[start : start + size], handles), buffers=[own_copy(memory, *each) for each in buffers])
 
 
 def links_of_pickle(what: str) -> Links:
@@ -178,4 +221,4 @@ def read_handle(index: int) -> Any:
 
 def read_input(index: int) -> Any:
     assert _state.inputs is not None
-    return load(_state.inputs[index])
+    return load_result(_state.inputs[index])

@@ -12,6 +12,7 @@ from ._options import FOR_ACTORS, FOR_FUNCTIONS, FOR_GENERATORS, Options
 from ._pickling import is_importable, look_up
 from ._progress import map_in_order
 from ._streams import Stream
+from ._waiting import as_completed
 
 if TYPE_CHECKING:
     from ._signatures import TypedFunction, TypedGenerator
@@ -52,7 +53,7 @@ class RemoteFunction(_Function, Generic[T]):
         return self.__wrapped__(*args, **kwargs)  # type: ignore[no-any-return]
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Future[T]:
-        """Starts a call, and returns its future.
+        """Starts a call, and returns its future, or a tuple of them with the option `returns`.
 
         Args:
             args, kwargs: Those of the function. A future among them stands for its result, and a `Ref` that is an argument by itself
@@ -63,7 +64,7 @@ class RemoteFunction(_Function, Generic[T]):
             1024
         """
         session = _session.kept()
-        return _calls.submit(session, self._options, session.calls, self._original, args, kwargs)
+        return _calls.submit(session, self._options, session.calls, self._original, args, kwargs)  # type: ignore[no-any-return]
 
     def map(self, *iterables: Iterable[Any], progress: bool = False) -> list[T]:
         """Calls it as the built-in `map` would, and returns the results in order.
@@ -85,6 +86,25 @@ class RemoteFunction(_Function, Generic[T]):
         label = getattr(self.__wrapped__, "__name__", "map") if progress else None
         return map_in_order(lambda args: _calls.submit(session, options, session.calls, function, args, {}), iterables, label)
 
+    def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[T]:
+        """Calls it as `map` does, and yields the results as they finish. It reads its inputs as it goes, so they may be endless.
+
+        The first error is raised. That, or closing the iterator, cancels the calls that have not started.
+
+        Args:
+            iterables: One for each parameter.
+            in_flight: How many calls may be unfinished or unread. The default is four for each worker.
+
+        Example:
+            >>> results = covey.remote(abs).map_as_completed(itertools.repeat(-1))
+            >>> list(itertools.islice(results, 3))
+            [1, 1, 1]
+        """
+        session = _session.kept()
+        function, options = session.code.for_map(self._original), self._options.for_map()
+        limit = 4 * max(_session.slots_of(session), 1) if in_flight is None else in_flight
+        return as_completed(lambda args: _calls.submit(session, options, session.calls, function, args, {}), iterables, limit)
+
 
 class RemoteGenerator(_Function, Generic[T]):
     """A generator function with `@covey.remote`. Calling it runs it in this process."""
@@ -93,9 +113,14 @@ class RemoteGenerator(_Function, Generic[T]):
         return self.__wrapped__(*args, **kwargs)
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Stream[T]:
-        """Starts the generator on a worker, with arguments as for a remote function, and returns the `Stream` of its items."""
+        """Starts the generator on a worker, with arguments as for a remote function, and returns the `Stream` of its items.
+
+        With the option `returns`, it is a function that returns its items, and this returns a future for each.
+        """
         session = _session.kept()
-        data, links = _calls.dump_call(self._original, args, kwargs)
+        if self._options.returns:
+            return _calls.submit(session, self._options, session.calls, self._original, args, kwargs)  # type: ignore[no-any-return]
+        data, links = _calls.dump_call(session, self._original, args, kwargs)
         return Stream(session.native.generate(self._options.native, None, False, session.code.context(), data, links), session)
 
 
@@ -134,6 +159,7 @@ def remote(
     restarts: int | None = None,
     max_concurrency: int | None = None,
     shared: bool | None = None,
+    returns: int | None = None,
 ) -> _Decorator: ...
 def remote(target: Any = None, /, **options: Any) -> Any:
     """Makes a function, generator or class remote, as `@covey.remote` or `@covey.remote(gpus=1)`.
@@ -146,7 +172,7 @@ def remote(target: Any = None, /, **options: Any) -> Any:
         resources: Likewise, for those that the workers offer, such as `{"licence": 1}`.
         where: Labels that the worker must have.
         retries: How often a function runs again if its process or host is lost, or it raises one of `retry_on`; the default is 3.
-            For a class, how often a method runs again that a restart has interrupted; the default is 1.
+            With 0, a large result goes to the caller at once, instead of being computed again when its host is lost. For a class, how often a method runs again that a restart has interrupted; the default is 1.
         retry_on: Exception classes after which a function runs again.
         timeout: Seconds for all attempts of a call, including the wait for a worker.
         time_limit: Seconds that each attempt may run. It is then stopped.
@@ -155,6 +181,7 @@ def remote(target: Any = None, /, **options: Any) -> Any:
         max_concurrency: How many methods run at a time, plain ones in threads. The default is 1, and no limit for async methods.
         shared: Whether the actor shares a process, with its globals and its fate, with other such actors. By default it does so,
             with a warning, only on a host that is crowded with actors.
+        returns: How many values a function returns or yields. Its `remote` then gives a tuple with a future for each.
 
     Raises:
         TypeError, ValueError: An option does not apply to the target, or is out of range.

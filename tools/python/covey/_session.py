@@ -22,6 +22,7 @@ from ._reports import Reporter
 if TYPE_CHECKING:
     from ._future import Future
     from ._launch import Launcher
+    from ._sharing import Arguments
 
 # Pickles are valid only between equal versions of these, of cloudpickle its major one. Peers share work only if it is equal.
 VERSION = f"{sys.implementation.cache_tag} covey-{_native.version} cloudpickle-{cloudpickle.__version__.partition('.')[0]}"
@@ -41,6 +42,7 @@ class Session:
         self.actor_calls = native.make_group(0)
         self.reporter = Reporter(native)
         self.executors: list[_native.Group] = []
+        self.arguments: Arguments | None = None
         self.is_closed = False
         self.is_kept = False  # after its last executor
         self.settings: Settings = {}
@@ -80,6 +82,8 @@ class Session:
             self.print_output()
             if not _is_interpreter:
                 self.reporter.report_if_due()
+            if self.arguments is not None:
+                self.arguments.forget()
             for token in tokens:
                 with contextlib.suppress(SystemExit, KeyboardInterrupt):  # from a callback
                     self._subscribed.pop(token).done()
@@ -106,11 +110,21 @@ class Session:
             if count := group.unfinished():
                 self.reporter.warn(f"{event} while calls of {what} are unfinished, and drops them: {count}; wait for their futures")
 
+    def _rescue_results(self) -> None:
+        """The program may read its futures when the workers have gone."""
+        rescue = self.native.rescue_results()
+        while not rescue.wait(0.1, False) and not (self.launcher is not None and self.launcher.has_ended()):
+            self.print_output()
+
     def close(self, waits: bool = True) -> None:
         self.is_closed = True
         _closed.append(self.reporter)
         try:
-            self.native.close()
+            try:
+                if not _is_exiting:
+                    self._rescue_results()
+            finally:
+                self.native.close()
             if waits and threading.current_thread() is not self._thread:
                 self._thread.join()
         finally:
@@ -327,6 +341,12 @@ def gpus() -> list[int]:
         []
     """
     return list(range(_gpu_count))
+
+
+def forget_arguments() -> None:
+    """An idle interpreter has no thread that would do it later."""
+    if _current is not None and _current.arguments is not None:
+        _current.arguments.forget(0)
 
 
 def become_interpreter(connect: Callable[[], _native.Session], gpu_count: int) -> None:

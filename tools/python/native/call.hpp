@@ -3,6 +3,7 @@
 
 #include <python/native/messages.hpp>
 
+#include <covey/object/detail/flow_promise.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/future.hpp>
 #include <covey/task/semaphore.hpp>
@@ -13,7 +14,10 @@
 
 namespace pycovey {
 
+class actor_pool;
 class mailbox;
+
+using covey::detail::flow_output;
 
 /// Counts the unfinished calls of an executor, and limits how many run at a time. Thread-safe.
 class group {
@@ -56,7 +60,8 @@ struct result : outcome {
     result() = default;
     explicit result(outcome reply) : outcome(std::move(reply)) {}
 
-    fetched_objects fetched;  ///< of its handles
+    fetched_objects fetched;           ///< of its handles
+    std::shared_ptr<actor_pool> pool;  ///< that it has created
     /// Of a failure, whether the program has looked at it. Calls that fail for the same cause share it.
     std::shared_ptr<std::atomic<bool>> is_seen;
 };
@@ -97,13 +102,19 @@ public:
     bool subscribe(std::shared_ptr<mailbox> to, std::uint64_t token);
     /// Null before the end, and after `release`.
     result_ptr get() const;
-    /// Frees the result, unless a call that has not started needs it.
+    /// Waits for the result. It is null after `release`.
+    covey::task<result_ptr> ended();
+    /// Frees the result, apart from what other calls need of it. That of a function with several results stays.
     void release() noexcept;
+    /// Replaces a finished result with an equal one, unless it was released.
+    void replace(result_ptr same) noexcept;
 
-    /// Makes sure that the result is kept for `as_input`. Returns false if it was released.
-    bool reserve() noexcept;
-    /// Waits for the result. Call it once for each `reserve`.
-    covey::task<result_ptr> as_input();
+    /// Makes it the first run of a dataflow call, before Python has it.
+    void drive(std::shared_ptr<covey::detail::flow_promise> first_run) noexcept;
+    /// Returns one of its results as an input for other work. It is empty after `release`.
+    flow_output output(std::size_t index);
+    /// Says that somebody waits for it, so that it is not held back to save memory.
+    void want() noexcept;
 
     claim start_claim() { return claim(std::shared_ptr<claim::record>(shared_from_this(), &m_claim)); }
     /// Null: it belongs to none.
@@ -116,9 +127,11 @@ public:
     /// The coroutine of the call. It does not change once Python has the call.
     covey::future<void> running;
     /// A call of an actor must keep its place in the order, so a cancelled one is sent too, and skipped there.
-    bool stops_on_cancel = true;
+    std::atomic<bool> stops_on_cancel{true};
     /// For a method, the call that has created its actor.
     std::shared_ptr<call> actor;
+    /// For a call of a pool, the peer of its instance.
+    std::atomic<covey::peer_id> runs_at{};
     std::uint64_t id = 0;  ///< see order::id
 
 private:
@@ -130,11 +143,32 @@ private:
     mutable std::mutex m_mutex;  // guards the rest
     std::condition_variable m_changed;
     result_ptr m_result;
-    std::size_t m_reservations = 0;
+    std::shared_ptr<covey::detail::flow_promise> m_promise;  // until it is done
+    std::shared_ptr<covey::detail::flow_demand> m_demand;    // until it is done, or while a result is stored
     bool m_is_dismissed = false;
     std::shared_ptr<mailbox> m_subscriber;
-    std::uint64_t m_token = 0;
+    std::vector<std::uint64_t> m_tokens;
 };
 using call_ptr = std::shared_ptr<call>;
+
+/// Calls, as long as something else keeps them. Not thread-safe.
+class weak_calls {
+public:
+    void add(const call_ptr& one) {
+        if (m_all.size() >= m_sweep_at) {
+            std::erase_if(m_all, [](const std::weak_ptr<call>& each) { return each.expired(); });
+            m_sweep_at = 64 + 2 * m_all.size();
+        }
+        m_all.push_back(one);
+    }
+    /// Oldest first. @{
+    const std::vector<std::weak_ptr<call>>& all() const noexcept { return m_all; }
+    std::vector<std::weak_ptr<call>> take() noexcept { return std::exchange(m_all, {}); }
+    /// @}
+
+private:
+    std::vector<std::weak_ptr<call>> m_all;
+    std::size_t m_sweep_at = 64;
+};
 
 }  // namespace pycovey

@@ -1,5 +1,6 @@
 #include <python/native/call.hpp>
 #include <python/native/mailbox.hpp>
+#include <python/native/results.hpp>
 
 #include <covey/call/exception.hpp>
 
@@ -34,15 +35,18 @@ bool call::finish(result_ptr ended) noexcept {
     if (ended->is != status::cancelled && !start_claim().start()) return false;
     if (ended->is == status::cancelled) m_claim.is = claim::state::cancelled;
     if (m_is_dismissed && ended->is_seen != nullptr) *ended->is_seen = true;
-    m_result = std::move(ended);
+    m_result = ended;
+    const std::shared_ptr<covey::detail::flow_promise> promise = std::move(m_promise);
+    if (!is_stored(*ended)) m_demand = nullptr;
     if (m_group != nullptr) m_group->note_result();
     m_is_done.store(true, std::memory_order_release);
     const std::shared_ptr<mailbox> subscriber = std::move(m_subscriber);
     lock.unlock();
+    if (promise != nullptr) settle(*promise, std::move(ended));
     m_changed.notify_all();
     m_done.set();
     begun.set();
-    if (subscriber != nullptr) subscriber->add_finished(m_token);
+    for (const std::uint64_t token : m_tokens) subscriber->add_finished(token);
     if (m_group != nullptr) m_group->remove();
     return true;
 }
@@ -67,15 +71,17 @@ void call::dismiss_failure() noexcept {
 }
 
 bool call::wait_for(covey::duration limit) {
+    want();
     std::unique_lock lock(m_mutex);
     return m_changed.wait_for(lock, limit, [this] { return is_done(); });
 }
 
 bool call::subscribe(std::shared_ptr<mailbox> to, std::uint64_t token) {
+    want();
     const std::lock_guard lock(m_mutex);
     if (is_done()) return false;
     m_subscriber = std::move(to);
-    m_token = token;
+    m_tokens.push_back(token);
     return true;
 }
 
@@ -84,23 +90,57 @@ result_ptr call::get() const {
     return m_result;
 }
 
-void call::release() noexcept {
-    const std::lock_guard lock(m_mutex);
-    if (m_reservations == 0) m_result = nullptr;
-}
-
-bool call::reserve() noexcept {
-    const std::lock_guard lock(m_mutex);
-    if (is_done() && m_result == nullptr) return false;
-    ++m_reservations;
-    return true;
-}
-
-covey::task<result_ptr> call::as_input() {
+covey::task<result_ptr> call::ended() {
     co_await m_done.wait();
+    co_return get();
+}
+
+void call::release() noexcept {
+    result_ptr freed;  // both are destroyed without the mutex
+    std::shared_ptr<covey::detail::flow_demand> demand;
     const std::lock_guard lock(m_mutex);
-    --m_reservations;
-    co_return m_result;
+    if (m_result == nullptr || !m_result->parts.empty()) return;
+    freed.swap(m_result);
+    demand.swap(m_demand);
+}
+
+void call::replace(result_ptr same) noexcept {
+    std::shared_ptr<covey::detail::flow_demand> demand;
+    const std::lock_guard lock(m_mutex);
+    if (m_result == nullptr) return;
+    m_result.swap(same);
+    demand.swap(m_demand);
+}
+
+void call::drive(std::shared_ptr<covey::detail::flow_promise> first_run) noexcept {
+    m_demand = first_run->demand();
+    m_promise = std::move(first_run);
+}
+
+flow_output call::output(std::size_t index) {
+    const std::lock_guard lock(m_mutex);
+    if (m_demand != nullptr || (is_done() && m_result == nullptr)) return {m_demand, index};
+    const auto promise = std::make_shared<covey::detail::flow_promise>();
+    if (is_done()) settle(*promise, m_result);
+    if (!is_done()) drive(promise);
+    return {promise->demand(), index};
+}
+
+void call::want() noexcept {
+    std::unique_lock lock(m_mutex);
+    const std::shared_ptr<covey::detail::flow_demand> demand = is_done() ? nullptr : m_demand;
+    lock.unlock();
+    if (demand != nullptr) covey::detail::has_finished(*demand);
+}
+
+void mailbox::add_stored(const call_ptr& what) {
+    const std::lock_guard lock(m_mutex);
+    m_stored.add(what);
+}
+
+std::vector<std::weak_ptr<call>> mailbox::take_stored() {
+    const std::lock_guard lock(m_mutex);
+    return m_stored.take();
 }
 
 void mailbox::add_failure(result_ptr failure) {

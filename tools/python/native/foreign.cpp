@@ -15,7 +15,7 @@ payload flatten(flat_message flat, foreign::message from, fetched_objects& fetch
         const bool is_shared = static_cast<bool>(each.shared);
         flat.arrays.push_back({std::move(each.type), std::move(each.shape), std::move(each.copied), each.offset, is_shared});
         if (is_shared) made.handles.emplace_back(each.shared);
-        if (is_shared) fetched.emplace_back(each.shared, each.view);
+        if (is_shared) fetched.emplace(each.shared, each.view);
     }
     made.bytes = encode(flat);
     return made;

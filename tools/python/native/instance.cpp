@@ -1,4 +1,6 @@
+#include <python/native/collectives.hpp>
 #include <python/native/instance.hpp>
+#include <python/native/results.hpp>
 #include <python/native/session.hpp>
 
 #include <covey/call/service.hpp>
@@ -50,6 +52,7 @@ private:
 resident::resident(order create, actor_plan plan) : m_create(std::move(create)), m_plan(std::move(plan)) {}
 
 resident::~resident() {
+    if (m_ranks != nullptr) m_ranks->fail("a rank has ended");
     if (m_process != nullptr && !m_is_shared) m_process->close();
     if (m_counted_kib) m_pool->count_actor(-1, -*m_counted_kib);
 }
@@ -86,6 +89,7 @@ covey::task<void> resident::start(covey::peer_id self, std::uint64_t gpus) {
     m_gpus = gpus;
     m_pool = host.get<interpreter_pool>();
     m_all = host.get<residents>();
+    if (!m_plan.gang.empty()) m_ranks = local_ranks::of(host, m_plan, &m_create.variables);
     m_all->add(shared_from_this());
     if (m_plan.reports_start) m_pool->spawn(send_start_notice(m_create.origin, m_create.id));
     const bool may_share = m_plan.may_share && m_pool->has_many_actors();
@@ -157,6 +161,7 @@ covey::task<void> resident::restart() {
         } else {
             loss += m_plan.restarts == 0 ? "; an actor outlives its process only with `restarts`" : "; it has no restarts left";
         }
+        if (m_ranks != nullptr) m_ranks->fail(loss);
         lock.lock();
         if (m_loss.empty()) m_loss = std::move(loss);
     }
@@ -175,7 +180,9 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
         lock.lock();
     }
     if (!m_loss.empty()) {
-        sent.work->settle(failure_of(covey::errc::actor_lost, m_loss));
+        outcome refusal = failure_of(covey::errc::actor_lost, m_loss);
+        refusal.has_run = false;
+        sent.work->settle(std::move(refusal));
     } else if (m_all->take_interrupted(key) || !placed.start.start()) {
         sent.work->settle(outcome_of(status::cancelled));
     } else {
@@ -218,20 +225,24 @@ covey::task<outcome> resident::finish(running sent, bool is_exclusive) {
         if (repeats >= what.how.retries || what.what != action::call_method)
             co_return failure_of(covey::errc::peer_lost, text + "; the actor has restarted, and the call is not repeated");
         co_await send_warning(what.printer, text + "; the call runs again, which retries=0 would forbid");
-        sent = co_await send(what, m_number, sent.work->fetched, is_exclusive);
+        order again = what;
+        ++again.attempt;
+        sent = co_await send(std::move(again), m_number, sent.work->fetched, is_exclusive);
     }
 }
 
 covey::task<outcome> resident::call_method(order what, std::vector<covey::byte_object> needed) {
-    fetched_objects fetched;
-    if (!needed.empty()) fetched = co_await fetch_all(std::move(needed));
-    running sent = co_await send(std::move(what), m_number, std::move(fetched), true);
+    arrivals found;
+    if (!needed.empty()) found = co_await fetch_arguments(&what.inputs, std::move(needed));
+    if (!found.lost.empty()) co_return outcome_of(std::move(found.lost));
+    running sent = co_await send(std::move(what), m_number, std::move(found.fetched), true);
     co_return co_await finish(std::move(sent), true);
 }
 
 covey::task<outcome> resident::begin(order what, std::vector<covey::byte_object> needed) {
-    fetched_objects fetched = co_await fetch_all(std::move(needed));
-    co_await send(std::move(what), m_number, std::move(fetched), false);
+    arrivals found = co_await fetch_arguments(&what.inputs, std::move(needed));
+    if (!found.lost.empty()) co_return outcome_of(std::move(found.lost));
+    co_await send(std::move(what), m_number, std::move(found.fetched), false);
     co_return outcome_of(status::pending);
 }
 
@@ -254,24 +265,39 @@ covey::task<outcome> resident::collect(call_key key) {
 
 covey::stream<outcome> resident::items_of(order what, std::vector<covey::byte_object> needed, bool is_exclusive) {
     const order next = step_of(action::next, what);
-    fetched_objects fetched = co_await fetch_all(std::move(needed));
-    running sent = co_await send(std::move(what), m_number, std::move(fetched), is_exclusive);
+    arrivals found = co_await fetch_arguments(&what.inputs, std::move(needed));
+    if (!found.lost.empty()) {
+        outcome refusal = outcome_of(std::move(found.lost));
+        co_yield covey::moved(refusal);
+        co_return;
+    }
+    running sent = co_await send(std::move(what), m_number, std::move(found.fetched), is_exclusive);
     // The generator goes by the number of the job that has opened it.
     order step = next;
     step.function = sent.work->number;
     step.id = sent.work->what.id;
     interpreter_ptr process = sent.process;
-    const at_exit close([&process, &step, target = m_number] {
+    const at_exit close([&process, &sent, &step, target = m_number] {
         step.what = action::drop;
+        if (sent.process != nullptr) sent.process->cancel(sent.work);
         if (process != nullptr) process->send(std::make_shared<job>(step, target, covey::task_context()));
     });
-    for (;;) {
-        outcome answer = co_await finish(std::move(sent), is_exclusive);
+    outcome opened = co_await finish(std::exchange(sent, {}), is_exclusive);
+    const bool is_open = opened.is == status::returned;
+    // The caller sends its next call when it hears of the opening, so the generator's body must have started by then.
+    std::optional<outcome> first;
+    if (is_open && process->is_alive()) sent = co_await send(step, m_number, fetched_objects(), is_exclusive);
+    if (sent.work != nullptr && is_exclusive) first = co_await finish(std::exchange(sent, {}), true);
+    co_yield covey::moved(opened);
+    if (!is_open) co_return;
+    while (first || sent.work != nullptr) {
+        outcome answer;
+        if (first) answer = *std::exchange(first, std::nullopt);
+        if (sent.work != nullptr) answer = co_await finish(std::exchange(sent, {}), is_exclusive);
         const bool is_last = answer.is != status::returned;
         co_yield covey::moved(answer);
         if (is_last) co_return;
-        if (!process->is_alive()) break;
-        sent = co_await send(step, m_number, fetched_objects(), is_exclusive);
+        if (process->is_alive()) sent = co_await send(step, m_number, fetched_objects(), is_exclusive);
     }
     outcome lost = failure_of(covey::errc::peer_lost, "the actor's process has ended during " + step.how.title);
     co_yield covey::moved(lost);
@@ -294,6 +320,7 @@ void resident::kill() {
     const interpreter_ptr process = m_process;
     const std::map<call_key, running> calls = m_calls;
     lock.unlock();
+    if (m_ranks != nullptr) m_ranks->fail("a rank was killed");
     if (process != nullptr && !m_is_shared) return process->kill("the actor was killed");
     for (const auto& [key, sent] : calls) {
         if (sent.process != nullptr) sent.process->stop(sent.work, lost);

@@ -8,6 +8,7 @@ namespace pycovey {
 /// The origin and id of a call.
 using call_key = std::pair<covey::peer_id, std::uint64_t>;
 
+class local_ranks;
 class residents;
 
 /// A Python object in an interpreter. It restarts that interpreter itself; the runtime restarts it after the loss of the host.
@@ -58,6 +59,7 @@ private:
     std::uint64_t m_gpus = 0;
     std::shared_ptr<interpreter_pool> m_pool;
     std::shared_ptr<residents> m_all;
+    std::shared_ptr<local_ranks> m_ranks;  // of its gang, if it has one
     std::atomic<bool> m_is_shared{false};
     std::optional<std::int64_t> m_counted_kib;  // see interpreter_pool::count_actor
     std::atomic<bool> m_has_started{false};

@@ -30,7 +30,7 @@ struct job_head {
     std::uint64_t size, job, target, function, modules, initializer;
     action what;
     std::uint8_t flags;
-    std::uint16_t unused;
+    std::uint16_t returns;
     std::uint32_t ticket;
 };
 
@@ -130,7 +130,7 @@ bool interpreter::stop_reading() {
 void interpreter::append(outgoing& to, const job& work, action what, std::uint32_t ticket, bool ends_batch) {
     const order& sent = work.what;
     const payload* const data = what == sent.what ? sent.data.get() : nullptr;
-    job_head head{0, work.number, work.target, sent.function, sent.modules, sent.how.initializer, what, 0, 0, ticket};
+    job_head head{0, work.number, work.target, sent.function, sent.modules, sent.how.initializer, what, 0, sent.how.returns, ticket};
     if (data != nullptr) head.size = data->bytes.size();
     if (data != nullptr && (!data->handles.empty() || !sent.inputs.empty())) head.flags |= job_head::has_links;
     if (sent.printer) head.flags |= job_head::has_printer;
@@ -241,7 +241,7 @@ void interpreter::on_answer(const frame& head, std::string bytes) {
     if (head.detail != 0) kill("CUDA had reported an error");
     if (head.is == status::stale) close();
     outcome answer = outcome_of(head.is, std::move(bytes));
-    answer.data.handles = found.mapped()->take_attached();
+    found.mapped()->take_attached(answer);
     found.mapped()->ended.set();
     found.mapped()->settle(std::move(answer));
 }

@@ -1,5 +1,6 @@
 #include <python/native/job.hpp>
 #include <python/native/pool.hpp>
+#include <python/native/session.hpp>
 
 #include <covey/task/when_all.hpp>
 
@@ -82,50 +83,44 @@ void job::set_awaited(call_ptr other) {
     m_changed.set();
 }
 
-void job::attach(std::vector<handle> handles) {
+void job::attach(std::vector<handle> handles, std::vector<payload> parts) {
     const std::lock_guard lock(m_mutex);
     m_attached.swap(handles);
+    m_parts.swap(parts);
 }
 
-std::vector<handle> job::take_attached() {
+void job::take_attached(outcome& answer) {
     const std::lock_guard lock(m_mutex);
-    return std::exchange(m_attached, {});
+    answer.data.handles.swap(m_attached);
+    answer.parts.swap(m_parts);
 }
 
-void job::adopt(const call_ptr& child) {
+void job::adopt(const call_ptr& child, const std::shared_ptr<session>& home) {
     const std::lock_guard lock(m_mutex);
-    if (m_children.size() >= m_sweep_at) {
-        std::erase_if(m_children, [](const std::weak_ptr<call>& each) { return each.expired(); });
-        m_sweep_at = 64 + 2 * m_children.size();
-    }
-    m_children.push_back(child);
+    if (home != nullptr) m_home = home;
+    m_children.add(child);
 }
 
 void job::abort_children() {
     std::unique_lock lock(m_mutex);
-    const std::vector<std::weak_ptr<call>> children = std::exchange(m_children, {});
+    const std::vector<std::weak_ptr<call>> children = m_children.take();
+    const std::shared_ptr<session> home = m_home.lock();
     lock.unlock();
     for (auto each = children.rbegin(); each != children.rend(); ++each) {  // queued ones first, or they would take the free workers
-        if (const call_ptr alive = each->lock()) alive->abort();
+        const call_ptr alive = each->lock();
+        if (alive == nullptr) continue;
+        try {
+            if (alive->actor != nullptr && home != nullptr) home->interrupt(alive);
+        } catch (const covey::error&) {
+            // The peer has closed.
+        }
+        alive->abort();
     }
 }
 
 job_ptr& parent_job() noexcept {
     thread_local job_ptr parent;
     return parent;
-}
-
-covey::task<fetched_objects> fetch_all(std::vector<covey::byte_object> needed) {
-    fetched_objects all;
-    for (covey::byte_object& each : needed) {
-        try {
-            auto view = std::make_shared<const foreign::byte_view>(co_await each.get());
-            all.emplace_back(std::move(each), std::move(view));
-        } catch (const covey::error&) {
-            // See the declaration.
-        }
-    }
-    co_return all;
 }
 
 }  // namespace pycovey

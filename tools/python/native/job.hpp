@@ -7,6 +7,7 @@
 
 namespace pycovey {
 
+class session;
 class worker_slot;
 
 /// Thread-safe, once its public fields are set.
@@ -33,11 +34,12 @@ public:
     void count_waits(int change);
     /// Names the call without which Python cannot go on, or null. The runtime then sees that wait when it looks for deadlocks.
     void set_awaited(call_ptr other);
-    /// The handles of the answer that follows.
-    void attach(std::vector<handle> handles);
-    std::vector<handle> take_attached();
-    /// Notes a task that it has started.
-    void adopt(const call_ptr& child);
+    /// The handles of the answer that follows, or its several results. @{
+    void attach(std::vector<handle> handles, std::vector<payload> parts);
+    void take_attached(outcome& answer);
+    /// @}
+    /// Notes a call that it has started, and that ends with it. A method also needs its session.
+    void adopt(const call_ptr& child, const std::shared_ptr<session>& home = nullptr);
     /// Cancels those that are unfinished.
     void abort_children();
 
@@ -48,15 +50,13 @@ private:
     int m_waits = 0;
     call_ptr m_awaited;
     std::vector<handle> m_attached;
-    std::vector<std::weak_ptr<call>> m_children;
-    std::size_t m_sweep_at = 64;
+    std::vector<payload> m_parts;
+    weak_calls m_children;
+    std::weak_ptr<session> m_home;
 };
 using job_ptr = std::shared_ptr<job>;
 
 /// The job for which this thread starts calls, or null.
 job_ptr& parent_job() noexcept;
-
-/// Fetches the objects that can be fetched. Python tries the others again, and raises the error as that of the task.
-covey::task<fetched_objects> fetch_all(std::vector<covey::byte_object> needed);
 
 }  // namespace pycovey

@@ -19,7 +19,7 @@ public:
     /// The number of a file, and what a task has written to it.
     using output = std::pair<int, std::string>;
 
-    /// There is at most one token for each unfinished call.
+    /// There is at most one token for each unfinished future.
     void add_finished(std::uint64_t token) {
         const std::lock_guard lock(m_mutex);
         m_finished.push_back(token);
@@ -59,6 +59,11 @@ public:
     /// Returns the failures that nobody has looked at: those that nobody can reach any more, or with `is_last` all.
     std::vector<result_ptr> take_unseen_failures(bool is_last);
 
+    /// The calls whose results are objects, which end with the workers. @{
+    void add_stored(const call_ptr& what);
+    std::vector<std::weak_ptr<call>> take_stored();
+    /// @}
+
     /// Notes a call or creation that needs resources, under a text that describes them.
     void add_waiting(const std::string& text, const call_ptr& what);
     /// A constructor has started, and so has its resources.
@@ -79,6 +84,7 @@ private:
     std::vector<output> m_output;
     std::vector<result_ptr> m_failures;
     std::map<std::string, waiters> m_waiting;
+    weak_calls m_stored;
     std::size_t m_unread = 0;
     bool m_is_closed = false;
 };

@@ -128,7 +128,7 @@ inline nb::object to_python(const std::shared_ptr<session>& home, const payload_
     nb::list handles;
     for (const handle& each : from->handles) {
         if (const auto* const data = std::get_if<covey::byte_object>(&each)) {
-            const auto known = std::ranges::find_if(fetched, [data](const auto& entry) { return entry.first == *data; });
+            const auto known = fetched.find(*data);
             handles.append(blob::of(home, *data, known != fetched.end() ? known->second : nullptr));
             continue;
         }

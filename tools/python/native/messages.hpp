@@ -2,11 +2,13 @@
 #pragma once
 
 #include <covey/actor/actor.hpp>
+#include <covey/object/detail/flow_value.hpp>
 #include <covey/object/range.hpp>
 #include <covey/python/detail/protocol.hpp>
 
 #include <atomic>
 #include <chrono>
+#include <map>
 #include <memory>
 #include <stdexcept>
 #include <string>
@@ -18,17 +20,20 @@ namespace pycovey {
 namespace foreign = covey::python::detail;
 
 class instance;
+class shared_future;
 
 /// The runtime must see the handles in a pickle to keep them alive, so the pickle has only their positions.
-using handle = std::variant<covey::byte_object, covey::actor<instance>>;
+using handle = std::variant<covey::byte_object, covey::actor<instance>, covey::actor<shared_future>>;
 
+/// A large result has no bytes, and is in the object of its last handle. _pickling.py has the formats.
 struct payload {
     std::string bytes;
     std::vector<handle> handles;
 };
 using payload_ptr = std::shared_ptr<const payload>;
 
-using fetched_objects = std::vector<std::pair<covey::byte_object, std::shared_ptr<const foreign::byte_view>>>;
+using fetched_objects = std::map<covey::byte_object, std::shared_ptr<const foreign::byte_view>>;
+using lost_inputs = std::vector<covey::detail::lost_input>;
 
 /// Decides between starting a call and cancelling it. Sending it to another peer starts it.
 class claim {
@@ -93,6 +98,7 @@ enum class status : std::uint8_t {
     pending,  ///< a task has not started, and must be queued again; a method has, and `instance::collect` gives its outcome
     printed,  ///< this and the next are frames that precede an interpreter's answer
     started,
+    lost,  ///< it has not run, because results that it needs are gone
 };
 /// What output is, besides the files 1 and 2.
 enum class output_kind : std::uint8_t { log_record = 3, warning };
@@ -107,6 +113,8 @@ struct terms {
     std::uint64_t initializer = 0;  ///< the key of code that the interpreter runs first
     std::uint64_t holder = 0;       ///< the calls of one map hold their GPUs together; 0: it is alone
     bool is_shared = false;         ///< with other actors
+    std::uint16_t returns = 0;      ///< the number of results, if it is several
+    std::string resources{};        ///< what it holds, for `covey.context`
 };
 
 struct order {
@@ -119,7 +127,9 @@ struct order {
     terms how{};
     claim start{};
     payload_ptr data{};
-    std::vector<payload_ptr> inputs{};  ///< the results of the futures among the arguments
+    std::vector<payload_ptr> inputs{};     ///< the results of the futures among the arguments
+    std::uint32_t attempt = 0;             ///< how often it may have run before
+    std::vector<std::string> variables{};  ///< of a rank of a gang, as NAME=value
 };
 
 /// What an actor needs besides the call of its constructor.
@@ -130,6 +140,8 @@ struct actor_plan {
     std::uint32_t restarts = 0;
     bool may_share = false;      ///< an interpreter, if its host has too many
     bool reports_start = false;  ///< its creator waits to hear that it has its resources
+    std::string gang{};          ///< its name, if the actor is a rank of one
+    std::vector<covey::peer_id> rank_peers{};
 };
 
 struct outcome {
@@ -137,7 +149,14 @@ struct outcome {
     covey::errc code{};  ///< after `failed`
     bool has_printed = false;
     covey::peer_id by{};
-    payload data{};  ///< after `refused` and `failed`, its bytes are the reason
+    payload data{};                ///< after `refused` and `failed`, its bytes are the reason
+    std::vector<payload> parts{};  ///< in place of `data`, if the function has several results
+    lost_inputs lost{};
+    bool has_run = true;  ///< false if the actor was lost before the method
+
+    std::size_t count() const noexcept { return parts.empty() ? 1 : parts.size(); }
+    const payload& part(std::size_t index) const { return parts.empty() ? data : parts.at(index); }
+    payload& part(std::size_t index) { return parts.empty() ? data : parts.at(index); }
 };
 
 inline outcome outcome_of(status is, std::string text = {}) {
@@ -147,13 +166,19 @@ inline outcome outcome_of(status is, std::string text = {}) {
     return made;
 }
 
+inline outcome outcome_of(lost_inputs lost) {
+    outcome made = outcome_of(status::lost);
+    made.lost = std::move(lost);
+    return made;
+}
+
 inline outcome failure_of(covey::errc code, const std::string& text) {
     outcome made = outcome_of(status::failed, covey::error(code, text).what());
     made.code = code;
     return made;
 }
 
-/// Carries a pickled exception where the runtime must see a failure: for `retry_if`, and from a constructor.
+/// Carries the pickled exception of a constructor, which the runtime must see as a failure.
 struct pickled_exception : std::runtime_error {
     explicit pickled_exception(const std::string& what, std::string bytes = {}) : runtime_error(what), pickle(std::move(bytes)) {}
 

@@ -1,4 +1,5 @@
 #include <python/native/batches.hpp>
+#include <python/native/results.hpp>
 #include <python/native/serving.hpp>
 #include <python/native/session.hpp>
 
@@ -9,13 +10,15 @@ namespace pycovey {
 
 namespace {
 
-constexpr std::size_t max_carried_pickle = 60'000;  // an exposed exception has 64 KiB
-
 covey::task<outcome> run_alone(interpreter_pool* pool, task_run attempts, std::vector<covey::byte_object> needed) {
     bool has_permit = attempts.work == nullptr && attempts.what.origin == attempts.what.printer;
     if (has_permit && !pool->script_tasks.permits.try_acquire()) has_permit = co_await pool->script_tasks.pass(pool);
     const at_exit release([&] { pool->script_tasks.permits.release(has_permit ? 1 : 0); });
-    if (!needed.empty()) attempts.fetched = co_await fetch_all(std::move(needed));
+    if (!needed.empty()) {
+        arrivals found = co_await fetch_arguments(&attempts.what.inputs, std::move(needed));
+        if (!found.lost.empty()) co_return outcome_of(std::move(found.lost));
+        attempts.fetched = std::move(found.fetched);
+    }
     co_return co_await attempts.run();
 }
 
@@ -35,8 +38,6 @@ covey::task<outcome> answer_call(order what, std::uint64_t gpus, std::vector<cov
         answer = co_await run_alone(host.get<interpreter_pool>().get(), std::move(attempts), std::move(needed));
     }
     answer.by = host.calls().self();
-    if (answer.is == status::raised_retryable && answer.data.handles.empty() && answer.data.bytes.size() <= max_carried_pickle)
-        throw pickled_exception("a Python exception", std::move(answer.data.bytes));
     co_return answer;
 }
 
@@ -65,8 +66,10 @@ covey::stream<outcome> items_of(order what, std::uint64_t gpus, std::vector<cove
             close_generator(pool, process, step, std::make_shared<job>(step_of(action::drop, next), generator, covey::task_context())));
     });
     task_run opening{.what = std::move(what), .gpus = gpus, .target = generator};
-    opening.fetched = co_await fetch_all(std::move(needed));
-    outcome answer = co_await opening.run();
+    arrivals found = co_await fetch_arguments(&opening.what.inputs, std::move(needed));
+    opening.fetched = std::move(found.fetched);
+    outcome answer = outcome_of(found.lost);
+    if (found.lost.empty()) answer = co_await opening.run();
     process = std::move(opening.process);
     opening = {};
     for (;;) {
@@ -140,6 +143,7 @@ covey::task<outcome> task_run::run() {
         const std::string text = "the process of " + how.title + " has ended: " + answer.data.bytes;
         if (how.retries == 0 || (is_loss ? ++losses > how.retries : ++crashes > 1)) co_return failure_of(covey::errc::peer_lost, text);
         co_await send_warning(what.printer, text + "; it runs again");
+        ++what.attempt;
     }
 }
 

@@ -8,8 +8,10 @@
 #include <covey/core/detail/process_limits.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/object/detail/flow_graph.hpp>
+#include <covey/object/detail/flow_promise.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/when_all.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
 #include <atomic>
@@ -48,6 +50,14 @@ public:
     ~flow_lineage();
 
     std::shared_ptr<flow_demand> start_first_run(task<std::vector<flow_value>> work, std::shared_ptr<flow_ticket> ticket = nullptr);
+    /// Returns the demand for a first run that its owner drives.
+    std::shared_ptr<flow_demand> adopt_first_run(std::shared_ptr<flow_run> run);
+    /// Decides now whether to keep the call, which holds `extra_bytes` besides its arguments.
+    bool retain(std::size_t extra_bytes) noexcept {
+        const std::lock_guard lock(m_mutex);
+        m_extra_bytes = extra_bytes;
+        return retain_call();
+    }
     /// Decides what to keep. Called before a run is marked as finished.
     void on_success(const std::shared_ptr<flow_run>& run);
     bool can_rerun() const {
@@ -70,11 +80,13 @@ private:
     std::shared_ptr<flow_run> m_final;  // set instead of those two
     std::weak_ptr<flow_demand> m_demand;
     std::size_t m_retained = 0;
+    std::size_t m_extra_bytes = 0;
 };
 
 class flow_demand {
 public:
-    explicit flow_demand(std::shared_ptr<flow_lineage> of) noexcept : lineage(std::move(of)) {}
+    explicit flow_demand(std::shared_ptr<flow_lineage> of, std::shared_ptr<flow_run> run = nullptr) noexcept
+        : lineage(std::move(of)), m_run(std::move(run)) {}
 
     std::shared_ptr<flow_run> current() const noexcept {
         const std::lock_guard lock(m_mutex);
@@ -221,12 +233,18 @@ inline std::shared_ptr<flow_demand> flow_lineage::start_first_run(task<std::vect
     return first;
 }
 
+inline std::shared_ptr<flow_demand> flow_lineage::adopt_first_run(std::shared_ptr<flow_run> run) {
+    auto first = std::make_shared<flow_demand>(shared_from_this(), std::move(run));
+    m_demand = first;
+    return first;
+}
+
 inline bool flow_lineage::retain_call() noexcept {
     if (m_call == nullptr) return false;
     const call_options& options = m_call->options;
     if (options.at_most_once || (options.retries_of(true) == 0 && !options.idempotent)) return false;
     if (m_retained != 0) return true;
-    std::size_t bytes = sizeof(flow_lineage) + sizeof(flow_call) + sizeof(flow_demand);
+    std::size_t bytes = sizeof(flow_lineage) + sizeof(flow_call) + sizeof(flow_demand) + m_extra_bytes;
     for (const flow_value& each : m_call->arguments) bytes += sizeof each + each.bytes.size();
     if (retained_by_process.load(std::memory_order_relaxed) + bytes > process_limits::lineage_bytes_max.get()) return false;
     retained_by_process.fetch_add(m_retained = bytes, std::memory_order_relaxed);
@@ -349,6 +367,67 @@ COVEY_INLINE task<flow_reader> fetch_output(flow_output output) {
         if (lost.empty()) co_return reader;
         recompute(output.demand.get(), run.get(), lost.front(), round, here);
     }
+}
+
+// ---- for language bindings
+
+COVEY_INLINE flow_promise::flow_promise() : m_run(std::make_shared<flow_run>()) {
+    m_demand = std::make_shared<flow_lineage>(nullptr, m_inputs)->adopt_first_run(m_run);
+}
+
+COVEY_INLINE flow_promise::flow_promise(const task_context& caller, std::shared_ptr<flow_call> call, std::span<const flow_output> inputs)
+    : m_run(std::make_shared<flow_run>()) {
+    for (const flow_output& each : inputs) {
+        m_inputs.push_back(demand_of(each));
+        call->edges.push_back({call->arguments.size(), each.index});
+        call->arguments.emplace_back();
+    }
+    m_call = std::move(call);
+    m_run->ticket = ticket_for(*m_call, m_inputs, caller, nullptr);
+    m_demand = std::make_shared<flow_lineage>(m_call, m_inputs)->adopt_first_run(m_run);
+}
+
+COVEY_INLINE task<std::vector<flow_value>> flow_promise::run() {
+    COVEY_ASSERT(m_call != nullptr);
+    return run_flow_call(m_call, std::move(m_inputs), m_run->ticket.get());
+}
+
+COVEY_INLINE bool flow_promise::retain(std::size_t bytes) noexcept { return m_demand->lineage->retain(bytes); }
+
+COVEY_INLINE void flow_promise::set_results(std::vector<flow_value> results) {
+    m_run->results = std::move(results);
+    m_demand->lineage->on_success(m_run);
+    m_run->finished.set();
+}
+
+COVEY_INLINE void flow_promise::set_failure(std::exception_ptr failure) noexcept {
+    m_run->failure = std::move(failure);
+    if (m_run->ticket != nullptr) m_run->ticket->finish(std::nullopt);
+    m_run->finished.set();
+}
+
+COVEY_INLINE flow_inputs::flow_inputs(std::span<const flow_output> outputs) {
+    for (const flow_output& each : outputs) {
+        m_demands.push_back(demand_of(each));
+        m_indices.push_back(each.index);
+    }
+}
+
+COVEY_INLINE task<std::vector<flow_value>> flow_inputs::wait() {
+    for (const std::shared_ptr<flow_demand>& each : m_demands) each->current()->want();
+    m_runs = co_await wait_for_inputs(&m_demands);
+    std::vector<flow_value> values;
+    values.reserve(m_runs.size());
+    for (std::size_t i = 0; i < m_runs.size(); ++i) values.push_back(m_runs[i]->results.at(m_indices[i]));
+    co_return values;
+}
+
+COVEY_INLINE void flow_inputs::recompute(const std::vector<lost_input>& lost, const task_context& reader) {
+    for (const lost_input& each : lost) {
+        const auto at = static_cast<std::size_t>(each.position);
+        detail::recompute(m_demands.at(at).get(), m_runs.at(at).get(), each, m_round, reader);
+    }
+    ++m_round;
 }
 
 }  // namespace covey::detail

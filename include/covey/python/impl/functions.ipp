@@ -1,8 +1,12 @@
 // A call goes to a peer of the caller's build, as any other does, and that peer passes it to a companion.
+#include <covey/call/on_every.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/python/detail/candidates.hpp>
 #include <covey/python/impl/companions.hpp>
+#include <covey/task/schedule.hpp>
+
+#include <algorithm>
 
 namespace covey::python::detail {
 
@@ -28,6 +32,17 @@ task<reply> use_companion(peer_id self, std::uint64_t gpus, program which, reque
 task<reply> pass_to_companion(context& about, program which, request what) {
     return use_companion(about.self(), about.gpus(), std::move(which), std::move(what));
 }
+
+inline std::vector<peer_id> cpp_members(const call_service& calls) {
+    const std::shared_ptr<const mesh::view> view = calls.members();
+    std::vector<peer_id> found;
+    for (const member& each : view->members) {
+        if (!each.label(python_label) && each.role() != member_role::observer) found.push_back(each.id());
+    }
+    return found;
+}
+
+task<bool> knows_cpp_member() { co_return !cpp_members(service_host::of(co_await get_context()).calls()).empty(); }
 
 namespace {
 
@@ -56,10 +71,19 @@ task<reply> call_capable(candidates peers, std::optional<program> which, request
 }
 
 task<reply> call_any_member(candidates peers, request what) {
-    const std::shared_ptr<const mesh::view> view = service_host::of(co_await get_context()).calls().members();
-    std::vector<peer_id> others;
-    for (const member& each : view->members) {
-        if (!each.label(python_label) && each.role() != member_role::observer) others.push_back(each.id());
+    call_service& calls = service_host::of(co_await get_context()).calls();
+    std::vector<peer_id> others = cpp_members(calls);
+    if (others.empty()) {
+        // A program that a worker has just started is known there first.
+        const call_options soon{.deadline = std::chrono::seconds(10)};
+        const std::vector<peer_id> workers = calls.in_reach();
+        const auto answers = co_await on_every(soon, workers, control_fn<knows_cpp_member>());
+        const bool is_coming = std::ranges::any_of(answers, [](const auto& each) { return each.has_value() && *each; });
+        for (const time_point limit = calls.env().now() + std::chrono::seconds(30);
+             is_coming && others.empty() && calls.env().now() < limit;) {
+            co_await schedule_after(std::chrono::milliseconds(5));
+            others = cpp_members(calls);
+        }
     }
     if (others.empty()) throw error(errc::unknown_function, "cannot call " + what.name + ": the job has no C++ peer; name the program");
     peers.restrict_to(std::move(others));

@@ -1,0 +1,112 @@
+"""Gangs and their collectives. With --threads, each peer of a job keeps its share, and so stands for a host."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+import covey
+import numpy as np
+import pytest
+from support import RUN, first_time, is_running, kill_worker, script, until
+
+ON_THREE_PEERS = [*RUN, "-n", "4", "--threads", "2"]
+
+
+@covey.remote(cores=0.25)
+class Rank:
+    def __init__(self, at_start=int):
+        at_start()
+
+    def run(self, function, *args):
+        return function(*args)
+
+
+def check_collectives():
+    """Compares each with NumPy, on values that every rank can compute."""
+    rank, ranks = covey.context()[4:]
+    for shape in ((), (0,), (7, 3), (40_000,)):
+        for kind in ("float16", "float32", "float64", "int8", "int64", "uint64", "bool", "complex64", ">i4"):
+            everyones = np.random.default_rng(len(shape)).integers(0, 3, (ranks, *shape)).astype(kind)
+            own = lambda everyones=everyones: np.array(everyones[rank], kind, order="F")  # noqa: B023, E731
+            for op, function in (("sum", np.add), ("product", np.multiply), ("minimum", np.minimum), ("maximum", np.maximum)):
+                if op == "sum" or (kind != "complex64" and shape == (7, 3)):
+                    expected = function.reduce(everyones).astype(kind)
+                    assert np.array_equal(covey.collective.all_reduce(own(), op), expected), (shape, kind, op)
+            if kind in ("float32", "int8"):
+                assert np.array_equal(covey.collective.all_gather(own()), everyones)
+                assert np.array_equal(covey.collective.broadcast(own(), ranks - 1), everyones[-1])
+                assert not shape or np.array_equal(covey.collective.reduce_scatter(own()), np.array_split(everyones.sum(0), ranks)[rank])
+    covey.collective.barrier()
+    return rank
+
+
+@pytest.mark.usefixtures("two_workers")
+def test_ranks_have_their_variables_and_collectives():
+    with covey.Gang(Rank, 3) as gang:
+        names = "RANK", "LOCAL_RANK", "WORLD_SIZE", "LOCAL_WORLD_SIZE", "GLOO_SOCKET_IFNAME"
+        assert gang.run.remote(lambda: [os.environ[each] for each in names]).result() == [[n, n, "3", "3", "lo"] for n in "012"]
+        assert gang.run.remote(check_collectives).result() == [0, 1, 2]
+        assert gang[1].run.remote(covey.context).result()[2:] == ({"cores": 0.25}, "Rank", 1, 3)
+        pids = covey.get(gang.run.remote(os.getpid))
+    assert not any(map(is_running, pids))
+    with pytest.raises(covey.Error, match="actors of a covey.Gang"):
+        covey.collective.barrier()
+
+
+def test_collectives_between_peers_and_their_failures():
+    done = script(
+        """
+        import covey, os, numpy
+        from test_gangs import Rank, check_collectives
+        gang = covey.Gang(Rank, 5, layout="spread")
+        print(len({each.worker for each in gang.run.remote(covey.context).result()}), gang.run.remote(check_collectives).result())
+        differing = gang.run.remote(lambda: covey.collective.all_reduce(numpy.ones((2, 3) if covey.context().rank < 4 else (3, 2))))
+        print({type(each.exception()).__name__ for each in differing}, "(3, 2) float64" in str(differing[4].exception()))
+        gang.reform()
+        waiting = [each.run.remote(covey.collective.barrier) for each in list(gang)[1:]] if gang.run.remote(covey.collective.barrier).result() else []
+        covey.kill(gang[0])
+        print({type(each.exception()).__name__ for each in waiting})
+        """,
+        *ON_THREE_PEERS,
+        PYTHONPATH=str(Path(__file__).parent),
+    )
+    assert done.stdout.splitlines() == ["3 [0, 1, 2, 3, 4]", "{'GroupBrokenError'} True", "{'GroupBrokenError'}"]
+
+
+@pytest.mark.usefixtures("two_workers")
+def test_a_gang_starts_whole_or_not_at_all():
+    def fail_last():
+        first_time(f"pid {os.getpid()}")
+        until(lambda: len(os.listdir()) >= 3)
+        return divmod(1, 0) if covey.context().rank == 2 else time.sleep(600)
+
+    with pytest.raises(ZeroDivisionError):
+        covey.Gang(Rank, 3, args=[fail_last])
+    until(lambda: not any(is_running(each.split()[1]) for each in os.listdir() if each.startswith("pid ")))
+    with pytest.raises(covey.ResourceError, match="capacity for 2"):
+        covey.Gang(Rank.options(cores=None, resources={"licence": 1}), 3)
+    with pytest.raises(covey.ResourceError, match="separate machines"):
+        covey.Gang(Rank, 2, layout="strict_spread")
+    with covey.Gang(Rank.options(resources={"licence": 1}), 2):
+        needs_one = covey.remote(abs).options(resources={"licence": 1}).remote(0)
+        assert not covey.wait([needs_one], timeout=0.2)[0]
+    assert needs_one.result() == 0
+
+
+@pytest.mark.usefixtures("two_workers")
+def test_a_failure_is_raised_while_other_ranks_wait_and_the_gang_forms_again():
+    with covey.Gang(Rank, 3) as gang:
+        with pytest.raises(ZeroDivisionError):
+            gang.run.remote(lambda: divmod(1, 0) if covey.context().rank == 2 else covey.collective.barrier()).result()
+        gang.reform(2)
+        futures = gang.run.remote(lambda: os.kill(os.getpid(), signal.SIGKILL) if covey.context().rank else time.sleep(600))
+        assert all(isinstance(each.exception(), covey.ActorLostError) for each in futures)
+        gang.reform()
+        kill_worker()
+        with pytest.raises(covey.Error):
+            gang.run.remote(int).result()
+        gang.reform()
+        assert gang.run.remote(lambda: covey.collective.all_reduce(np.ones(1))[0]).result() == [2, 2]
+        mismatched = gang.run.remote(lambda: covey.collective.broadcast(np.ones(1), covey.context().rank))
+        assert all("broadcast from 0" in str(each.exception()) for each in mismatched)

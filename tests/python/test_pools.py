@@ -1,0 +1,139 @@
+"""Pools, queues and actors that are found or created."""
+
+import asyncio
+import os
+import queue
+import signal
+import threading
+import time
+
+import covey
+import pytest
+from support import first_time, is_running, kill_worker, until, wait_for_file
+
+pytestmark = pytest.mark.usefixtures("two_workers")
+
+
+class Model:
+    def __init__(self, offset=0):
+        self.offset = 1 // offset if offset == 0.0 and isinstance(offset, float) else offset
+
+    def add(self, number):
+        return number + self.offset
+
+    def run(self, function, *args):
+        return function(*args)
+
+
+def meet(name, count):
+    """Returns when so many calls run at once."""
+    first_time(f"{name} {os.getpid()} {threading.get_ident()}")
+    until(lambda: sum(each.startswith(name) for each in os.listdir()) >= count)
+    return os.getpid()
+
+
+def die():
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def test_a_pool_shares_its_calls_and_ends_its_processes():
+    with covey.Pool(Model, 3, args=[covey.remote(abs).remote(10)]) as pool:
+        pids = pool.run.map([meet] * 3, ["all"] * 3, [3] * 3)
+        assert len(set(pids)) == len(pool) == 3
+        assert sorted(pool.add.map_as_completed(range(50))) == list(range(10, 60))
+        queued = [pool.add.remote(pool.add.remote(each)) for each in range(20)]
+    assert covey.get(queued) == list(range(20, 40)) and not any(map(is_running, pids))
+    assert isinstance(pool.add.remote(1).exception(), covey.ShutdownError)
+    pid = covey.Pool(Model, 1).run.remote(os.getpid).result()
+    until(lambda: not is_running(pid))
+
+
+def test_a_pool_grows_with_its_load_and_runs_threads():
+    with covey.Pool(covey.remote(Model).options(max_concurrency=2), (0, 2)) as pool:
+        assert len(pool) == 0 and len(set(pool.run.map([meet] * 4, ["all"] * 4, [4] * 4))) == 2
+
+
+def test_a_pool_replaces_lost_instances(capfd):
+    with covey.Pool(Model, 2, args=[1]) as pool:
+        assert pool.run.remote(lambda: die() if first_time("died") else covey.context().attempt).result() == 1
+        assert "runs again" in capfd.readouterr().err
+        assert isinstance(pool.run.options(retries=0).remote(die).exception(), covey.WorkerLostError)
+        pids = pool.run.map([meet] * 2, ["first"] * 2, [2] * 2)
+        for each in pids:
+            os.kill(each, signal.SIGKILL)
+        assert pool.add.remote(1).result() == 2
+        running = pool.run.remote(lambda: time.sleep(600) if first_time("started") else "again")
+        wait_for_file("started")
+        kill_worker()
+        assert running.result() == "again" and len(set(pool.run.map([meet] * 2, ["second"] * 2, [2] * 2))) == 2
+
+
+def test_the_calls_of_a_pool_can_be_stopped():
+    pool = covey.Pool(Model, 1)
+    running = pool.run.remote(lambda: first_time("started") and time.sleep(600))
+    wait_for_file("started")
+    with pytest.raises(covey.TimedOutError, match="waiting for a free instance"):
+        pool.add.options(timeout=0.05).remote(1).result()
+    assert covey.cancel(running) and pool.add.remote(1).result() == 1
+    endless = [pool.run.remote(time.sleep, 600) for _ in range(2)]
+    covey.kill(pool)
+    assert all(each.cancelled() for each in endless)
+
+
+def test_a_pool_that_cannot_start_says_why():
+    with pytest.raises(ZeroDivisionError):
+        covey.Pool(Model, 1, args=[0.0]).add.remote(1).result()
+    with pytest.raises(covey.ResourceError):
+        covey.Pool(covey.remote(Model).options(gpus=64), 1).add.remote(1).result()
+    for size in (0, (2, 1), 1.5):
+        with pytest.raises(ValueError, match="size of a pool"):
+            covey.Pool(Model, size)
+    with pytest.raises(ValueError, match="option name"):
+        covey.Pool(covey.remote(Model).options(name="one"), 2)
+
+
+def test_a_queue_passes_each_item_once():
+    def consume(items):
+        return list(iter(items.get, None))
+
+    items = covey.Queue(3)
+    consumers = [covey.remote(consume).remote(items) for _ in range(4)]
+    for each in [*range(60), None, None, None, None]:
+        items.put(each)
+    taken = covey.get(consumers)
+    assert sorted(each for some in taken for each in some) == list(range(60)) and all(some == sorted(some) for some in taken)
+
+
+def test_the_limits_of_a_queue():
+    items = covey.Queue(1, name="limits")
+    for attempt in (items.get_nowait, lambda: items.get(timeout=0.01)):
+        with pytest.raises(queue.Empty):
+            attempt()
+    items.put_nowait(covey.put(5))
+    for attempt in (lambda: items.put_nowait(1), lambda: items.put(1, timeout=0.01)):
+        with pytest.raises(queue.Full):
+            attempt()
+    assert items.full() and covey.Queue(name="limits").get().get() == 5 and items.empty()
+    asyncio.run(items.put_async(6))
+    assert asyncio.run(items.get_async()) == 6
+
+
+def test_a_consumer_that_is_killed_while_it_waits_takes_no_item():
+    items = covey.Queue()
+    consumer = covey.remote(lambda: first_time("started") and items.get()).remote()
+    wait_for_file("started")
+    until(lambda: items._actor.waiting.remote().result() == 1)
+    covey.cancel(consumer)
+    until(lambda: items._actor.waiting.remote().result() == 0)
+    items.put(1)
+    assert items.get() == 1
+
+
+def test_of_many_callers_one_creates_the_actor():
+    kind = covey.remote(Model).options(name="only")
+    find = covey.remote(lambda offset: covey.get_or_create(kind, offset).add.remote(0).result())
+    assert len(set(find.map(range(8)))) == 1
+    with pytest.raises(covey.NameTakenError, match="is a Model"):
+        covey.get_or_create(covey.remote(list).options(name="only"))
+    covey.stop(covey.get_actor("only"))
+    assert covey.get_or_create(kind, 99).add.remote(0).result() == 99

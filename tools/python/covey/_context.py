@@ -1,0 +1,82 @@
+"""What a task or actor knows about itself."""
+
+import contextlib
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from . import _channel, _proxy, _session
+
+
+class Context(NamedTuple):
+    """Where the calling code runs; see `covey.context`.
+
+    Example:
+        >>> covey.remote(covey.context).options(cores=1).remote().result().resources
+        {'cores': 1}
+    """
+
+    worker: str  # the name of its peer, which is one for each host
+    attempt: int = 0  # how often this call may have run before
+    resources: Mapping[str, float] = {}  # what the task or actor holds, with custom resources under their names
+    actor: str | None = None  # the actor's name, or else that of its class
+    rank: int | None = None  # these two: in a gang
+    ranks: int | None = None
+
+
+class Rank:
+    """Of the actor in this process, if it is in a gang."""
+
+    gang = ""
+    number = 0
+    count = 0
+
+
+def _parse(held: str) -> dict[str, float]:
+    pairs = (each.partition("=") for each in held.split(",") if each)
+    return {name.strip(): int(value) if value.strip().isdigit() else float(value) for name, _, value in pairs}
+
+
+def context() -> Context:
+    """Returns the worker, the attempt and the resources of the running task or method. In the script, only `worker` is set.
+
+    Example:
+        >>> @covey.remote(retry_on=ConnectionError)
+        ... def download():
+        ...     if covey.context().attempt < 2:
+        ...         raise ConnectionError
+        ...     return "third time"
+        >>> download.remote().result()
+        'third time'
+    """
+    worker, job = _session.kept().native.name(), _channel.job_of_thread()
+    attempt, held, _ = _proxy.request("describe") if job is not None else (0, "", [])
+    actor = job.actor if job is not None else _channel.only_actor
+    if actor is None:
+        return Context(worker, attempt, _parse(held))
+    ranks = (Rank.number, Rank.count) if Rank.gang else (None, None)
+    held = actor.description.held or ("cores=1" if Rank.gang else "")
+    return Context(worker, attempt, _parse(held), actor.description.name or actor.description.title, *ranks)
+
+
+def _has_nccl_interface() -> bool:
+    """A variable would outrank NCCL's own files."""
+    for path in (os.environ.get("NCCL_CONF_FILE", os.path.expanduser("~/.nccl.conf")), "/etc/nccl.conf"):
+        with contextlib.suppress(OSError):
+            if any(line.startswith(b"NCCL_SOCKET_IFNAME=") for line in Path(path).read_bytes().splitlines()):
+                return True
+    return False
+
+
+def become_rank(gang: str) -> None:
+    """Sets the variables of `torch.distributed`, before the constructor is loaded."""
+    variables = dict(each.split("=", 1) for each in _proxy.request("describe")[2])
+    # Gloo would announce the address of the host's name, which is often on loopback, and NCCL that of the first interface.
+    if interface := variables.pop("COVEY_INTERFACE"):
+        os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)
+        if ":" not in interface and not _has_nccl_interface():
+            os.environ.setdefault("NCCL_SOCKET_IFNAME", "=" + interface)
+    os.environ.pop("TORCHELASTIC_USE_AGENT_STORE", None)
+    os.environ.update(variables)
+    Rank.gang, Rank.number, Rank.count = gang, int(variables["RANK"]), int(variables["WORLD_SIZE"])

@@ -1,0 +1,173 @@
+"""Actors that start together, as the ranks of one computation."""
+
+import os
+import weakref
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Generic, Literal, TypeVar, get_args
+
+from . import _session
+from ._actors import ActorClass, ActorHandle, actor_class_of, dump_constructor
+from ._errors import error_of
+from ._future import Future, finish
+from ._protocol import FAILED
+from ._waiting import all_results
+
+T = TypeVar("T")
+Layout = Literal["pack", "spread", "strict_pack", "strict_spread"]
+_LOSSES = frozenset({"actor_lost", "peer_lost", "link_lost", "unreachable", "unknown_peer"})
+
+
+def _has_lost_its_actor(future: Future[Any]) -> bool:
+    ended = future._call.result()
+    return ended is not None and ended[0] == FAILED and getattr(error_of(ended[2], ""), "code", "") in _LOSSES
+
+
+class GangFutures(list[Future[Any]]):
+    """The futures of one method, by rank."""
+
+    def result(self, timeout: float | None = None) -> list[Any]:
+        """Returns all results. It raises the first failure at once, because the other ranks may wait for that one for ever."""
+        return all_results(self, timeout)
+
+
+class GangMethod:
+    """A method of a gang's class. A call goes to all ranks."""
+
+    def __init__(self, gang: "Gang[Any]", name: str, options: Mapping[str, float | None]) -> None:
+        self._gang, self._name, self._options = gang, name, options
+
+    def remote(self, /, *args: Any, **kwargs: Any) -> GangFutures:
+        """Starts a call on each rank with the same arguments, as for a remote function."""
+        ranks = self._gang._ranks
+        futures = GangFutures(getattr(each, self._name).options(**self._options).remote(*args, **kwargs) for each in ranks)
+        alive = weakref.ref(ranks)
+
+        def end_all_after_loss(future: Future[Any]) -> None:
+            if _has_lost_its_actor(future) and (others := alive()) is not None:
+                others.kill(waits=False)
+
+        for each in futures:
+            each.add_done_callback(end_all_after_loss)  # type: ignore[arg-type]
+        return futures
+
+    def options(self, *, timeout: float | None = None, time_limit: float | None = None) -> "GangMethod":
+        """Returns the same method with `timeout` or `time_limit`; see `covey.remote`."""
+        return GangMethod(self._gang, self._name, {"timeout": timeout, "time_limit": time_limit})
+
+    def __call__(self, *args: Any, **kwargs: Any) -> None:
+        raise TypeError(f"call a method of a gang with {self._name}.remote(...)")
+
+
+class _Ranks(list[ActorHandle[Any]]):
+    is_killed = False
+
+    def kill(self, waits: bool) -> None:
+        if not self or self[0]._session.is_closed or (self.is_killed and not waits):
+            return
+        self.is_killed = True
+        calls = [each._session.native.kill(each._native, each._description.identity) for each in self]
+        for call in calls if waits else ():
+            call.wait(None, True)
+
+
+class Gang(Generic[T]):
+    """Actors that start together or not at all. This waits until all are constructed, and raises what a constructor raises.
+
+    Each has its rank in `covey.context()`, and the variables for `torch.distributed.init_process_group()`, from its constructor on. It can
+    also use `covey.collective`. The gang's attributes are the methods, whose `remote` calls all ranks, and its items are their handles.
+    When a call loses its rank, all ranks are killed. It ends as an actor does, or with its `with` block.
+
+    Args:
+        kind: The class, or a remote one. Its options give each rank's resources, by default one core.
+        size: The number of ranks.
+        layout: "pack" and "spread" prefer few or many hosts. "strict_pack" needs one host, and "strict_spread" one for each rank.
+        args, kwargs: Those of the constructor, as for a remote function.
+
+    Raises:
+        ResourceError: The workers could not hold all ranks even if they were idle.
+
+    Example:
+        >>> class Rank:
+        ...     def rank(self):
+        ...         return covey.context().rank
+        >>> with covey.Gang(Rank, 2) as gang:
+        ...     gang.rank.remote().result()
+        [0, 1]
+    """
+
+    def __init__(
+        self,
+        kind: ActorClass[T] | type[T],
+        size: int,
+        *,
+        layout: Layout = "pack",
+        args: Iterable[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
+    ) -> None:
+        if layout not in get_args(Layout):
+            raise ValueError(f"layout must be one of {', '.join(get_args(Layout))}, not {layout!r}")
+        remote = actor_class_of(kind, "a gang", without=("name", "restarts", "shared"))
+        self._kind, self._layout = remote.options(shared=False), layout
+        self._args, self._kwargs = tuple(args), dict(kwargs or {})
+        self._ranks = _Ranks()
+        self._size = size
+        self.reform(size)
+
+    def reform(self, size: int | None = None, *, args: Iterable[Any] | None = None, kwargs: Mapping[str, Any] | None = None) -> None:
+        """Kills the ranks that are left, and constructs all again on the hosts that are there now. Their state is lost.
+
+        Args:
+            size, args, kwargs: Replace those that the gang has, such as with fewer ranks and the path of a checkpoint.
+        """
+        size = self._size if size is None else size
+        if type(size) is not int or size < 1:
+            raise ValueError(f"the size of a gang must be an integer from 1, not {size!r}")
+        self._ranks.kill(waits=True)
+        self._size = size
+        self._args, self._kwargs = self._args if args is None else tuple(args), self._kwargs if kwargs is None else dict(kwargs)
+        session, name = _session.kept(), os.urandom(16).hex()
+        description, data, links = dump_constructor(session, self._kind, self._args, self._kwargs, gang=name)
+        call = session.native.spawn_gang(self._kind._options.native, size, self._layout, name, data, links)
+        try:
+            call.wait(None, True)
+        except KeyboardInterrupt:
+            call.interrupt()
+            raise
+        handles = enumerate(finish(call, session)[1])
+        self._ranks = _Ranks(ActorHandle(each, description._replace(identity=f"{name}-{rank}"), session) for rank, each in handles)
+
+    def __getattr__(self, name: str) -> GangMethod:
+        if (name.startswith("_") and name != "__call__") or name not in self._ranks[0]._description.methods:
+            raise AttributeError(f"the gang's class has no method {name!r}")
+        if self._ranks[0]._description.methods[name]:
+            raise TypeError(f"{name} is a generator; call it on each rank, as in gang[0].{name}.remote()")
+        return GangMethod(self, name, {})
+
+    def __len__(self) -> int:
+        return len(self._ranks)
+
+    def __getitem__(self, rank: int) -> ActorHandle[T]:
+        return self._ranks[rank]
+
+    def __iter__(self) -> Iterator[ActorHandle[T]]:
+        return iter(self._ranks)
+
+    def _stop(self) -> None:
+        for each, call in [(each, each._session.native.stop(each._native)) for each in self._ranks]:
+            call.wait(None, True)
+            finish(call, each._session)
+
+    def _kill(self) -> None:
+        self._ranks.kill(waits=True)
+
+    def __enter__(self) -> "Gang[T]":
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
+        if kind is None and not self._ranks.is_killed:
+            self._stop()
+        else:
+            self._kill()
+
+    def __repr__(self) -> str:
+        return f"<covey gang of {len(self)} {self._kind.__name__}>"

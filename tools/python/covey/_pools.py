@@ -1,0 +1,131 @@
+"""Pools of interchangeable actors."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Generic, NoReturn, TypeVar
+
+from . import _session
+from ._actors import ActorClass, actor_class_of, dump_constructor, method_options
+from ._calls import dump_call, futures_of
+from ._future import finish
+from ._options import Options
+from ._progress import map_in_order
+from ._waiting import as_completed
+
+T = TypeVar("T")
+_MAX_SIZE = 4096
+_DEFAULT_RETRIES = 3
+
+
+class PoolMethod:
+    """A method of a pool's class. Each call goes to a free instance."""
+
+    def __init__(self, pool: "Pool[Any]", name: str, options: Options) -> None:
+        self._pool, self._name, self._options = pool, name, options
+
+    def remote(self, /, *args: Any, **kwargs: Any) -> Any:
+        """Starts a call, with arguments as for a remote function, and returns its Future."""
+        return self._submit(self._options, args, kwargs)
+
+    def map(self, *iterables: Iterable[Any], progress: bool = False) -> list[Any]:
+        """As that of a remote function."""
+        if not iterables:
+            raise TypeError("map needs at least one iterable")
+        options = self._options.for_map()
+        return map_in_order(lambda args: self._submit(options, args, {}), iterables, self._name if progress else None)
+
+    def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[Any]:
+        """As that of a remote function. `in_flight` is by default twice what the pool can run."""
+        options = self._options.for_map()
+        limit = 2 * self._pool._capacity if in_flight is None else in_flight
+        return as_completed(lambda args: self._submit(options, args, {}), iterables, limit)
+
+    def options(self, **options: float | None) -> "PoolMethod":
+        """Returns the same method with `timeout`, `time_limit`, `retries` or `returns`; see `covey.remote`."""
+        return PoolMethod(self._pool, self._name, self._options.updated(options))
+
+    def _submit(self, options: Options, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        pool, session = self._pool, self._pool._session
+        data, links = dump_call(session, self._name, args, kwargs, sets_globals=not _session.is_interpreter())
+        target = pool._native, pool._description.is_concurrent, session.code.context()
+        return futures_of(session.native.call_method(options.native, session.actor_calls, *target, data, links, True), session, options)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> None:
+        raise TypeError(f"call a method of a pool with {self._name}.remote(...)")
+
+
+class Pool(Generic[T]):
+    """Instances of a class that share its calls. It replaces one whose process or host is lost, and repeats that call, with a warning.
+
+    Its attributes are the methods, with `remote`, `map` and `map_as_completed`. Its length is the number of instances that are ready. It
+    ends with `covey.stop`, its `with` block or its last reference, and cannot be sent to other processes.
+
+    Args:
+        kind: The class, or a remote one. Its options give each instance's resources, `max_concurrency`, and the `retries` of a call,
+            3 by default.
+        size: How many instances it has. With a pair, their number follows the load between the two; one that is idle for a minute ends.
+        args, kwargs: Those of the constructor, as for a remote function. Its calls raise what that raises.
+
+    Example:
+        >>> with covey.Pool(str, 2, args=["{} squared"]) as pool:
+        ...     pool.format.map([2, 3])
+        ['2 squared', '3 squared']
+    """
+
+    def __init__(
+        self,
+        kind: ActorClass[T] | type[T],
+        size: int | tuple[int, int],
+        *,
+        args: Iterable[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
+    ) -> None:
+        remote = actor_class_of(kind, "a pool", without=("name", "restarts"))
+        least, most = size if isinstance(size, tuple) else (size, size)
+        if not (type(least) is type(most) is int and 0 <= least <= most and 1 <= most <= _MAX_SIZE):
+            raise ValueError(f"the size of a pool must be from 1 to {_MAX_SIZE}, or a pair of its least and greatest, not {size!r}")
+        self._session = session = _session.kept()
+        self._description, data, links = dump_constructor(session, remote, tuple(args), dict(kwargs or {}))
+        concurrency = self._description.max_concurrency or 1
+        self._capacity = most * concurrency
+        self._native = session.native.spawn_pool(remote._options.native, least, most, concurrency, data, links)
+
+    def __getattr__(self, name: str) -> PoolMethod:
+        if (name.startswith("_") and name != "__call__") or name not in self._description.methods:
+            raise AttributeError(f"the pool's class has no method {name!r}")
+        if self._description.methods[name]:
+            raise TypeError(f"{name} is a generator, which a pool cannot run; return a list, or use an actor")
+        retries = self._description.retries
+        return PoolMethod(self, name, method_options(self._description.title, name, _DEFAULT_RETRIES if retries is None else retries))
+
+    def __dir__(self) -> list[str]:
+        return list(self._description.methods)
+
+    def __len__(self) -> int:
+        return self._native.ready_instances()
+
+    def __bool__(self) -> bool:
+        return True
+
+    def _stop(self) -> None:
+        call = self._session.native.stop_pool(self._native)
+        call.wait(None, True)
+        finish(call, self._session)
+
+    def __enter__(self) -> "Pool[T]":
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *rest: object) -> None:
+        if kind is None:
+            self._stop()
+        elif not self._session.is_closed:
+            self._kill()
+
+    def _kill(self) -> None:
+        self._session.native.interrupt_calls(self._native)
+        self._stop()
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a covey.Pool belongs to the process that has made it, and cannot be sent; pass its futures instead")
+
+    def __repr__(self) -> str:
+        return f"<covey pool of {self._description.title}>"

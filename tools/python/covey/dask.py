@@ -1,0 +1,112 @@
+"""A scheduler for Dask: `collection.compute(scheduler=covey.dask.get)`, or `dask.config.set(scheduler=covey.dask.get)`.
+
+Importing this module makes Dask shuffle with tasks by default, because its other method needs one disk for all workers.
+"""
+
+import collections
+from collections.abc import Hashable, Mapping
+from typing import Any
+
+import dask
+from dask._task_spec import convert_legacy_graph
+from dask.core import flatten
+from dask.order import order
+
+from . import _calls, _session
+from ._errors import Error
+from ._future import Future
+from ._options import FOR_FUNCTIONS, Options
+from ._waiting import all_results
+
+__all__ = ["get"]
+
+if dask.config.get("dataframe.shuffle.method", None) is None:
+    dask.config.set({"dataframe.shuffle.method": "tasks"})
+
+
+def _run(nodes: list[tuple[Hashable, Any]], keys: list[Hashable], *values: Any) -> Any:
+    """Runs a chain of nodes, of which each needs only the one before."""
+    known = dict(zip(keys, values, strict=True))
+    for key, node in nodes:
+        known = {key: node(known)}
+    return known.popitem()[1]
+
+
+def _needed(graph: Mapping[Any, Any], wanted: set[Hashable]) -> dict[Hashable, Any]:
+    """Raises KeyError for a key that the graph lacks."""
+    nodes: dict[Hashable, Any] = {}
+    keys = list(wanted)
+    while keys:
+        if (key := keys.pop()) not in nodes:
+            nodes[key] = graph[key]
+            keys += nodes[key].dependencies
+    return nodes
+
+
+def _chains(graph: Mapping[Any, Any], wanted: set[Hashable]) -> list[list[Hashable]]:
+    """Returns the keys of each call, in Dask's order, which has inputs first and keeps few results alive."""
+    readers = collections.Counter(each for node in graph.values() for each in node.dependencies)
+    priorities = order(graph)
+    chains: dict[Hashable, list[Hashable]] = {}  # by their last keys
+    for key in sorted(graph, key=priorities.__getitem__):
+        inputs = list(graph[key].dependencies)
+        continues = len(inputs) == 1 and readers[inputs[0]] == 1 and inputs[0] not in wanted
+        chains[key] = chains.pop(inputs[0]) if continues else []
+        chains[key].append(key)
+    return list(chains.values())
+
+
+def _refuse_shuffle_on_disk(graph: Mapping[Any, Any], session: _session.Session) -> None:
+    has_one = any(type(key) is tuple and len(key) == 1 and str(key[0]).startswith(("partd-", "zpartd-")) for key in graph)
+    if has_one and sum(bool(label) and label.split()[1] != "0" for _, _, label in session.native.members()) > 1:
+        raise Error("this graph shuffles on one host's disk, and would lose the rows of the others; use the method 'tasks'", "bad_argument")
+
+
+def _nested(keys: Any, values: Mapping[Hashable, Any]) -> Any:
+    return tuple(_nested(each, values) for each in keys) if isinstance(keys, list) else values[keys]
+
+
+def get(graph: Any, keys: Any, **options: Any) -> Any:
+    """Computes keys of a Dask graph on covey's workers, where the intermediate results stay. A failure or Ctrl-C stops the rest.
+
+    Args:
+        graph: A graph, or an expression that has one.
+        keys: A key, or nested lists of them.
+        options: Those of `covey.remote` that are for functions apply to each task, as in `compute(retries=0)`. Others are ignored.
+
+    Returns:
+        The values, nested as the keys are.
+
+    Example:
+        >>> dask.array.ones(100, chunks=10).sum().compute(scheduler=covey.dask.get)  # doctest: +SKIP
+        100.0
+    """
+    wanted = set(flatten(keys)) if isinstance(keys, list) else {keys}
+    nodes = convert_legacy_graph(dict(graph if isinstance(graph, Mapping) else graph.__dask_graph__()))
+    nodes = _needed(nodes, wanted)
+    session = _session.kept()
+    _refuse_shuffle_on_disk(nodes, session)
+    given = {name: value for name, value in options.items() if name in FOR_FUNCTIONS and name != "returns"}
+    chains = _chains(nodes, wanted)
+    readers = collections.Counter(each for chain in chains for each in nodes[chain[0]].dependencies)
+    by_name: dict[str, Options] = {}  # the runtime expects the results of one name to have similar sizes
+    results: dict[Hashable, Future[Any]] = {}
+    group = session.native.make_group(0)
+    try:
+        for chain in chains:
+            last, inputs = chain[-1], list(nodes[chain[0]].dependencies)
+            name = str(last[0] if type(last) is tuple and last else last).rpartition("-")[0] or "a task of Dask"
+            if name not in by_name:
+                by_name[name] = Options(given, FOR_FUNCTIONS, "a task", name).for_map()
+            args = [(key, nodes[key]) for key in chain], inputs, *(results[each] for each in inputs)
+            results[last] = _calls.submit(session, by_name[name], group, _run, args, {})
+            results[last]._call.dismiss_failure()  # it reaches a wanted key
+            for each in inputs:
+                readers[each] -= 1
+                if not readers[each] and each not in wanted:
+                    del results[each]
+        return _nested(keys, dict(zip(results, all_results(list(results.values())), strict=True)))
+    except BaseException:
+        if not session.is_closed:
+            group.cancel(session.native, 0, True)
+        raise

@@ -1,0 +1,246 @@
+#include <python/native/actor_calls.hpp>
+#include <python/native/instance.hpp>
+
+#include <covey/actor/names.hpp>
+#include <covey/actor/spawn_actor.hpp>
+
+namespace pycovey {
+
+using covey::errc;
+using covey::task;
+
+namespace {
+
+task<covey::actor<instance>> actor_of(call_ptr creation) {
+    const result_ptr ended = co_await created_by(std::move(creation));
+    co_return std::get<covey::actor<instance>>(ended->data.handles.at(0));
+}
+
+/// Waits for a method that the actor has begun.
+task<outcome> collect_method(covey::actor<instance> to, submission* what, claim::clock::time_point sent_at) {
+    covey::call_options options = what->options;
+    for (std::uint32_t repeats = 0;;) {
+        options.deadline = time_left(what->options.deadline, sent_at);
+        outcome answer = co_await to.call_with<&instance::collect>(options, what->what.origin, what->what.id);
+        if (answer.is == status::pending) continue;
+        if (answer.is != status::crashed) co_return answer;
+        if (repeats++ >= what->what.how.retries)
+            co_return failure_of(errc::peer_lost, "the actor has restarted during " + what->what.how.title + ", which is not repeated");
+        ++what->what.attempt;
+        answer = co_await to.call_with<&instance::begin>(options, what->what, what->needed);
+        if (answer.is == status::lost) co_return answer;
+    }
+}
+
+/// Returns the peers that may have an actor, the likeliest first. One that can restart may have moved.
+task<std::vector<covey::peer_id>> hosts_of(covey::actor<instance> which) {
+    std::vector<covey::peer_id> hosts;
+    const covey::call_service* const calls = co_await own_calls();
+    if (!which.name().empty()) hosts = calls->in_reach();
+    std::erase(hosts, which.where());
+    if (which.where()) hosts.insert(hosts.begin(), which.where());
+    co_return hosts;
+}
+
+}  // namespace
+
+task<covey::actor<instance>> position::reach(bool after_begin) {
+    if (const call_ptr before = std::move(m_before)) {
+        co_await before->placed.wait();
+        if (after_begin) co_await before->begun.wait();
+    }
+    co_return co_await actor_of(m_creation);
+}
+
+task<result_ptr> created_by(call_ptr creation) {
+    result_ptr ended = co_await creation->ended();
+    if (ended->is != status::returned) throw failed_input{std::move(ended)};
+    co_return ended;
+}
+
+task<void> prepare_constructor(submission* what) {
+    task<std::vector<payload_ptr>> copying = copy_outputs(std::exchange(what->inputs, {}));
+    what->what.inputs = co_await std::move(copying);
+    what->what.start = {};  // it counts as waiting until its constructor starts
+}
+
+task<void> wait_for_calls(weak_calls earlier) {
+    for (const std::weak_ptr<call>& each : earlier.all()) {
+        if (const call_ptr alive = each.lock()) co_await alive->ended();
+    }
+}
+
+task<void> end_lost_actor(covey::actor<instance> lost) {
+    try {
+        co_await lost.stop();
+    } catch (const covey::error&) {
+        // Its host has gone too.
+    }
+}
+
+task<outcome> deliver_method(call* self, covey::actor<instance> to, submission* what, bool is_concurrent, position* place) {
+    const claim::clock::time_point sent_at = claim::clock::now();
+    task<outcome> calling = is_concurrent ? to.call_with<&instance::begin>(what->options, what->what, what->needed)
+                                          : to.call_with<&instance::call_method>(what->options, what->what, what->needed);
+    covey::detail::submit_if_ordered(calling);
+    // It is sent again if an input turns out to be lost.
+    const auto may_be_lost = [what](const payload_ptr& each) {
+        return body_of(*each) != nullptr && body_of(*each)->owner() != what->what.origin;
+    };
+    if (place != nullptr && std::ranges::none_of(what->what.inputs, may_be_lost)) place->pass();
+    outcome answer = co_await std::move(calling);
+    if (answer.is == status::lost) co_return answer;
+    if (place != nullptr) place->pass();
+    if (!is_concurrent) co_return answer;
+    self->begun.set();
+    co_return co_await collect_method(std::move(to), what, sent_at);
+}
+
+task<result> send_method(call* self, position place, submission what, bool is_concurrent) {
+    const bool is_behind_others = !is_concurrent && place.is_behind_others();
+    const covey::actor<instance> to = co_await place.reach(false);
+    if (what.what.how.retries == 0) what.options.retry_on = {errc::unreachable, errc::unknown_peer, errc::overloaded};
+    const covey::peer_id host = to.where();
+    const std::size_t own_objects = what.needed.size();
+    outcome answer;
+    for (covey::detail::flow_inputs inputs(what.inputs);;) {
+        if (!what.inputs.empty()) set_inputs(what.what, what.needed, own_objects, co_await inputs.wait());
+        try {
+            answer = co_await deliver_method(self, to, &what, is_concurrent, &place);
+        } catch (const covey::error& e) {
+            rethrow_with_remark(e, is_behind_others ? "it spent time waiting behind earlier calls of the actor" : "");
+        }
+        if (answer.is != status::lost) break;
+        inputs.recompute(answer.lost, co_await covey::get_context());
+    }
+    if (answer.is == status::failed && answer.code == errc::actor_lost) co_await end_lost_actor(to);
+    if (host && answer.by && answer.by != host && what.what.how.retries != 0) {
+        co_await send_warning(what.what.printer, "an actor has restarted on another host, without its state; " + what.what.how.title +
+                                                     " may have run twice, which retries=0 would forbid");
+    }
+    if (is_stored(answer)) co_await keep_here(&answer);  // a method does not run again
+    co_return result(std::move(answer));
+}
+
+task<result> send_stop(position place, weak_calls concurrent) {
+    const covey::actor<instance> to = co_await place.reach(true);
+    co_await wait_for_calls(std::move(concurrent));
+    co_await to.stop();
+    co_return result();
+}
+
+task<result> send_kill(call_ptr creation, std::string identity) {
+    const result_ptr created = co_await creation->ended();
+    if (created->is != status::returned) co_return result();
+    const auto to = std::get<covey::actor<instance>>(created->data.handles.at(0));
+    const std::vector<covey::peer_id> hosts = co_await hosts_of(to);
+    for (const covey::peer_id each : hosts) {
+        try {
+            const bool is_killed = co_await covey::remote(covey::on(each), covey::control_fn<kill_resident>(), identity);
+            if (is_killed) break;
+        } catch (const covey::error&) {
+            // That host has gone.
+        }
+    }
+    co_await end_lost_actor(to);
+    co_return result();
+}
+
+task<result> send_interrupt(call_ptr what, covey::peer_id origin) {
+    covey::peer_id host = what->runs_at;
+    if (what->actor != nullptr) host = (co_await actor_of(what->actor)).where();
+    if (host) co_await covey::remote(covey::on(host), covey::control_fn<interrupt_method>(), origin, what->id);
+    co_return result();
+}
+
+task<result> send_spawn(call* self, std::shared_ptr<mailbox> news, submission what, covey::actor_options options, actor_plan plan) {
+    co_await prepare_constructor(&what);
+    plan.reports_start = !what.needs.empty();
+    if (plan.reports_start) news->add_waiting(what.needs, self->shared_from_this());
+    covey::call_service& calls = *co_await own_calls();
+    for (foreign::candidates peers(what.options);;) {
+        try {
+            co_return with_handle(co_await covey::spawn_actor<instance>(options, what.what, plan));
+        } catch (const pickled_exception& e) {
+            if (!e.refused_by) throw;
+            if (!peers.exclude(calls, e.refused_by, covey::as_remote_error(e) != nullptr ? covey::as_remote_error(e)->message() : e.what()))
+                throw_refused(peers);
+        } catch (const covey::error& e) {
+            if (e.code() != errc::no_such_resources || !options.target) throw;
+            if (!peers.exclude(calls, options.target, "it lacks the resources", false)) throw_refused(peers);
+        } catch (const covey::stopped&) {
+            co_return result(failure_of(errc::actor_lost, "the actor was ended before its constructor had returned"));
+        }
+        options.target = peers.options().any_of.front();
+    }
+}
+
+task<result> send_find(std::string name) {
+    std::optional<covey::actor<instance>> found = co_await covey::find<instance>(name);
+    if (!found) co_return with_status(status::ended);
+    result made = with_handle(*found);
+    for (int round = 0; round < 2; ++round) {
+        const std::vector<covey::peer_id> hosts = co_await hosts_of(*found);
+        for (const covey::peer_id each : hosts) {
+            try {
+                made.data.bytes = co_await covey::remote(covey::on(each), covey::control_fn<describe_resident>(), name);
+            } catch (const covey::error&) {
+                // That host has gone.
+            }
+            if (!made.data.bytes.empty()) co_return made;
+        }
+        try {
+            co_await found->call<&instance::collect>(covey::peer_id(), 0);  // which waits until it is constructed
+        } catch (const covey::error& e) {
+            if (e.code() != errc::actor_lost) throw;
+            break;
+        }
+    }
+    co_return with_status(status::ended);
+}
+
+task<result> read_items(request_guard requests, std::optional<position> place, submission what, bool is_concurrent) {
+    covey::actor<instance> to;
+    if (place) to = co_await place->reach(true);
+    const covey::task_context& here = co_await covey::get_context();
+    const std::size_t own_objects = what.needed.size();
+    std::optional<covey::detail::flow_inputs> inputs(std::exchange(what.inputs, {}));
+    covey::call_service& calls = *co_await own_calls();
+    covey::stream<outcome> items;
+    std::optional<outcome> item;
+    for (foreign::candidates peers(what.options);;) {
+        set_inputs(what.what, what.needed, own_objects, co_await inputs->wait());
+        if (to && is_concurrent) items = to.call_with<&instance::generate_concurrently>(what.options, what.what, what.needed);
+        if (to && !is_concurrent) items = to.call_with<&instance::generate>(what.options, what.what, what.needed);
+        if (!to) items = covey::remote_stream(peers.options(), covey::fn<run_generator>, what.what, what.needed);
+        item = co_await items.next();
+        if (item && item->is == status::lost) {
+            inputs->recompute(item->lost, here);
+            continue;
+        }
+        if (!item || item->is != status::refused) break;
+        if (!peers.exclude(calls, item->by, item->data.bytes) || to) throw_refused(peers);
+    }
+    requests->opening->begun.set();
+    place.reset();
+    what = {};
+    inputs.reset();
+    for (call_ptr wanted; item && item->is == status::returned;) {
+        if (wanted != nullptr) std::exchange(wanted, nullptr)->finish(result(std::move(*item)));
+        std::optional<call_ptr> next = co_await requests->pending.receive();
+        if (!next) co_return with_status(status::ended);
+        wanted = std::move(*next);
+        try {
+            item = co_await items.next();
+        } catch (...) {
+            wanted->finish(with_status(status::ended));
+            throw;
+        }
+        if (!item || item->is != status::returned) wanted->finish(with_status(status::ended));
+    }
+    if (item && item->is == status::failed && item->code == errc::actor_lost) co_await end_lost_actor(to);
+    if (item) co_return result(std::move(*item));
+    co_return with_status(status::ended);
+}
+
+}  // namespace pycovey

@@ -1,0 +1,198 @@
+#include <python/native/collectives.hpp>
+#include <python/native/submission.hpp>
+
+#include <covey/group/cpu_group.hpp>
+#include <covey/mesh/view.hpp>
+
+#include <array>
+#include <cstring>
+
+#include <ifaddrs.h>
+#include <netdb.h>
+
+namespace pycovey {
+
+using covey::errc;
+using covey::task;
+
+namespace {
+
+/// A peer service.
+struct known_gangs {
+    std::mutex mutex;
+    std::map<std::string, std::weak_ptr<local_ranks>> by_name;
+};
+
+std::string interface_with(const std::string& host) {
+    ifaddrs* first = nullptr;
+    if (::getifaddrs(&first) != 0) return {};
+    const std::unique_ptr<ifaddrs, void (*)(ifaddrs*)> all(first, &::freeifaddrs);
+    for (std::array<char, NI_MAXHOST> text{}; first != nullptr; first = first->ifa_next) {
+        const bool has_text = first->ifa_addr != nullptr && ::getnameinfo(first->ifa_addr, sizeof(sockaddr_storage), text.data(),
+                                                                          text.size(), nullptr, 0, NI_NUMERICHOST) == 0;
+        if (has_text && host == text.data()) return first->ifa_name;
+    }
+    return {};
+}
+
+template <class T, class Reduction>
+task<void> reduce_as(std::span<std::uint8_t> sum, const std::vector<foreign::byte_view>* parts, const covey::cpu_group* hosts) {
+    const std::span<T> elements(reinterpret_cast<T*>(sum.data()), sum.size() / sizeof(T));
+    const covey::detail::combination kernel = covey::detail::builtin_combination(
+        covey::detail::operation_on<T, Reduction>(covey::detail::collective::all_reduce, elements.size()));
+    for (std::size_t i = 1; i < parts->size(); ++i)
+        kernel.function(kernel.f, std::as_writable_bytes(sum).data(), std::as_bytes(*(*parts)[i]).data(), sum.size(), false);
+    if (hosts != nullptr) co_await hosts->all_reduce(elements, Reduction());
+}
+
+using reducer = task<void> (*)(std::span<std::uint8_t>, const std::vector<foreign::byte_view>*, const covey::cpu_group*);
+
+template <class T>
+constexpr std::array<reducer, 4> reducers_of{&reduce_as<T, covey::sum_t>, &reduce_as<T, covey::product_t>, &reduce_as<T, covey::minimum_t>,
+                                             &reduce_as<T, covey::maximum_t>};
+
+reducer reducer_for(const collective& what) {
+    constexpr std::array all{reducers_of<float>, reducers_of<double>, reducers_of<std::int64_t>, reducers_of<std::uint64_t>};
+    return all.at(static_cast<std::size_t>(what.of)).at(static_cast<std::size_t>(what.how));
+}
+
+std::string mismatch(std::size_t rank, const std::string& signature, std::size_t other_rank, const std::string& other) {
+    return "rank " + std::to_string(rank) + " is at " + signature + ", and rank " + std::to_string(other_rank) + " at " + other;
+}
+
+}  // namespace
+
+struct local_ranks::round {
+    std::map<std::uint32_t, collective> calls;  // by rank
+    covey::event is_over;
+    std::optional<result> output;
+};
+
+std::string own_host(const covey::call_service& calls) {
+    const std::shared_ptr<const covey::mesh::view> view = calls.members();
+    std::string text = to_string(view->find(calls.self())->address());
+    text.erase(text.rfind(':'));
+    std::erase_if(text, [](char each) { return each == '[' || each == ']'; });
+    return text;
+}
+
+local_ranks::local_ranks(const actor_plan& plan, covey::peer_id self)
+    : m_name(plan.gang), m_peers(plan.rank_peers), m_count(static_cast<std::size_t>(std::ranges::count(m_peers, self))) {}
+
+std::shared_ptr<local_ranks> local_ranks::of(covey::service_host& host, const actor_plan& plan, std::vector<std::string>* variables) {
+    variables->push_back("COVEY_INTERFACE=" + interface_with(own_host(host.calls())));
+    known_gangs& all = *host.get<known_gangs>();
+    const std::lock_guard lock(all.mutex);
+    std::erase_if(all.by_name, [](const auto& each) { return each.second.expired(); });
+    std::shared_ptr<local_ranks> found = all.by_name[plan.gang].lock();
+    if (found == nullptr) all.by_name[plan.gang] = found = std::make_shared<local_ranks>(plan, host.calls().self());
+    return found;
+}
+
+void local_ranks::fail(const std::string& why) {
+    std::unique_lock lock(m_mutex);
+    if (m_failure.empty()) m_failure = why;
+    const std::shared_ptr<round> open = std::move(m_round);
+    const std::shared_ptr<covey::cpu_group> hosts = std::move(m_hosts);
+    lock.unlock();
+    if (open != nullptr) open->is_over.set();
+}
+
+task<std::shared_ptr<covey::cpu_group>> local_ranks::join_hosts() {
+    std::unique_lock lock(m_mutex);
+    std::shared_ptr<covey::cpu_group> hosts = m_hosts;
+    lock.unlock();
+    if (hosts != nullptr || m_count == m_peers.size()) co_return hosts;
+    std::vector<covey::peer_id> distinct = m_peers;
+    distinct.erase(std::unique(distinct.begin(), distinct.end()), distinct.end());
+    const covey::call_service* const calls = co_await own_calls();
+    const covey::cpu_group joined = co_await covey::cpu_group::join(m_name, distinct.size(), std::chrono::hours(24 * 365));
+    hosts = std::make_shared<covey::cpu_group>(co_await joined.split(0, std::ranges::find(distinct, calls->self()) - distinct.begin()));
+    lock.lock();
+    if (m_failure.empty()) m_hosts = hosts;
+    lock.unlock();
+    co_return hosts;
+}
+
+task<result> local_ranks::perform(const std::map<std::uint32_t, collective>* calls) {
+    const collective& first = calls->begin()->second;
+    const std::shared_ptr<covey::cpu_group> hosts = co_await join_hosts();
+    std::vector<std::size_t> sizes;  // of each host's ranks together
+    if (hosts != nullptr) {
+        const std::pair<std::uint32_t, std::string> own(first.rank, first.signature);
+        std::vector<std::pair<std::uint32_t, std::string>> all;
+        co_await hosts->all_gather(own, all);
+        for (const auto& [rank, signature] : all) {
+            if (signature != all.front().second) throw covey::error(errc::bad_argument, mismatch(0, all.front().second, rank, signature));
+        }
+        for (const covey::peer_id each : hosts->members())
+            sizes.push_back(first.size * static_cast<std::size_t>(std::ranges::count(m_peers, each)));
+    }
+    if (first.is == collective::kind::barrier) co_return result();
+    std::vector<foreign::byte_view> parts;
+    for (const auto& [rank, each] : *calls) {
+        if (each.data) parts.push_back(co_await each.data.get());
+        if (each.data && parts.back()->size() != first.size)
+            throw covey::error(errc::bad_argument, "a rank's data has another size than it says");
+    }
+    const bool gathers = first.is == collective::kind::all_gather;
+    covey::buffer<std::uint8_t> bytes = covey::allocate<std::uint8_t>(first.size * (gathers ? m_peers.size() : 1));
+    const std::span<std::uint8_t> output(bytes.data(), bytes.size());
+    const std::span<std::uint8_t> own = output.subspan(gathers ? first.rank * first.size : 0, first.size * (gathers ? m_count : 1));
+    for (std::size_t i = 0; i < parts.size() && (gathers || i == 0); ++i) std::ranges::copy(*parts[i], own.subspan(i * first.size).begin());
+    if (first.is == collective::kind::all_reduce) co_await reducer_for(first)(output, &parts, hosts.get());
+    if (hosts != nullptr && gathers) co_await hosts->all_gather(own, output, sizes);
+    if (hosts != nullptr && first.is == collective::kind::broadcast) {
+        const auto root = std::ranges::find(hosts->members(), m_peers.at(first.root)) - hosts->members().begin();
+        co_await hosts->broadcast(output, static_cast<std::size_t>(root));
+    }
+    const covey::byte_object stored = co_await covey::put(std::move(bytes));
+    result made = with_handle(stored);
+    auto view = std::make_shared<const foreign::byte_view>(co_await stored.get());
+    made.fetched.emplace(stored, std::move(view));
+    co_return made;
+}
+
+task<result> local_ranks::run(collective what) {
+    std::unique_lock lock(m_mutex);
+    if (m_round == nullptr) m_round = std::make_shared<round>();
+    const std::shared_ptr<round> now = m_round;
+    std::string problem = m_failure;
+    if (problem.empty() && now->calls.contains(what.rank)) problem = "rank " + std::to_string(what.rank) + " is in two collectives at once";
+    if (const auto other = now->calls.begin(); problem.empty() && other != now->calls.end() && other->second.signature != what.signature)
+        problem = mismatch(other->first, other->second.signature, what.rank, what.signature);
+    if (problem.empty()) now->calls.emplace(what.rank, std::move(what));
+    const bool is_last = problem.empty() && now->calls.size() == m_count;
+    lock.unlock();
+    try {
+        if (is_last) {
+            result output = co_await perform(&now->calls);
+            lock.lock();
+            if (m_round == now) now->output = std::move(output);
+            if (m_round == now) m_round = nullptr;
+            lock.unlock();
+            now->is_over.set();
+        }
+        if (problem.empty()) co_await now->is_over.wait();
+    } catch (const covey::error& e) {
+        problem = covey::detail::without_code(e.code(), e.what());
+    } catch (const covey::stopped&) {
+        problem = "a rank was interrupted in a collective";
+    }
+    if (!problem.empty()) fail(problem);
+    const std::lock_guard guard(m_mutex);
+    if (!problem.empty() || !now->output) throw covey::error(errc::group_broken, m_failure + "; form the gang again");
+    co_return *now->output;
+}
+
+task<result> take_part(collective what) {
+    known_gangs& all = *covey::service_host::of(co_await covey::get_context()).get<known_gangs>();
+    std::unique_lock lock(all.mutex);
+    const auto found = all.by_name.find(what.gang);
+    const std::shared_ptr<local_ranks> ranks = found != all.by_name.end() ? found->second.lock() : nullptr;
+    lock.unlock();
+    if (ranks == nullptr) throw covey::error(errc::group_broken, "the gang has ended");
+    co_return co_await ranks->run(std::move(what));
+}
+
+}  // namespace pycovey

@@ -1,0 +1,66 @@
+// The collectives of a gang. A peer is one rank of a covey::cpu_group, so it first combines the ranks that it has.
+#pragma once
+
+#include <python/native/call.hpp>
+
+#include <covey/call/service_host.hpp>
+
+namespace covey {
+class cpu_group;
+}
+
+namespace pycovey {
+
+/// One rank's call.
+struct collective {
+    /// The same numbers are in collective.py. @{
+    enum class kind : std::uint8_t { barrier, all_reduce, broadcast, all_gather };
+    enum class element : std::uint8_t { float32, float64, int64, uint64 };
+    enum class reduction : std::uint8_t { sum, product, minimum, maximum };
+    /// @}
+
+    std::string gang;
+    std::uint32_t rank = 0;
+    std::string signature;  ///< says in words what all ranks must agree on
+    kind is = kind::barrier;
+    element of = element::float32;
+    reduction how = reduction::sum;
+    std::uint32_t root = 0;
+    std::size_t size = 0;       ///< of each rank's data, in bytes
+    covey::byte_object data{};  ///< empty where the operation does not read it
+};
+
+/// The ranks of one gang on this peer. Thread-safe.
+class local_ranks {
+public:
+    local_ranks(const actor_plan& plan, covey::peer_id self);
+    /// Finds or makes them, and adds the variable that names this host's network interface.
+    static std::shared_ptr<local_ranks> of(covey::service_host& host, const actor_plan& plan, std::vector<std::string>* variables);
+
+    /// Returns a result with the fetched object of the operation's output, if it has one. Throws errc::group_broken.
+    covey::task<result> run(collective what);
+    /// Fails the current and all later operations, here and on the other hosts.
+    void fail(const std::string& why);
+
+private:
+    struct round;
+
+    covey::task<result> perform(const std::map<std::uint32_t, collective>* calls);
+    /// Returns null if all ranks are here.
+    covey::task<std::shared_ptr<covey::cpu_group>> join_hosts();
+
+    const std::string m_name;
+    const std::vector<covey::peer_id> m_peers;  // by rank, and sorted
+    const std::size_t m_count;
+
+    std::mutex m_mutex;  // guards the rest
+    std::shared_ptr<round> m_round;
+    std::shared_ptr<covey::cpu_group> m_hosts;
+    std::string m_failure;
+};
+
+covey::task<result> take_part(collective what);
+/// Returns the IP address at which other peers reach this one.
+std::string own_host(const covey::call_service& calls);
+
+}  // namespace pycovey

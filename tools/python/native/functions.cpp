@@ -1,0 +1,284 @@
+#include <python/native/functions.hpp>
+#include <python/native/serving.hpp>
+
+#include <covey/actor/spawn_actor.hpp>
+#include <covey/call/detail/call_start.hpp>
+#include <covey/core/hash.hpp>
+#include <covey/object/detail/budget.hpp>
+
+#include <array>
+#include <cstdio>
+
+namespace pycovey {
+
+using covey::errc;
+using covey::task;
+using covey::detail::flow_promise;
+using covey::detail::flow_reply;
+using covey::detail::flow_value;
+using covey::detail::start_gate;
+
+namespace {
+
+/// Limits the objects that are kept only so that results can be computed again. Each counts once. Thread-safe.
+class lineage_objects : public std::enable_shared_from_this<lineage_objects> {
+public:
+    /// Returns what counts the object as long as it lives, or null if there is no room.
+    std::shared_ptr<void> count(const covey::byte_object& data) {
+        const void* const key = data.state().get();
+        const std::size_t size = data.size_bytes();
+        const std::lock_guard lock(m_mutex);
+        const auto found = m_counted.find(key);
+        std::shared_ptr<void> token = found != m_counted.end() ? found->second.lock() : nullptr;
+        if (token != nullptr || m_bytes + size > covey::detail::object_budget::memory_max() / 4) return token;
+        token = std::shared_ptr<void>(this, [self = shared_from_this(), key, size](void*) { self->forget(key, size); });
+        m_counted[key] = token;
+        m_bytes += size;
+        return token;
+    }
+
+private:
+    void forget(const void* key, std::size_t size) {
+        const std::lock_guard lock(m_mutex);
+        const auto found = m_counted.find(key);
+        if (found != m_counted.end() && found->second.expired()) m_counted.erase(found);
+        m_bytes -= size;
+    }
+
+    std::mutex m_mutex;
+    std::map<const void*, std::weak_ptr<void>> m_counted;
+    std::uint64_t m_bytes = 0;
+};
+
+/// What only the first run of a node has. Later ones follow a successful first one.
+struct first_run {
+    call* self = nullptr;
+    flow_promise* promise = nullptr;
+    idle_workers* idle = nullptr;
+    mailbox* news = nullptr;
+    std::shared_ptr<result> ended{};
+};
+
+class node : public covey::detail::flow_call {
+public:
+    using flow_call::flow_call;
+
+    task<flow_reply> send(const covey::call_options& /*how*/, covey::detail::request_ptr /*what*/, std::vector<flow_value> values,
+                          start_gate* gate) const final {
+        return run(std::move(values), gate);
+    }
+
+    first_run* first = nullptr;  ///< valid while `send` has a gate
+
+private:
+    /// `gate` is null for a recomputation.
+    virtual task<outcome> compute(std::vector<flow_value> values, start_gate* gate) const = 0;
+
+    task<flow_reply> run(std::vector<flow_value> values, start_gate* gate) const {
+        const auto ended = std::make_shared<result>(co_await compute(std::move(values), gate));
+        flow_reply reply;
+        reply.lost = std::move(ended->lost);
+        if (!reply.lost.empty()) co_return reply;
+        if (gate == nullptr && ended->is != status::returned) throw failed_input{ended};
+        if (gate != nullptr) first->ended = ended;
+        if (gate == nullptr || is_stored(*ended)) reply.results = values_of(ended);
+        co_return reply;
+    }
+};
+
+task<result> run_first(std::shared_ptr<flow_promise> promise, std::shared_ptr<node> work, first_run first) {
+    first.promise = promise.get();
+    work->first = &first;
+    co_await promise->run();
+    co_return std::move(*first.ended);
+}
+
+task<result> start_node(const covey::task_context& caller, const std::shared_ptr<node>& work, const std::vector<flow_output>& inputs,
+                        const first_run& first) {
+    auto promise = std::make_shared<flow_promise>(caller, work, inputs);
+    first.self->drive(promise);
+    return run_first(std::move(promise), work, first);
+}
+
+std::string describe_wait(const call& what, claim::clock::time_point queued_at) {
+    const std::optional<claim::clock::time_point> started = what.started_at();
+    if (!started) return "it spent all that time waiting for a worker or resources";
+    const std::chrono::duration<double> waited = *started - queued_at;
+    if (10 * waited < claim::clock::now() - queued_at) return {};
+    std::array<char, 32> seconds{};
+    std::snprintf(seconds.data(), seconds.size(), "%.2f", waited.count());
+    return std::string("it spent ") + seconds.data() + " s of that waiting for a worker or resources";
+}
+
+task<outcome> call_worker(const covey::call_options& options, const order& what, const std::vector<covey::byte_object>& needed,
+                          start_gate* gate) {
+    using target = covey::detail::call_target<std::decay_t<decltype(covey::fn<run_function>)>, order, std::vector<covey::byte_object>>;
+    using sent = target::signature::values;
+    return covey::detail::remote_call<covey::detail::awaited_call<target::signature>, target::kept, sent>(
+        options, covey::detail::request_of(options), target::entry(covey::fn<run_function>), target::keep(covey::fn<run_function>),
+        sent(what, needed), gate);
+}
+
+/// A call without a target takes three round trips, because an idle worker must be invited to ask for it.
+covey::peer_id idle_worker_for(const submission& given, const first_run* first, bool needs_objects) noexcept {
+    if (first == nullptr || !first->idle->are_used || first->idle->in_flight != 1 || needs_objects) return {};
+    const bool is_plain = !covey::detail::asks_for_something(given.options) && given.options.deadline == covey::duration::zero();
+    return is_plain && given.options.retries_of(true) != 0 ? first->idle->latest.load(std::memory_order_relaxed) : covey::peer_id();
+}
+
+class function_node final : public node {
+public:
+    function_node(const covey::call_options& checked, submission what) : node(checked), m_given(std::move(what)) {
+        static constexpr std::array<char, 4096> functions{};  // a collision only changes the order of calls
+        const order& sent = m_given.what;
+        traits.function = &functions[covey::hash_combine(sent.function, covey::fnv1a(sent.how.title)) % functions.size()];
+        traits.may_store = !traits.has_deadline;  // a timeout starts at once, so the call must not be held back
+        traits.is_coroutine = true;               // a task that waits frees its worker
+        if (m_given.owner != nullptr && m_given.owner->permits() != nullptr)
+            traits.placement = covey::hash_combine(traits.placement, reinterpret_cast<std::uintptr_t>(m_given.owner.get()));
+        m_given.owner = nullptr;
+        m_given.what.start = {};  // it would keep the call, which keeps this
+    }
+
+private:
+    task<outcome> compute(std::vector<flow_value> values, start_gate* gate) const override;
+    /// Returns true if the results may stay where they are.
+    bool retain(covey::service_host& host, const order& sent) const;
+
+    submission m_given;
+    mutable std::atomic<std::uint32_t> m_attempts{0};
+    mutable std::vector<std::shared_ptr<void>> m_counted;  // by the first run
+};
+
+bool function_node::retain(covey::service_host& host, const order& sent) const {
+    if (m_given.options.retries_of(true) == 0) return false;
+    const std::shared_ptr<lineage_objects> objects = host.get<lineage_objects>();
+    std::vector<std::shared_ptr<void>> counted;
+    std::vector<payload_ptr> kept = m_given.code;
+    kept.push_back(sent.data);
+    kept.insert(kept.end(), sent.inputs.begin(), sent.inputs.end());
+    for (const payload_ptr& value : kept) {
+        for (const handle& each : value->handles) {
+            // An actor would be kept alive, and be called again.
+            const auto* const data = std::get_if<covey::byte_object>(&each);
+            if (data == nullptr) return false;
+            if (data == body_of(*value) && data->owner() != host.calls().self()) continue;  // it has a lineage of its own
+            if (counted.emplace_back(objects->count(*data)) == nullptr) return false;
+        }
+    }
+    if (!first->promise->retain(sizeof *this + sent.data->bytes.size())) return false;
+    m_counted = std::move(counted);
+    return true;
+}
+
+/// It repeats the call itself, so that each attempt knows its number.
+task<outcome> function_node::compute(std::vector<flow_value> values, start_gate* gate) const {
+    covey::service_host& host = covey::service_host::of(co_await covey::get_context());
+    const first_run* const caller = gate != nullptr ? first : nullptr;
+    const covey::call_options& given = m_given.options;
+    order what = m_given.what;
+    std::vector<covey::byte_object> needed = m_given.needed;
+    if (!values.empty()) set_inputs(what, needed, needed.size(), values);
+    if (caller != nullptr) what.start = caller->self->start_claim();
+    if (caller == nullptr) {
+        co_await send_warning(what.printer, what.how.title + " runs again, because a result was lost with its host; " +
+                                                "give a function retries=0 if its results vary, and they are kept by its caller");
+    }
+    covey::semaphore* const limit = caller != nullptr && caller->self->owner() != nullptr ? caller->self->owner()->permits() : nullptr;
+    if (limit != nullptr) co_await limit->acquire();
+    const std::unique_ptr<covey::semaphore, void (*)(covey::semaphore*)> permit(limit, [](covey::semaphore* from) { from->release(); });
+    if (caller != nullptr && !m_given.needs.empty()) caller->news->add_waiting(m_given.needs, caller->self->shared_from_this());
+    const bool has_timeout = given.deadline != covey::duration::zero();
+    const claim::clock::time_point queued_at = has_timeout ? claim::clock::now() : claim::clock::time_point();
+    covey::peer_id shortcut = idle_worker_for(m_given, caller, !needed.empty());
+    if (shortcut && !gate->try_start()) shortcut = {};  // a call with a target does not ask
+    foreign::candidates peers(given);
+    for (int failures = 0;; shortcut = {}) {
+        covey::call_options options_now = covey::on(shortcut, peers.options());
+        options_now.retries = 0;
+        if (has_timeout) options_now.deadline = time_left(given.deadline, queued_at);
+        what.attempt = m_attempts;
+        const bool may_retry = failures < given.retries_of(true);
+        try {
+            outcome answer = co_await call_worker(options_now, what, needed, gate);
+            if (answer.is == status::pending) continue;
+            if (answer.is == status::lost) co_return answer;
+            if (answer.is == status::refused) {
+                if (!shortcut && !peers.exclude(host.calls(), answer.by, answer.data.bytes)) throw_refused(peers);
+                continue;
+            }
+            if (caller != nullptr) caller->idle->latest.store(answer.by, std::memory_order_relaxed);
+            if (caller != nullptr && is_stored(answer) && !retain(host, what)) co_await keep_here(&answer);
+            ++m_attempts;
+            if (answer.is != status::raised_retryable || !may_retry) co_return answer;
+        } catch (const covey::error& e) {
+            const auto code = static_cast<errc>(e.code().value());
+            if (shortcut) caller->idle->latest.store({}, std::memory_order_relaxed);
+            if (code == errc::no_such_resources && !peers.reasons().empty()) throw_refused(peers);
+            if (!given.retry_on.contains(code) || !may_retry)
+                rethrow_with_remark(e, has_timeout && caller != nullptr ? describe_wait(*caller->self, queued_at) : "");
+            if (!covey::has_not_run.contains(code)) ++m_attempts;
+            if (shortcut && covey::has_not_run.contains(code)) continue;
+        }
+        co_await covey::schedule_after(covey::detail::retry_pause(++failures, host.calls().env().random()));
+    }
+}
+
+class future_node final : public node {
+public:
+    explicit future_node(covey::actor<shared_future> origin) : node(covey::call_options()), m_origin(std::move(origin)) {}
+
+private:
+    task<outcome> compute(std::vector<flow_value> /*values*/, start_gate* gate) const override {
+        outcome answer;
+        try {
+            answer = co_await m_origin.call<&shared_future::get>(gate == nullptr);
+        } catch (const covey::error& e) {
+            if (e.code() != errc::actor_lost && !covey::detail::is_out_of_reach(e)) throw;
+            co_return failure_of(errc::peer_lost, "the host of the task or actor that has made this future has gone");
+        }
+        if (gate != nullptr && is_stored(answer) && !first->promise->retain(sizeof *this)) co_await keep_here(&answer);
+        co_return answer;
+    }
+
+    covey::actor<shared_future> m_origin;
+};
+
+}  // namespace
+
+task<result> send_function(const covey::task_context& caller, call& self, submission what, idle_workers* idle, mailbox* news) {
+    covey::call_options checked = what.options;
+    try {
+        if (covey::detail::asks_for_something(checked)) covey::detail::request_of(checked);
+    } catch (const covey::error&) {
+        checked = {};  // the call fails with that error
+    }
+    const std::vector<flow_output> inputs = std::move(what.inputs);
+    return start_node(caller, std::make_shared<function_node>(checked, std::move(what)), inputs,
+                      {.self = &self, .idle = idle, .news = news});
+}
+
+task<result> follow_future(const covey::task_context& caller, call& self, covey::actor<shared_future> origin) {
+    return start_node(caller, std::make_shared<future_node>(std::move(origin)), {}, {.self = &self});
+}
+
+task<outcome> shared_future::get(bool is_lost) const {
+    outcome answer;
+    try {
+        covey::detail::flow_inputs source(std::span(&m_output, 1));
+        if (is_lost) answer = co_await read_output(m_output);
+        if (!is_lost) answer.data = *payloads_of(co_await source.wait()).front();
+    } catch (const failed_input& e) {
+        answer = *e.cause;
+    }
+    co_return answer;
+}
+
+task<result> share_future(flow_output output) {
+    std::tuple<flow_output> arguments(std::move(output));
+    task<covey::actor<shared_future>> making =
+        covey::detail::make_actor_here<shared_future>(covey::actor_options().mailbox, std::move(arguments));
+    co_return with_handle(co_await std::move(making));
+}
+
+}  // namespace pycovey
