@@ -243,7 +243,8 @@ def test_a_cycle_through_await_or_concurrent_methods_is_reported():
         covey.init(2)
         sys.stderr = log = io.StringIO()
         def ask_back(actor):
-            while not os.path.exists("go"):
+            os.mkdir("in " + os.urandom(8).hex())
+            while sum(each.startswith("in ") for each in os.listdir()) < 4:
                 time.sleep(0.01)
             return covey.remote(lambda: actor.answer.remote().result()).remote()
         class Plain:
@@ -257,9 +258,6 @@ def test_a_cycle_through_await_or_concurrent_methods_is_reported():
         serial, blocked = (covey.remote(max_concurrency=limit)(Async).remote() for limit in (1, None))
         threads = covey.remote(max_concurrency=2)(Plain).remote()
         stuck = [blocked.block.remote(blocked), threads.block.remote(threads), threads.block.remote(threads)]
-        while not all(each.running() for each in stuck):
-            time.sleep(0.01)
-        open("go", "x").close()
         assert isinstance(serial.wait.remote(serial).exception(), covey.DeadlockError)
         expected = "Async has .* blocks its event loop", "Plain has .* all 2 that may run"
         while not all(re.search(each, log.getvalue()) for each in expected):

@@ -46,7 +46,11 @@ def test_the_scheduler_for_dask_gives_the_serial_results_while_its_worker_is_kil
     matrix = dask.array.random.default_rng(1).normal(size=(900, 900), chunks=300)
     frame = dask.dataframe.from_pandas(pd.DataFrame({"key": np.arange(200_000) % 1009, "value": np.arange(200_000.0)}), npartitions=5)
     words = dask.bag.from_sequence([f"word {each % 7}" for each in range(100)], npartitions=4)
-    graphs = (matrix @ matrix.T).std(axis=0), frame.shuffle("key").groupby("key").value.median(), words.groupby(str).starmap(lambda k, v: (k, len(v)))
+    graphs = (
+        (matrix @ matrix.T).std(axis=0),
+        frame.shuffle("key").groupby("key").value.median(),
+        words.groupby(str).starmap(lambda k, v: (k, len(v))),
+    )
     expected = dask.compute(*graphs, scheduler="sync")
     late = dask.delayed(lambda block: (first_time("killed") and kill_worker()) or block)(matrix.blocks[0, 0])
     *found, _ = dask.compute(*graphs, dask.delayed(np.add)(late, matrix.blocks[1, 1]), scheduler=covey.dask.get)
