@@ -1,4 +1,5 @@
 """Results that stay on the workers, futures that travel, and arguments that are sent once."""
+# mypy: disable-error-code="attr-defined, func-returns-value"
 
 import asyncio
 import concurrent.futures
@@ -12,7 +13,7 @@ from pathlib import Path
 import covey
 import numpy as np
 import pytest
-from support import IS_SANITIZED, first_time, kill_worker, script, until, wait_for_file
+from support import IS_SANITIZED, first_time, is_running, kill_worker, script, until, wait_for_file
 
 pytestmark = pytest.mark.usefixtures("two_workers")
 LARGE = 1 << 17  # of 8 bytes each
@@ -75,7 +76,7 @@ def test_results_are_copies_that_can_be_written(size):
 
     made, expected = apply.remote(make), (2 * size, True, False, 8 * size)
     assert covey.get([apply.remote(change, made), Store.remote().run.remote(change, made), apply.remote(change, made)]) == [expected] * 3
-    assert change(made.result()) == expected
+    assert change(made.result()) == apply.remote(change, made).result() == expected
 
 
 def test_a_large_result_keeps_the_objects_and_actors_in_it():
@@ -187,6 +188,7 @@ def test_results_can_be_read_when_the_workers_have_gone(end):
         call = lambda function, *args: function(*args)
         start = lambda submit: [submit(numpy.full, 1 << 17, n) for n in range(3)]
         {end}
+        assert covey.remote(max).remote(futures[1]).result() == 1
         assert [each.result()[-1] for each in futures] == [0, 1, 2]
     """)
 
@@ -284,7 +286,7 @@ def test_a_lazy_map_reads_no_more_than_it_needs():
         (taken.append(n) or n for n in itertools.count()), in_flight=3
     )
     assert not taken
-    assert sorted(itertools.islice(results, 10))[0] == 1 and len(taken) <= 13
+    assert min(itertools.islice(results, 10)) == 1 and len(taken) <= 13
     first_time("go")
     assert None in results
     results.close()
@@ -310,3 +312,66 @@ def test_the_context_counts_every_kind_of_attempt():
     named = Store.options(name="context", memory_mib=5).remote()
     assert named.run.remote(covey.context).result()[2:4] == ({"memory_mib": 5}, "context")
     covey.stop(named)
+
+
+def test_a_value_with_a_future_in_it_outlives_the_workers():
+    script("""
+        import covey, numpy
+        with covey.Executor(1) as executor:
+            outer = executor.submit(lambda: (numpy.ones(1 << 17), covey.remote(abs).remote(1)))
+        array, inner = outer.result()
+        assert array.sum() == 1 << 17 and isinstance(inner.exception(), covey.ShutdownError)
+    """)
+
+
+def test_finished_futures_keep_no_actor_alive():
+    store = Store.remote()
+    futures = [store.run.remote(os.getpid), apply.remote(lambda _: np.ones(LARGE), store)]
+    covey.wait(futures, 2)
+    del store
+    until(lambda: not is_running(futures[0].result()))
+    assert futures[1].result().sum() == LARGE
+
+
+def test_a_timeout_that_was_met_does_not_apply_to_a_recomputation():
+    made = apply.options(timeout=3).remote(lambda: (first_time("ran") or time.sleep(3.1), np.ones(LARGE)))
+    if covey.wait([made]) and made._call.result()[0] != 0:
+        pytest.skip("the machine is too busy for the first run")
+    kill_worker()
+    assert made.result()[0] is None
+
+
+def test_a_cancelled_method_does_not_wait_for_its_input():
+    store, endless = Store.remote(), apply.remote(time.sleep, 600)
+    store.read.remote().result()
+    assert covey.cancel(store.add.remote(endless)) and store.read.remote().result() == []
+    covey.cancel(endless)
+
+
+def test_the_values_before_a_generators_failure_hold():
+    def two_of_three():
+        yield from "ab"
+        raise KeyError("third")
+
+    first, second, third = covey.remote(two_of_three).options(returns=3).remote()
+    assert covey.get([first, second]) == ["a", "b"] and isinstance(third.exception(), KeyError)
+    assert isinstance(apply.remote(str, third).exception(), KeyError)
+
+
+def test_streams_and_objects_in_waits_and_asyncio():
+    stream = covey.remote(lambda: (yield from (wait_for_file("go") or each for each in itertools.count()))).remote()
+    assert covey.wait([stream], timeout=0.05) == ([], [stream])
+
+    async def main():
+        slow, quick = covey.remote(wait_for_file).remote("go"), apply.remote(int)
+        assert await asyncio.wait([slow, quick], return_when="FIRST_COMPLETED") == ({quick}, {slow})
+        first_time("go")
+        assert await asyncio.wait([slow, quick]) == ({slow, quick}, set()) and await covey.put(1) == 1
+        with pytest.raises(RuntimeError, match="StopIteration"):
+            await apply.remote(next, iter(()))
+
+    first_time("go")
+    assert covey.wait([stream]) == ([stream], []) and next(stream) == 0
+    assert covey.cancel(stream) and not list(stream)
+    os.remove("go")
+    asyncio.run(main())

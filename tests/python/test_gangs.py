@@ -1,4 +1,5 @@
 """Gangs and their collectives. With --threads, each peer of a job keeps its share, and so stands for a host."""
+# mypy: disable-error-code="attr-defined"
 
 import os
 import signal
@@ -28,7 +29,7 @@ def check_collectives():
     for shape in ((), (0,), (7, 3), (40_000,)):
         for kind in ("float16", "float32", "float64", "int8", "int64", "uint64", "bool", "complex64", ">i4"):
             everyones = np.random.default_rng(len(shape)).integers(0, 3, (ranks, *shape)).astype(kind)
-            own = lambda everyones=everyones: np.array(everyones[rank], kind, order="F")  # noqa: B023, E731
+            own = lambda everyones=everyones: np.array(everyones[rank], kind, order="F")  # noqa: B023
             for op, function in (("sum", np.add), ("product", np.multiply), ("minimum", np.minimum), ("maximum", np.maximum)):
                 if op == "sum" or (kind != "complex64" and shape == (7, 3)):
                     expected = function.reduce(everyones).astype(kind)
@@ -110,3 +111,29 @@ def test_a_failure_is_raised_while_other_ranks_wait_and_the_gang_forms_again():
         assert gang.run.remote(lambda: covey.collective.all_reduce(np.ones(1))[0]).result() == [2, 2]
         mismatched = gang.run.remote(lambda: covey.collective.broadcast(np.ones(1), covey.context().rank))
         assert all("broadcast from 0" in str(each.exception()) for each in mismatched)
+
+
+def test_tasks_and_actors_run_within_reserved_slots():
+    script(
+        """
+        import covey, os
+        covey.init(2)
+        devices = covey.remote(lambda: os.environ["CUDA_VISIBLE_DEVICES"])
+        class Actor:
+            def run(self, function): return function()
+        with covey.Reservation(2, gpus=1) as slots:
+            outside = devices.options(gpus=1).remote()
+            actor = covey.remote(Actor).options(within=slots[1]).remote()
+            seen = covey.remote(lambda all_slots: covey.get([devices.options(within=each).remote() for each in all_slots])).remote(slots).result()
+            assert sorted(seen) == ["4", "5"] and actor.run.remote(devices.__wrapped__).result() == seen[1] and not outside.done()
+        assert outside.result() == seen[0]
+        assert "released" in str(devices.options(within=slots[0]).remote().exception()) and actor.run.remote(int).result() == 0
+        try:
+            covey.Reservation(3, gpus=1)
+            raise AssertionError
+        except covey.ResourceError:
+            pass
+        """,
+        CUDA_VISIBLE_DEVICES="4,5",
+        COVEY_GPUS="2",
+    )

@@ -1,4 +1,5 @@
 """Python's own libraries on top of covey."""
+# mypy: disable-error-code="func-returns-value"
 
 import os
 import signal

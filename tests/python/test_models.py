@@ -45,7 +45,7 @@ def test_batch_inference_equals_the_model_and_survives_the_loss_of_a_host(model)
 
     texts = sentences(2000)
     pq.write_table(pa.table({"id": range(len(texts)), "text": texts}), "input.parquet")
-    done = on_hosts("script_on_hosts.py", "320 of", "embed_parquet.py", *map(os.path.abspath, ("input.parquet", "output.parquet")), model)
+    done = on_hosts("script_on_hosts.py", "320 of", "embed_parquet.py", Path.cwd() / "input.parquet", Path.cwd() / "output.parquet", model)
     assert "host 2 is lost" in done.stdout and "Embedder.embed runs again" in done.stderr
     rows = pq.read_table("output.parquet").sort_by("id")
     assert rows["text"].to_pylist() == texts

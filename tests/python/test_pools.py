@@ -1,6 +1,9 @@
 """Pools, queues and actors that are found or created."""
+# mypy: disable-error-code="func-returns-value"
 
 import asyncio
+import contextlib
+import itertools
 import os
 import queue
 import signal
@@ -116,6 +119,31 @@ def test_the_limits_of_a_queue():
     assert items.full() and covey.Queue(name="limits").get().get() == 5 and items.empty()
     asyncio.run(items.put_async(6))
     assert asyncio.run(items.get_async()) == 6
+
+
+def test_a_coroutine_that_gives_up_takes_no_item():
+    async def consume():
+        taken: list[int] = []
+        while len(taken) < 40:
+            with contextlib.suppress(asyncio.TimeoutError):
+                taken.append(await asyncio.wait_for(items.get_async(), 0.0005 * 1.5 ** next(tries)))
+        return taken
+
+    items, tries = covey.Queue(), itertools.cycle(range(20))
+    producer = covey.remote(lambda: [items.put(each) or time.sleep(0.002) for each in range(40)]).remote()
+    assert asyncio.run(consume()) == list(range(40)) and producer.result() and items.empty()
+
+
+def test_a_constructor_can_be_a_coroutine():
+    class Server:
+        async def __init__(self, port):
+            await asyncio.sleep(0.01)
+            self.number = port
+
+        def port(self):
+            return self.number
+
+    assert covey.remote(Server).remote(80).port.remote().result() == 80
 
 
 def test_a_consumer_that_is_killed_while_it_waits_takes_no_item():

@@ -38,7 +38,8 @@ class Combiner:
 
 
 def check(seed, pool, actor):
-    choose, nodes = random.Random(seed), []
+    choose = random.Random(seed)
+    nodes: list[tuple] = []
     kills = {choose.randrange(20) for _ in range(choose.choice((0, 1, 1, 2)))}
     for step in range(20):
         picked = choose.sample(nodes, min(len(nodes), choose.randrange(4)))

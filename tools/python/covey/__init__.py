@@ -25,7 +25,7 @@ from ._errors import (
 )
 from ._executor import Executor
 from ._future import Future, cancel
-from ._gangs import Gang
+from ._gangs import Gang, Reservation
 from ._native import version as __version__
 from ._objects import Ref, get, put
 from ._pools import Pool
@@ -59,6 +59,7 @@ __all__ = [
     "RemoteFunction",
     "RemoteGenerator",
     "RemoteTraceback",
+    "Reservation",
     "ResourceError",
     "ShutdownError",
     "Stream",

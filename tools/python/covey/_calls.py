@@ -49,7 +49,7 @@ def dump_call(
         kwargs = {name: _ValueOf(each) if type(each) is Ref else each for name, each in kwargs.items()}
         links = [], [], []
         call = target, args, kwargs, retry_on
-        outer = _pickling.swap_array_reducer(session and _sharing.arguments_of(session).reduce_array)
+        outer = _pickling.swap_array_reducer(None if session is None else _sharing.arguments_of(session).reduce_array)
         try:
             data = _globals.dump(call, links) if sets_globals else _pickling.dump(call, links)
         finally:
@@ -65,7 +65,7 @@ def futures_of(call: _native.Call, session: Session, options: Options) -> Any:
     return tuple(Future(call.part(each), session) for each in range(options.returns)) if options.returns else Future(call, session)
 
 
-def submit(
+def start(
     session: Session,
     options: Options,
     group: _native.Group,
@@ -73,7 +73,7 @@ def submit(
     args: tuple[Any, ...],
     kwargs: dict[str, Any],
     initializer: _native.Code | None = None,
-) -> Any:
+) -> _native.Call:
     code = session.code.code_of(function)
     data, links = dump_call(session, function if code is None else None, args, kwargs, options.retry_on)
-    return futures_of(session.native.call(options.native, group, code, session.code.context(), initializer, data, links), session, options)
+    return session.native.call(options.native, group, code, session.code.context(), initializer, data, links)

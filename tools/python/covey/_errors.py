@@ -194,4 +194,18 @@ def load_exception(payload: Payload) -> BaseException:
     return exception
 
 
+def _raise(payload: Payload) -> None:
+    raise load_exception(payload)
+
+
+class Raises:
+    """Loading its pickle raises an exception."""
+
+    def __init__(self, exception: BaseException) -> None:
+        self._payload = dump_exception(exception)[0], None
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _raise, (self._payload,)
+
+
 _native.set_error_factory(error_of)

@@ -104,7 +104,7 @@ class Executor(concurrent.futures.Executor):
         if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
         try:
-            return _calls.submit(self._session, self._options, self._group, function, args, kwargs, self._initializer)  # type: ignore[no-any-return]
+            return Future(_calls.start(self._session, self._options, self._group, function, args, kwargs, self._initializer), self._session)
         except RuntimeError:
             raise
         except Exception as error:  # noqa: BLE001

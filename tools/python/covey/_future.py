@@ -4,7 +4,7 @@ import concurrent.futures
 import contextlib
 import sys
 import threading
-from collections.abc import Generator, Iterable
+from collections.abc import Callable, Generator, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _native, _pickling, _stalls
@@ -13,6 +13,7 @@ from ._protocol import CANCELLED, ENDED, FAILED, RAISED, RAISED_RETRYABLE, RETUR
 
 if TYPE_CHECKING:
     from ._session import Session
+    from ._streams import Stream
 
 T = TypeVar("T")
 # The value, and the exception. Both are None after a cancellation.
@@ -28,6 +29,17 @@ _attach_lock = threading.Lock()
 
 def _same(value: T) -> T:
     return value
+
+
+class _OnLoop:
+    """A callback that runs on the event loop that has added it."""
+
+    def __init__(self, function: Callable[[Any], object]) -> None:
+        self.function, self._loop = function, sys.modules["asyncio"].get_running_loop()
+
+    def __call__(self, future: Any) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(self.function, future)
 
 
 class Future(concurrent.futures.Future[T]):
@@ -88,6 +100,18 @@ class Future(concurrent.futures.Future[T]):
             self._settle()
         return is_cancelled
 
+    def add_done_callback(self, fn: Callable[[Any], object]) -> None:
+        # `asyncio.wait` takes any future, and expects its callback on the event loop.
+        is_for_loop = getattr(fn, "__module__", None) == "asyncio.tasks"
+        super().add_done_callback(_OnLoop(fn) if is_for_loop else fn)
+
+    def remove_done_callback(self, fn: Callable[[Any], object]) -> int:
+        """For `asyncio.wait`."""
+        with self._condition:
+            before = self._done_callbacks
+            self._done_callbacks = [each for each in before if (each.function if type(each) is _OnLoop else each) is not fn]
+            return len(before) - len(self._done_callbacks)
+
     def __await__(self) -> Generator[Any, None, T]:
         import asyncio
 
@@ -95,7 +119,9 @@ class Future(concurrent.futures.Future[T]):
             yield from self._until_done()
             if (reading := self._start_reading()) is not None:
                 yield from Future(reading, self._session)._until_done()
-        return (yield from asyncio.wrap_future(self).__await__())
+        if self.cancelled():
+            raise asyncio.CancelledError
+        return self.result()
 
     def _until_done(self) -> Generator[Any, None, None]:
         """Unlike `asyncio.wrap_future`, it does not read the result on the event loop."""
@@ -113,7 +139,7 @@ class Future(concurrent.futures.Future[T]):
         _, inputs, needed = _pickling.links_of_pickle("a future")
         if inputs is None and needed is not None:
             raise TypeError("a function that is sent once, as by map, cannot refer to a future; pass that as an argument")
-        source = self._call.input()
+        source = None if self._session.is_closed else self._call.input()
         if inputs is not None and source is None:
             return _same, (self.result(),)
         if inputs is not None:
@@ -162,7 +188,7 @@ class Future(concurrent.futures.Future[T]):
             ended = self._call.result()
             source = self._call.input() if ended is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3]) else None
             with contextlib.suppress(ShutdownError):
-                self._reading = source and source.read()
+                self._reading = None if source is None else source.read()
         return self._reading
 
     def _read(self) -> Any:
@@ -248,32 +274,36 @@ class Future(concurrent.futures.Future[T]):
             self.set_exception(outcome[1])
 
 
-def _follow(index: int) -> Future[Any]:
+def _follow(index: int) -> concurrent.futures.Future[Any]:
     from ._session import kept
 
-    session = kept()
-    return Future(session.native.follow(_pickling.read_handle(index)), session)
+    try:
+        return Future(_pickling.read_handle(index).follow(), kept())
+    except ShutdownError as error:  # the rest of the value can still be read
+        failed: concurrent.futures.Future[Any] = concurrent.futures.Future()
+        failed.set_exception(error)
+        return failed
 
 
 def _compute_again(value: Any) -> Future[Any]:
-    """Returns a future in place of one whose result was read before it was sent."""
+    """Returns a future in place of one whose result is only in this process."""
     from ._remote import remote
 
-    return remote(_first).options(retries=0).remote([value])  # type: ignore[no-any-return]
+    return remote(_first).options(retries=0).remote([value])
 
 
 def _first(values: list[T]) -> T:
     return values[0]
 
 
-def cancel(what: Future[Any] | Iterable[Future[Any]]) -> bool:
+def cancel(what: "Future[Any] | Stream[Any] | Iterable[Future[Any] | Stream[Any]]") -> bool:
     """Cancels calls, and stops those that are running.
 
     The process of a task is killed, with the programs and tasks that it has started. A method gets an exception where it is, as with
     Ctrl-C, or at its next `await`, and its actor lives on. The futures then raise `concurrent.futures.CancelledError`.
 
     Args:
-        what: A future of covey, or several.
+        what: A future of covey, or several. A stream is closed.
 
     Returns:
         Whether all are cancelled. A call that has finished keeps its result.
@@ -283,7 +313,13 @@ def cancel(what: Future[Any] | Iterable[Future[Any]]) -> bool:
         >>> covey.cancel(future), future.cancelled()
         (True, True)
     """
-    futures = [what] if isinstance(what, concurrent.futures.Future) else list(what)
+    from ._streams import Stream
+
+    given = [what] if isinstance(what, (concurrent.futures.Future, Stream)) else list(what)
+    futures = [each for each in given if not isinstance(each, Stream)]
+    for stream in given:
+        if isinstance(stream, Stream):
+            stream.close()
     for each in futures:
         if not isinstance(each, Future) and not (isinstance(each, concurrent.futures.Future) and each.done()):
             raise TypeError(f"covey.cancel takes futures of covey, not {type(each).__name__}")

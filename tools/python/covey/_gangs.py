@@ -1,20 +1,83 @@
-"""Actors that start together, as the ranks of one computation."""
+"""Resources that are taken together: by the ranks of one computation, or as slots for any work."""
 
+import contextlib
 import os
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Generic, Literal, TypeVar, get_args
 
-from . import _session
+from . import _native, _session
 from ._actors import ActorClass, ActorHandle, actor_class_of, dump_constructor
 from ._errors import error_of
 from ._future import Future, finish
+from ._options import FOR_SLOTS, Options, Slot
 from ._protocol import FAILED
 from ._waiting import all_results
 
 T = TypeVar("T")
 Layout = Literal["pack", "spread", "strict_pack", "strict_spread"]
 _LOSSES = frozenset({"actor_lost", "peer_lost", "link_lost", "unreachable", "unknown_peer"})
+
+
+def _check(size: int, layout: Layout) -> None:
+    if type(size) is not int or size < 1:
+        raise ValueError(f"the size must be an integer from 1, not {size!r}")
+    if layout not in get_args(Layout):
+        raise ValueError(f"layout must be one of {', '.join(get_args(Layout))}, not {layout!r}")
+
+
+class Reservation(tuple[Slot, ...]):
+    """Slots that are reserved together or not at all, for tasks and actors of any kind. This waits until there is room for all.
+
+    With the option `within=reservation[i]`, a task or actor runs on that slot's host and has its resources, which all that run there
+    share. The slots are freed by `release`, a `with` block or the last reference; an actor keeps its slot until it ends.
+
+    Args:
+        size: The number of slots.
+        layout: As for a Gang.
+        needs: The `cores`, `gpus`, `memory_mib`, `resources` and `where` of each slot, by default one core.
+
+    Raises:
+        ResourceError: The workers could not hold all slots even if they were idle.
+
+    Example:
+        >>> with covey.Reservation(2, cores=0.5) as slots:
+        ...     covey.remote(abs).options(within=slots[1]).remote(-1).result()
+        1
+    """
+
+    _holding: _native.Call
+
+    def __new__(cls, size: int, *, layout: Layout = "pack", **needs: Any) -> "Reservation":  # noqa: PYI034
+        _check(size, layout)
+        options = Options(needs, FOR_SLOTS, "a slot", f"each of {size} slots")
+        session = _session.kept()
+        holding, ready = session.native.reserve((options if options.held else options.updated({"cores": 1})).native, size, layout)
+        try:
+            ready.wait(None, True)
+            made = super().__new__(cls, (Slot(*map(int, line.split())) for line in bytes(finish(ready, session)[0]).splitlines()))
+        except BaseException:
+            holding.interrupt()
+            raise
+        made._holding = holding
+        return made
+
+    def release(self) -> None:
+        """Frees the slots. Later calls within them fail."""
+        self._holding.interrupt()
+
+    def __enter__(self) -> "Reservation":  # noqa: PYI034
+        return self
+
+    def __exit__(self, *arguments: object) -> None:
+        self.release()
+
+    def __del__(self) -> None:
+        with contextlib.suppress(RuntimeError, OSError):  # in a forked child, or at the end of an interpreter
+            self.release()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return tuple, (tuple(self),)  # only its maker holds the slots
 
 
 def _has_lost_its_actor(future: Future[Any]) -> bool:
@@ -104,9 +167,7 @@ class Gang(Generic[T]):
         args: Iterable[Any] = (),
         kwargs: Mapping[str, Any] | None = None,
     ) -> None:
-        if layout not in get_args(Layout):
-            raise ValueError(f"layout must be one of {', '.join(get_args(Layout))}, not {layout!r}")
-        remote = actor_class_of(kind, "a gang", without=("name", "restarts", "shared"))
+        remote = actor_class_of(kind, "a gang", without=("name", "restarts", "shared", "within"))
         self._kind, self._layout = remote.options(shared=False), layout
         self._args, self._kwargs = tuple(args), dict(kwargs or {})
         self._ranks = _Ranks()
@@ -120,8 +181,7 @@ class Gang(Generic[T]):
             size, args, kwargs: Replace those that the gang has, such as with fewer ranks and the path of a checkpoint.
         """
         size = self._size if size is None else size
-        if type(size) is not int or size < 1:
-            raise ValueError(f"the size of a gang must be an integer from 1, not {size!r}")
+        _check(size, self._layout)
         self._ranks.kill(waits=True)
         self._size = size
         self._args, self._kwargs = self._args if args is None else tuple(args), self._kwargs if kwargs is None else dict(kwargs)

@@ -6,6 +6,7 @@ import contextlib
 import contextvars
 import ctypes
 import faulthandler
+import functools
 import gc
 import inspect
 import io
@@ -22,7 +23,7 @@ from . import _channel, _classes, _context, _globals, _loading, _modules, _nativ
 from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
-from ._errors import RemoteTraceback, dump_exception, error
+from ._errors import Raises, RemoteTraceback, dump_exception, error
 from ._pickling import dump_value
 from ._protocol import (
     CALL,
@@ -41,6 +42,7 @@ from ._protocol import (
     RETURNED,
     STALE,
     STARTED,
+    WARNING,
     Payload,
 )
 
@@ -94,14 +96,28 @@ def _has_broken_gpu(failure: BaseException) -> bool:
     )
 
 
-def _dump_results(values: Any, count: int) -> list[Payload]:
+def _dump_results(values: Any, count: int, retry_on: Any) -> list[Payload]:
     """Each is stored before a generator makes the next one."""
     if isinstance(values, (str, bytes, dict)) or not hasattr(values, "__iter__"):
         raise TypeError(f"with returns={count}, a function must return a sequence or yield its values, not a {type(values).__name__}")
-    payloads = list(map(_sharing.dump_result, itertools.islice(values, count + 1)))
+    payloads: list[Payload] = []
+    try:
+        payloads.extend(map(_sharing.dump_result, itertools.islice(values, count + 1)))
+    except Exception as failure:
+        if not payloads or isinstance(failure, retry_on):
+            raise
+        if len(payloads) == count:
+            _channel.send_output(WARNING, f"a generator has raised {failure!r} after its last result".encode())
+        return payloads + [dump_value(Raises(failure))] * (count - len(payloads))  # the values before it are right
     if len(payloads) != count:
         raise ValueError(f"with returns={count}, a function has returned {'more' if len(payloads) > count else len(payloads)} values")
     return payloads
+
+
+async def _construct(kind: Any, /, *args: Any, **kwargs: Any) -> Any:
+    instance = kind.__new__(kind) if kind.__new__ is object.__new__ else kind.__new__(kind, *args, **kwargs)
+    await instance.__init__(*args, **kwargs)
+    return instance
 
 
 async def _next_item(generator: Any) -> Any:
@@ -195,7 +211,8 @@ class _Runner:
         kind, args, kwargs, _, context = _loading.load_constructor(job, key, pickled_context)
         if description.is_concurrent:
             self._event_loop()
-        return _Call(kind.__wrapped__ if isinstance(kind, Wrapper) else kind, args, kwargs, (), context)
+        kind = kind.__wrapped__ if isinstance(kind, Wrapper) else kind
+        return _Call(functools.partial(_construct, kind) if inspect.iscoroutinefunction(kind.__init__) else kind, args, kwargs, (), context)
 
     def _drop(self, job: Job) -> _Call:
         if job.actor is not None and not job.function:
@@ -257,7 +274,7 @@ class _Runner:
         elif action == NEXT:
             payload = dump_value(result)
         elif job.returns:
-            _proxy.request("attach", None, self._channel.call(job, _dump_results, (result, job.returns), None))
+            _proxy.request("attach", None, self._channel.call(job, _dump_results, (result, job.returns, call.retry_on), None))
         elif action == CALL or action == CALL_METHOD:
             payload = _sharing.dump_result(result)
         elif action == FOREIGN:
@@ -305,7 +322,8 @@ class _Runner:
 
 def _release() -> None:
     if _proxy.released:
-        _proxy.request("release")
+        with contextlib.suppress(OSError):  # the worker has gone, which the channel shows next
+            _proxy.request("release")
 
 
 class _SharedRunner(_Runner):

@@ -4,7 +4,7 @@ import concurrent.futures
 import pickle
 import sys
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Generator, Iterable, Sequence
 from typing import Any, Generic, TypeVar, overload
 
 from . import _layout, _native, _pickling, _session, _tensors
@@ -16,7 +16,7 @@ T = TypeVar("T")
 class Ref(Generic[T]):
     """Refers to a value from `put`, which lives as long as any reference in any process.
 
-    As an argument of a call it arrives as the value. Inside another value it stays a reference.
+    As an argument of a call it arrives as the value. Inside another value it stays a reference. Awaiting it gives the value.
 
     Example:
         >>> table = covey.put({"a": 1})
@@ -34,6 +34,12 @@ class Ref(Generic[T]):
         whole = memoryview(fetch(self._blob, self._session))  # type: ignore[arg-type]
         parts = [whole[offset : offset + size] for offset, size in _layout.ranges_of(whole)]
         return _pickling.load((parts[0], self._handles or None), buffers=parts[1:])  # type: ignore[no-any-return]
+
+    def __await__(self) -> Generator[Any, None, T]:
+        if self._blob.memory() is None:
+            fetching = Future[Any](self._blob.fetch(False), self._session)
+            yield from fetching._until_done()
+        return self.get()
 
     def __reduce__(self) -> tuple[Any, ...]:
         return _read_ref, ([_pickling.write_handle(each, "a covey.Ref") for each in (self._blob, *self._handles)],)

@@ -3,20 +3,28 @@
 import math
 import os
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import _native
 from ._session import joined
 
 _PLACEMENT = ("cores", "gpus", "memory_mib", "resources", "where")
-FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout", "time_limit", "returns")
-FOR_GENERATORS = (*_PLACEMENT, "timeout", "time_limit", "returns")
-FOR_ACTORS = (*_PLACEMENT, "name", "restarts", "retries", "max_concurrency", "shared")
+FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout", "time_limit", "returns", "within")
+FOR_GENERATORS = (*_PLACEMENT, "timeout", "time_limit", "returns", "within")
+FOR_ACTORS = (*_PLACEMENT, "name", "restarts", "retries", "max_concurrency", "shared", "within")
 FOR_METHODS = ("retries", "timeout", "time_limit", "returns")
+FOR_SLOTS = _PLACEMENT
 FOR_CPP = (*_PLACEMENT, "retries", "timeout")
 
 _MAX_NUMBER = 2**31 - 1
 _MAX_RETURNS = 2**16 - 1
+
+
+class Slot(NamedTuple):
+    """A part of a `covey.Reservation`."""
+
+    peer: int
+    number: int
 
 
 def _number(given: Mapping[str, Any], name: str, kind: type[int] | type[float], default: int = 0) -> Any:
@@ -26,6 +34,13 @@ def _number(given: Mapping[str, Any], name: str, kind: type[int] | type[float], 
     if isinstance(value, bool) or not isinstance(value, (int, kind)) or not math.isfinite(value) or not 0 <= value <= _MAX_NUMBER:
         raise ValueError(f"{name} must be {'an integer' if kind is int else 'a number'} from 0 to {_MAX_NUMBER}, not {value!r}")
     return kind(value)
+
+
+def _counts(resources: Any) -> str:
+    for name, count in resources.items() if isinstance(resources, Mapping) else ():
+        if isinstance(count, float) and count != int(count):
+            raise ValueError(f"the resource {name!r} needs a whole number, not {count}")
+    return _pairs(resources)
 
 
 def _pairs(value: str | Mapping[str, object] | None) -> str:
@@ -55,8 +70,13 @@ class Options:
             "cores": _number(given, "cores", float),
             "gpus": _number(given, "gpus", float),
             "memory_mib": _number(given, "memory_mib", int),
-            "resources": _pairs(given.get("resources")),
+            "resources": _counts(given.get("resources")),
         }
+        slot = Slot(0, 0) if given.get("within") is None else given["within"]
+        if not isinstance(slot, Slot):
+            raise TypeError(f"within must be a slot of a reservation, as in reservation[0], not {slot!r}")
+        if slot.number and (given.get("name") or given.get("restarts") or given.get("shared")):
+            raise ValueError("an actor within a slot cannot have a name or restarts, or be shared")
         if given.get("shared") and (needs["gpus"] or needs["cores"] > 1):
             raise ValueError("an actor with gpus or several cores needs a process of its own; leave out shared")
         self.max_concurrency: int = _number(given, "max_concurrency", int)
@@ -71,13 +91,15 @@ class Options:
             | {
                 "where": _pairs(given.get("where")),
                 "title": title,
-                "needs": needed and f"{title} needs {needed}",
+                "needs": f"{title} needs {needed}" if needed and not slot.number else "",
                 "threads": math.ceil(needs["cores"]),
                 "call_retries": -1 if is_for_method else _number(given, "retries", int, -1),
                 "retries": 0
                 if allowed == FOR_GENERATORS and not self.returns
                 else _number(given, "retries", int, 1 if is_for_method else 3),
                 "returns": self.returns,
+                "slot_peer": slot.peer,
+                "slot_number": slot.number,
                 "held": self.held,
                 "timeout": _number(given, "timeout", float),
                 "time_limit": _number(given, "time_limit", float),
@@ -85,7 +107,7 @@ class Options:
                 "name": given.get("name") or "",
                 "restarts": _number(given, "restarts", int),
                 "shared": int(bool(given.get("shared"))),
-                "may_share": int(given.get("shared") is None and not needs["gpus"] and needs["cores"] <= 1),
+                "may_share": int(given.get("shared") is None and not slot.number and not needs["gpus"] and needs["cores"] <= 1),
             }
         )
 

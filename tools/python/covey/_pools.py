@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Generic, NoReturn, TypeVar
 
-from . import _session
+from . import _native, _session
 from ._actors import ActorClass, actor_class_of, dump_constructor, method_options
 from ._calls import dump_call, futures_of
-from ._future import finish
+from ._future import Future, finish
 from ._options import Options
 from ._progress import map_in_order
 from ._waiting import as_completed
@@ -24,30 +24,32 @@ class PoolMethod:
 
     def remote(self, /, *args: Any, **kwargs: Any) -> Any:
         """Starts a call, with arguments as for a remote function, and returns its Future."""
-        return self._submit(self._options, args, kwargs)
+        return futures_of(self._start(self._options, args, kwargs), self._pool._session, self._options)
 
     def map(self, *iterables: Iterable[Any], progress: bool = False) -> list[Any]:
         """As that of a remote function."""
         if not iterables:
             raise TypeError("map needs at least one iterable")
         options = self._options.for_map()
-        return map_in_order(lambda args: self._submit(options, args, {}), iterables, self._name if progress else None)
+        return map_in_order(
+            lambda args: Future(self._start(options, args, {}), self._pool._session), iterables, self._name if progress else None
+        )
 
     def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[Any]:
         """As that of a remote function. `in_flight` is by default twice what the pool can run."""
         options = self._options.for_map()
         limit = 2 * self._pool._capacity if in_flight is None else in_flight
-        return as_completed(lambda args: self._submit(options, args, {}), iterables, limit)
+        return as_completed(lambda args: Future(self._start(options, args, {}), self._pool._session), iterables, limit)
 
     def options(self, **options: float | None) -> "PoolMethod":
         """Returns the same method with `timeout`, `time_limit`, `retries` or `returns`; see `covey.remote`."""
         return PoolMethod(self._pool, self._name, self._options.updated(options))
 
-    def _submit(self, options: Options, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    def _start(self, options: Options, args: tuple[Any, ...], kwargs: dict[str, Any]) -> _native.Call:
         pool, session = self._pool, self._pool._session
         data, links = dump_call(session, self._name, args, kwargs, sets_globals=not _session.is_interpreter())
         target = pool._native, pool._description.is_concurrent, session.code.context()
-        return futures_of(session.native.call_method(options.native, session.actor_calls, *target, data, links, True), session, options)
+        return session.native.call_method(options.native, session.actor_calls, *target, data, links, True)
 
     def __call__(self, *args: Any, **kwargs: Any) -> None:
         raise TypeError(f"call a method of a pool with {self._name}.remote(...)")
@@ -79,7 +81,7 @@ class Pool(Generic[T]):
         args: Iterable[Any] = (),
         kwargs: Mapping[str, Any] | None = None,
     ) -> None:
-        remote = actor_class_of(kind, "a pool", without=("name", "restarts"))
+        remote = actor_class_of(kind, "a pool", without=("name", "restarts", "within"))
         least, most = size if isinstance(size, tuple) else (size, size)
         if not (type(least) is type(most) is int and 0 <= least <= most and 1 <= most <= _MAX_SIZE):
             raise ValueError(f"the size of a pool must be from 1 to {_MAX_SIZE}, or a pair of its least and greatest, not {size!r}")

@@ -1,6 +1,7 @@
 """A queue that tasks and actors share."""
 
-import functools
+import collections
+import os
 import queue
 from typing import Any, Generic, TypeVar
 
@@ -10,41 +11,70 @@ from ._future import Future
 from ._remote import remote
 
 T = TypeVar("T")
+_GET, _PUT = range(2)
 
 
 class _Items:
-    """The actor of a queue. A call that is cancelled while it waits changes nothing."""
+    """The actor of a queue. A call with a token can be withdrawn until it is settled."""
 
     def __init__(self, max_size: int) -> None:
-        import asyncio
+        self._max_size = max_size
+        self._items: collections.deque[Any] = collections.deque()
+        self._lines: tuple[dict[Any, Any], dict[Any, Any]] = {}, {}  # the futures of those who wait to get and to put, by token
+        self._unsettled: dict[Any, Any] = {}  # items, by token
 
-        self._items: asyncio.Queue[Any] = asyncio.Queue(max_size)
-        self._waiting = 0
+    async def put(self, item: Any, timeout: float | None, token: bytes | None = None) -> None:
+        await self._wait(_PUT, timeout, token)
+        self._items.append(item)
+        self._wake()
 
-    async def put(self, item: Any, timeout: float | None) -> None:
-        await self._when_possible(
-            functools.partial(self._items.put_nowait, item), functools.partial(self._items.put, item), timeout, queue.Full
-        )
+    async def get(self, timeout: float | None, token: bytes | None = None) -> Any:
+        await self._wait(_GET, timeout, token)
+        item = self._items.popleft()
+        if token is not None:
+            self._unsettled[token] = item
+        self._wake()
+        return item
 
-    async def get(self, timeout: float | None) -> Any:
-        return await self._when_possible(self._items.get_nowait, self._items.get, timeout, queue.Empty)
+    async def settle(self, token: bytes, is_withdrawn: bool) -> None:
+        item = self._unsettled.pop(token, None)
+        if is_withdrawn and item is not None:
+            self._items.appendleft(item)
+        for line in self._lines:
+            if (woken := line.pop(token, None)) is not None and not woken.done():
+                woken.set_result(None)
+        self._wake()
 
     async def size(self) -> int:
-        return self._items.qsize()
+        return len(self._items)
 
     async def waiting(self) -> int:
-        return self._waiting
+        return sum(map(len, self._lines))
 
-    async def _when_possible(self, now: Any, later: Any, timeout: float | None, failure: type[Exception]) -> Any:
+    def _is_possible(self, side: int) -> bool:
+        return bool(self._items) if side == _GET else not 0 < self._max_size <= len(self._items)
+
+    def _wake(self) -> None:
+        for side, line in enumerate(self._lines):
+            if line and self._is_possible(side) and not (first := next(iter(line.values()))).done():
+                first.set_result(None)
+
+    async def _wait(self, side: int, timeout: float | None, token: Any) -> None:
         import asyncio
 
-        self._waiting += 1
+        line, loop, token = self._lines[side], asyncio.get_running_loop(), token or object()
+        deadline = None if timeout is None else loop.time() + timeout
         try:
-            return await later() if timeout is None else await asyncio.wait_for(later(), timeout) if timeout else now()
-        except (asyncio.TimeoutError, asyncio.QueueEmpty, asyncio.QueueFull):
-            raise failure from None
+            while not self._is_possible(side):
+                if deadline is not None and loop.time() >= deadline:
+                    raise queue.Full if side == _PUT else queue.Empty
+                line[token] = loop.create_future()
+                await asyncio.wait([line[token]], timeout=None if deadline is None else deadline - loop.time())
+                if token not in line:
+                    raise queue.Empty  # it is withdrawn
         finally:
-            self._waiting -= 1
+            line.pop(token, None)
+            loop.call_soon(self._wake)
 
 
 def _limit(block: bool, timeout: float | None) -> float | None:
@@ -58,14 +88,6 @@ def _bound(future: Future[Any]) -> Future[Any]:
     if _session.is_interpreter():
         _proxy.request("adopt", future._call)
     return future
-
-
-async def _awaited(future: Future[Any]) -> Any:
-    try:
-        return await _bound(future)
-    except BaseException:
-        future._interrupt()
-        raise
 
 
 class Queue(Generic[T]):
@@ -96,12 +118,21 @@ class Queue(Generic[T]):
         return _bound(self._actor.get.remote(_limit(block, timeout))).result()[0]  # type: ignore[no-any-return]
 
     async def put_async(self, item: T, timeout: float | None = None) -> None:
-        """As `put`, for coroutines."""
-        await _awaited(self._actor.put.remote([item], _limit(True, timeout)))
+        """As `put`, for coroutines. One that is cancelled may have added the item."""
+        await self._call(self._actor.put, [item], _limit(True, timeout))
 
     async def get_async(self, timeout: float | None = None) -> T:
-        """As `get`, for coroutines. Use its `timeout`: one that is cancelled may have removed an item."""
-        return (await _awaited(self._actor.get.remote(_limit(True, timeout))))[0]  # type: ignore[no-any-return]
+        """As `get`, for coroutines. One that is cancelled, as by `asyncio.wait_for`, takes no item."""
+        return (await self._call(self._actor.get, _limit(True, timeout)))[0]  # type: ignore[no-any-return]
+
+    async def _call(self, method: Any, *args: Any) -> Any:
+        token, is_withdrawn = os.urandom(16), True
+        try:
+            result = await _bound(method.remote(*args, token))
+            is_withdrawn = False
+            return result
+        finally:
+            self._actor.settle.remote(token, is_withdrawn).add_done_callback(lambda done: done._call.dismiss_failure())
 
     def put_nowait(self, item: T) -> None:
         """As `put` without `block`."""

@@ -8,7 +8,7 @@ from . import _calls, _session
 from ._actors import ActorClass, is_generator
 from ._code import Wrapper
 from ._future import Future
-from ._options import FOR_ACTORS, FOR_FUNCTIONS, FOR_GENERATORS, Options
+from ._options import FOR_ACTORS, FOR_FUNCTIONS, FOR_GENERATORS, Options, Slot
 from ._pickling import is_importable, look_up
 from ._progress import map_in_order
 from ._streams import Stream
@@ -28,7 +28,11 @@ class _Function(Wrapper):
         self._options = options
         self._original: Any = original or self  # the one that has the name in the module
 
-    def options(self: Self, **options: Any) -> Self:  # noqa: PYI019
+    @overload
+    def options(self, *, returns: int, **options: Any) -> Any: ...
+    @overload
+    def options(self: Self, **options: Any) -> Self: ...
+    def options(self, **options: Any) -> Any:
         """Returns the same function with other options, which are those of `covey.remote`.
 
         Example:
@@ -64,7 +68,8 @@ class RemoteFunction(_Function, Generic[T]):
             1024
         """
         session = _session.kept()
-        return _calls.submit(session, self._options, session.calls, self._original, args, kwargs)  # type: ignore[no-any-return]
+        call = _calls.start(session, self._options, session.calls, self._original, args, kwargs)
+        return _calls.futures_of(call, session, self._options)  # type: ignore[no-any-return]
 
     def map(self, *iterables: Iterable[Any], progress: bool = False) -> list[T]:
         """Calls it as the built-in `map` would, and returns the results in order.
@@ -84,7 +89,9 @@ class RemoteFunction(_Function, Generic[T]):
         session = _session.kept()
         function, options = session.code.for_map(self._original), self._options.for_map()
         label = getattr(self.__wrapped__, "__name__", "map") if progress else None
-        return map_in_order(lambda args: _calls.submit(session, options, session.calls, function, args, {}), iterables, label)
+        return map_in_order(
+            lambda args: Future(_calls.start(session, options, session.calls, function, args, {}), session), iterables, label
+        )
 
     def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[T]:
         """Calls it as `map` does, and yields the results as they finish. It reads its inputs as it goes, so they may be endless.
@@ -103,7 +110,9 @@ class RemoteFunction(_Function, Generic[T]):
         session = _session.kept()
         function, options = session.code.for_map(self._original), self._options.for_map()
         limit = 4 * max(_session.slots_of(session), 1) if in_flight is None else in_flight
-        return as_completed(lambda args: _calls.submit(session, options, session.calls, function, args, {}), iterables, limit)
+        return as_completed(
+            lambda args: Future(_calls.start(session, options, session.calls, function, args, {}), session), iterables, limit
+        )
 
 
 class RemoteGenerator(_Function, Generic[T]):
@@ -119,7 +128,8 @@ class RemoteGenerator(_Function, Generic[T]):
         """
         session = _session.kept()
         if self._options.returns:
-            return _calls.submit(session, self._options, session.calls, self._original, args, kwargs)  # type: ignore[no-any-return]
+            call = _calls.start(session, self._options, session.calls, self._original, args, kwargs)
+            return _calls.futures_of(call, session, self._options)  # type: ignore[no-any-return]
         data, links = _calls.dump_call(session, self._original, args, kwargs)
         return Stream(session.native.generate(self._options.native, None, False, session.code.context(), data, links), session)
 
@@ -144,6 +154,8 @@ def remote(target: Callable[P, Coroutine[Any, Any, T]], /) -> "TypedFunction[P, 
 @overload
 def remote(target: Callable[P, T], /) -> "TypedFunction[P, T, T]": ...
 @overload
+def remote(*, returns: int, **options: Any) -> Callable[[Callable[..., Any]], Any]: ...
+@overload
 def remote(
     *,
     cores: float | None = None,
@@ -159,7 +171,7 @@ def remote(
     restarts: int | None = None,
     max_concurrency: int | None = None,
     shared: bool | None = None,
-    returns: int | None = None,
+    within: Slot | None = None,
 ) -> _Decorator: ...
 def remote(target: Any = None, /, **options: Any) -> Any:
     """Makes a function, generator or class remote, as `@covey.remote` or `@covey.remote(gpus=1)`.
@@ -181,6 +193,7 @@ def remote(target: Any = None, /, **options: Any) -> Any:
         max_concurrency: How many methods run at a time, plain ones in threads. The default is 1, and no limit for async methods.
         shared: Whether the actor shares a process, with its globals and its fate, with other such actors. By default it does so,
             with a warning, only on a host that is crowded with actors.
+        within: A slot of a `Reservation`, whose host and resources it uses.
         returns: How many values a function returns or yields. Its `remote` then gives a tuple with a future for each.
 
     Raises:

@@ -171,6 +171,8 @@ def peer_environment(variables: Mapping[str, str], tag_suffix: str = "") -> Iter
 def _start(workers: int | None, settings: Settings) -> Session:
     from ._launch import PEER_VARIABLES, Launcher
 
+    if reserved := {"cores", "gpus", "memory_mib"} & set(settings.get("resources", ())):
+        warnings.warn(f"the resource {min(reserved)!r} is not what the option {min(reserved)} asks for, which the host has", stacklevel=4)
     given = dict(settings)
     variables = dict(given.pop("env", {}))
     variables |= {f"COVEY_{name.upper()}": joined(given.pop(name)) for name in ("resources", "labels") if name in given}

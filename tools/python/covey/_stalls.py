@@ -54,6 +54,7 @@ def waiting(call: _native.Call, blocks_thread: bool) -> Iterator[None]:
 
     def look(is_concurrent: bool) -> None:
         nonlocal is_named
+        assert job is not None
         if is_concurrent:
             _report_if_stalled(job, blocks_loop=False)
             timers[:] = [job.task.get_loop().call_later(_PATIENCE_S, look, True)]

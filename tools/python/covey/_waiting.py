@@ -10,16 +10,27 @@ from typing import Any, TypeVar
 from ._future import Future, cancel
 from ._objects import Ref
 from ._protocol import RETURNED
+from ._streams import Stream
 
 T = TypeVar("T")
-Waitable = TypeVar("Waitable", bound="concurrent.futures.Future[Any] | Ref[Any]")
+Waitable = TypeVar("Waitable", bound="concurrent.futures.Future[Any] | Ref[Any] | Stream[Any]")
+
+
+def _future_of(what: Any) -> concurrent.futures.Future[Any] | None:
+    if isinstance(what, concurrent.futures.Future):
+        return what
+    if isinstance(what, Stream):
+        return None if what._has_ended else what._pending()
+    if isinstance(what, Ref):
+        return None
+    raise TypeError(f"covey.wait takes futures, not {type(what).__name__}")
 
 
 def wait(futures: Iterable[Waitable], count: int = 1, timeout: float | None = None) -> tuple[list[Waitable], list[Waitable]]:
     """Waits until some calls have finished, with a result or a failure. It fetches no large result. Ctrl-C stops the calls.
 
     Args:
-        futures: Their futures. A `Ref` counts as finished.
+        futures: Their futures. A `Ref` counts as finished, and a `Stream` when its next item or its end has come.
         count: How many to wait for.
         timeout: The seconds after which it returns with fewer.
 
@@ -32,32 +43,30 @@ def wait(futures: Iterable[Waitable], count: int = 1, timeout: float | None = No
         >>> covey.wait([slow, quick]) == ([quick], [slow]), covey.cancel(slow)
         (True, True)
     """
-    if isinstance(futures, (concurrent.futures.Future, Ref)):
+    if isinstance(futures, (concurrent.futures.Future, Ref, Stream)):
         raise TypeError("covey.wait takes a list of futures")
     items = list(futures)
-    for each in items:
-        if not isinstance(each, (concurrent.futures.Future, Ref)):
-            raise TypeError(f"covey.wait takes futures, not {type(each).__name__}")
+    signs = list(map(_future_of, items))
     if not (0 < count <= len(items) or (count == 1 and not items)):
         raise ValueError(f"count must be from 1 to the number of futures, {len(items)}, not {count!r}")
     deadline = None if timeout is None else time.monotonic() + timeout
     while True:
-        chosen = set(itertools.islice((index for index, each in enumerate(items) if isinstance(each, Ref) or each.done()), count))
+        chosen = set(itertools.islice((index for index, each in enumerate(signs) if each is None or each.done()), count))
         left = None if deadline is None else deadline - time.monotonic()
         if len(chosen) == min(count, len(items)) or (left is not None and left <= 0):
             return [items[index] for index in sorted(chosen)], [each for index, each in enumerate(items) if index not in chosen]
-        others = [each for index, each in enumerate(items) if index not in chosen and isinstance(each, concurrent.futures.Future)]
+        others = [each for index, each in enumerate(signs) if index not in chosen and each is not None]
         try:
             concurrent.futures.wait(others, left, "ALL_COMPLETED" if count == len(items) else "FIRST_COMPLETED")
         except KeyboardInterrupt:
-            cancel(each for each in others if isinstance(each, Future))
+            cancel(each for each in items if isinstance(each, Future))
             raise
 
 
 def all_results(futures: list[Future[T]], timeout: float | None = None) -> list[T]:
     """Raises the first failure as soon as it happens, and lets it stand for the others."""
     deadline = None if timeout is None else time.monotonic() + timeout
-    finished: queue.SimpleQueue[Future[T]] = queue.SimpleQueue()
+    finished: queue.SimpleQueue[Any] = queue.SimpleQueue()
     for each in futures:
         each.add_done_callback(finished.put)
     try:
@@ -87,11 +96,11 @@ def as_completed(submit: Callable[[tuple[Any, ...]], Future[T]], iterables: tupl
 
 
 def _results(submit: Callable[[tuple[Any, ...]], Future[T]], rows: Iterator[tuple[Any, ...]], in_flight: int) -> Iterator[T]:
-    finished: queue.SimpleQueue[Future[T]] = queue.SimpleQueue()
+    finished: queue.SimpleQueue[Any] = queue.SimpleQueue()
     unread: dict[Future[T], None] = {}
 
     def take() -> T:
-        future = finished.get()
+        future: Future[T] = finished.get()
         del unread[future]
         return future.result()
 

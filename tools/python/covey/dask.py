@@ -99,7 +99,7 @@ def get(graph: Any, keys: Any, **options: Any) -> Any:
             if name not in by_name:
                 by_name[name] = Options(given, FOR_FUNCTIONS, "a task", name).for_map()
             args = [(key, nodes[key]) for key in chain], inputs, *(results[each] for each in inputs)
-            results[last] = _calls.submit(session, by_name[name], group, _run, args, {})
+            results[last] = Future(_calls.start(session, by_name[name], group, _run, args, {}), session)
             results[last]._call.dismiss_failure()  # it reaches a wanted key
             for each in inputs:
                 readers[each] -= 1

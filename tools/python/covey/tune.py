@@ -16,6 +16,8 @@ from typing import IO, Any
 
 import cloudpickle
 
+from ._errors import Error
+
 __all__ = [
     "Pruned",
     "Range",
@@ -48,7 +50,7 @@ _run_trial()"""
 _PEER_SETTINGS = ("ROLE", "JOIN", "BIND", "ADVERTISE", "NAME", "PEERS", "READY_FD", "LAUNCHER_FD", "SCALING_FILE", "PAUSE_FILE", "ISOLATE")
 
 
-class StudyError(RuntimeError):
+class StudyError(Error):
     """The study cannot run, or none of its trials is complete."""
 
 

@@ -16,6 +16,14 @@ task<covey::actor<instance>> actor_of(call_ptr creation) {
     co_return std::get<covey::actor<instance>>(ended->data.handles.at(0));
 }
 
+/// For a call that has reached its place in an actor's order, and so can be dropped. Returns false if it is cancelled.
+task<bool> wait_for_inputs(call* self, covey::detail::flow_inputs* inputs, submission* what, std::size_t own_objects) {
+    const bool stops = self->stops_on_cancel.exchange(true);
+    if (!self->is_done()) set_inputs(what->what, what->needed, own_objects, co_await inputs->wait());
+    self->stops_on_cancel = stops;
+    co_return !self->is_done();
+}
+
 /// Waits for a method that the actor has begun.
 task<outcome> collect_method(covey::actor<instance> to, submission* what, claim::clock::time_point sent_at) {
     covey::call_options options = what->options;
@@ -70,6 +78,13 @@ task<void> wait_for_calls(weak_calls earlier) {
     }
 }
 
+task<covey::actor<instance>> spawn_in_slot(const covey::call_options& slot, order what, actor_plan plan) {
+    covey::call_options options = covey::on(slot.target);
+    options.reservation = slot.reservation;
+    return covey::remote(options, covey::fn<covey::detail::make_actor_there<instance, order, actor_plan>>, covey::actor_options().mailbox,
+                         std::move(what), std::move(plan));
+}
+
 task<void> end_lost_actor(covey::actor<instance> lost) {
     try {
         co_await lost.stop();
@@ -104,7 +119,9 @@ task<result> send_method(call* self, position place, submission what, bool is_co
     const std::size_t own_objects = what.needed.size();
     outcome answer;
     for (covey::detail::flow_inputs inputs(what.inputs);;) {
-        if (!what.inputs.empty()) set_inputs(what.what, what.needed, own_objects, co_await inputs.wait());
+        bool is_wanted = true;
+        if (!what.inputs.empty()) is_wanted = co_await wait_for_inputs(self, &inputs, &what, own_objects);
+        if (!is_wanted) co_return with_status(status::cancelled);
         try {
             answer = co_await deliver_method(self, to, &what, is_concurrent, &place);
         } catch (const covey::error& e) {
@@ -148,7 +165,10 @@ task<result> send_kill(call_ptr creation, std::string identity) {
 
 task<result> send_interrupt(call_ptr what, covey::peer_id origin) {
     covey::peer_id host = what->runs_at;
-    if (what->actor != nullptr) host = (co_await actor_of(what->actor)).where();
+    if (call_ptr creation = what->actor.lock()) {
+        const covey::actor<instance> to = co_await actor_of(std::move(creation));
+        host = to.where();
+    }
     if (host) co_await covey::remote(covey::on(host), covey::control_fn<interrupt_method>(), origin, what->id);
     co_return result();
 }
@@ -160,7 +180,9 @@ task<result> send_spawn(call* self, std::shared_ptr<mailbox> news, submission wh
     covey::call_service& calls = *co_await own_calls();
     for (foreign::candidates peers(what.options);;) {
         try {
-            co_return with_handle(co_await covey::spawn_actor<instance>(options, what.what, plan));
+            task<covey::actor<instance>> spawning = what.options.reservation != 0 ? spawn_in_slot(what.options, what.what, plan)
+                                                                                  : covey::spawn_actor<instance>(options, what.what, plan);
+            co_return with_handle(co_await std::move(spawning));
         } catch (const pickled_exception& e) {
             if (!e.refused_by) throw;
             if (!peers.exclude(calls, e.refused_by, covey::as_remote_error(e) != nullptr ? covey::as_remote_error(e)->message() : e.what()))
@@ -209,7 +231,7 @@ task<result> read_items(request_guard requests, std::optional<position> place, s
     covey::stream<outcome> items;
     std::optional<outcome> item;
     for (foreign::candidates peers(what.options);;) {
-        set_inputs(what.what, what.needed, own_objects, co_await inputs->wait());
+        co_await wait_for_inputs(requests->opening.get(), &*inputs, &what, own_objects);
         if (to && is_concurrent) items = to.call_with<&instance::generate_concurrently>(what.options, what.what, what.needed);
         if (to && !is_concurrent) items = to.call_with<&instance::generate>(what.options, what.what, what.needed);
         if (!to) items = covey::remote_stream(peers.options(), covey::fn<run_generator>, what.what, what.needed);

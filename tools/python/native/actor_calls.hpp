@@ -68,6 +68,8 @@ private:
 covey::task<result_ptr> created_by(call_ptr creation);
 /// Gives a constructor's order copies of its inputs, because it may run again when they are gone.
 covey::task<void> prepare_constructor(submission* what);
+/// The actor keeps the resources of a slot of a gang.
+covey::task<covey::actor<instance>> spawn_in_slot(const covey::call_options& slot, order what, actor_plan plan);
 covey::task<void> wait_for_calls(weak_calls earlier);
 /// An actor whose process has ended for good must give up its name and resources.
 covey::task<void> end_lost_actor(covey::actor<instance> lost);

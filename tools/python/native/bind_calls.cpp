@@ -18,6 +18,8 @@ py_options make_options(const nb::dict& given) {
     made.for_call.memory_mib = made.for_actor.memory_mib = count("memory_mib");
     made.for_call.resources = made.for_actor.resources = text("resources");
     made.for_call.where = made.for_actor.where = text("where");
+    made.for_call.target = covey::peer_id{nb::cast<std::uint64_t>(given["slot_peer"])};
+    made.for_call.reservation = nb::cast<std::uint64_t>(given["slot_number"]);
     made.for_call.retries = nb::cast<int>(given["call_retries"]);
     made.for_call.deadline = covey::time_span(std::chrono::duration<double>(number("timeout")));
     made.for_actor.name = text("name");

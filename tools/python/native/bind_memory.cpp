@@ -38,6 +38,12 @@ std::size_t common_size(nb::handle one, nb::handle other, bool is_from_end) {
     return equal;
 }
 
+py_call follow_shared(const actor_handle& origin) {
+    const result_ptr created = origin.self->link.creation->get();
+    const session_ptr& home = origin.self->home;
+    return {owned<call>(home->follow(std::get<covey::actor<shared_future>>(created->data.handles.at(0)))), owned<session>(home)};
+}
+
 std::size_t count_instances(const actor_handle& of) {
     const result_ptr created = of.self->link.creation->get();
     return created != nullptr && created->pool != nullptr ? ready_instances(*created->pool) : 0;
@@ -91,9 +97,12 @@ void bind_memory(nb::module_& m) {
              })
         .def("keep", [](const blob& self, const py_call& fetched) { self.self->view = fetched.self->get()->fetched.at(self.self->data); })
         .def_prop_ro("size", [](const blob& self) { return self.self->data.size_bytes(); });
-    nb::class_<actor_handle>(m, "Actor").def("ready_instances", &count_instances).def_prop_ro("creation", [](const actor_handle& self) {
-        return py_call{owned<call>(self.self->link.creation), owned<session>(self.self->home)};
-    });
+    nb::class_<actor_handle>(m, "Actor")
+        .def("ready_instances", &count_instances)
+        .def("follow", &follow_shared)
+        .def_prop_ro("creation", [](const actor_handle& self) {
+            return py_call{owned<call>(self.self->link.creation), owned<session>(self.self->home)};
+        });
 }
 
 void bind_messages(nb::module_& m) {

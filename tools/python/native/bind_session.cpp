@@ -119,17 +119,22 @@ void interrupt_calls(const py_session& self, const actor_handle& pool) {
     }
 }
 
+covey::gang_layout layout_of(const std::string& name) {
+    using enum covey::gang_layout;
+    return name == "pack" ? pack : name == "spread" ? spread : name == "strict_pack" ? strict_pack : strict_spread;
+}
+
+std::pair<py_call, py_call> reserve_slots(const py_session& self, const py_options& options, std::size_t size, const std::string& layout) {
+    auto [holding, ready] = self.self->reserve(options.for_call, options.needs, size, layout_of(layout));
+    return {self.wrap(std::move(holding)), self.wrap(std::move(ready))};
+}
+
 py_call submit_gang(const py_session& self, const py_options& options, std::size_t size, const std::string& layout, std::string identity,
                     nb::handle bytes, nb::handle links) {
-    using enum covey::gang_layout;
-    const covey::gang_layout chosen = layout == "pack"          ? pack
-                                      : layout == "spread"      ? spread
-                                      : layout == "strict_pack" ? strict_pack
-                                                                : strict_spread;
     actor_plan plan;
     plan.identity = std::move(identity);
-    return self.wrap(
-        self.self->spawn_gang(submission_of(self, action::create, options, nullptr, bytes, links), size, chosen, std::move(plan)));
+    return self.wrap(self.self->spawn_gang(submission_of(self, action::create, options, nullptr, bytes, links), size, layout_of(layout),
+                                           std::move(plan)));
 }
 
 /// `numbers` are the kind, the element, the reduction and the root.
@@ -143,11 +148,6 @@ py_call submit_collective(const py_session& self, std::string gang, std::uint32_
     what.size = size;
     if (data != nullptr) what.data = data->self->data;
     return self.wrap(self.self->run_collective(std::move(what)));
-}
-
-py_call follow_shared(const py_session& self, const actor_handle& origin) {
-    const result_ptr created = link_of(self, origin).creation->get();
-    return self.wrap(self.self->follow(std::get<covey::actor<shared_future>>(created->data.handles.at(0))));
 }
 
 py_call submit_to_cpp(const py_session& self, const py_options& options, const py_group& owner, foreign::program which, nb::handle bytes,
@@ -209,7 +209,7 @@ void bind_session(nb::module_& m) {
         .def("interrupt_calls", &interrupt_calls)
         .def("spawn_gang", &submit_gang, "options"_a, "size"_a, "layout"_a, "identity"_a, "data"_a, "links"_a.none())
         .def("collective", &submit_collective, "gang"_a, "rank"_a, "signature"_a, "numbers"_a, "size"_a, "data"_a.none())
-        .def("follow", &follow_shared)
+        .def("reserve", &reserve_slots)
         .def("rescue_results", [](const py_session& self) { return self.wrap(self.self->rescue_results()); })
         .def("name", [](const py_session& self) { return self.self->name(); })
         .def("call_cpp", &submit_to_cpp)

@@ -104,8 +104,9 @@ public:
     result_ptr get() const;
     /// Waits for the result. It is null after `release`.
     covey::task<result_ptr> ended();
-    /// Frees the result, apart from what other calls need of it. That of a function with several results stays.
+    /// Says that Python has the value. A single result that takes much of the heap is then freed; others stay for later calls.
     void release() noexcept;
+    bool is_read() const noexcept { return m_is_read; }
     /// Replaces a finished result with an equal one, unless it was released.
     void replace(result_ptr same) noexcept;
 
@@ -129,7 +130,7 @@ public:
     /// A call of an actor must keep its place in the order, so a cancelled one is sent too, and skipped there.
     std::atomic<bool> stops_on_cancel{true};
     /// For a method, the call that has created its actor.
-    std::shared_ptr<call> actor;
+    std::weak_ptr<call> actor;
     /// For a call of a pool, the peer of its instance.
     std::atomic<covey::peer_id> runs_at{};
     std::uint64_t id = 0;  ///< see order::id
@@ -138,6 +139,7 @@ private:
     const std::shared_ptr<group> m_group;
     claim::record m_claim;
     std::atomic<bool> m_is_done{false};
+    std::atomic<bool> m_is_read{false};
     covey::event m_done;
 
     mutable std::mutex m_mutex;  // guards the rest

@@ -96,12 +96,12 @@ covey::task<result_ptr> call::ended() {
 }
 
 void call::release() noexcept {
-    result_ptr freed;  // both are destroyed without the mutex
-    std::shared_ptr<covey::detail::flow_demand> demand;
+    constexpr std::size_t max_kept = 1 << 20;
+    result_ptr freed;  // it is destroyed without the mutex
     const std::lock_guard lock(m_mutex);
     if (m_result == nullptr || !m_result->parts.empty()) return;
-    freed.swap(m_result);
-    demand.swap(m_demand);
+    m_is_read = true;
+    if (m_result->data.bytes.size() > max_kept) freed.swap(m_result);
 }
 
 void call::replace(result_ptr same) noexcept {

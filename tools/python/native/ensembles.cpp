@@ -147,6 +147,23 @@ task<result> send_stop_pool(call_ptr creation, weak_calls earlier) {
 
 std::size_t ready_instances(const actor_pool& of) { return of.driver->statistics().ready; }
 
+task<result> hold_slots(call_ptr ready, covey::call_options needs, std::size_t size, covey::gang_layout layout) {
+    try {
+        covey::gang_options options{.layout = layout};
+        covey::detail::copy_needs(needs, options);
+        const covey::gang slots = co_await covey::make_gang(size, options);
+        std::string numbers;
+        for (std::size_t i = 0; i < size; ++i)
+            numbers += std::to_string(slots.peer(i).value) + " " + std::to_string(slots.at(i).reservation) + "\n";
+        ready->finish(result(outcome_of(status::returned, std::move(numbers))));
+        covey::event never_set;
+        co_await never_set.wait();
+    } catch (...) {
+        ready->finish(current_failure());
+    }
+    co_return result();
+}
+
 task<result> send_spawn_gang(call* self, std::shared_ptr<mailbox> news, submission what, std::size_t size, covey::gang_layout layout,
                              actor_plan plan) {
     co_await prepare_constructor(&what);
@@ -167,10 +184,7 @@ task<result> send_spawn_gang(call* self, std::shared_ptr<mailbox> news, submissi
         plan.identity = plan.gang + "-" + std::to_string(rank);
         what.what.variables = rendezvous;
         add_rank_variables(what.what.variables, plan.rank_peers, rank, options.gpus != 0);
-        // The actor keeps the resources of its slot.
-        starting.push_back(covey::remote(slots.at(order_of_slots[rank]),
-                                         covey::fn<covey::detail::make_actor_there<instance, order, actor_plan>>,
-                                         covey::actor_options().mailbox, order(what.what), actor_plan(plan)));
+        starting.push_back(spawn_in_slot(slots.at(order_of_slots[rank]), what.what, plan));
     }
     result made;
     try {

@@ -12,6 +12,7 @@ namespace pycovey {
 covey::task<result> send_spawn_pool(std::shared_ptr<mailbox> news, submission what, covey::actor_pool_options options, actor_plan plan);
 covey::task<result> send_to_pool(call* self, call_ptr creation, submission what, bool is_concurrent);
 covey::task<result> send_stop_pool(call_ptr creation, weak_calls earlier);
+covey::task<result> hold_slots(call_ptr ready, covey::call_options needs, std::size_t size, covey::gang_layout layout);
 covey::task<result> send_spawn_gang(call* self, std::shared_ptr<mailbox> news, submission what, std::size_t size, covey::gang_layout layout,
                                     actor_plan plan);
 /// @}

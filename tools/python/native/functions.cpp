@@ -56,7 +56,14 @@ struct first_run {
     flow_promise* promise = nullptr;
     idle_workers* idle = nullptr;
     mailbox* news = nullptr;
+    covey::detail::flow_call* work = nullptr;
     std::shared_ptr<result> ended{};
+
+    /// The graph then drops the call, with the actors and objects that it refers to.
+    covey::task<void> keep_results(outcome* answer) const {
+        work->options.at_most_once = true;
+        return keep_here(answer);
+    }
 };
 
 class node : public covey::detail::flow_call {
@@ -88,6 +95,7 @@ private:
 
 task<result> run_first(std::shared_ptr<flow_promise> promise, std::shared_ptr<node> work, first_run first) {
     first.promise = promise.get();
+    first.work = work.get();
     work->first = &first;
     co_await promise->run();
     co_return std::move(*first.ended);
@@ -151,7 +159,7 @@ private:
 };
 
 bool function_node::retain(covey::service_host& host, const order& sent) const {
-    if (m_given.options.retries_of(true) == 0) return false;
+    if (m_given.options.retries_of(true) == 0 || m_given.options.reservation != 0) return false;
     const std::shared_ptr<lineage_objects> objects = host.get<lineage_objects>();
     std::vector<std::shared_ptr<void>> counted;
     std::vector<payload_ptr> kept = m_given.code;
@@ -188,15 +196,16 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
     if (limit != nullptr) co_await limit->acquire();
     const std::unique_ptr<covey::semaphore, void (*)(covey::semaphore*)> permit(limit, [](covey::semaphore* from) { from->release(); });
     if (caller != nullptr && !m_given.needs.empty()) caller->news->add_waiting(m_given.needs, caller->self->shared_from_this());
-    const bool has_timeout = given.deadline != covey::duration::zero();
+    const bool has_timeout = caller != nullptr && given.deadline != covey::duration::zero();  // the first run has met it
     const claim::clock::time_point queued_at = has_timeout ? claim::clock::now() : claim::clock::time_point();
     covey::peer_id shortcut = idle_worker_for(m_given, caller, !needed.empty());
     if (shortcut && !gate->try_start()) shortcut = {};  // a call with a target does not ask
     foreign::candidates peers(given);
     for (int failures = 0;; shortcut = {}) {
-        covey::call_options options_now = covey::on(shortcut, peers.options());
+        covey::call_options options_now = peers.options();
+        if (shortcut) options_now.target = shortcut;
         options_now.retries = 0;
-        if (has_timeout) options_now.deadline = time_left(given.deadline, queued_at);
+        options_now.deadline = has_timeout ? time_left(given.deadline, queued_at) : covey::duration::zero();
         what.attempt = m_attempts;
         const bool may_retry = failures < given.retries_of(true);
         try {
@@ -208,7 +217,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
                 continue;
             }
             if (caller != nullptr) caller->idle->latest.store(answer.by, std::memory_order_relaxed);
-            if (caller != nullptr && is_stored(answer) && !retain(host, what)) co_await keep_here(&answer);
+            if (caller != nullptr && is_stored(answer) && !retain(host, what)) co_await caller->keep_results(&answer);
             ++m_attempts;
             if (answer.is != status::raised_retryable || !may_retry) co_return answer;
         } catch (const covey::error& e) {
@@ -216,7 +225,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
             if (shortcut) caller->idle->latest.store({}, std::memory_order_relaxed);
             if (code == errc::no_such_resources && !peers.reasons().empty()) throw_refused(peers);
             if (!given.retry_on.contains(code) || !may_retry)
-                rethrow_with_remark(e, has_timeout && caller != nullptr ? describe_wait(*caller->self, queued_at) : "");
+                rethrow_with_remark(e, has_timeout ? describe_wait(*caller->self, queued_at) : "");
             if (!covey::has_not_run.contains(code)) ++m_attempts;
             if (shortcut && covey::has_not_run.contains(code)) continue;
         }
@@ -237,7 +246,7 @@ private:
             if (e.code() != errc::actor_lost && !covey::detail::is_out_of_reach(e)) throw;
             co_return failure_of(errc::peer_lost, "the host of the task or actor that has made this future has gone");
         }
-        if (gate != nullptr && is_stored(answer) && !first->promise->retain(sizeof *this)) co_await keep_here(&answer);
+        if (gate != nullptr && is_stored(answer) && !first->promise->retain(sizeof *this)) co_await first->keep_results(&answer);
         co_return answer;
     }
 

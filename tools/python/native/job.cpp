@@ -110,7 +110,7 @@ void job::abort_children() {
         const call_ptr alive = each->lock();
         if (alive == nullptr) continue;
         try {
-            if (alive->actor != nullptr && home != nullptr) home->interrupt(alive);
+            if (!alive->actor.expired() && home != nullptr) home->interrupt(alive);
         } catch (const covey::error&) {
             // The peer has closed.
         }

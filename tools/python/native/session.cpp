@@ -42,7 +42,7 @@ task<result> send_rescue(std::vector<std::weak_ptr<call>> stored) {
     for (const std::weak_ptr<call>& each : stored) {
         const call_ptr alive = each.lock();
         const result_ptr ended = alive != nullptr ? alive->get() : nullptr;
-        if (ended == nullptr) continue;
+        if (ended == nullptr || alive->is_read()) continue;
         std::vector<flow_output> outputs;
         for (std::size_t i = 0; i < ended->count(); ++i) outputs.push_back(alive->output(i));
         result same = *ended;
@@ -229,7 +229,7 @@ bool session::interrupt(const call_ptr& what) {
     what->dismiss_failure();
     if (what->cancel()) return true;
     if (!what->abort()) return false;
-    if (what->actor != nullptr || what->runs_at.load()) start(std::make_shared<call>(), send_interrupt(what, m_self));
+    if (!what->actor.expired() || what->runs_at.load()) start(std::make_shared<call>(), send_interrupt(what, m_self));
     return true;
 }
 
@@ -251,6 +251,15 @@ call_ptr session::stop_pool(const actor_link& link) {
 call_ptr session::spawn_gang(submission what, std::size_t size, covey::gang_layout layout, actor_plan plan) {
     const call_ptr made = sign(what);
     return start(made, send_spawn_gang(made.get(), m_news, std::move(what), size, layout, std::move(plan)));
+}
+
+std::pair<call_ptr, call_ptr> session::reserve(const covey::call_options& each, const std::string& needs, std::size_t size,
+                                               covey::gang_layout layout) {
+    const call_ptr ready = std::make_shared<call>();
+    m_news->add_waiting(needs, ready);
+    const call_ptr holding = start(std::make_shared<call>(), hold_slots(ready, each, size, layout));
+    if (const job_ptr& parent = parent_job()) parent->adopt(holding);
+    return {holding, ready};
 }
 
 call_ptr session::run_collective(collective what) {

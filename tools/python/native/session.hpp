@@ -47,6 +47,9 @@ public:
     /// @}
     /// Its result has the handle of each rank.
     call_ptr spawn_gang(submission what, std::size_t size, covey::gang_layout layout, actor_plan plan);
+    /// Holds slots until the first call is interrupted. The second then has a line with the peer and number of each. `needs` describes one.
+    std::pair<call_ptr, call_ptr> reserve(const covey::call_options& each, const std::string& needs, std::size_t size,
+                                          covey::gang_layout layout);
     /// For a rank on this peer.
     call_ptr run_collective(collective what);
 
