@@ -2,6 +2,7 @@
 if(TARGET test_jobs)
   add_dependencies(test_jobs peerd-run)
   covey_add_peerd_script(ranks jobs/ranks.py test_jobs local across submitted volumes)
+  covey_add_peerd_script(signals jobs/signals.py test_jobs local across image)
   covey_add_peerd_script(ranks jobs/ddp.py full ddp)
   set_tests_properties(ranks.ddp PROPERTIES LABELS "hosts;full" TIMEOUT 1200)
 endif()

@@ -4,6 +4,7 @@
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/job_host.hpp>
+#include <peerd/launch/job.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/service.hpp>
@@ -94,6 +95,8 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     const caller who = caller_of(ctx);
     launch_options launch;
     launch.runs_ranks = order.key.empty();
+    if (const std::optional<std::string> seconds = value_in(order.environment, stop_grace_variable))
+        launch.stop_grace = std::chrono::seconds(std::min(std::strtoul(seconds->c_str(), nullptr, 10), 86400UL));
     happening failure{happening::what::failed, order.first, 1, {}};
     try {
         co_await add_workspace(here.programs(), order.program, launch);
@@ -131,9 +134,15 @@ covey::task<bool> end_job(covey::context& ctx, std::string job, std::string by, 
     const std::shared_ptr<hosted_job> found = here.find(job);
     if (found == nullptr || found->has_ended()) co_return false;
     if (!by.empty()) audit(caller_of(ctx), "job stop", job);
-    if (!by.empty()) here.say_stopped(*found, by);
+    if (!by.empty()) here.say_stopped(*found, caller_of(ctx).name.empty() ? by : caller_of(ctx).name);
     here.end(*found, now, true);
     co_return true;
+}
+
+void signal_job(covey::context& ctx, std::string job, std::int32_t number) {
+    job_host& here = host_for(ctx);
+    if (!is_passed_on(number)) throw std::runtime_error("only SIGUSR1 and SIGUSR2 can be passed on to a job");
+    if (const std::shared_ptr<hosted_job> found = here.find(job)) here.signal(*found, number);
 }
 
 covey::task<void> set_job_state(covey::context& ctx, std::string job, job_state state, std::uint64_t sequence) {
@@ -194,6 +203,7 @@ template struct covey::expose<peerd::takes_ranks>;
 template struct covey::expose<peerd::takes_ranks_per_host>;
 template struct covey::expose<peerd::run_peers>;
 template struct covey::expose<peerd::end_job>;
+template struct covey::expose<peerd::signal_job>;
 template struct covey::expose<peerd::set_job_state>;
 template struct covey::expose<peerd::tell_log>;
 template struct covey::expose<peerd::tell_jobs>;

@@ -65,6 +65,8 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order);
 /// Asks the job's peers here to end, and kills them after some seconds; `now`: at once. `by`: who wants that, if it is not who started it. False: there is no
 /// such job here.
 covey::task<bool> end_job(covey::context& ctx, std::string job, std::string by, bool now);
+/// Passes SIGUSR1 or SIGUSR2 on to the job's processes here. Daemons that lack this function also ignore the order's --stop-grace.
+void signal_job(covey::context& ctx, std::string job, std::int32_t number);
 /// Called by the job's launcher. The state with the highest `sequence` counts.
 covey::task<void> set_job_state(covey::context& ctx, std::string job, job_state state, std::uint64_t sequence);
 /// What they printed last, and with `follow` what they print from now on, until they have ended.

@@ -226,6 +226,12 @@ void job_host::end(hosted_job& job, bool now, bool is_read) {
     wake();
 }
 
+void job_host::signal(hosted_job& job, int number) {
+    const std::lock_guard lock(job.m_mutex);
+    job.m_signals.insert(number);
+    wake();
+}
+
 bool job_host::set_state(const std::string& id, job_state state, std::uint64_t sequence) {
     if (const std::shared_ptr<hosted_job> job = find(id)) {
         const std::lock_guard lock(job->m_mutex);
@@ -239,6 +245,9 @@ bool job_host::set_state(const std::string& id, job_state state, std::uint64_t s
 
 void job_host::apply_state(hosted_job& job) {
     const std::lock_guard lock(job.m_mutex);
+    for (const int number : std::exchange(job.m_signals, {})) {
+        for (const auto& each : job.m_processes) each.lifecycle.process().signal_program(number);
+    }
     const job_state state = job.m_wish == hosted_job::wish::go_on ? job.m_state : job_state::running;
     const job_state before = std::exchange(job.m_applied_state, state);
     if (state == before) return;

@@ -150,6 +150,7 @@ private:
     std::vector<std::uint32_t> m_running;
     bool m_has_ended = false;
     wish m_wish = wish::go_on;
+    std::set<int> m_signals;  // to be passed on
     job_state m_state = job_state::running;
     std::uint64_t m_state_sequence = 0;
 
@@ -186,6 +187,8 @@ public:
     std::vector<std::shared_ptr<hosted_job>> jobs() const;
     /// Asks its processes to end, then kills them. `is_read`: somebody still wants to know what happens.
     void end(hosted_job& job, bool now, bool is_read);
+    /// Passes a signal on to the program of each of its processes.
+    void signal(hosted_job& job, int number);
     /// Pauses or resumes a job. False: a newer state has been set.
     bool set_state(const std::string& id, job_state state, std::uint64_t sequence);
     void say_stopped(hosted_job& job, const std::string& by);

@@ -311,6 +311,7 @@ void job::on_ready(const std::string& address) {
 }
 
 void job::on_signal(int number) {
+    if (is_passed_on(number)) return main().signal_program(number);
     if (m_phase == phase::killing) return;
     if (m_phase == phase::stopping) {
         say("killing all processes");
@@ -326,11 +327,12 @@ void job::stop(int exit_code) {
 }
 
 void job::end_all(bool now) {
-    const auto end = [now](process_group& group) { now ? group.kill() : group.stop(); };
+    const std::chrono::seconds limit = now ? grace : std::chrono::seconds(m_options.stop_grace_s);
+    go(now ? phase::killing : phase::stopping, limit);
+    const auto end = [now, limit](process_group& group) { now ? group.kill() : group.stop(limit); };
     end(main());
     for (const server& s : m_servers) end(s.process());
     if (m_options.others != nullptr && !m_address.empty()) m_options.others->end(now);
-    go(now ? phase::killing : phase::stopping, grace);
 }
 
 void job::on_main_end() {
@@ -437,7 +439,10 @@ void job::on_deadline() {
             stop(1);
             break;
         case phase::ending: end_all(false); break;
-        case phase::stopping: end_all(true); break;
+        case phase::stopping:
+            if (!all_ended()) say("killing the processes that have not ended within --stop-grace");
+            end_all(true);
+            break;
         case phase::killing:
             m_deadline = steady::time_point::max();
             // A machine that does not say that they have ended is out of reach, and ends them itself.
@@ -491,7 +496,9 @@ std::string host_share_variable(unsigned index, unsigned count) {
 }
 
 int run_job(job_options options) {
-    options.adjust = [earlier = std::move(options.adjust), scratch = launching::make_temporary_folder()](program& what) {
+    options.adjust = [earlier = std::move(options.adjust), scratch = launching::make_temporary_folder(),
+                      limit = std::chrono::seconds(options.stop_grace_s)](program& what) {
+        what.grace = limit;
         if (earlier) earlier(what);
         use_scratch(what, scratch);
     };

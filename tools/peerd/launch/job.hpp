@@ -3,7 +3,7 @@
 
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/pause.hpp>
-#include <peerd/launch/process.hpp>
+#include <peerd/launch/process_group.hpp>
 
 #include <string>
 #include <vector>
@@ -50,6 +50,7 @@ struct job_options {
     bool isolate = false;           ///< see covey::peer_config::isolate
     std::string ranks;              ///< "N" or "MIN:MAX"; empty: the processes are peers of a mesh
     bool is_ready_limit_given = false;
+    unsigned stop_grace_s = grace.count();  ///< between SIGTERM and SIGKILL
     /// Makes the last changes to each process, such as running it in an image; may be empty.
     std::function<void(program&)> adjust;
 };
@@ -58,6 +59,12 @@ struct job_options {
 /// process or the launcher was ended by one. Leaves no process behind. Throws as `spawn` does.
 /// Call it from the main thread of a process without others.
 int run_job(job_options options);
+
+/// In a job_order's environment: the seconds of --stop-grace, unless they are the default.
+inline constexpr const char* stop_grace_variable = "COVEY_STOP_GRACE";
+inline void add_stop_grace(std::vector<std::string>& environment, const job_options& options) {
+    if (options.stop_grace_s != grace.count()) environment.push_back(stop_grace_variable + ("=" + std::to_string(options.stop_grace_s)));
+}
 
 /// What people know a peer by: the program's name and the number.
 std::string peer_name(const std::string& program, unsigned number);

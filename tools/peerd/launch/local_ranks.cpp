@@ -41,7 +41,12 @@ std::vector<std::string> local_ranks::start(const rank_start& how) {
 
 void local_ranks::end(bool now) {
     m_is_ending = true;
-    for (const rank& each : m_running) now ? each.lifecycle.process().kill() : each.lifecycle.process().stop();
+    const std::chrono::seconds limit(m_options.stop_grace_s);
+    for (const rank& each : m_running) now ? each.lifecycle.process().kill() : each.lifecycle.process().stop(limit);
+}
+
+void local_ranks::signal(int number) {
+    for (const rank& each : m_running) each.lifecycle.process().signal_program(number);
 }
 
 void local_ranks::set_suspended(bool suspended) {

@@ -15,6 +15,7 @@ public:
 
     std::vector<std::string> start(const rank_start& how) override;
     void end(bool now) override;
+    void signal(int number) override;
     void set_suspended(bool suspended) override;
     process_group::clock::time_point watch(std::vector<pollfd>& fds, bool has_room) override;
     std::vector<happening> take_events(bool has_room) override;

@@ -183,7 +183,7 @@ pid_t spawn(const program& what, const std::function<bool()>& prepare) {
 sigset_t signals_of_a_job() {
     sigset_t all;
     sigemptyset(&all);
-    for (const int number : {SIGINT, SIGTERM, SIGCHLD, SIGTSTP, SIGCONT}) sigaddset(&all, number);
+    for (const int number : {SIGINT, SIGTERM, SIGCHLD, SIGTSTP, SIGCONT, SIGUSR1, SIGUSR2}) sigaddset(&all, number);
     struct sigaction hangup{};
     if (sigaction(SIGHUP, nullptr, &hangup) != 0 || hangup.sa_handler != SIG_IGN) sigaddset(&all, SIGHUP);
     return all;

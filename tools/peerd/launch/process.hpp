@@ -87,6 +87,8 @@ pid_t spawn(const program& what, const std::function<bool()>& prepare);
 
 /// Returns the signals that a launcher handles. SIGHUP is left out if it is ignored, as under nohup.
 sigset_t signals_of_a_job();
+/// Returns true for those that it passes on to the program, such as a scheduler's notice of a preemption.
+constexpr bool is_passed_on(int signal) noexcept { return signal == SIGUSR1 || signal == SIGUSR2; }
 
 /// Returns an empty text unless `file` is an executable file, here or in PATH.
 std::string first_line_of_program(const std::string& file);

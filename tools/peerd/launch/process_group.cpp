@@ -149,6 +149,15 @@ std::string raised_oom_score() {
     return std::to_string(std::min(own + 100, 1000));
 }
 
+/// Returns an empty name for a process that is gone.
+std::pair<std::string, pid_t> name_and_parent_of(pid_t pid) {
+    std::string line;
+    std::getline(std::ifstream("/proc/" + std::to_string(pid) + "/stat"), line);
+    const std::size_t begin = line.find('('), end = line.rfind(") ");
+    if (begin == std::string::npos || end == std::string::npos || end + 4 > line.size()) return {};
+    return {line.substr(begin, end - begin), static_cast<pid_t>(std::strtol(line.c_str() + end + 4, nullptr, 10))};
+}
+
 sigset_t stop_signals() {
     sigset_t all;
     sigemptyset(&all);
@@ -159,7 +168,11 @@ sigset_t stop_signals() {
 }  // namespace
 
 process_group::process_group(program what)
-    : m_is_detached(what.detached), m_orphan_grace(what.grace), m_cgroup(what.cgroup), m_awaits_address(what.reports_address) {
+    : m_is_detached(what.detached),
+      m_is_wrapped(what.wrap != nullptr),
+      m_orphan_grace(what.grace),
+      m_cgroup(what.cgroup),
+      m_awaits_address(what.reports_address) {
     const std::uint64_t launcher = launcher_mark();
     descriptor out, err, ready;
     if (m_is_detached || what.pipes_output) out = open_child_pipe(m_out);
@@ -222,6 +235,17 @@ void process_group::signal(int number) const {
     // A stopped process cannot handle SIGTERM, and would get SIGHUP when its wrapper exits.
     for (const pid_t each : targets) ::kill(each, number == SIGTERM ? SIGCONT : 0);
     for (const pid_t each : targets) ::kill(each, number);
+}
+
+void process_group::signal_program(int number) const {
+    if (!is_leader_running()) return;
+    if (!m_is_wrapped) return static_cast<void>(::kill(m_pid, number));
+    const std::string wrapper = name_and_parent_of(m_pid).first;
+    for_each_numbered("/proc", [&](int, const char*, pid_t pid) {
+        if (!has_member(pid)) return;
+        const auto [name, parent] = name_and_parent_of(pid);
+        if (name != wrapper && name_and_parent_of(parent).first == wrapper) ::kill(pid, number);
+    });
 }
 
 void process_group::stop(clock::duration limit) {

@@ -37,6 +37,8 @@ public:
     const control_group* cgroup() const noexcept { return m_cgroup.get(); }
 
     void signal(int number) const;
+    /// Signals only the program, and neither its wrapper nor its descendants, which may have no handler.
+    void signal_program(int number) const;
     /// Sends SIGTERM to all, once, and SIGKILL to those that remain after `limit`.
     void stop(clock::duration limit = grace);
     void kill();
@@ -58,7 +60,7 @@ private:
     bool has_member(pid_t pid) const noexcept;
     void enter(phase next, clock::duration limit) noexcept;
 
-    const bool m_is_detached;
+    const bool m_is_detached, m_is_wrapped;
     const clock::duration m_orphan_grace;  // for the descendants of a leader that ends by itself
     const std::shared_ptr<control_group> m_cgroup;
     pid_t m_pid = 0;  // the leader is reaped last, so that nobody else gets this number meanwhile

@@ -26,7 +26,9 @@ bool is_unread_pipe(int fd) {
 class rank_job {
 public:
     rank_job(const job_options& options, rank_hosts& hosts)
-        : m_hosts(hosts), m_start{covey::util::to_hex(std::random_device()(), 8), 0, options.max_restarts} {}
+        : m_hosts(hosts),
+          m_stop_grace(options.stop_grace_s),
+          m_start{covey::util::to_hex(std::random_device()(), 8), 0, options.max_restarts} {}
 
     int run();
 
@@ -59,6 +61,7 @@ private:
     void say(const std::string& line) { m_err.append("peerd: " + covey::util::printable(line) + "\n"); }
 
     rank_hosts& m_hosts;
+    const std::chrono::seconds m_stop_grace;
     rank_start m_start;
     descriptor m_signals;
     sink m_out{STDOUT_FILENO};
@@ -133,10 +136,12 @@ void rank_job::start() {
 }
 
 void rank_job::wait_for_end() {
-    while (std::any_of(m_ranks.begin(), m_ranks.end(), [](const rank& each) { return each.is_running; })) {
+    const auto is_any_running = [this] { return std::ranges::any_of(m_ranks, &rank::is_running); };
+    while (is_any_running()) {
         wait_for_events();
         if (clock::now() < m_deadline) continue;
         if (m_phase == phase::killing) break;  // a machine that is out of reach ends its ranks itself
+        if (is_any_running()) say("killing the ranks that have not ended within --stop-grace");
         end_all(phase::killing);
     }
     for (rank& each : m_ranks) each.is_running = false;
@@ -167,6 +172,8 @@ void rank_job::read_signals() {
             suspend_launcher(info.ssi_code == SI_KERNEL);
             m_hosts.set_suspended(false);
             if (m_deadline != clock::time_point::max()) m_deadline += clock::now() - begin;
+        } else if (is_passed_on(number)) {
+            m_hosts.signal(number);
         } else if (number != SIGCHLD && !m_exit_code) {
             stop(128 + number, std::string(number == SIGINT ? "interrupted" : "asked to end") + "; stopping all ranks");
         } else if (number != SIGCHLD && m_phase != phase::killing) {
@@ -214,7 +221,7 @@ void rank_job::stop(int exit_code, const std::string& why) {
 void rank_job::end_all(phase next) {
     if (next <= m_phase) return;
     m_phase = next;
-    m_deadline = clock::now() + grace;
+    m_deadline = clock::now() + (next == phase::killing ? grace : m_stop_grace);
     m_hosts.end(next == phase::killing);
 }
 

@@ -17,6 +17,8 @@ public:
     virtual std::vector<std::string> start(const rank_start& how) = 0;
     /// Asks all to end; `now`: kills them.
     virtual void end(bool now) = 0;
+    /// Passes a signal on to the program of each.
+    virtual void signal(int number) = 0;
     virtual void set_suspended(bool suspended) = 0;
     /// As process_group::watch. `has_room`: for more output.
     virtual process_group::clock::time_point watch(std::vector<pollfd>& fds, bool has_room) = 0;

@@ -21,7 +21,7 @@ struct run_option {
     std::string job_options::* text = nullptr;
 };
 
-inline constexpr std::array<run_option, 7> run_options{{
+inline constexpr std::array<run_option, 8> run_options{{
     {"-n,--peers", "N", "Number of processes (default with --address: one per machine)", &job_options::peers},
     {.names = "--ranks",
      .value_name = "N|MIN:MAX",
@@ -37,6 +37,7 @@ inline constexpr std::array<run_option, 7> run_options{{
     {"--max-restarts,--restarts", "N",
      "Restarts in a row of a worker that keeps crashing within 10 s, or of all ranks (default 3); 0: never", &job_options::max_restarts, 0,
      1000000, max_restarts_variable},
+    {"--stop-grace", "S", "Time between SIGTERM and SIGKILL", &job_options::stop_grace_s, 0, 86400},
     {.names = "--key-file",
      .value_name = "FILE",
      .help = "The cluster key (default: COVEY_KEY_FILE, else none)",

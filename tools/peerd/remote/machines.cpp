@@ -312,6 +312,7 @@ covey::task<void> machines::ask_to_end(covey::peer_id who, bool now) {
 
 int run_across(job_options job, const across_options& where, bool is_count_given) {
     across_options options = where;
+    add_stop_grace(options.environment, job);
     const std::vector<std::string> argv = job.argv;
     use_local_image(job, options.bundle, true);
     // The threads of the observer take none of them. Until the job begins they end this process, which has started nothing yet.

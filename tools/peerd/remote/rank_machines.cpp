@@ -13,16 +13,23 @@ namespace peerd {
 
 namespace {
 
+bool is_unknown_function(const std::exception& failure) {
+    const auto* const error = dynamic_cast<const covey::error*>(&failure);
+    return error != nullptr && error->code() == covey::errc::unknown_function;
+}
+
 /// One start of the ranks. Its calls run on the observer's threads. The daemons end what still runs when it is destroyed.
 class remote_rank_start {
 public:
     /// `order`: what is the same for all machines.
-    remote_rank_start(covey::peer& self, const bundle& files, job_order order, const rank_start& how, std::vector<machine> machines)
+    remote_rank_start(covey::peer& self, const bundle& files, job_order order, const rank_start& how, std::vector<machine> machines,
+                      covey::duration stop_grace)
         : m_self(self),
           m_files(files),
           m_order(std::move(order)),
           m_how(how),
           m_machines(std::move(machines)),
+          m_answer_timeout(std::max<covey::duration>(grace + grace / 2, stop_grace)),
           m_calls(self.root_context()) {
         std::vector<covey::peer_id> daemons;
         for (unsigned i = 0; i < m_machines.size(); ++i) {
@@ -39,6 +46,9 @@ public:
         m_is_ending = true;
         m_may_start.set();
         for (const machine& m : m_machines) m_calls.spawn(ask_to_end(m, now));
+    }
+    void signal(int number) {
+        for (const machine& m : m_machines) m_calls.spawn(pass_signal(m, number));
     }
     void set_suspended(bool suspended) { m_pauses->set_suspended(suspended); }
     int news() const noexcept { return m_news.ready.get(); }
@@ -107,7 +117,7 @@ private:
         happening lost{happening::what::ended, on.first, happening::lost_status, "it does not answer"};
         const std::string nobody_else;
         try {
-            co_await covey::remote(covey::on(on.id, {.deadline = grace + grace / 2}), end_job, m_order.job, nobody_else, now);
+            co_await covey::remote(covey::on(on.id, {.deadline = m_answer_timeout}), end_job, m_order.job, nobody_else, now);
             co_return;
         } catch (const std::exception&) {
             // It ends its ranks when it notices that the launcher is out of reach.
@@ -115,12 +125,24 @@ private:
         for (; lost.peer - on.first < on.count; ++lost.peer) co_await m_news.push(lost);
     }
 
+    covey::task<void> pass_signal(const machine& on, std::int32_t number) {
+        happening warning{happening::what::error_output, on.first, 0, "peerd: warning: cannot pass a signal on to " + on.name + ": "};
+        try {
+            co_await covey::remote(covey::on(on.id, {.deadline = std::chrono::seconds(30)}), signal_job, m_order.job, number);
+            co_return;
+        } catch (const std::exception& e) {
+            warning.text += (is_unknown_function(e) ? "its peerd is too old; upgrade it" : words_of(e)) + "\n";
+        }
+        co_await m_news.push(warning);
+    }
+
     covey::peer& m_self;
     const bundle& m_files;
     const job_order m_order;
     const rank_start m_how;
     const std::vector<machine> m_machines;
-    std::string m_rendezvous;  // valid once the event is set, unless the ranks are ending
+    const covey::duration m_answer_timeout;  // of a request to end
+    std::string m_rendezvous;                // valid once the event is set, unless the ranks are ending
     covey::event m_may_start;
     std::atomic<bool> m_is_ending{false};
     event_queue m_news;
@@ -132,11 +154,15 @@ private:
 class rank_machines final : public rank_hosts {
 public:
     rank_machines(const job_options& job, const across_options& where)
-        : m_range(parse_rank_range(job.ranks)), m_per_host(where.ranks_per_host), m_looking(where.mesh, "peerd-run", following_members()) {
+        : m_range(parse_rank_range(job.ranks)),
+          m_per_host(where.ranks_per_host),
+          m_stop_grace(job.stop_grace_s),
+          m_looking(where.mesh, "peerd-run", following_members()) {
         m_order.argv = job.argv;
         m_order.by = own_name();
         m_order.environment = job_environment(where.environment);
         m_order.threads = job.threads;
+        add_stop_grace(m_order.environment, job);
     }
 
     /// Throws as collect_command_line, and if the mesh does not answer.
@@ -154,11 +180,14 @@ public:
         for (const machine& m : chosen) names.insert(names.end(), m.count, m.name);
         m_order.job = how.job;
         m_order.peers = static_cast<std::uint32_t>(names.size());
-        m_start.emplace(m_looking.self(), m_files, m_order, how, std::move(chosen));
+        m_start.emplace(m_looking.self(), m_files, m_order, how, std::move(chosen), m_stop_grace);
         return names;
     }
     void end(bool now) override {
         if (m_start) m_start->end(now);
+    }
+    void signal(int number) override {
+        if (m_start) m_start->signal(number);
     }
     void set_suspended(bool suspended) override {
         if (m_start) m_start->set_suspended(suspended);
@@ -184,13 +213,15 @@ private:
         std::string excuse;
         for (const auto& [name, daemon] : by_name) {
             if (places >= m_range.max) break;
+            std::string option = "--ranks";
             try {
                 m_looking.wait_for(daemon->id());
-                if (!m_looking.call(covey::on(daemon->id(), {.deadline = std::chrono::seconds(5)}), takes_ranks)) continue;
+                const covey::call_options there = covey::on(daemon->id(), {.deadline = std::chrono::seconds(5)});
+                if (!m_looking.call(there, takes_ranks)) continue;
+                option = "--stop-grace";
+                if (value_in(m_order.environment, stop_grace_variable)) m_looking.call(there, signal_job, std::string(), SIGUSR1);
             } catch (const std::exception& e) {
-                const auto* const error = dynamic_cast<const covey::error*>(&e);
-                const bool is_old = error != nullptr && error->code() == covey::errc::unknown_function;
-                excuse = name + ": " + (is_old ? "its peerd is too old for --ranks; upgrade it" : words_of(e));
+                excuse = name + ": " + (is_unknown_function(e) ? "its peerd is too old for " + option + "; upgrade it" : words_of(e));
                 continue;
             }
             machine& added = found.emplace_back();
@@ -213,6 +244,7 @@ private:
 
     const rank_range m_range;
     const unsigned m_per_host;
+    const std::chrono::seconds m_stop_grace;
     observer m_looking;
     std::vector<covey::member> m_members;
     bool m_uses_gpus = false;
