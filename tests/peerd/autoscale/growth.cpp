@@ -123,6 +123,7 @@ TEST_CASE_METHOD(three_daemons, "a job that may grow replaces the worker of a lo
 
 TEST_CASE_METHOD(three_daemons, "a job is charged for its part of each node, with few writes, and not while the daemons are down") {
     submit("a", 2, 2);
+    hosts[0].attempts.push_back({"a", jobs["a"].token, attempt_report::outcome::running, 0, "", "", ""});
     CHECK(plan(10s) == 0);
     CHECK(usage_of(jobs["a"], now.count()).value().node_seconds == Approx(5));
     demand = {{{.count = 1, .cores = 1}}, {"a-0"}};
@@ -131,6 +132,7 @@ TEST_CASE_METHOD(three_daemons, "a job is charged for its part of each node, wit
     CHECK(usage_of(jobs["a"], now.count()).value().node_seconds == Approx(1505));
 
     plan(24h);
+    hosts[0].attempts.clear();
     end_share("a", 1);
     const job_usage total = usage_of(jobs["a"], (now + 1h).count()).value();
     CHECK(total.node_seconds <= 1505 + 1.5 * 120);

@@ -1,6 +1,7 @@
 // Arrays and fair shares in the scheduler, against simple models.
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/jobs/queued_job.hpp>
 #include <peerd/jobs/task_batch.hpp>
 
 #include <catch2/catch.hpp>
@@ -24,13 +25,7 @@ struct shared_scene {
             hosts.push_back(
                 {id, 1, "d" + std::to_string(id), 4000, false, {2, 0, 0, {}}, {}, {{confinement_label, ""}, {job_format_label, ""}}, {}});
     }
-    void submit(job_spec spec) {
-        job_record job;
-        job.spec = std::move(spec);
-        if (is_array(job.spec)) begin_array(job.spec, nullptr);
-        job.submitted_ms = ++now_ms;
-        active[active_jobs_prefix + job.spec.id] = {1, encode_job(job)};
-    }
+    void submit(job_spec spec) { covey_test::add_queued_job(active, std::move(spec), ++now_ms); }
     void submit(const std::string& id, std::int32_t priority = 0) {
         job_spec spec;
         spec.id = id;

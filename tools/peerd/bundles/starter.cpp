@@ -20,11 +20,11 @@ constexpr const char* python_fingerprint =
     "names = sorted(n for p in sys.path if p.endswith(\"-packages\") and os.path.isdir(p) for n in os.listdir(p) if n != \"__pycache__\")\n"
     "print(\"%d.%d\" % sys.version_info[:2], int.from_bytes(os.fsencode(\" \".join(names)), \"big\") % 4294967291)";
 
-/// One rank on each host is enough.
-constexpr const char* is_quiet_rank = "[ \"${LOCAL_RANK:-0}\" != 0 ]";
+/// One rank or task on each host is enough.
+const std::string is_quiet_process = "[ \"${LOCAL_RANK:-0}${" + std::string(quiet_starter_variable) + ":-}\" != 0 ]";
 
 std::string warning_command(const std::string& text) {
-    return std::string(is_quiet_rank) + " || printf 'peerd: warning: %s\\n' " + shell_line({text}) + " >&2";
+    return is_quiet_process + " || printf 'peerd: warning: %s\\n' " + shell_line({text}) + " >&2";
 }
 
 /// Shells drop other variables.
@@ -82,7 +82,7 @@ void starter_script::compare_python(const std::string& python) {
         return;  // it does not work here, so the hosts' own is meant
     }
     own.erase(own.find_last_not_of('\n') + 1);
-    m_lines += std::string(is_quiet_rank) + " || [ \"$(\"$covey_run\" -c " + shell_line({python_fingerprint}) +
+    m_lines += is_quiet_process + " || [ \"$(\"$covey_run\" -c " + shell_line({python_fingerprint}) +
                " < /dev/null 2> /dev/null)\" = " + shell_line({own}) + " ] ||\n" +
                "    printf 'peerd: warning: %s on this host has another version or other packages than your %s; %s\\n' " +
                "\"$(command -v \"$covey_run\")\" " + shell_line({python, "send yours with --pip, --conda or --image"}) + " >&2\n";

@@ -7,6 +7,9 @@
 
 namespace peerd {
 
+/// With this variable a starter gives no warnings, because an earlier task of its array has on this host.
+inline constexpr const char* quiet_starter_variable = "COVEY_TASK_QUIET";
+
 /// Warns if that Python imports packages from the folder itself, which a job then prefers to its copy of the folder. Blocks.
 void warn_of_editable_install(const std::string& python, const std::string& folder);
 

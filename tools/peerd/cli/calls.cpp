@@ -124,7 +124,7 @@ int run_why(const view_options& options) {
         if (!job.queued_for) continue;
         covey::waiting_calls queued;
         queued.function = "(queued job)";
-        queued.count = job.queued_peers.count;
+        queued.count = job.queued_peers;
         queued.text = *job.queued_for;
         add_waits(all, id, "-", {queued});
     }

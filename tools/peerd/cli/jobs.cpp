@@ -172,8 +172,9 @@ int run_logs(const jobs_options& options) {
     observer looking(options.mesh, "peerd-logs", following_members());
     const auto print_submitted = [&] { return print_submitted_log(looking, options); };
     if (const auto code = try_submitted(options.job, print_submitted)) return *code;
-    if (options.log.tail || options.log.has_timestamps)
-        throw std::runtime_error("no job " + options.job + " was submitted, and --tail and --timestamps are only for submitted jobs");
+    if (options.log.tail || options.log.has_timestamps || options.log.task)
+        throw std::runtime_error("no job " + options.job +
+                                 " was submitted, and --task, --tail and --timestamps are only for submitted jobs");
     log_printer to(options.mesh.json);
     const bool is_known =
         !is_user_of(options.mesh) && looking.self().run(print_logs_of(machines_of(looking), options.job, options.follows, to));
@@ -199,6 +200,8 @@ void add_jobs(command_line& line) {
     logs.add_flag("-f,--follow", shown.follows, "Follow until the job ends");
     const auto set_tail = [&log = shown.log](unsigned lines) { log.tail = lines; };
     logs.add_option_function<unsigned>("--tail", set_tail, "Begin with the last N lines")->type_name("N");
+    const auto set_task = [&log = shown.log](unsigned number) { log.task = number; };
+    logs.add_option_function<unsigned>("--task", set_task, "Print only the output of this task of an array")->type_name("N");
     logs.add_flag("--timestamps", shown.log.has_timestamps, "Show when each line was written, in UTC");
     add_mesh_options(logs, shown.mesh, "one object per line");
 }

@@ -139,6 +139,7 @@ std::string state_text(const known_job& job) {
     const std::string& reason = job.submitted->reason;
     const std::string tasks = is_array(job.submitted->spec) ? " (" + describe_tasks(job.submitted->spec) + ")" : "";
     if (job.submitted->phase == job_phase::stopped) return printable(reason) + tasks;
+    if (job.is_running() && kind_of_reason(*job.submitted) == reason_kind::slow_start) return "starting: " + printable(reason);
     return phase_name(job.submitted->phase) + tasks + (reason.empty() ? "" : ": " + printable(reason));
 }
 

@@ -18,9 +18,15 @@
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
+#include <array>
 #include <cstdio>
 #include <fstream>
 #include <iostream>
+
+#include <poll.h>
+#include <sys/ioctl.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 namespace peerd {
 
@@ -36,6 +42,21 @@ void print_job_state(const job_record& job) {
     print_json(state, -1);
 }
 
+/// Warns once. Reads nothing, because the input may be meant for a loop around this command. A pipe that is still empty counts only for an
+/// interpreter without arguments.
+void warn_of_unread_input(const std::vector<std::string>& argv) {
+    constexpr std::array<std::string_view, 8> interpreters{"sh", "bash", "dash", "zsh", "python", "python3", "perl", "node"};
+    static bool has_warned = false;
+    struct stat input{};
+    int bytes = 0;
+    if (fstat(STDIN_FILENO, &input) != 0 || isatty(STDIN_FILENO) != 0 || ioctl(STDIN_FILENO, FIONREAD, &bytes) != 0) return;
+    const bool reads_script = argv.size() == 1 && std::ranges::count(interpreters, argv[0].substr(argv[0].rfind('/') + 1)) != 0;
+    pollfd state{STDIN_FILENO, POLLIN, 0};
+    const bool may_come = reads_script && S_ISFIFO(input.st_mode) && poll(&state, 1, 0) >= 0 && state.revents != POLLHUP;
+    if ((bytes == 0 && !may_come) || std::exchange(has_warned, true)) return;
+    std::fputs("peerd: warning: the job does not get this command's standard input; name a script, or send a file with --files\n", stderr);
+}
+
 struct submit_command {
     submit_options job;
     bool detaches = false;
@@ -45,6 +66,9 @@ struct submit_command {
 submission send_submission(observer& looking, const submit_command& options, const std::vector<std::string>& argv) {
     const covey::peer_id daemon = find_state_daemon(looking);
     job_spec spec = prepare_spec(looking, daemon, options.job, argv);
+    job_settings& settings = spec.settings;
+    std::erase_if(settings.after_any, [&settings](const std::string& each) { return std::ranges::count(settings.after, each) != 0; });
+    settings.after.insert(settings.after.end(), settings.after_any.begin(), settings.after_any.end());
     if (spec.id.empty()) spec.id = "job-" + to_hex(random_id() >> 24, 10);
     if (options.resumes && !find_submitted(looking, spec.id))
         std::fprintf(stderr, "peerd: warning: no earlier job %s is known, so --resume starts afresh, with a new journal\n",
@@ -83,7 +107,9 @@ int run_submit(const submit_command& options, const CLI::App& command) {
     }
     if (!is_old)
         std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
-    return report_job_end(wait_for_job(looking, mesh, id, log_options()), mesh.json);
+    const job_record ended = wait_for_job(looking, mesh, id, log_options());
+    warn_of_unread_input(*argv);  // its writer may have been slow
+    return report_job_end(ended, mesh.json);
 }
 
 /// Returns the stored form of the lines, and sets the tasks.
@@ -138,30 +164,6 @@ int run_wait(const wait_command& options) {
     return report_job_end(wait_for_job(looking, options.mesh, options.id, std::nullopt), options.mesh.json);
 }
 
-struct rerun_command {
-    mesh_options mesh;
-    std::string id;
-    bool detaches = false;
-};
-
-int run_rerun(const rerun_command& options) {
-    observer looking(options.mesh, "peerd-submit", following_members());
-    std::optional<job_record> job = find_submitted(looking, options.id);
-    if (!job) throw std::runtime_error("no job " + options.id + " is known; `peerd ps --all` lists the jobs");
-    if (!job->has_ended() || job->phase == job_phase::succeeded)
-        throw std::runtime_error("job " + options.id + (job->has_ended() ? " has succeeded" : " has not ended") +
-                                 ", so nothing is left to run again");
-    job_spec& spec = job->spec;
-    std::erase_if(spec.environment, [](const std::string& each) { return variable_name(each) == instance_variable; });
-    spec.settings.progress = {};
-    if (has_ranks(spec)) spec.peers = rank_range_of(spec).min;
-    ask_daemon(looking, find_state_daemon(looking), 30min, submit_job, spec, true);
-    if (!options.detaches)
-        return report_job_end(wait_for_job(looking, options.mesh, options.id, log_options{.tail = 0}), options.mesh.json);
-    std::puts(options.id.c_str());
-    return worked;
-}
-
 }  // namespace
 
 int report_job_end(const job_record& job, bool json) {
@@ -214,9 +216,16 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     }
     if (spec.settings.array.parallel && !is_array(spec)) throw start_failure{"--parallel needs --array or --each-line", misused};
     // An earlier version would run the program once, and at once.
-    for (const covey::member& each : has_third_format(spec) ? state_daemons(looking) : std::vector<covey::member>()) {
+    const bool is_new_kind = has_third_format(spec) || !spec.settings.after_any.empty();
+    for (const covey::member& each : is_new_kind ? state_daemons(looking) : std::vector<covey::member>()) {
         if (!each.label(job_format_label))
             throw std::runtime_error("daemon " + printable(each.name()) + " is too old for arrays and --after; upgrade its peerd");
+        if (each.label(job_format_label) != "3") continue;
+        if (!spec.settings.after_any.empty())
+            throw std::runtime_error("daemon " + printable(each.name()) + " is too old for --after-any; upgrade its peerd");
+        if (is_array(spec))
+            std::fprintf(stderr, "peerd: warning: until daemon %s is upgraded, tasks there share their files and outputs\n",
+                         printable(each.name()).c_str());
     }
     job_outline outline{spec.environment, has_ranks(spec)};
     for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
@@ -225,6 +234,7 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     looking.self().run(send_bundle(daemon, files));
     spec.program = files.hash;
     spec.blobs = files.parts();
+    warn_of_unread_input(argv);
     if (lines.blobs.empty()) return spec;
     looking.self().run(send_bundle(daemon, lines));
     spec.blobs.push_back(lines.hash);
@@ -328,6 +338,10 @@ void add_submit(command_line& line) {
         ->type_name("ID")
         ->allow_extra_args(false)
         ->check(check_by(check_job_id));
+    submit.add_option("--after-any", job.job.spec.settings.after_any, "Start only when that job has ended, in any way; may be repeated")
+        ->type_name("ID")
+        ->allow_extra_args(false)
+        ->check(check_by(check_job_id));
     add_submit_options(submit, job.job);
     add_output_option(submit, job.job.spec.settings);
     add_json_option(submit, job.job.mesh.json, "one object per line");
@@ -335,12 +349,7 @@ void add_submit(command_line& line) {
     auto [wait, awaited] = line.add<wait_command>("wait", "Wait for a submitted job to end, and return its exit code", run_wait);
     wait.add_option("JOB", awaited.id, "The job's id")->required()->check(check_by(check_job_id));
     add_mesh_options(wait, awaited.mesh, "a JSON object");
-
-    auto [rerun, again] =
-        line.add<rerun_command>("rerun", "Run a failed or stopped job again; of an array, the tasks that have not succeeded", run_rerun);
-    rerun.add_option("JOB", again.id, "The job's id")->required()->check(check_by(check_job_id));
-    rerun.add_flag("-d,--detach", again.detaches, "Print the id and return once the job is recorded");
-    add_mesh_options(rerun, again.mesh, "one object per line");
+    add_rerun(line);
 }
 
 }  // namespace peerd

@@ -45,6 +45,8 @@ std::optional<std::vector<std::string>> program_arguments(const CLI::App& comman
 
 /// Sends the program to the daemon unless it is cached there. Throws start_failure for a program that cannot be run.
 job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv);
+/// Adds `peerd rerun`.
+void add_rerun(command_line& line);
 /// Prints how a job has ended, and returns its exit code.
 int report_job_end(const job_record& job, bool json);
 

@@ -319,7 +319,7 @@ int run_up(const up_options& options) {
     const bool has_state = !options.state.directory.empty();
     if (has_state) make_state_directory(options.state.directory);
     if (has_state) config.add_label(std::string(volume_format_label) + "=3");
-    if (has_state) config.add_label(std::string(job_format_label) + "=3");
+    if (has_state) config.add_label(std::string(job_format_label) + "=4");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     warn_of_host(host.get(), options.gpus);
     std::optional<state_services> state;

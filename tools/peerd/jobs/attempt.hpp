@@ -53,6 +53,7 @@ struct attempt_log {
     job_log_writer writer;
     std::set<std::string> own_lines;  ///< that an array's log has
     covey::async_mutex saving;
+    std::atomic<bool> has_batch{false};
 };
 
 struct job_attempt {
@@ -80,6 +81,7 @@ struct job_attempt {
     std::shared_ptr<job_companion> companion;
     std::optional<happening> main_end;  ///< held back until the companion has finished
     std::shared_ptr<attempt_log> log;
+    bool has_listened = false;
 };
 
 }  // namespace peerd

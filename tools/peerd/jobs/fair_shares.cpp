@@ -34,6 +34,13 @@ double decayed_use(double node_seconds, std::int64_t from_ms, std::int64_t until
     return node_seconds * -std::expm1(-span) / span * std::exp2(-half_lives(until_ms, now_ms));
 }
 
+constexpr std::int64_t overdue_after_ms = std::int64_t{24} * 3600 * 1000;
+
+/// A token is the time of its start, and an array has that of its last batch.
+std::int64_t last_start_of(const job_record& job) {
+    return job.started_ms != 0 && is_array(job.spec) ? static_cast<std::int64_t>(job.token) : job.started_ms;
+}
+
 std::int32_t common_priority(const job_record& job) {
     return owner_in(job.spec.id).empty() ? job.spec.priority : std::min(job.spec.priority, 0);
 }
@@ -97,7 +104,7 @@ void update_ended_jobs(ended_jobs& known, const record_map& records) {
         try {
             const job_record job = decode_job(stored.value);
             const double used = usage_of(job, job.ended_ms).value_or(job_usage()).node_seconds;
-            summary = {stored.version, owner_of(job.spec), job.phase, used, job.submitted_ms, job.ended_ms};
+            summary = {stored.version, owner_of(job.spec), job.phase, used, job.submitted_ms, job.ended_ms, last_start_of(job)};
         } catch (const std::exception&) {
             // It counts as failed, and is forgotten in its turn.
         }
@@ -122,23 +129,50 @@ bool is_ahead_in_queue(const job_record* a, const job_record* b) {
     return std::tie(b->spec.priority, a->submitted_ms, a->spec.id) < std::tie(a->spec.priority, b->submitted_ms, b->spec.id);
 }
 
-fair_queue::fair_queue(const std::vector<job_record>& jobs, const ended_jobs& ended, std::int64_t wall_ms) {
+fair_queue::fair_queue(const std::vector<job_record>& jobs, const ended_jobs& ended, std::int64_t wall_ms)
+    : m_day_ago_ms(wall_ms - overdue_after_ms) {
+    const auto note_start = [this](account& own, std::int64_t submitted_ms, std::int64_t start_ms) {
+        if (start_ms != 0 && start_ms > m_day_ago_ms) own.overdue_before_ms = std::min(own.overdue_before_ms, submitted_ms);
+    };
+    bool has_old_job = false;
     for (const job_record& job : jobs) {
         if (job.has_ended() && is_batch_id(job.spec.id)) continue;  // its array has its use
         const double used = usage_of(job, wall_ms).value_or(job_usage()).node_seconds;
-        m_accounts[owner_of(job.spec)].use += decayed_use(used, job.submitted_ms, wall_ms, wall_ms);
+        account& own = m_accounts[owner_of(job.spec)];
+        own.use += decayed_use(used, job.submitted_ms, wall_ms, wall_ms);
         if (job.phase == job_phase::running) charge(job, job.spec.settings.history.usage.value_or(usage_meter()).per_second.node_seconds);
+        note_start(own, job.submitted_ms, last_start_of(job));
+        has_old_job = has_old_job || (job.phase == job_phase::queued && job.submitted_ms <= m_day_ago_ms);
     }
-    if (m_accounts.size() < 2) return;
+    if (m_accounts.size() < 2 && !has_old_job) return;
     for (const auto& [id, each] : ended) {
-        if (const auto found = m_accounts.find(each.owner); found != m_accounts.end())
-            found->second.use += decayed_use(each.node_seconds, each.submitted_ms, each.ended_ms, wall_ms);
+        const auto found = m_accounts.find(each.owner);
+        if (found == m_accounts.end()) continue;
+        found->second.use += decayed_use(each.node_seconds, each.submitted_ms, each.ended_ms, wall_ms);
+        note_start(found->second, each.submitted_ms, each.last_start_ms);
     }
 }
 
-void fair_queue::push(job_record& job) { m_accounts[owner_of(job.spec)].waiting.insert(&job); }
+void fair_queue::push(job_record& job) {
+    account& own = m_accounts[owner_of(job.spec)];
+    own.waiting.insert(&job);
+    if (job.submitted_ms <= m_day_ago_ms) own.old[{job.submitted_ms, job.spec.id}] = &job;
+}
+
+job_record* fair_queue::pop_overdue() {
+    account* best = nullptr;
+    for (auto& [owner, each] : m_accounts) {
+        if (each.old.empty() || each.old.begin()->first.first >= each.overdue_before_ms) continue;
+        if (best == nullptr || each.old.begin()->first < best->old.begin()->first) best = &each;
+    }
+    if (best == nullptr) return nullptr;
+    job_record* const job = best->old.extract(best->old.begin()).mapped();
+    best->waiting.erase(job);
+    return job;
+}
 
 job_record* fair_queue::pop() {
+    if (job_record* const overdue = pop_overdue()) return overdue;
     const auto rank = [](const account& each) {
         const job_record& first = **each.waiting.begin();
         return std::tuple(-std::int64_t{common_priority(first)}, each.use, first.submitted_ms, std::string_view(first.spec.id));
@@ -147,12 +181,16 @@ job_record* fair_queue::pop() {
     for (auto& [owner, each] : m_accounts) {
         if (!each.waiting.empty() && (best == nullptr || rank(each) < rank(*best))) best = &each;
     }
-    return best != nullptr ? best->waiting.extract(best->waiting.begin()).value() : nullptr;
+    if (best == nullptr) return nullptr;
+    job_record* const job = best->waiting.extract(best->waiting.begin()).value();
+    best->old.erase({job->submitted_ms, job->spec.id});
+    return job;
 }
 
 void fair_queue::charge(const job_record& job, double nodes) {
     account& own = m_accounts[owner_of(job.spec)];
     own.use += nodes * use_half_life_s;
+    if (job.started_ms > m_day_ago_ms) own.overdue_before_ms = std::min(own.overdue_before_ms, job.submitted_ms);
     const auto add = [](std::uint32_t& sum, std::uint64_t more) {
         sum = static_cast<std::uint32_t>(std::min<std::uint64_t>(sum + more, UINT32_MAX));
     };

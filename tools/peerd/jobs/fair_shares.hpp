@@ -33,7 +33,7 @@ struct ended_job {
     std::string owner;
     job_phase phase = job_phase::failed;
     double node_seconds = 0;
-    std::int64_t submitted_ms = 0, ended_ms = 0;
+    std::int64_t submitted_ms = 0, ended_ms = 0, last_start_ms = 0;
 };
 using ended_jobs = std::map<std::string, ended_job>;
 
@@ -47,6 +47,9 @@ bool is_ahead_in_queue(const job_record* a, const job_record* b);
 
 /// The next job is the one with the highest priority, and among those that of the owner who has used least. A user's priority above 0
 /// counts only among that user's jobs.
+///
+/// Overdue jobs go before all those, the oldest first. A job is overdue if it is a day old, and neither it nor an older job of its owner has
+/// started for a day. So nothing starves, and a long queue does not turn fair shares into the order of arrival.
 class fair_queue {
 public:
     /// `jobs`: the active ones.
@@ -65,7 +68,12 @@ private:
         double use = 0;
         job_resources held;
         std::set<job_record*, bool (*)(const job_record*, const job_record*)> waiting{is_ahead_in_queue};
+        std::int64_t overdue_before_ms = INT64_MAX;                            // lowered by the jobs that have started lately
+        std::map<std::pair<std::int64_t, std::string_view>, job_record*> old;  // those of `waiting` that are a day old, by age
     };
+    job_record* pop_overdue();
+
+    std::int64_t m_day_ago_ms;
     std::map<std::string, account> m_accounts;
 };
 

@@ -104,7 +104,9 @@ std::uint64_t startable_tasks(const job_record& array) {
     const array_settings& own = array.spec.settings.array;
     const std::uint64_t limit = std::min(own.parallel.value_or(max_running_batches), max_running_batches);
     if (!array.stopped_by.empty() || array.spec.settings.progress.withdrawn || own.running >= limit) return 0;
-    return std::min(tasks_in(own.waiting_tasks).size(), limit - own.running.value_or(0));
+    const std::uint64_t total = own.total.value_or(0), begun = own.succeeded.value_or(0) + own.failed.value_or(0) + own.running.value_or(0);
+    return std::min(own.waiting_tasks ? tasks_in(own.waiting_tasks).size() : total - std::min(total, begun),
+                    limit - own.running.value_or(0));
 }
 
 job_record make_batch(job_record& array) {
@@ -175,6 +177,10 @@ void end_batch(job_record& array, const job_record& batch, const std::optional<s
     } else if (batch.phase == job_phase::queued) {
         note_unfinished_batch(array, batch, wall_ms);
     }
+}
+
+void clear_array_reason(job_record& array) {
+    if (kind_of_reason(array) != reason_kind::cannot_start || array.spec.settings.progress.refused_at_ms.empty()) array.reason.clear();
 }
 
 void conclude_array(job_record& array, std::int64_t wall_ms) {

@@ -26,12 +26,14 @@ void check_array(const job_spec& spec);
 /// std::runtime_error if that had other tasks.
 void begin_array(job_spec& spec, const job_record* earlier);
 
-/// Returns the number of tasks that could start now.
+/// Returns the number of tasks that could start now. A listed job has only counts, so it includes those that are next in a batch.
 std::uint64_t startable_tasks(const job_record& array);
 /// Moves waiting tasks into a new job that is queued.
 job_record make_batch(job_record& array);
 /// Takes the outcome of a batch that no longer runs. `exit_codes`: nothing if its daemon was lost or has refused it.
 void end_batch(job_record& array, const job_record& batch, const std::optional<std::vector<int>>& exit_codes, std::int64_t wall_ms);
+/// For an array with a batch that runs. The reason stays while it names a daemon that the array avoids.
+void clear_array_reason(job_record& array);
 /// Ends the array if no batch runs and none will.
 void conclude_array(job_record& array, std::int64_t wall_ms);
 

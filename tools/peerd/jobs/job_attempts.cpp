@@ -2,8 +2,10 @@
 #include <peerd/jobs/job_runner.hpp>
 
 #include <peerd/bundles/image.hpp>
+#include <peerd/bundles/starter.hpp>
 #include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/job_growth.hpp>
+#include <peerd/jobs/task_folder.hpp>
 #include <peerd/records/record_store.hpp>
 
 #include <covey/net/hello.hpp>
@@ -131,6 +133,11 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
     const bool has_lacked_memory = what.kind == happening::what::ended && each.processes->has_main_lacked_memory();
     if (has_lacked_memory && what.peer == 0 && !each.policy.is_replica)
         log.append({now, 0, true, own_log_line("this process ended with " + what.text)});
+    const std::uint32_t peers = each.assignment.spec.peers;
+    if (what.kind == happening::what::ended && what.peer == 0 && peers > 1 && !each.has_listened && !WIFSIGNALED(what.status))
+        log.append({now, 0, true,
+                    own_log_line("warning: the program has ended without listening as a covey peer, so only 1 of its " +
+                                 std::to_string(peers) + " processes has run; --ranks and --array start copies of any program")});
     if (what.kind == happening::what::ended && what.peer == 0) log.finish(what.status != 0);
     if (what.kind == happening::what::failed) log.finish(false);
 }
@@ -183,13 +190,23 @@ covey::task<void> job_runner::save_log(attempt& each) {
 
 covey::task<void> job_runner::prepare_batch(attempt& each, launch_options& options) {
     const job_spec& spec = each.assignment.spec;
+    const std::string folder = options.folder->path();
     std::shared_ptr<task_batch> batch;
+    bool is_quiet = false;
     const auto read = [&] {
         const std::optional<std::string>& lines = spec.settings.array.lines;
         batch = std::make_shared<task_batch>(spec, each.assignment.token, lines ? require_blob(m_host.programs(), *lines) : "");
+        if (batch->size() > 1) stamp_task_folder(folder, spec.settings);
+        is_quiet = log_of(each).has_batch.exchange(true);
     };
     co_await covey::blocking(read);
-    options.wrappers.emplace_back([batch](program& what) { batch->wrap(what); });
+    std::vector<std::string> volumes;
+    volumes.reserve(spec.settings.volumes.size());
+    for (const auto& [path, name] : spec.settings.volumes) volumes.push_back(path);
+    options.wrappers.emplace_back([batch, folder, volumes, is_quiet](program& what) {
+        if (is_quiet) what.environment.push_back(quiet_starter_variable + std::string("=1"));
+        batch->wrap(what, task_folder_check(what, folder, volumes));
+    });
     options.output_filter = [batch](happening what) { return batch->filter(std::move(what)); };
     const std::lock_guard lock(m_mutex);
     each.batch = std::move(batch);
@@ -250,6 +267,7 @@ void job_runner::note(attempt& each, const happening& what) {
         settle(each, attempt_outcome::exited, exit_code_of(what.status), what.text);
     } else if (what.kind == happening::what::listening) {
         each.report.main_address = what.text;
+        each.has_listened = true;
         m_setup.on_change();
     }
 }

@@ -42,7 +42,7 @@ public:
         }
         print_collected();
         for (const auto& [id, from] : m_sources) {
-            if (m_options.has_timestamps || from.lines.token() != job.token) continue;
+            if (m_options.has_timestamps || m_options.task || from.lines.token() != job.token) continue;
             for (const auto& [stream, start] : from.lines.unfinished())
                 m_printer.preview(stream.first, stream.second, start, max_peers_of(job.spec) == 1);
         }
@@ -86,7 +86,10 @@ private:
 
     source& source_of(daemon_id id) { return m_sources.try_emplace(id, source{log_lines(m_min_segment)}).first->second; }
     void collect(std::vector<log_piece> pieces) {
-        for (log_piece& piece : pieces) m_collected.emplace(piece.time_ms, std::move(piece));
+        for (log_piece& piece : pieces) {
+            const bool is_of_daemon = piece.peer == 0 && piece.is_error && piece.text.starts_with("peerd: ");
+            if (is_of_daemon || m_options.task.value_or(piece.peer) == piece.peer) m_collected.emplace(piece.time_ms, std::move(piece));
+        }
     }
     void take(source& from, const log_page& page) {
         from.cursor = page.next;

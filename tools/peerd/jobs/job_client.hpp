@@ -40,6 +40,7 @@ std::vector<job_record> list_submitted(observer& looking, bool with_ended);
 struct log_options {
     std::optional<std::size_t> tail;  ///< print only so many of the lines that exist already
     bool has_timestamps = false;
+    std::optional<std::uint32_t> task{};  ///< of an array: print only its lines, and the daemons' own
 };
 
 /// Returns when the job has ended. When daemons fail, it connects again to any that it has seen.

@@ -61,16 +61,6 @@ std::vector<job_share> place_peers(std::vector<host_capacity> hosts, const job_s
     return shares;
 }
 
-/// Returns how many processes of the job fit, up to `limit`.
-unsigned count_places(host_capacity host, const job_spec& spec, unsigned limit) {
-    unsigned places = 0;
-    for (; places < limit && host.fits(spec); ++places) {
-        host.take(spec.needs);
-        host.gpus.resize(host.gpus.size() - spec.needs.gpus);
-    }
-    return places;
-}
-
 /// `place_peers` chooses the hosts to begin with, and the number of ranks.
 std::vector<job_share> place_ranks(const std::vector<host_capacity>& hosts, const job_spec& spec, daemon_id home) {
     std::vector<job_share> shares = place_peers(hosts, spec, home);
@@ -117,7 +107,7 @@ bool host_capacity::fits(const job_spec& spec) const {
         const auto found = free.custom.find(need.first);
         return need.second <= (found == free.custom.end() ? 0 : found->second);
     };
-    return spec.needs.cpus <= free.cpus && spec.needs.memory_mib <= free.memory_mib && spec.needs.gpus <= gpus.size() &&
+    return allowed != 0 && spec.needs.cpus <= free.cpus && spec.needs.memory_mib <= free.memory_mib && spec.needs.gpus <= gpus.size() &&
            std::all_of(spec.where.begin(), spec.where.end(), has_label) &&
            std::all_of(spec.needs.custom.begin(), spec.needs.custom.end(), has_resource);
 }
@@ -127,6 +117,7 @@ void host_capacity::take(const job_resources& needs) {
     free.memory_mib -= std::min(free.memory_mib, needs.memory_mib);
     for (const auto& [name, count] : needs.custom) free.custom[name] -= std::min(free.custom[name], count);
     ++peers;
+    allowed -= std::min(allowed, 1U);
 }
 
 bool host_capacity::is_better_than(const host_capacity& other, const job_resources& needs) const {
@@ -134,6 +125,15 @@ bool host_capacity::is_better_than(const host_capacity& other, const job_resourc
     if (is_autoscaled != other.is_autoscaled) return !is_autoscaled;
     if (!is_autoscaled || (needs.cpus == 0 && needs.gpus == 0 && needs.memory_mib == 0)) return peers < other.peers;
     return std::tuple(gpus.size(), peers == 0, free.cpus) < std::tuple(other.gpus.size(), other.peers == 0, other.free.cpus);
+}
+
+unsigned count_places(host_capacity host, const job_spec& spec, unsigned limit) {
+    unsigned places = 0;
+    for (; places < limit && host.fits(spec); ++places) {
+        host.take(spec.needs);
+        host.gpus.resize(host.gpus.size() - spec.needs.gpus);
+    }
+    return places;
 }
 
 void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job) {

@@ -14,6 +14,7 @@ struct host_capacity {
     bool is_autoscaled = is_autoscaled_daemon(host->labels);
     std::vector<const job_record*> kept_for{};  // waiting jobs that could run here
     std::size_t crowding = 0;                   // for the replica or rank that is being placed; it goes where this is lowest
+    std::uint32_t allowed = UINT32_MAX;         // more of its processes would delay a waiting job
 
     bool fits(const job_spec& spec) const;
     /// Takes all that one peer needs, except GPUs. A daemon may have restarted with less than its jobs have.
@@ -22,6 +23,8 @@ struct host_capacity {
     bool is_better_than(const host_capacity& other, const job_resources& needs) const;
 };
 
+/// Returns how many processes of the job fit, up to `limit`.
+unsigned count_places(host_capacity host, const job_spec& spec, unsigned limit);
 /// `hosts` are ordered by their ids.
 void reserve_shares(std::vector<host_capacity>& hosts, const job_record& job);
 /// Spreads the replicas of one build of an app over the daemons.
@@ -32,9 +35,9 @@ void note_crowding(std::vector<host_capacity>& hosts, const job_spec& replica, c
 std::vector<job_share> place_job(const std::vector<host_capacity>& hosts, const job_record& job);
 std::uint32_t count_peers(const std::vector<job_share>& shares);
 
-/// Returns the waiting job for which this daemon is kept from `spec`, or null.
+/// Returns a waiting job that could run on this daemon and needs the same kind of resource as `spec`, or null.
 const job_record* job_ahead_on(const host_capacity& host, const job_spec& spec);
-/// Keeps the daemons on which a waiting job could run for it. Returns a job for which one of them is kept already, or null.
+/// Notes a waiting job on the daemons on which it could run. Returns a job that is ahead of it on one of them, or null.
 /// `idle`: some of `hosts`, in the same order and without their jobs.
 const job_record* keep_hosts_for(const job_record& job, std::vector<host_capacity>& hosts, const std::vector<host_capacity>& idle);
 

@@ -30,7 +30,7 @@ inline bool is_batch_id(std::string_view id) noexcept { return id.find('+') != i
 /// Returns any other id as it is.
 inline std::string array_of_batch(std::string_view id) { return std::string(id.substr(0, id.find('+'))); }
 
-/// In a daemon's labels: it knows owners, arrays and --after.
+/// In a daemon's labels: it knows owners, arrays and --after. Unless the value is 3, it also knows --after-any, and keeps tasks apart.
 inline constexpr const char* job_format_label = "job-format";
 
 /// The exit code of a start that has reached its time limit, as from timeout(1).
@@ -99,10 +99,14 @@ std::string owner_of(const job_spec& spec);
 /// Returns true if earlier versions would run it wrongly.
 bool has_third_format(const job_spec& spec);
 
-/// A record has no member for the kind of its `reason`. It stores these four as the phrase with which that begins.
-enum class reason_kind : std::uint8_t { waits_for_node, fits_nowhere, cannot_start, held, other };
+/// A record has no member for the kind of its `reason`. It stores these as the phrase with which that begins.
+enum class reason_kind : std::uint8_t { waits_for_node, fits_nowhere, cannot_start, held, slow_start, other };
 std::string make_reason(reason_kind kind, const std::string& rest);
 reason_kind kind_of_reason(const job_record& job);
+/// How the reason of a job ends that cannot start while the apps run.
+inline constexpr std::string_view blocked_by_apps = ", which apps hold";
+/// How the reason of a job begins that has failed because of --after.
+inline constexpr std::string_view awaited_job_has_failed = "it did not start, because job ";
 
 void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms);
 void finish_stopped_job(job_record& job, std::int64_t wall_ms);

@@ -30,6 +30,8 @@ host_report job_runner::report() const {
     if (!m_fault.empty()) report.labels[fault_label] = "yes";
     for (const auto& each : m_attempts) {
         report.attempts.push_back(each->report);
+        if (each->stage == attempt_stage::preparing && each->report.state == attempt_outcome::running && each->report.reason.empty())
+            report.attempts.back().reason = attempt_report::preparing;
         if (each->stage == attempt_stage::saving_log && !m_is_closing) report.attempts.back().state = attempt_outcome::running;
     }
     return report;

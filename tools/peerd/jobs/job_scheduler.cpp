@@ -282,6 +282,22 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
     if (std::string why = why_lost(job, job.shares[0], now); !why.empty()) requeue(job, std::move(why), wall_ms);
 }
 
+/// A job has its daemons before it has processes, as while they fetch its image or wait for its volumes or GPUs.
+void job_scheduler::explain_slow_start(job_record& job, std::int64_t wall_ms) const {
+    constexpr std::int64_t usual_start_ms = 5000;
+    const bool is_explained = kind_of_reason(job) == reason_kind::slow_start;
+    if (job.phase != job_phase::running || is_batch_id(job.spec.id) || (!is_explained && !job.reason.empty())) return;
+    job.reason.clear();
+    if (wall_ms - job.started_ms < usual_start_ms) return;
+    for (const job_share& share : job.shares) {
+        if (!m_hosts.contains(share.daemon) || find_finished_share(job.spec, share) != nullptr) continue;
+        const attempt_report* const attempt = attempt_on(share.daemon, job);
+        if ((share.first != 0 && !has_ranks(job.spec)) || (attempt != nullptr && attempt->reason != attempt_report::preparing)) continue;
+        job.reason = make_reason(reason_kind::slow_start, share.name + (attempt != nullptr ? ", which prepares its files" : ""));
+        return;
+    }
+}
+
 /// Afterwards an array is queued or has ended, and a batch is running or has ended.
 void job_scheduler::follow_arrays(std::vector<job_record>& jobs, std::int64_t wall_ms) const {
     std::map<std::string, job_record*> arrays;
@@ -321,13 +337,19 @@ void job_scheduler::follow_awaited(std::vector<job_record>& jobs, std::int64_t w
     for (job_record& job : jobs) {
         std::vector<std::string>& after = job.spec.settings.after;
         if (job.has_ended() || after.empty()) continue;
-        std::erase_if(after, [&](const std::string& id) { return phase_of(id) == job_phase::succeeded; });
-        job.reason = after.empty() ? "" : make_reason(reason_kind::held, "until job " + after[0] + " has succeeded");
+        const auto may_fail = [&job](const std::string& id) { return std::ranges::count(job.spec.settings.after_any, id) != 0; };
+        std::erase_if(after, [&](const std::string& id) {
+            const job_phase phase = phase_of(id).value_or(job_phase::failed);
+            return phase == job_phase::succeeded || (may_fail(id) && phase > job_phase::running);
+        });
+        job.reason.clear();
+        if (!after.empty())
+            job.reason = make_reason(reason_kind::held, "until job " + after[0] + (may_fail(after[0]) ? " has ended" : " has succeeded"));
         for (const std::string& id : after) {
             const std::optional<job_phase> phase = phase_of(id);
             if (phase && phase != job_phase::failed && phase != job_phase::stopped) continue;
             const char* const outcome = !phase ? "is no longer known" : phase == job_phase::failed ? "has failed" : "was stopped";
-            finish_job(job, job_phase::failed, 1, "it did not start, because job " + id + " " + outcome, wall_ms);
+            finish_job(job, job_phase::failed, 1, std::string(awaited_job_has_failed) + id + " " + outcome, wall_ms);
         }
     }
 }
@@ -336,7 +358,9 @@ job_scheduler::decision job_scheduler::plan(const record_map& active, time now, 
     std::vector<job_record> jobs = decode_jobs(active);
     jobs.reserve(jobs.size() + max_new_batches);
     for (job_record& job : jobs) {
-        if (!is_array(job.spec)) follow(job, now, wall_ms);
+        if (is_array(job.spec)) continue;
+        follow(job, now, wall_ms);
+        explain_slow_start(job, wall_ms);
     }
     follow_arrays(jobs, wall_ms);
     follow_awaited(jobs, wall_ms);
@@ -347,7 +371,7 @@ job_scheduler::decision job_scheduler::plan(const record_map& active, time now, 
     for (job_record& job : jobs) {
         if (!is_array(job.spec) || job.spec.settings.array.running.value_or(0) == 0) continue;
         job.phase = job_phase::running;
-        if (kind_of_reason(job) != reason_kind::held) job.reason.clear();
+        if (kind_of_reason(job) != reason_kind::held) clear_array_reason(job);
     }
     add_extra_workers(jobs, now);
     decision decided;

@@ -34,6 +34,9 @@ struct attempt_report {
     static constexpr std::int32_t refused_exit_code = -1;
     bool is_refused() const noexcept { return state == outcome::lost && exit_code == refused_exit_code; }
 
+    /// While it is `running`: its `reason` until its processes have started. Earlier versions do not say that.
+    static constexpr const char* preparing = "preparing";
+
     // A batch has no workers, so its `key` holds the exit codes of its tasks.
 
     /// A share of ranks sets `exit_code` and `reason` as soon as one has failed, while the others still run. Ranks have no key, so that
@@ -85,6 +88,8 @@ struct job_assignment {
     std::string main_address;  ///< empty: the main peer does not listen yet
     std::string key;
 };
+
+struct host_capacity;
 
 class job_scheduler {
 public:
@@ -140,14 +145,18 @@ private:
     void follow_ranks(job_record& job, time now, std::int64_t wall_ms) const;
     void follow(job_record& job, time now, std::int64_t wall_ms) const;
     bool follow_refusals(job_record& job, std::int64_t wall_ms) const;
+    void explain_slow_start(job_record& job, std::int64_t wall_ms) const;
     void follow_arrays(std::vector<job_record>& jobs, std::int64_t wall_ms) const;
     void follow_awaited(std::vector<job_record>& jobs, std::int64_t wall_ms) const;
 
     // In job_scheduler_queue.cpp.
     struct placement_round;
     bool would_fit_faulty_daemon(const job_spec& spec) const;
+    bool may_use(const job_record& job, const host_capacity& daemon) const;
+    bool is_blocked_by_apps(const job_spec& spec, placement_round& round) const;
+    void hold_back_others(const job_record& job, bool is_held_by_quota, placement_round& round) const;
     std::vector<job_share> place(job_record& job, placement_round& round) const;
-    std::string explain_wait(const job_record& job, placement_round& round) const;
+    std::string explain_wait(const job_record& job, const job_record* ahead, placement_round& round) const;
     void start(job_record& job, std::vector<job_share> shares, placement_round& round) const;
     /// May add batches, for which `jobs` must have the capacity.
     void start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const;
@@ -157,6 +166,8 @@ private:
     bool takes_jobs(const host& daemon, time now) const;
     /// Returns true if the job would fit with all daemons idle and all node types at their maximum.
     bool could_ever_run(const job_spec& spec, const std::vector<covey::node_type>& types, time now) const;
+    /// Likewise with the present node types, and only with what is free in `loads`.
+    bool could_run_beside(const job_spec& spec, const std::map<daemon_id, host_load>& loads, time now) const;
     /// Returns the node types that could run one of its peers, for people.
     std::string types_for(const job_record& job) const;
     std::vector<covey::node_type> growth_types(const job_record& job) const;

@@ -1,6 +1,7 @@
 // The part of job_scheduler that starts queued jobs, or says why they wait.
 #include <peerd/jobs/job_scheduler.hpp>
 
+#include <peerd/jobs/backfill.hpp>
 #include <peerd/jobs/cost.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_placement.hpp>
@@ -20,6 +21,8 @@ struct job_scheduler::placement_round {
     std::int64_t wall_ms;
     fair_queue queue;
     std::vector<host_capacity> idle{}, hosts{};  ///< the same daemons, without and with what runs there
+    std::optional<backfill> earlier{};
+    std::optional<std::map<daemon_id, host_load>> beside_apps{};  ///< empty without apps
 };
 
 namespace {
@@ -74,25 +77,52 @@ bool job_scheduler::would_fit_faulty_daemon(const job_spec& spec) const {
     });
 }
 
+/// Leaves out --ranks, for which the reason names older daemons.
+bool job_scheduler::may_use(const job_record& job, const host_capacity& daemon) const {
+    const job_spec& spec = job.spec;
+    const host& known = m_hosts.at(daemon.host->daemon);
+    // A daemon that is too old for replicas would also ignore volumes, and discard what the job writes.
+    if (!known.runs_replicas && (is_replica_id(spec.id) || !spec.settings.volumes.empty())) return false;
+    if (!known.confines && !owner_in(spec.id).empty()) return false;
+    if (is_array(spec) && !daemon.host->labels.contains(job_format_label)) return false;
+    return !spec.settings.progress.refused_at_ms.contains(daemon.host->daemon) && daemon.fits(spec);
+}
+
+bool job_scheduler::is_blocked_by_apps(const job_spec& spec, placement_round& round) const {
+    if (!round.beside_apps) {
+        std::vector<job_record> replicas;
+        std::ranges::copy_if(round.jobs, std::back_inserter(replicas), [](const job_record& each) {
+            return is_replica_id(each.spec.id) && each.phase == job_phase::running && who_stops(each).empty();
+        });
+        round.beside_apps = replicas.empty() ? std::map<daemon_id, host_load>() : host_loads(replicas, round.now);
+    }
+    return !round.beside_apps->empty() && !could_run_beside(spec, *round.beside_apps, round.now);
+}
+
+void job_scheduler::hold_back_others(const job_record& job, bool is_held_by_quota, placement_round& round) const {
+    const bool may_get_nodes = !types_for(job).empty() && could_ever_run(job.spec, m_wishes.types, round.now);
+    round.earlier->add_waiting(job, {is_held_by_quota, may_get_nodes}, [&](const host_capacity& each) {
+        return may_use(job, each) && may_use_storage(job, each.host->storage) &&
+               (!has_ranks(job.spec) || m_hosts.at(each.host->daemon).runs_ranks);
+    });
+}
+
 /// Returns no shares if it must wait, and then sets its reason.
 std::vector<job_share> job_scheduler::place(job_record& job, placement_round& round) const {
     job_spec& spec = job.spec;
+    const bool was_refused = expire_refusals(spec.settings.progress, round.wall_ms);
     const quota limits = quota_of(m_quotas, spec);
-    const std::uint64_t allowed = limits.room_for(spec.needs, round.queue.held_by_owner(spec));
+    std::uint64_t allowed = limits.room_for(spec.needs, round.queue.held_by_owner(spec));
+    const job_record* ahead = allowed < spec.peers ? nullptr : round.earlier->limit_quota(spec, allowed);
     if (allowed < spec.peers) {
         job.reason = make_reason(reason_kind::held, "by the quota of " + owner_of(spec) + ": " + limits.text());
+        if (ahead != nullptr) job.reason += "; job " + ahead->spec.id + " is ahead";
+        if (limits.room_for(spec.needs, {}) >= spec.peers && !is_blocked_by_apps(spec, round)) hold_back_others(job, true, round);
         return {};
     }
-    const bool was_refused = expire_refusals(spec.settings.progress, round.wall_ms);
     std::vector<host_capacity> open;
-    std::ranges::copy_if(round.hosts, std::back_inserter(open), [&](const host_capacity& each) {
-        const host& daemon = m_hosts.at(each.host->daemon);
-        // A daemon that is too old for replicas would also ignore volumes, and discard what the job writes.
-        if (!daemon.runs_replicas && (is_replica_id(spec.id) || !spec.settings.volumes.empty())) return false;
-        if (!daemon.confines && !owner_in(spec.id).empty()) return false;
-        if (is_array(spec) && !each.host->labels.contains(job_format_label)) return false;
-        return !spec.settings.progress.refused_at_ms.contains(each.host->daemon) && each.fits(spec) && job_ahead_on(each, spec) == nullptr;
-    });
+    std::ranges::copy_if(round.hosts, std::back_inserter(open), [&](const host_capacity& each) { return may_use(job, each); });
+    ahead = round.earlier->limit_hosts(spec, open);
     if (is_replica_id(spec.id)) note_crowding(open, spec, round.jobs);
     const bool fits_old_daemons = has_ranks(spec) && !place_job(open, job).empty();
     if (has_ranks(spec)) std::erase_if(open, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_ranks; });
@@ -101,15 +131,16 @@ std::vector<job_share> job_scheduler::place(job_record& job, placement_round& ro
     std::vector<job_share> shares = place_job(open, job);
     const bool is_small = !shares.empty() && count_peers(shares) < rank_range_of(spec).max;
     spec.settings.ranks = ranks;
-    if (shares.empty() && was_refused) return {};                              // its reason says so
+    if (shares.empty() && was_refused && kind_of_reason(job) == reason_kind::cannot_start) return {};
     if (is_small && round.now - m_since < first_reports_time) shares.clear();  // more daemons may be about to report
-    if (shares.empty())
-        job.reason = fits_old_daemons && !is_small ? "waits for daemons whose peerd is new enough for --ranks" : explain_wait(job, round);
-    return shares;
+    if (!shares.empty()) return shares;
+    job.reason =
+        fits_old_daemons && !is_small ? "waits for daemons whose peerd is new enough for --ranks" : explain_wait(job, ahead, round);
+    return {};
 }
 
-/// A job that waits for capacity keeps its daemons from later jobs that need the same kind of resource, so that it cannot starve.
-std::string job_scheduler::explain_wait(const job_record& job, placement_round& round) const {
+/// A job that waits for capacity also holds back the later jobs that would delay it. `ahead`: a job that holds this one back, or null.
+std::string job_scheduler::explain_wait(const job_record& job, const job_record* ahead, placement_round& round) const {
     const std::string types = types_for(job);
     const bool has_no_place = types.empty() && place_job(round.idle, job).empty();
     if (has_no_place && would_fit_faulty_daemon(job.spec)) return "waits for a daemon without a fault; see peerd state";
@@ -128,7 +159,10 @@ std::string job_scheduler::explain_wait(const job_record& job, placement_round& 
         std::erase_if(usable, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).confines; });
         if (types.empty() && place_job(usable, job).empty()) return "waits for daemons that can isolate the jobs of users; see peerd state";
     }
-    const job_record* const ahead = keep_hosts_for(job, round.hosts, usable);
+    if (is_blocked_by_apps(job.spec, round)) return describe_wait(job.spec, types).append(blocked_by_apps);
+    hold_back_others(job, false, round);
+    const job_record* const competitor = keep_hosts_for(job, round.hosts, usable);
+    if (ahead == nullptr) ahead = competitor;
     return ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job.spec, types);
 }
 
@@ -151,6 +185,7 @@ void job_scheduler::start(job_record& job, std::vector<job_share> shares, placem
     job.spec.settings.progress.withdrawn.reset();
     job.spec.settings.progress.failed_workers.reset();
     reserve_shares(round.hosts, job);
+    round.earlier->add_started(job);
     round.queue.charge(job, nodes);
 }
 
@@ -161,6 +196,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         if (takes_jobs(each, now)) round.idle.push_back({&each.report, each.report.capacity, each.report.gpus, 0});
     }
     round.hosts = round.idle;
+    round.earlier.emplace(round.idle, jobs, m_quotas, wall_ms);
     for (job_record& job : jobs) {
         if (job.phase == job_phase::running) reserve_shares(round.hosts, job);
         const bool backs_off = job.not_before_ms > wall_ms && job.not_before_ms - wall_ms <= longest_backoff_ms;
@@ -180,7 +216,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         job->spec.settings.history.storage = batch.spec.settings.history.storage;
         job->token = batch.token;
         if (job->started_ms == 0) job->started_ms = wall_ms;
-        job->reason.clear();
+        clear_array_reason(*job);
         round.queue.push(*job);
     }
     std::erase_if(round.hosts, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_replicas; });

@@ -118,6 +118,19 @@ bool job_scheduler::could_ever_run(const job_spec& spec, const std::vector<covey
     return room >= shapes_in_job(spec);
 }
 
+bool job_scheduler::could_run_beside(const job_spec& spec, const std::map<daemon_id, host_load>& loads, time now) const {
+    const request_shape shape = shape_of_job(spec);
+    std::uint64_t room = 0, counted_twice = 0;
+    for (const covey::node_type& type : m_wishes.types) room += type.max_nodes * count_fitting(shape, amounts_of(type), type.labels);
+    for (const auto& [id, each] : m_hosts) {
+        if (!takes_jobs(each, now)) continue;
+        const host_load& load = loads.at(id);
+        room += count_fitting(shape, load.free, load.labels);
+        if (is_of_any_type(each.report, m_wishes.types)) counted_twice += count_fitting(shape, load.capacity, load.labels);
+    }
+    return room >= counted_twice + shapes_in_job(spec);
+}
+
 std::string job_scheduler::types_for(const job_record& job) const {
     if (!may_use_storage(job, m_node_storage)) return "";
     const request_shape shape = shape_of_job(job.spec);
@@ -209,6 +222,8 @@ std::vector<job_need> job_scheduler::needs_of(const std::vector<job_record>& job
     std::vector<job_need> needs;
     for (const job_record* const job : all) {
         if (kind_of_reason(*job) == reason_kind::held) continue;
+        // It must not keep new nodes from later jobs.
+        if (job->reason.ends_with(blocked_by_apps) && !is_replica_id(job->spec.id)) continue;
         if (is_array(job->spec)) {
             const std::uint64_t allowed = quota_of(m_quotas, job->spec).room_for(job->spec.needs, {});
             const auto count = static_cast<std::uint32_t>(job->has_ended() ? 0 : std::min(startable_tasks(*job), allowed));
@@ -269,6 +284,11 @@ void job_scheduler::add_extra_workers(std::vector<job_record>& jobs, time now) c
     if (std::none_of(jobs.begin(), jobs.end(), [](const job_record& job) { return may_grow(job.spec); })) return;
     std::vector<job_need> needs = needs_of(jobs, m_wishes.types, now);
     if (std::all_of(needs.begin(), needs.end(), [](const job_need& need) { return need.is_queued; })) return;
+    std::set<std::string_view> blocked;
+    for (const job_record& job : jobs) {
+        if (job.reason.ends_with(blocked_by_apps)) blocked.insert(job.spec.id);
+    }
+    std::erase_if(needs, [&blocked](const job_need& need) { return blocked.contains(need.job); });
     std::map<daemon_id, host_load> loads = host_loads(jobs, now);
     const auto is_kept = [&needs](const host_load& load) {
         return std::any_of(needs.begin(), needs.end(), [&load](const job_need& need) {

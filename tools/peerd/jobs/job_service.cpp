@@ -221,6 +221,7 @@ covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_en
         shown.owner = all.owner;
         for (const auto count : {&array_settings::total, &array_settings::succeeded, &array_settings::failed, &array_settings::running})
             shown.array.*count = all.array.*count;
+        shown.array.parallel = all.array.parallel;
         shown.history.usage = all.history.usage;
         shown.history.instance = all.history.instance;
         if (job.has_ended() && all.max_peers > job.spec.peers) {

@@ -25,6 +25,7 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("schedule/setbacks", all.setbacks);
     visit("owner", all.owner);
     visit("after", all.after);
+    visit("after-any", all.after_any);
     visit("array/tasks", all.array.tasks);
     visit("array/lines", all.array.lines);
     visit("array/parallel", all.array.parallel);

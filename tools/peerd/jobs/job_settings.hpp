@@ -112,9 +112,10 @@ struct job_settings {
     std::map<std::string, std::uint64_t> read_only_volumes, volume_versions, own_writes_since;
     std::map<std::string, std::uint64_t> outputs;  ///< 1 for each path
     std::vector<std::string> secrets;
-    setting setbacks;                  ///< how often its schedule has followed a clock that was set back
-    std::optional<std::string> owner;  ///< the name in the certificate of the administrator who has submitted it
-    std::vector<std::string> after;    ///< the jobs that must still succeed before it starts
+    setting setbacks;                    ///< how often its schedule has followed a clock that was set back
+    std::optional<std::string> owner;    ///< the name in the certificate of the administrator who has submitted it
+    std::vector<std::string> after;      ///< the jobs that must still succeed before it starts
+    std::vector<std::string> after_any;  ///< those among them that need only end
     array_settings array;
     replica_settings replica;
     gateway_settings gateway;

@@ -1,5 +1,6 @@
 #include <peerd/jobs/task_batch.hpp>
 
+#include <peerd/bundles/starter.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/records/record_store.hpp>
 
@@ -33,6 +34,7 @@ std::string word_for_task(std::string_view argument, bool has_lines) {
 task_batch::task_batch(const job_spec& spec, std::uint64_t token, const std::string& lines)
     : m_mark(mark_start + std::to_string(token) + ":"), m_tasks(task_set::parse(spec.settings.array.batch.value_or("")).numbers()) {
     if (m_tasks.empty()) throw std::runtime_error("the batch has no tasks");
+    if (!spec.settings.outputs.empty()) m_tasks.resize(1);
     if (lines.empty()) return;
     m_lines = read_task_lines(lines, m_tasks);
     std::size_t count = 0;
@@ -42,7 +44,7 @@ task_batch::task_batch(const job_spec& spec, std::uint64_t token, const std::str
 }
 
 /// A task that was asked to end gets no mark, whatever its exit code. Each task has a journal of its own.
-void task_batch::wrap(program& what) const {
+void task_batch::wrap(program& what, const std::string& folder_check) const {
     const bool has_lines = !m_lines.empty();
     std::string command = shell_line({what.file.empty() ? what.argv[0] : what.file});
     for (std::size_t i = 1; i < what.argv.size(); ++i) command.append(" ").append(word_for_task(what.argv[i], has_lines));
@@ -50,11 +52,12 @@ void task_batch::wrap(program& what) const {
     const std::string mark = "printf %s " + shell_line({m_mark}) + "$covey_code";
     const std::string clock = "read -r covey_now covey_rest </proc/uptime; covey_now=${covey_now%.*}${covey_now#*.}\n";
     const std::string script =
-        "unset COVEY_READY_FD COVEY_LAUNCHER_FD; covey_stop=; trap covey_stop=1 TERM INT\n" + clock + "covey_end=$((covey_now + " +
-        std::to_string(batch_time_ms / 10) + ")) covey_job=$COVEY_JOB_INSTANCE\n" +
+        "unset COVEY_READY_FD COVEY_LAUNCHER_FD; covey_stop=; trap covey_stop=1 TERM INT\n" + folder_check + clock +
+        "covey_end=$((covey_now + " + std::to_string(batch_time_ms / 10) + ")) covey_job=$COVEY_JOB_INSTANCE\n" +
         "while [ $# != 0 ] && [ $covey_now -lt $covey_end ]; do\n" + "export COVEY_TASK=$1 COVEY_JOB_INSTANCE=$covey_job.$1; shift\n" +
         (has_lines ? "COVEY_TASK_LINE=$1; export COVEY_TASK_LINE; shift\n" : "") + "[ -n \"$covey_stop\" ] || " + command +
-        "\ncovey_code=$(($? + 1000)); [ -z \"$covey_stop\" ] || exit 143\n" + mark + "; " + mark + " >&2\n" + clock + "done";
+        "\ncovey_code=$(($? + 1000)); [ -z \"$covey_stop\" ] || exit 143\n" + mark + "; " + mark + " >&2\n" +
+        "[ $# != 0 ] && covey_is_clean || break\nexport " + quiet_starter_variable + "=1\n" + clock + "done";
     what.file.clear();
     what.argv = {"/bin/sh", "-c", script, "peerd task"};
     for (std::size_t i = 0; i < m_tasks.size(); ++i) {

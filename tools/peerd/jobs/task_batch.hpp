@@ -14,11 +14,13 @@ namespace peerd {
 /// Thread-safe.
 class task_batch {
 public:
-    /// `lines`: the file of the array's task_lines, or an empty text. Blocks. Throws std::runtime_error.
+    /// `lines`: the file of the array's task_lines, or an empty text. With --output it runs only its first task, whose files those then are.
+    /// Blocks. Throws std::runtime_error.
     task_batch(const job_spec& spec, std::uint64_t token, const std::string& lines);
 
-    /// Turns the start of the job's program into that of the shell.
-    void wrap(program& what) const;
+    /// Turns the start of the job's program into that of the shell. `folder_check`: from task_folder_check.
+    void wrap(program& what, const std::string& folder_check) const;
+    std::size_t size() const noexcept { return m_tasks.size(); }
     /// As launch_options::output_filter: removes the marks, and makes a task's number the peer of its output.
     std::vector<happening> filter(happening what);
 

@@ -10,6 +10,7 @@ template <class Rename>
 void rename_references(job_settings& settings, const Rename& rename) {
     for (std::string& each : settings.secrets) each = rename(each);
     for (std::string& each : settings.after) each = rename(each);
+    for (std::string& each : settings.after_any) each = rename(each);
     for (auto& each : settings.volumes) each.second = rename(each.second);
 }
 

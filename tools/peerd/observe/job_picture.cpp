@@ -130,9 +130,12 @@ void job_picture::see_no_processes(bool has_exited, time_point now) {
     m_mesh.see_nothing(m_state == "ended" ? "the job has ended" : "no daemon reports on the job", now);
 }
 
-void job_picture::see_queued(const std::string& why, const std::optional<covey::demand>& peers, time_point now) {
+void job_picture::see_demand(const std::optional<covey::demand>& peers) {
     m_queued_demand.families.clear();
     if (peers) m_queued_demand.families.push_back(covey::detail::demand_family({&*peers, 1}, "job"));
+}
+
+void job_picture::see_queued(const std::string& why, time_point now) {
     m_state = "queued";
     m_mesh.see_nothing(why.empty() ? "it is about to start" : why, now);
 }

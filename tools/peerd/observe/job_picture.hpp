@@ -58,8 +58,10 @@ public:
     void see_processes(job_parts parts, bool has_mesh, time_point now);
     /// Nobody reports on it any more. `has_exited`: it is known to have ended.
     void see_no_processes(bool has_exited, time_point now);
-    /// After `see_processes`: it waits for its next start. `peers`: nothing if more capacity would not start it.
-    void see_queued(const std::string& why, const std::optional<covey::demand>& peers, time_point now);
+    /// After `see_processes`: it waits for its next start.
+    void see_queued(const std::string& why, time_point now);
+    /// `peers`: the processes or tasks that more capacity would start.
+    void see_demand(const std::optional<covey::demand>& peers);
     void see_tasks(const task_counts& tasks) { m_tasks = tasks; }
     void see_usage(const job_usage& used) { m_usage = used; }
     void see_mesh(const mesh_sample& sample, time_point now);

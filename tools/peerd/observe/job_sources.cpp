@@ -1,6 +1,7 @@
 #include <peerd/observe/job_sources.hpp>
 
 #include <peerd/common/text.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/observe/local_jobs.hpp>
@@ -66,9 +67,11 @@ void add_hosted_jobs(job_census& census, observer& client, const covey::mesh::vi
     }
 }
 
-covey::demand demand_of_queued(const job_spec& spec) {
+std::optional<covey::demand> demand_of_record(const job_record& record) {
+    const job_spec& spec = record.spec;
     covey::demand peers;
-    peers.count = spec.peers;
+    peers.count = is_array(spec) ? static_cast<std::uint32_t>(startable_tasks(record)) : record.phase == job_phase::queued ? spec.peers : 0;
+    if (peers.count == 0 || kind_of_reason(record) == reason_kind::held) return std::nullopt;
     peers.cores = spec.needs.cpus;
     peers.gpus = spec.needs.gpus;
     peers.memory_mib = spec.needs.memory_mib;
@@ -83,11 +86,9 @@ void add_record(job_census& census, const job_record& record) {
     if (!is_queued && !is_array(record.spec) && !census.jobs.contains(record.spec.id)) return;
     found_job& job = census.jobs[record.spec.id];
     job.usage = usage_of(record, wall_clock_ms());
-    if (is_queued) {
-        job.queued_for = record.reason;
-        job.queued_peers = demand_of_queued(record.spec);
-        job.is_held = kind_of_reason(record) == reason_kind::held;
-    }
+    if (is_queued) job.queued_for = record.reason;
+    job.queued_peers = record.spec.peers;
+    job.waiting = demand_of_record(record);
     if (is_array(record.spec)) {
         const array_settings& counts = record.spec.settings.array;
         job.tasks = {counts.total.value_or(0), counts.succeeded.value_or(0), counts.failed.value_or(0), counts.running.value_or(0)};

@@ -30,12 +30,12 @@ bool needs_mesh(const view_options& options, bool has_local_jobs);
 struct found_job {
     job_parts parts;
     std::optional<std::string> queued_for;  ///< why a submitted job waits
-    covey::demand queued_peers;             ///< what it waits for
+    std::uint32_t queued_peers = 0;         ///< how many processes it waits for
+    std::optional<covey::demand> waiting;   ///< the processes or tasks that more capacity would start
     std::vector<covey::peer_id> relays;     ///< the daemons that can inspect it
     std::optional<mesh_options> local;      ///< how to join it directly
     std::optional<job_usage> usage;         ///< of a submitted job
     std::optional<task_counts> tasks;       ///< of an array that has not ended, whose `parts` are its batches
-    bool is_held = false;                   ///< it waits for a quota or another job, and not for capacity
 
     bool has_mesh() const noexcept { return local.has_value() || !relays.empty(); }
 };

@@ -255,7 +255,7 @@ void job_picture::add_metrics(exposition& out) const {
         out.add({{"state", "succeeded"}}, m_tasks->succeeded);
         out.add({{"state", "failed"}}, m_tasks->failed);
     }
-    if (m_state == "queued") out.registered.push_back({out.job, {}, &m_queued_demand, true});
+    if (m_state == "queued" || (m_tasks && is_running())) out.registered.push_back({out.job, {}, &m_queued_demand, true});
 }
 
 /// Adds the processes that are no members of a mesh. Those of an array are one series.

@@ -198,8 +198,8 @@ void watch::follow(job_census census) {
         job.shown.see_processes(std::move(found.parts), found.has_mesh(), now);
         if (found.tasks) job.shown.see_tasks(*found.tasks);
         if (found.usage) job.shown.see_usage(*found.usage);
-        if (found.queued_for)
-            job.shown.see_queued(*found.queued_for, found.is_held ? std::nullopt : std::optional(found.queued_peers), now);
+        if (found.queued_for) job.shown.see_queued(*found.queued_for, now);
+        job.shown.see_demand(found.waiting);
         if (!job.shown.is_running() || !found.has_mesh() || job.pending.valid()) continue;
         job.pending = std::async(std::launch::async, [this, &job, client = m_reader.client(), relays = std::move(found.relays)] {
             std::pair result(job.reader.sample(client.get(), relays), std::vector<failed_call>());

@@ -4,6 +4,7 @@
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
+#include <peerd/jobs/task_set.hpp>
 #include <peerd/storage/journals.hpp>
 #include <peerd/storage/volume_catalog.hpp>
 #include <peerd/storage/volume_sharing.hpp>
@@ -157,8 +158,14 @@ private:
         m_result->volumes.push_back(how.name);
     }
 
-    /// The outputs are a volume on the working directory that starts empty, and is committed once.
+    /// The outputs are a volume on the working directory that starts empty, and is committed once. A batch with outputs runs one task,
+    /// which also keeps them where no other task can replace them.
     covey::task<void> add_outputs(const job_spec& spec) {
+        if (const std::optional<std::string>& tasks = spec.settings.array.batch) {
+            const volume_mount own{task_volume_of(spec.id), "."};
+            co_await add_volume(m_outputs, own, spec);
+            m_outputs.back().commit_below(task_set::parse(*tasks).take(1).text());
+        }
         const volume_mount how{output_volume_of(spec.id), "."};
         co_await add_volume(m_outputs, how, spec);
         m_output_paths = spec.settings.outputs;
@@ -167,17 +174,19 @@ private:
                 return each.first == "." || (path + "/").starts_with(each.first + "/") || each.first.starts_with(path + "/");
             });
         };
-        m_outputs.back().track({m_placed.top_as_seen(), "work", "", wants},
-                               m_workspace->has_fixed_path() ? "" : m_workspace->path() + "/work");
+        for (mounted_volume& each : m_outputs)
+            each.track({m_placed.top_as_seen(), "work", "", wants}, m_workspace->has_fixed_path() ? "" : m_workspace->path() + "/work");
     }
 
     /// Returns why that has failed, or an empty text.
     covey::task<std::string> commit_outputs() {
         if (m_outputs.empty()) co_return std::string();
+        for (mounted_volume& each : m_outputs) {
+            const std::string failure = co_await each.commit(nullptr);
+            if (!failure.empty()) log(failure);
+            if (!failure.empty()) co_return failure;
+        }
         mounted_volume& outputs = m_outputs.back();
-        const std::string failure = co_await outputs.commit(nullptr);
-        if (!failure.empty()) log(failure);
-        if (!failure.empty()) co_return failure;
         for (const auto& each : m_output_paths) {
             if (m_leads && each.first != "." && !outputs.committed().contains(each.first))
                 log("warning: --output " + each.first + " is not in the working directory, outside its volumes");
@@ -187,7 +196,12 @@ private:
             if (!outputs.store().files().contains(volumes::resolve_links(outputs.store().files(), path).value_or("")))
                 log("warning: the output " + path + " is a link to a file that is not kept; name that with --output too");
         }
-        if (!outputs.committed().empty()) log("the output is kept; fetch it with: peerd volume get " + without_owner(outputs.how().name));
+        if (outputs.committed().empty()) co_return std::string();
+        const std::string merged = without_owner(outputs.how().name), own = without_owner(m_outputs.front().how().name);
+        log(own == merged ? "the output is kept; fetch it with: peerd volume get " + own
+                          : "the output is kept, in a folder for each task; fetch it with: peerd volume get " + own);
+        if (own != merged && outputs.has_replaced_files() && !m_outputs.front().has_replaced_files())
+            log("warning: tasks replace each other's files in " + merged + "; only " + own + " has them all");
         co_return std::string();
     }
 
@@ -345,7 +359,7 @@ private:
     const std::shared_ptr<result> m_result = std::make_shared<result>();
     std::shared_ptr<workspace> m_workspace;
     placed_volumes m_placed;
-    std::list<mounted_volume> m_volumes, m_outputs;  // the second has at most one
+    std::list<mounted_volume> m_volumes, m_outputs;  // the second has at most one, or two in a batch
     std::map<std::string, std::uint64_t> m_output_paths;
     mounted_volume::logger m_early_log;  // until the processes start
     covey::event m_has_ended;

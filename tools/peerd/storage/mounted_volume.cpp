@@ -116,8 +116,10 @@ void mounted_volume::note_conflicts(const volumes::file_changes& staged) {
     };
     for (const auto& [path, entry] : staged) {
         const volumes::file_entry* const other = volumes::find_file(m_store.files(), path);
-        if (other == nullptr || other->kind != volumes::entry_kind::file || m_how.path == ".") continue;
+        if (other == nullptr || other->kind != volumes::entry_kind::file) continue;
         if (have_same_contents(base_of(path), other) || have_same_contents(entry ? &*entry : nullptr, other)) continue;
+        m_has_replaced_files = true;
+        if (m_how.path == ".") continue;
         note(path,
              "replaces what another has committed meanwhile, which remains in " + m_how.name + "@" + std::to_string(m_store.version()));
     }
@@ -128,7 +130,10 @@ covey::task<void> mounted_volume::stage(const std::string* scratch) {
     const std::function<void()> prepare = [&] {
         m_staged.reset();
         look(*(next = std::make_unique<staged_changes>()), scratch);
-        next->upload.emplace(m_store, next->found.local, [this](const std::string& path) { return base_of(path); }, m_storing);
+        volumes::local_changes changes;
+        for (const auto& [path, change] : next->found.local)
+            changes.emplace_hint(changes.end(), m_folder.empty() ? path : m_folder + "/" + path, change);
+        next->upload.emplace(m_store, std::move(changes), [this](const std::string& path) { return base_of(path); }, m_storing);
     };
     co_await covey::blocking(prepare);
     co_await next->upload->stage();

@@ -32,6 +32,10 @@ public:
     covey::task<void> copy_to(std::string folder);
     /// Begins to follow the changes. Links to `temporary_path` will be stored as relative ones. Blocks.
     void track(folder_tracker::place where, std::string temporary_path);
+    /// For a volume that starts empty: commits the files below this folder of it.
+    void commit_below(std::string folder) { m_folder = std::move(folder); }
+    /// Returns true if a commit has replaced a file that another writer had committed.
+    bool has_replaced_files() const noexcept { return m_has_replaced_files; }
 
     /// Returns why that has failed, or an empty text. `scratch`: where to copy files while the program runs; null after its end.
     covey::task<std::string> commit(const std::string* scratch, steps which = steps::both);
@@ -61,7 +65,8 @@ private:
     volumes::file_changes m_committed;
     std::optional<folder_tracker> m_tracker;
     const volumes::file_set* m_layer = nullptr;  // until the tracker has it
-    std::string m_temporary_path;
+    std::string m_temporary_path, m_folder;
+    bool m_has_replaced_files = false;
     std::set<std::string> m_noted;  // paths that the log has named
     std::unique_ptr<staged_changes> m_staged;
 };

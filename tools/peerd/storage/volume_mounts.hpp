@@ -27,6 +27,10 @@ inline std::string owner_for_app(std::string_view app) { return "app " + std::st
 inline std::string output_volume_of(const std::string& job) {
     return with_owner(owner_in(job), "output-" + without_owner(array_of_batch(job)));
 }
+/// Returns the volume that also gets those of an array, in a folder for each task.
+inline std::string task_volume_of(const std::string& job) {
+    return with_owner(owner_in(job), "tasks-" + without_owner(array_of_batch(job)));
+}
 /// Adds a path of --output. Throws std::runtime_error unless it is within the working directory.
 void add_output_path(job_settings& settings, const std::string& text);
 

@@ -1,0 +1,124 @@
+"""What an array's task has of its own, chains of jobs, and warnings of `submit`: tasks.py CASE"""
+
+import contextlib
+import http.client
+import subprocess
+import sys
+from pathlib import Path
+
+from bundles import environments
+from harness import NO_ANSWER, PEERD, Process, peerd, run_case, until
+from jobs.arrays import job, start_daemon
+from shared_cluster import Cluster, write
+
+# It fails unless it finds its files as they were sent. Every fourth task then leaves another trace.
+TRIAL = """set -e
+[ "$(find . "$TMPDIR" -mindepth 1 -path ./out -prune -o -print | sort | xargs)" = "./in ./in/.hidden ./in/file ./trial.sh" ]
+[ "$(cat in/file in/.hidden)" = ab ]
+touch out/$1
+case $1 in 4) touch checkpoint;; 8) printf c > in/file;; 12) rm in/file;; 16) touch "$TMPDIR/.x";; 20) mkdir in/new;; 24) printf c > in/.hidden;; esac
+"""
+
+
+def run(*arguments, stdin=subprocess.DEVNULL):
+    """Returns both streams of a command that succeeds."""
+    result = until(lambda: subprocess.run([PEERD, *arguments], stdin=stdin, capture_output=True, text=True, check=False),
+                   lambda result: result.returncode != NO_ANSWER)
+    assert result.returncode == 0, result
+    return result
+
+
+def check_folders(command):
+    files = ["--files", write("in/file", "a"), "--files", write("in/.hidden", "b"), "--files", write("trial.sh", TRIAL)]
+    command("submit", "--array", "1-40", "--parallel", "1", "--volume", "out=out", *files, "sh", "trial.sh", "{task}")
+    assert len(command("volume", "list", "out").split()) == 40
+
+
+def folders():
+    start_daemon()
+    check_folders(peerd)
+    peerd("submit", "--array", "1-6", "--parallel", "1", "sh", "-c", 'mkdir "$TMPDIR/own"')
+
+
+def folders_of_user():
+    check_folders(Cluster().add("alice"))
+
+
+def folders_in_image():
+    environments.start()
+    environments.make_root("root", "sh")
+    write("root/srv/main", "")
+    layers = [subprocess.check_output(["tar", "-c", "-C", "root", "."])]
+    config = environments.config_of(layers, Env=["PATH=/bin"], WorkingDir="/srv")
+    Path("app.tar").write_bytes(environments.tar_of(environments.layout_of((layers, config))))
+    # The image's own directory may be read-only here.
+    script = "[ ! -e trace ] && [ ! -e /tmp/trace ] && case {task} in 3) echo > trace || :;; 5) echo > /tmp/trace;; esac"
+    for files in ([], ["--files", write("file", "")]):
+        peerd("submit", "--image", "app.tar", *files, "--array", "1-12", "--parallel", "1", "sh", "-c", script)
+
+
+def outputs():
+    start_daemon()
+    script = "echo task {task}; mkdir plots; echo {task} | tee result > plots/loss"
+    peerd("submit", "--id", "sweep", "--array", "1-4", "--parallel", "1", "--output", "result", "--output", "plots", "sh", "-c", script)
+    peerd("volume", "get", "tasks-sweep", "/", "got")
+    kept = {str(each.relative_to("got")): each.read_text() for each in Path("got").rglob("*") if each.is_file()}
+    assert kept == {f"{task}/{name}": f"{task}\n" for task in range(1, 5) for name in ("result", "plots/loss")}
+    log = run("logs", "--task", "3", "sweep")
+    assert log.stdout == "[3] task 3\n" and log.stderr.count("tasks replace each other's files in output-sweep") == 1, log
+
+
+def chains():
+    start_daemon()
+    note = ["--env", "HERE", "sh", "-c", 'echo $COVEY_JOB_ID >> "$HERE/runs"']
+    peerd("submit", "-d", "--id", "first", "false")
+    peerd("submit", "-d", "--id", "other", "false")
+    peerd("submit", "-d", "--id", "second", "--after", "first", *note)
+    peerd("submit", "-d", "--id", "last", "--after", "first", "--after", "second", *note)
+    peerd("submit", "-d", "--id", "unrelated", "--after", "other", *note)
+    peerd("submit", "--id", "cleanup", "--after-any", "second", "--after-any", "last", "--after-any", "unrelated", *note)
+    assert peerd("rerun", "-d", "--dependents", "first").split() == ["first", "second", "last"]
+    for name in ("second", "last"):
+        peerd("wait", name, code=1)
+    peerd("submit", "--id", "first", "--resume", "true")
+    peerd("rerun", "--dependents", "first")
+    assert Path("runs").read_text().split() == ["cleanup", "second", "last"]
+    assert job("unrelated")["state"] == "failed"
+    assert "nothing is left" in peerd("rerun", "--dependents", "first", code=1)
+
+
+def warnings():
+    start_daemon()
+    with Path(write("script", "echo ran\n")).open() as script:
+        result = run("submit", "sh", "-s", stdin=script)
+        assert "standard input" in result.stderr and script.read() == "echo ran\n"
+    assert "warning" not in peerd("submit", "--each-line", "-", "sh", "-c", "exit 1", stdin="line", code=1)
+    assert "only 1 of its 3 processes has run" in peerd("submit", "-n", "3", "sh", "-c", "exit 1", code=1)
+
+    # The environment is gone by the time that the tasks start.
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", "venv"], check=True)
+    peerd("submit", "-d", "--id", "gate", "--gpus", "1", "true")
+    peerd("submit", "-d", "--id", "sweep", "--after-any", "gate", "--array", "1-5", "--parallel", "1", "venv/bin/python", write("task.py", ""))
+    Path("venv").rename("moved")
+    peerd("stop", "gate")
+    peerd("wait", "sweep")
+    log = run("logs", "sweep").stderr
+    assert {line.split()[0] for line in log.splitlines() if "warning" in line} == {"[1]"}, log
+
+
+def demand():
+    start_daemon()
+    peerd("submit", "-d", "--array", "1-100", "sleep", "600")
+    peerd("submit", "-d", "--array", "1-100", "--parallel", "5", "--cpus", "2", "sleep", "600")
+    dashboard = Process(PEERD, "dashboard", "--no-token", "--listen", "127.0.0.1:0")
+    port = int(dashboard.expect(r"http://127\.0\.0\.1:(\d+)"))
+
+    def metrics():
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=240)) as connection:
+            connection.request("GET", "/metrics")
+            return connection.getresponse().read().decode()
+
+    until(metrics, lambda text: "\ncovey_demand_cores 108\n" in text)
+
+
+run_case({each.__name__: each for each in (folders, folders_of_user, folders_in_image, outputs, chains, warnings, demand)}[sys.argv[1]])
