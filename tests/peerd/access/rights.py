@@ -60,6 +60,11 @@ def all_commands(*path):
     return [each for name in names for each in all_commands(*path, name)] if names else [" ".join(path)]
 
 
+def has_answer(state):
+    """A later look at the cluster may time out, and then has neither."""
+    return re.search('"schedules"|authentication failed', state)
+
+
 @contextlib.contextmanager
 def open_dashboard(person):
     """Yields a function that gets a route, once the dashboard has looked at the cluster."""
@@ -71,7 +76,7 @@ def open_dashboard(person):
         with opener.open(urllib.request.Request(top + path, headers={"Authorization": f"Bearer {token}"}), timeout=120) as response:
             return response.read().decode()
 
-    until(lambda: get("/state.json"), lambda text: re.search('"schedules"|authentication failed', text))
+    until(lambda: get("/state.json"), has_answer)
     if person.name == "alice":
         until(lambda: get("/metrics"), lambda text: "mine" in text)
     yield get
@@ -81,7 +86,7 @@ def open_dashboard(person):
 def outcome_of_command(person, words, is_listing):
     if words[0] == "dashboard":
         with open_dashboard(person) as get:
-            state = get("/state.json")
+            state = until(lambda: get("/state.json"), has_answer)
         return "refused" if "authentication failed" in state else "shown" if "mine" in state else "hidden"
     if words[0] == "autoscale":  # it keeps trying
         scaler = person.start(*words)
