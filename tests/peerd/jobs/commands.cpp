@@ -317,7 +317,8 @@ TEST_CASE_METHOD(state_cluster, "a backup restores the jobs and schedules of a c
     CHECK_THAT(unconfirmed.err(), Contains("--recover"));
 
     start(0, {"--recover", "--label", "late=yes"});
-    CHECK(run(0, "wait", {"queued"}).code == 0);
+    CHECK(run(0, "wait", {"queued"}).code == 75);
+    CHECK(run(0, "rerun", {"queued"}).code == 0);
     CHECK_THAT(run(0, "schedule list").out, Contains("yearly"));
     CHECK(run(0, "submit", words{"--id", "ended", "--resume"} + instance).out == first_start);
     CHECK(run(0, "submit", words{"--id", "other"} + instance).out != first_start);

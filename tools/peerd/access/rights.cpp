@@ -4,6 +4,7 @@
 #include <peerd/apps/secrets.hpp>
 #include <peerd/hosting/confinement.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/storage/storage_identity.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/sched/blocking.hpp>
@@ -61,6 +62,8 @@ covey::task<std::vector<std::string>> tell_host_limits(covey::context& ctx) {
     if (const auto* const confinement = find_service<job_confinement>(); confinement != nullptr && !confinement->obstacle().empty())
         limits.push_back("it takes no jobs of users, because it cannot isolate them: " + confinement->obstacle());
     std::string fault = co_await secrets.find_fault();
+    if (!fault.empty()) limits.push_back(std::move(fault));
+    fault = co_await find_storage_fault(false);
     if (!fault.empty()) limits.push_back(std::move(fault));
     co_return limits;
 }

@@ -284,8 +284,16 @@ covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
     co_await files.replicate(hashes);
     co_await open_new_ports(records, name, entry, rollout.app);
     co_await check_shared_ports(records, name, rollout.app);  // copying the files may have taken long
-    audit(who, request.version ? "app deploy" : "app rollback", name, "build " + std::to_string(rollout.app.versions[0].build.number));
-    co_await roll(name, entry, rollout);
+    const std::string action = request.version ? "app deploy" : "app rollback";
+    const std::string build = "build " + std::to_string(rollout.app.versions[0].build.number);
+    audit(who, action, name, build);
+    try {
+        co_await roll(name, entry, rollout);
+    } catch (const std::runtime_error& e) {
+        // The rollout may go on after an error of the mesh.
+        if (dynamic_cast<const covey::error*>(&e) == nullptr) audit(who, action + " failed", name, build);
+        throw;
+    }
     co_return std::move(rollout.app);
 }
 

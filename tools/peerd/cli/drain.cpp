@@ -1,5 +1,6 @@
 // `peerd drain`.
 #include <peerd/cli/command_line.hpp>
+#include <peerd/cli/logins.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
@@ -9,6 +10,7 @@
 
 #include <cstdio>
 #include <stdexcept>
+#include <thread>
 
 namespace peerd {
 
@@ -42,6 +44,10 @@ int run_drain(const drain_options& options) {
     const covey::member daemon = find_daemon_to_drain(looking.view(), options.node);
     looking.wait_for(daemon.id());
     const std::uint64_t killed = looking.self().run(await_drain(daemon.id(), options.timeout_s));
+    // The next daemon needs its port. A proxy, or a daemon that was started again at once, keeps that open.
+    const auto give_up = std::chrono::steady_clock::now() + std::chrono::seconds(30);
+    while (probe_port(to_string(daemon.address())) != port_state::closed && std::chrono::steady_clock::now() < give_up)
+        std::this_thread::sleep_for(std::chrono::milliseconds(20));
     const std::string name = printable(daemon.name());
     if (killed == 0) {
         std::printf("%s is drained\n", name.c_str());

@@ -63,24 +63,30 @@ std::vector<std::string> read_lines(const std::string& path) {
     return lines;
 }
 
-bool is_listening(const std::string& address) {
+std::string name_of_option(const std::string& argument) { return argument.substr(0, argument.find('=')); }
+
+}  // namespace
+
+port_state probe_port(const std::string& address) {
     const std::size_t colon = address.rfind(':');
     std::string host = address.substr(0, colon);
     std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
     addrinfo hints{};
     hints.ai_socktype = SOCK_STREAM;
     addrinfo* first = nullptr;
-    if (colon == address.npos || getaddrinfo(host.c_str(), address.substr(colon + 1).c_str(), &hints, &first) != 0) return false;
+    if (colon == address.npos || getaddrinfo(host.c_str(), address.substr(colon + 1).c_str(), &hints, &first) != 0)
+        return port_state::closed;
     const std::unique_ptr<addrinfo, void (*)(addrinfo*)> found(first, freeaddrinfo);
     const covey::util::descriptor probe(socket(first->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
     const timeval limit{1, 0};
     setsockopt(probe.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
-    return connect(probe.get(), first->ai_addr, first->ai_addrlen) == 0;
+    setsockopt(probe.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+    if (connect(probe.get(), first->ai_addr, first->ai_addrlen) != 0) return port_state::closed;
+    // The kernel accepts connections for a daemon that hangs, but only the daemon closes them.
+    shutdown(probe.get(), SHUT_WR);
+    char first_byte = 0;
+    return recv(probe.get(), &first_byte, 1, 0) < 0 && errno == EAGAIN ? port_state::silent : port_state::answering;
 }
-
-std::string name_of_option(const std::string& argument) { return argument.substr(0, argument.find('=')); }
-
-}  // namespace
 
 std::string default_state_directory() {
     const std::string top = folder_of_user("XDG_STATE_HOME", "/.local/state");
@@ -137,8 +143,13 @@ void use_login(mesh_options& options, bool has_address, bool has_cluster) {
     options.certificates = {folder + "person.crt", folder + "person.key", folder + "authority.crt"};
     if (!has_cluster) options.cluster = cluster[0];
     if (has_address) return;
-    const auto answering = addresses.size() > 1 ? std::ranges::find_if(addresses, is_listening) : addresses.end();
-    options.address = answering != addresses.end() ? *answering : addresses[0];
+    options.address = addresses[0];
+    port_state best = port_state::closed;
+    for (std::size_t i = 0; addresses.size() > 1 && i < addresses.size() && best != port_state::answering; ++i) {
+        const port_state found = probe_port(addresses[i]);
+        if (found > best) options.address = addresses[i];
+        best = std::max(best, found);
+    }
     options.address_book = folder + "addresses";
 }
 

@@ -7,6 +7,10 @@
 
 namespace peerd {
 
+enum class port_state : std::uint8_t { closed, silent, answering };
+/// Finds out whether a daemon runs at that address. Blocks for up to two seconds.
+port_state probe_port(const std::string& address);
+
 /// $XDG_STATE_HOME/covey/daemon, or in ~/.local/state.
 std::string default_state_directory();
 

@@ -6,8 +6,10 @@
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/launch/process.hpp>
+#include <peerd/records/state_origin.hpp>
 
 #include <covey/net/key.hpp>
+#include <covey/util/files.hpp>
 
 #include <filesystem>
 #include <set>
@@ -143,6 +145,7 @@ int run_init(const setup_options& options, const CLI::App& command) {
     credentials machine = by.issue(invited::machine, own.name);
     machine.secrets_key = covey::net::cluster_key::generate().to_text();
     const std::string login = save_login(by.issue(invited::administrator, first_administrator), options.up.mesh.cluster);
+    covey::util::replacement(own.directory + first_start_file, {.mode = 0600}).commit();
     save_machine(own.directory, machine, {{"authority.key", made.private_key}, {first_administrator_file, first_administrator}},
                  own.arguments);
     const bool json = options.up.mesh.json;

@@ -22,6 +22,8 @@ namespace {
 struct daemon_census {
     std::set<std::uint64_t> stores;
     std::size_t leaders = 0;
+    std::set<daemon_id> answering;
+    store_status latest;
     std::multiset<std::string> storages;  // an empty one is a daemon's default
 
     void print_warnings() const {
@@ -30,6 +32,11 @@ struct daemon_census {
             warn(stores.size() > 1 ? "the daemons belong to different stores, and do not share their jobs"
                                    : "there is more than one leader");
             warn("if this lasts, as after a wrong --recover, stop the daemons of one side and empty their state directories");
+        }
+        const auto present = std::ranges::count_if(latest.voters, [this](daemon_id id) { return answering.contains(id); });
+        if (!latest.voters.empty() && 2 * present <= std::ssize(latest.voters)) {
+            const std::string counts = std::to_string(present) + " of " + std::to_string(latest.voters.size());
+            warn(("there is no majority, because only " + counts + " voters answer; start the others, or recover the cluster").c_str());
         }
         if (storages.size() < 2) return;
         if (storages.count("") == storages.size()) {
@@ -52,6 +59,8 @@ int run_state(const mesh_options& options) {
         std::vector<std::string> limits;
         try {
             status = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_store);
+            census.answering.insert(daemon_id_of(m));
+            if (status.term >= census.latest.term) census.latest = status;
             const bool is_voter = std::count(status.voters.begin(), status.voters.end(), daemon_id_of(m)) != 0;
             role = status.is_leader ? "leader" : is_voter ? "voter" : m.label(worker_label) ? "worker" : "spare";
             storage = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_job_storage);

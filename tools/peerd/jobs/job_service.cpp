@@ -201,7 +201,7 @@ covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by) {
     const caller who = require_submitter(ctx);
     id = who.own(id);
-    if (who.is_user) by = who.name;
+    if (!who.name.empty()) by = who.name;
     std::optional<job_record> job = co_await state_service<job_service>().stop(id, std::move(by));
     if (job) audit(who, "job stop", id);
     if (job) job = show_job(who, std::move(*job));

@@ -32,6 +32,8 @@ public:
 
     bool save(const replica_header& header, const std::vector<record_change>& changes, bool replaces_all) override;
     bool save_seeds(const std::vector<std::string>& seeds);
+    /// Lets the next daemon open the file. Nothing may be loaded or saved afterwards.
+    void close() noexcept { m_database.reset(); }
     /// Returns why the last failed save failed.
     const std::string& last_error() const noexcept { return m_error; }
 

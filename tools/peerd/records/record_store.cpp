@@ -165,7 +165,7 @@ struct record_store::state {
     std::string logged_error;
     std::uint64_t logged_foreign_store = 0;
     bool is_closed = false;
-    bool is_origin_noted = false;
+    bool is_origin_noted = false, has_store = false;
 
     mutable std::mutex removed_mutex;
     std::vector<std::string> removed;  // certificate names
@@ -192,6 +192,7 @@ void record_store::state::publish() {
     const std::vector<covey::member> members = output.messages.empty() ? std::vector<covey::member>() : daemons();
     const record_replica::leader_hint& leader = replica.leader();
     const replica_header& header = replica.header();
+    if (header.store != 0 && !std::exchange(has_store, true)) unlink((options.directory + first_start_file).c_str());
     const std::lock_guard lock(status_mutex);
     status.store = header.store != 0 ? header.store : leader.store;
     status.term = std::max(header.term, leader.term);
@@ -296,6 +297,10 @@ record_store::record_store(const state_options& options, covey::peer_config& con
     const replica_header& header = s.replica.header();
     if (!options.recovers && header.last.index != 0 && header.voters.empty())
         throw std::runtime_error(options.directory + " is a backup; to restore a cluster from it, start this daemon once with --recover");
+    if (s.may_create && header.store == 0 && !options.creates_store && has_had_store(options.directory))
+        throw std::runtime_error(options.directory +
+                                 " has lost its cluster's records; start it once with --state-dir and --join ADDRESS of " +
+                                 "another machine, or restore a backup; --create-store starts without any jobs, accounts or removals");
     if (is_copied_state(options.directory)) {
         if (!options.recovers && !s.replica.can_catch_up())
             throw std::runtime_error(options.directory +
@@ -393,6 +398,7 @@ covey::task<void> record_store::close() {
     {
         const std::lock_guard lock(m_state->replica_mutex);
         m_state->is_closed = true;
+        m_state->database.close();
         for (const auto& [ticket, each] : m_state->waiters) each->is_done.set();
     }
     m_state->sends->request_stop();

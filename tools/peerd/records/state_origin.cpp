@@ -7,6 +7,7 @@
 
 #include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 namespace peerd {
 
@@ -32,6 +33,10 @@ std::string noted_identity(const std::string& directory) {
 bool is_copied_state(const std::string& directory) {
     const std::string noted = noted_identity(directory);
     return !noted.empty() && noted != identity_of_state(directory);
+}
+
+bool has_had_store(const std::string& directory) {
+    return access((directory + "/cluster/options.json").c_str(), F_OK) == 0 && access((directory + first_start_file).c_str(), F_OK) != 0;
 }
 
 void note_state_origin(const std::string& directory) {

@@ -96,6 +96,16 @@ std::shared_ptr<covey::storage::backend> own_storage::backend() {
     return m_backend;
 }
 
+std::string own_storage::recorded_id() {
+    const std::lock_guard lock(m_mutex);
+    return m_recorded_id;
+}
+
+void own_storage::set_recorded_id(std::string id) {
+    const std::lock_guard lock(m_mutex);
+    m_recorded_id = std::move(id);
+}
+
 std::vector<std::string> folders_of(covey::storage::backend& storage, const std::string& prefix) {
     std::set<std::string> folders;
     for (const std::string& key : storage.list(prefix)) {

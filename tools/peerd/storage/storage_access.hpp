@@ -27,11 +27,16 @@ public:
     bool exists() const noexcept { return !m_location.empty(); }
     /// Opens it at the first use. Throws covey::error.
     std::shared_ptr<covey::storage::backend> backend();
+    /// The id that it should have, once find_storage_fault has read that. @{
+    std::string recorded_id();
+    void set_recorded_id(std::string id);
+    /// @}
 
 private:
     const std::string m_given, m_location;
     std::mutex m_mutex;
     std::shared_ptr<covey::storage::backend> m_backend;
+    std::string m_recorded_id;
 };
 
 /// Another daemon's storage, which it finds again after that daemon's restart. Throws covey::errc::unreachable while it is away.

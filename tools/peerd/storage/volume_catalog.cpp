@@ -3,11 +3,13 @@
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/observer.hpp>
+#include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/records/record_changes.hpp>
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/journals.hpp>
+#include <peerd/storage/storage_identity.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
 #include <covey/call/expose.hpp>
@@ -186,6 +188,10 @@ covey::task<storage_site> locate_volume(std::string name, bool creates) {
     volume_folder(name);
     auto& records = state_service<record_store>();
     storage_site site = co_await describe_own_storage(name);
+    // Where the volume exists, no majority is needed.
+    const bool records_storage = creates && (!site.has_volume || records.status().leader);
+    const std::string fault = co_await find_storage_fault(records_storage);
+    if (!fault.empty()) throw host_fault(fault);
     if (site.has_volume && !site.location.empty()) co_return site;
     const std::string key = std::string(volume_records) + name;
     for (int attempt = 0; attempt < 10; ++attempt) {

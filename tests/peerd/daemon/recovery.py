@@ -1,0 +1,100 @@
+"""A cluster of `peerd init` after the loss of a state directory, a restore, or a wrong mount: recovery.py CASE"""
+
+import shutil
+import signal
+import sys
+from pathlib import Path
+
+from harness import run_case, until
+from shared_cluster import Cluster, write
+
+
+def start_cluster(machines=1):
+    return Cluster("--job-lease", "300", machines=machines, isolates=False)
+
+
+def first_machine():
+    cluster = start_cluster(3)
+    admin = cluster.admin
+    job = ["submit", "--id", "once", "sh", "-c", 'echo ran >> "$0"', str(Path("runs").resolve())]
+    admin(*job)
+    cluster.daemons["one"].stop()
+    Path("one").rename("lost")
+    Path("one").mkdir(0o700)
+    shutil.copytree("lost/cluster", "one/cluster")
+    for _ in range(2):
+        assert "has lost its cluster's records" in admin("up", "--state-dir", "one", code=1)
+    cluster.start("one", "up", "--join", cluster.daemons["two"].address)
+    until(lambda: admin.json("state"), lambda daemons: len(daemons) == 3 and len({each["store"] for each in daemons}) == 1)
+    until(lambda: admin.attempt(*job), lambda result: "has already ended" in result.stderr)
+    assert Path("runs").read_text() == "ran\n"
+    until(lambda: admin.attempt("invite", "carol").returncode == 0)
+
+
+def restore():
+    cluster = start_cluster()
+    admin = cluster.admin
+    cluster.add("bob")
+    script = '[ $COVEY_TASK = 1 ] || [ -e "$0/go" ] || exec sleep 600; echo $COVEY_TASK >> "$0/runs"'
+    admin("submit", "-d", "--id", "sweep", "--array", "1-3", "--parallel", "1", "sh", "-c", script, str(Path.cwd()))
+    admin("submit", "-d", "--id", "later", "--after", "sweep", "true")
+    until(lambda: admin.job("sweep")["tasks"], lambda tasks: tasks["succeeded"] == tasks["running"] == 1)
+    admin("backup", "saved")
+    cluster.daemons["one"].child.send_signal(signal.SIGINT)
+    cluster.daemons["one"].child.wait(240)
+    Path("one").rename("lost")
+    Path("saved").rename("one")
+    assert "`cluster` folder" in admin("up", "--state-dir", "one", "--bind", "127.0.0.1:0", "--recover", code=1)
+    shutil.copytree("lost/cluster", "one/cluster")
+    Path("go").touch()
+    said = cluster.start("one", "up", "--recover").output()
+    assert "held until `peerd rerun ID`: later, sweep\n" in said and "for any that were: admin, bob, one\n" in said
+    assert [(each["job"], each["state"]) for each in admin.json("ps", "--all")] == [("later", "suspended"), ("sweep", "suspended")]
+    admin("rerun", "-d", "later")
+    admin("rerun", "sweep")
+    admin("wait", "later")
+    assert Path("runs").read_text().split() == ["1", "2", "3"]
+
+
+def other_storage():
+    cluster = start_cluster()
+    admin = cluster.admin
+    admin("volume", "put", "data", write("file", "text"))
+    Path("storage").rename("mounted")
+    Path("storage").mkdir()
+    assert "not the cluster's shared one" in admin("submit", "--volume", "data=data", "true", code=1)
+    until(lambda: admin.json("state")[0]["limits"], lambda limits: any("--storage" in each for each in limits))
+    assert admin("submit", "echo", "ran") == "ran\n"
+    Path("storage").rename("mount-point")
+    Path("mounted").rename("storage")
+    assert admin("submit", "--volume", "data=data", "cat", "data/file") == "text\n"
+
+
+def absent_daemons():
+    cluster = start_cluster(3)
+    admin = cluster.admin
+    admin("drain", "three")
+    cluster.start("three", "up")
+
+    admin("members")
+    first = (admin.login_folder() / "addresses").read_text().split()[0]
+    [hung] = [each for each in cluster.daemons.values() if each.address == first]
+    hung.child.send_signal(signal.SIGSTOP)
+    admin("members")
+
+    hung.kill()
+    next(each for each in cluster.daemons.values() if each is not hung).kill()
+    until(lambda: admin.attempt("state").stderr, lambda text: "no majority, because only 1 of 3 voters answer" in text)
+
+
+def reports():
+    cluster = start_cluster()
+    admin, other = cluster.admin, cluster.add("other", "--admin")
+    admin("submit", "-d", "--id", "train", "--gpus", "1", "true")
+    other("stop", "train")
+    assert "stopped by other\n" in admin("wait", "train", code=143)
+    admin("deploy", "--name", "web", "--min", "1", "false", code=1)
+    assert [each["action"] for each in admin.json("audit") if each["object"] == "web"][-2:] == ["app deploy", "app deploy failed"]
+
+
+run_case({each.__name__: each for each in (first_machine, restore, other_storage, absent_daemons, reports)}[sys.argv[1]])

@@ -1,0 +1,97 @@
+#include <peerd/daemon/restore.hpp>
+
+#include <peerd/access/accounts.hpp>
+#include <peerd/apps/stored_formats.hpp>
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/job_arrays.hpp>
+#include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/launch/job_report.hpp>
+#include <peerd/records/record_database.hpp>
+#include <peerd/storage/storage_identity.hpp>
+
+#include <cstdio>
+#include <filesystem>
+
+namespace peerd {
+
+namespace {
+
+record_map records_below(const record_map& records, std::string_view prefix) {
+    record_map found;
+    for (const auto& each : records) {
+        if (each.first.starts_with(prefix)) found.insert(each);
+    }
+    return found;
+}
+
+void warn_of_restored(const char* what, const std::vector<std::string>& names) {
+    constexpr std::size_t max_named = 100;
+    std::string list;
+    for (std::size_t i = 0; i < std::min(names.size(), max_named); ++i) list.append(i == 0 ? "" : ", ").append(printable(names[i]));
+    if (names.size() > max_named) list += " and " + std::to_string(names.size() - max_named) + " more";
+    if (!names.empty()) std::fprintf(stderr, "peerd: warning: %s: %s\n", what, list.c_str());
+}
+
+bool has_access(const record& of_account) try { return !decode_account(of_account.value).is_removed(); } catch (const std::runtime_error&) {
+    return false;  // as the daemons see it
+}
+
+/// Returns their ids. The tasks of running batches wait again.
+std::vector<std::string> suspend_restored_jobs(const record_map& active, std::vector<record_change>& changes) {
+    const std::int64_t now_ms = wall_clock_ms();
+    std::map<std::string, job_record> jobs;
+    for (job_record& job : decode_jobs(active)) {
+        if (!is_replica_id(job.spec.id)) jobs[job.spec.id] = job;
+    }
+    for (auto& [id, batch] : jobs) {
+        const auto array = is_batch_id(id) ? jobs.find(array_of_batch(id)) : jobs.end();
+        if (array != jobs.end()) end_batch(array->second, batch, std::nullopt, batch.started_ms);
+    }
+    std::vector<std::string> suspended;
+    for (auto& [id, job] : jobs) {
+        changes.push_back({active_jobs_prefix + id, 0, {}});
+        if (is_batch_id(id)) continue;
+        set_usage_rate(job, {}, job.spec.settings.history.usage.value_or(usage_meter()).at_ms);
+        if (job.stopped_by.empty()) {
+            finish_job(job, job_phase::suspended, suspended_exit_code, "restored from a backup; `peerd rerun` releases it", now_ms);
+            suspended.push_back(id);
+        } else {
+            finish_stopped_job(job, now_ms);
+        }
+        changes.push_back({ended_jobs_prefix + id, active.at(active_jobs_prefix + id).version, encode_job(job)});
+    }
+    return suspended;
+}
+
+}  // namespace
+
+void prepare_restore(const std::string& directory, bool has_credentials) {
+    if (!std::filesystem::exists(directory + "/state.db")) return;
+    record_database database(directory + "/state.db", 0);
+    const replica_header header = database.load_header();
+    if (header.last.index == 0 || !header.voters.empty()) return;
+    if (!has_credentials)
+        throw std::runtime_error("a backup has no keys; for a cluster of `peerd init`, copy the first machine's `cluster` folder into " +
+                                 directory + ", and otherwise give the cluster's --key-file or certificates");
+    const record_map records = database.load_records();
+    std::vector<record_change> changes;
+    const std::vector<std::string> jobs = suspend_restored_jobs(records_below(records, active_jobs_prefix), changes);
+    // The storage may have been lost too.
+    for (const auto& each : records_below(records, storage_ids_prefix)) changes.push_back({each.first, 0, {}});
+    if (!database.save(header, changes, false)) throw std::runtime_error("cannot write to " + directory + ": " + database.last_error());
+
+    std::vector<std::string> accounts, started;
+    for (const auto& [key, stored] : records) {
+        const std::string name = key.substr(key.find('/') + 1);
+        if (key.starts_with(accounts_prefix) && has_access(stored)) accounts.push_back(name);
+        if (key.starts_with(schedules_prefix)) started.push_back("schedule " + name);
+        if (key.starts_with(apps_prefix)) started.push_back("app " + name);
+    }
+    warn_of_restored("these jobs may have ended since the backup, and are held until `peerd rerun ID`", jobs);
+    warn_of_restored("these have access again even if they were removed since the backup; repeat `peerd remove` for any that were",
+                     accounts);
+    warn_of_restored("these are active again even if they were removed since the backup", started);
+}
+
+}  // namespace peerd
