@@ -201,7 +201,7 @@ covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by) {
     const caller who = require_submitter(ctx);
     id = who.own(id);
-    if (who.is_user) by = who.name;
+    if (!who.name.empty()) by = who.name;
     std::optional<job_record> job = co_await state_service<job_service>().stop(id, std::move(by));
     if (job) audit(who, "job stop", id);
     if (job) job = show_job(who, std::move(*job));
@@ -221,6 +221,7 @@ covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_en
         shown.owner = all.owner;
         for (const auto count : {&array_settings::total, &array_settings::succeeded, &array_settings::failed, &array_settings::running})
             shown.array.*count = all.array.*count;
+        shown.array.parallel = all.array.parallel;
         shown.history.usage = all.history.usage;
         shown.history.instance = all.history.instance;
         if (job.has_ended() && all.max_peers > job.spec.peers) {
