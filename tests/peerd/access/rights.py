@@ -55,7 +55,9 @@ class Scene:
 
 def all_commands(*path):
     text = peerd(*path, "--help")
-    bodies = [body for heading, body in re.findall(r"^([A-Z]\w+):\n((?:  .*\n)+)", text, re.MULTILINE) if heading not in ("Options", "Arguments")]
+    bodies = [
+        body for heading, body in re.findall(r"^([A-Z]\w+):\n((?:  .*\n)+)", text, re.MULTILINE) if heading not in ("Options", "Arguments")
+    ]
     names = re.findall(r"^  (\S+)", "".join(bodies), re.MULTILINE)
     return [each for name in names for each in all_commands(*path, name)] if names else [" ".join(path)]
 
@@ -109,8 +111,14 @@ def commands():
     numbers, wrong = itertools.count(), []
     for row, expected in table.items():
         for person, wanted in reversed(list(zip(scene.people, expected, strict=True))):  # the owner may remove it
-            line = row.format(mine="alice~mine" if person is scene.other else "mine", new=f"new{next(numbers)}", invitation=scene.invitation,
-                              address=scene.address, login=person.login_folder(), server=shlex.join(SERVER))
+            line = row.format(
+                mine="alice~mine" if person is scene.other else "mine",
+                new=f"new{next(numbers)}",
+                invitation=scene.invitation,
+                address=scene.address,
+                login=person.login_folder(),
+                server=shlex.join(SERVER),
+            )
             found = outcome_of_command(person, shlex.split(line), "shown" in expected)
             if found != wanted:
                 wrong.append(f"{row} as {person.name}: {found}, not {wanted}")
@@ -119,7 +127,9 @@ def commands():
 
 def probe(scene, login, *arguments):
     """Returns the set of outcomes of each function, or nothing if the daemon refuses the link."""
-    result = subprocess.run([Path(PEERD).with_name("rights_probe"), scene.address, login, *arguments], capture_output=True, text=True, check=False)
+    result = subprocess.run(
+        [Path(PEERD).with_name("rights_probe"), scene.address, login, *arguments], capture_output=True, text=True, check=False
+    )
     if result.returncode != 0:
         assert "authentication failed" in result.stderr, result
         return None
@@ -132,7 +142,9 @@ def probe(scene, login, *arguments):
 
 def save_invitation(scene):
     parts = scene.invitation.split(",")[3:]
-    for name, label, body in zip(("authority.crt", "person.crt", "person.key"), ("CERTIFICATE", "CERTIFICATE", "PRIVATE KEY"), parts, strict=True):
+    for name, label, body in zip(
+        ("authority.crt", "person.crt", "person.key"), ("CERTIFICATE", "CERTIFICATE", "PRIVATE KEY"), parts, strict=True
+    ):
         Path(write(f"invited/{name}", f"-----BEGIN {label}-----\n{body}\n-----END {label}-----\n")).chmod(0o600)
     return "invited"
 
@@ -141,7 +153,9 @@ def functions():
     symbols = subprocess.run(["nm", "--demangle", PEERD], capture_output=True, text=True, check=True).stdout
     if not symbols:
         skip("peerd is stripped")
-    exposed = {name: whole for whole, name in re.findall(r"covey::expose<&\(?(([\w:]+)(?:\[\S+?\])?).*>::registration$", symbols, re.MULTILINE)}
+    exposed = {
+        name: whole for whole, name in re.findall(r"covey::expose<&\(?(([\w:]+)(?:\[\S+?\])?).*>::registration$", symbols, re.MULTILINE)
+    }
     table = read_table("function")
     assert exposed.keys() <= table.keys(), f"rights.txt has no row for {sorted(exposed.keys() - table.keys())}"
     own = {name for name in table if name.startswith("peerd::")}
@@ -150,10 +164,14 @@ def functions():
     names = sorted(exposed)
     assert probe(scene, scene.nobody.login_folder(), "names", *names) is None
     tagged = [exposed[name] for name in names]
-    found = [probe(scene, each, "names", *tagged) for each in (scene.owner.login_folder(), scene.other.login_folder(), save_invitation(scene))]
+    found = [
+        probe(scene, each, "names", *tagged) for each in (scene.owner.login_folder(), scene.other.login_folder(), save_invitation(scene))
+    ]
     for prefix in ("alice~", "cluster~alice~"):
         found[1] |= probe(scene, scene.other.login_folder(), "things", prefix)
-        assert all(found[1][name] == {table[name][1]} for name in names), {name: found[1][name] for name in names if found[1][name] != {table[name][1]}}
+        assert all(found[1][name] == {table[name][1]} for name in names), {
+            name: found[1][name] for name in names if found[1][name] != {table[name][1]}
+        }
     found[0] |= probe(scene, scene.owner.login_folder(), "things", "")
     wrong = {name: [each[name] for each in found] for name in names if [each[name] for each in found] != [{each} for each in table[name]]}
     assert not wrong, wrong
@@ -172,7 +190,10 @@ def routes():
 
         def outcomes(route):
             """Some routes are filled only after a first request."""
-            pages = [get(route.format(mine="alice~mine" if person is scene.other else "mine")) for person, get in zip(scene.people, getters, strict=True)]
+            pages = [
+                get(route.format(mine="alice~mine" if person is scene.other else "mine"))
+                for person, get in zip(scene.people, getters, strict=True)
+            ]
             if "shown" not in table[route]:
                 return ("allowed",) * 3
             return tuple("shown" if "mine" in page else "hidden" for page in pages)

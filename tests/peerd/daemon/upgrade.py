@@ -10,11 +10,28 @@ from harness import PEERD, Process, peerd, run_case, until
 
 OLD = os.path.abspath(sys.argv[1])
 HAS_RANKS = "--ranks" in peerd("submit", "--help", program=OLD)  # and replicas and volumes
+HAS_RANKS_PER_HOST = "--ranks-per-host" in peerd("submit", "--help", program=OLD)  # and prefixes
 
 
 def start(program, name, *options):
-    daemon = Process(program, "up", "--json", "--bind", "127.0.0.1:0", "--name", name, "--label", f"name={name}", "--state-dir", name,
-                     "--storage", os.path.abspath("storage"), "--secrets-key", "key", *options)
+    daemon = Process(
+        program,
+        "up",
+        "--json",
+        "--bind",
+        "127.0.0.1:0",
+        "--name",
+        name,
+        "--label",
+        f"name={name}",
+        "--state-dir",
+        name,
+        "--storage",
+        os.path.abspath("storage"),
+        "--secrets-key",
+        "key",
+        *options,
+    )
     daemon.address = daemon.wait_for("up")["address"]
     return daemon
 
@@ -42,13 +59,24 @@ def use_everything(program, daemon, target):
     if HAS_RANKS:
         run("volume", "put", "shared", str(script))
         for host in "abc":
-            run("submit", "--where", f"name={host}", "--volume", "shared=v", "sh", "-ec", f"cat v/{script}; mkdir -p v/d; echo >> v/d/{host}")
+            run(
+                "submit",
+                "--where",
+                f"name={host}",
+                "--volume",
+                "shared=v",
+                "sh",
+                "-ec",
+                f"cat v/{script}; mkdir -p v/d; echo >> v/d/{host}",
+            )
         assert {"d/a", "d/b", "d/c"} <= set(peerd("volume", "list", "shared", program=OLD).split())
     job = run("submit", "--detach", "--where", f"name={target}", "sh", "-c", "echo started; sleep 600").strip()
     until(lambda: run("logs", job), lambda text: "started" in text)
     assert job in run("top")
     run("stop", job)
-    until(lambda: {each["job"]: each.get("state") for each in json.loads(run("ps", "--all", "--json"))}, lambda jobs: jobs[job] == "stopped")
+    until(
+        lambda: {each["job"]: each.get("state") for each in json.loads(run("ps", "--all", "--json"))}, lambda jobs: jobs[job] == "stopped"
+    )
     run("schedule", "add", "--name", "yearly", "--cron", "0 0 1 1 *", "true")
     assert "yearly" in run("schedule", "list")
     run("deploy", "--name", "web", "--on", target, "sh", "-c", f"exec '{sys.executable}' -m http.server --bind 127.0.0.1 $PORT")
@@ -64,7 +92,7 @@ def upgrade():
     old = start(OLD, "c", "--join", first.address)
     use_everything(OLD, new, "b")
     use_everything(PEERD, old, "b")
-    for daemon in (old, new):
+    for daemon in () if HAS_RANKS_PER_HOST else (old, new):
         ranks = ["submit", "--address", daemon.address, "--ranks", "2"]
         assert "too old for --ranks" in peerd(*ranks, "--ranks-per-host", "1", "true", code=1)
         if not HAS_RANKS:

@@ -22,8 +22,10 @@ case $1 in 4) touch checkpoint;; 8) printf c > in/file;; 12) rm in/file;; 16) to
 
 def run(*arguments, stdin=subprocess.DEVNULL):
     """Returns both streams of a command that succeeds."""
-    result = until(lambda: subprocess.run([PEERD, *arguments], stdin=stdin, capture_output=True, text=True, check=False),
-                   lambda result: result.returncode != NO_ANSWER)
+    result = until(
+        lambda: subprocess.run([PEERD, *arguments], stdin=stdin, capture_output=True, text=True, check=False),
+        lambda result: result.returncode != NO_ANSWER,
+    )
     assert result.returncode == 0, result
     return result
 
@@ -98,7 +100,9 @@ def warnings():
     # The environment is gone by the time that the tasks start.
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", "venv"], check=True)
     peerd("submit", "-d", "--id", "gate", "--gpus", "1", "true")
-    peerd("submit", "-d", "--id", "sweep", "--after-any", "gate", "--array", "1-5", "--parallel", "1", "venv/bin/python", write("task.py", ""))
+    peerd(
+        "submit", "-d", "--id", "sweep", "--after-any", "gate", "--array", "1-5", "--parallel", "1", "venv/bin/python", write("task.py", "")
+    )
     Path("venv").rename("moved")
     peerd("stop", "gate")
     peerd("wait", "sweep")

@@ -191,20 +191,21 @@ class _Group:
         return 1 if type(first) is types.FunctionType else 2 if isinstance(first, (_Attributes, type)) else 3
 
 
+def _after_its_classes(group: _Group, owners: dict[Key, _Group], seen: set[_Group]) -> Iterator[_Group]:
+    """As a closure, it would keep a call's arguments in a cycle, and with them their actors and objects."""
+    if group not in seen:
+        seen.add(group)
+        for key in group.classes:
+            yield from _after_its_classes(owners[key], owners, seen)
+        yield group
+
+
 def _in_order(groups: list[_Group]) -> Iterator[_Group]:
     """Each comes after the classes in it, unless they form a cycle."""
     owners = {key: group for group in groups for key in group.keys}
     seen: set[_Group] = set()
-
-    def visit(group: _Group) -> Iterator[_Group]:
-        if group not in seen:
-            seen.add(group)
-            for key in group.classes:
-                yield from visit(owners[key])
-            yield group
-
     for group in sorted(groups, key=lambda each: 4 if each.keys == [_VALUE] else each.rank()):
-        yield from visit(group)
+        yield from _after_its_classes(group, owners, seen)
 
 
 def _join_sharing(parts: list[_Group], found: dict[Key, Any], links: Links) -> list[_Group]:
