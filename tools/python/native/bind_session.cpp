@@ -183,6 +183,7 @@ py_session start_main() {
 }
 
 void close_main(py_session& self) {
+    self.self->news()->ignore_later_failures();
     std::shared_ptr<main_peer> peer = self.peer.get();
     self.peer = owned<main_peer>(nullptr);
     const without_gil unlocked;

@@ -145,6 +145,7 @@ std::vector<std::weak_ptr<call>> mailbox::take_stored() {
 
 void mailbox::add_failure(result_ptr failure) {
     constexpr std::size_t max_failures = 1024;
+    if (m_ignores_failures) return;
     const std::lock_guard lock(m_mutex);
     if (m_failures.size() == max_failures) std::erase_if(m_failures, [](const result_ptr& each) { return each->is_seen->load(); });
     if (m_failures.size() < max_failures) m_failures.push_back(std::move(failure));

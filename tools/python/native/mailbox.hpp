@@ -56,6 +56,8 @@ public:
 
     /// Keeps a failure until the program has looked at it. Of many, only the first are kept.
     void add_failure(result_ptr failure);
+    /// The workers are about to end, and the calls that this fails have been reported as dropped.
+    void ignore_later_failures() noexcept { m_ignores_failures = true; }
     /// Returns the failures that nobody has looked at: those that nobody can reach any more, or with `is_last` all.
     std::vector<result_ptr> take_unseen_failures(bool is_last);
 
@@ -78,7 +80,8 @@ private:
         bool is_reported = false;
     };
 
-    std::mutex m_mutex;
+    std::atomic<bool> m_ignores_failures{false};
+    std::mutex m_mutex;  // guards the rest
     std::condition_variable m_changed;
     std::vector<std::uint64_t> m_finished;
     std::vector<output> m_output;
