@@ -59,6 +59,7 @@ class Future(concurrent.futures.Future[T]):
     # looks at it, such as `add_done_callback` or `concurrent.futures.wait`. That would otherwise be most of the cost of a call.
     _outcome: Outcome | None = None
     _reading: _native.Call | None = None
+    _load_value: Any = staticmethod(_pickling.load_result)
     _is_attached = False
     _condition: threading.Condition
     _done_callbacks: list[Any]
@@ -208,7 +209,7 @@ class Future(concurrent.futures.Future[T]):
     def _load(self, ended: Any = None) -> Outcome:
         """The call is done. Of several threads, the first to finish decides."""
         ended = ended or self._call.result()
-        is_stored = ended is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3])
+        is_stored = ended is not None and ended[3][1] is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3])
         if is_stored:
             ended = self._read()
         if ended is None:
@@ -233,9 +234,6 @@ class Future(concurrent.futures.Future[T]):
         if (is_stored or type(payload[0]) is not bytes) and outcome[1] is None:
             self._call.release()  # a large value is not kept twice
         return outcome
-
-    def _load_value(self, payload: Any) -> Any:
-        return _pickling.load_result(payload)
 
     def _attach(self) -> None:
         self._call.poll()

@@ -146,11 +146,13 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
 
 def load_task(job: Job) -> Loaded:
     _settings.restore_directory()
-    _pickling.read_in_place(True)
+    if has_objects := job.flags & HAS_LINKS:
+        _pickling.read_in_place(True)
     try:
         return _load(job, _context(job.context), is_method=False, takes_settings=True)
     finally:
-        _pickling.read_in_place(False)
+        if has_objects:
+            _pickling.read_in_place(False)
         _State.has_run_task = True
 
 

@@ -111,8 +111,10 @@ def put(value: T, *, replicas: int = 0) -> Ref[T]:
 
 
 def _result_in_batch(items: list[Any], index: int) -> Any:
-    skip_ahead(items[index], items[min(index + SKIP_COUNT, len(items) - 1)])
-    return items[index].result()
+    future = items[index]
+    if not future._call.is_done():
+        skip_ahead(future, items[min(index + SKIP_COUNT, len(items) - 1)])
+    return future.result()
 
 
 @overload

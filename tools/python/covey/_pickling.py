@@ -190,6 +190,8 @@ def is_stored(payload: Payload) -> bool:
 def load_result(payload: Payload) -> Any:
     """A result is a pickle, the parts of _layout.py, or no bytes and a last handle whose fetched object has those parts."""
     data, handles = payload
+    if handles is None and type(data) is bytes and data[0] != 0:
+        return pickle.loads(data)
     if is_stored(payload):
         assert handles is not None
         memory, handles = handles[-1].memory(), handles[:-1] or None

@@ -32,12 +32,12 @@ def _is_small(buffers: list[pickle.PickleBuffer]) -> Callable[[pickle.PickleBuff
 
 def dump_result(value: Any) -> Payload:
     """Returns the payload of a function's or method's result."""
+    data = pickle.dumps(value, _pickling.PROTOCOL) if type(value) in ATOMS else b""
+    if 0 < len(data) < MIN_RESULT_BYTES:
+        return data, None
     handles: list[Any] = []
     buffers: list[pickle.PickleBuffer] = []
-    if type(value) in ATOMS:
-        data = pickle.dumps(value, _pickling.PROTOCOL)
-    else:
-        data = _pickling.dump(value, (handles, None, None), buffer_callback=_is_small(buffers))
+    data = data or _pickling.dump(value, (handles, None, None), buffer_callback=_is_small(buffers))
     if not buffers and len(data) < MIN_RESULT_BYTES:
         return data, handles or None
     pieces, size = _layout.lay_out(data, buffers)
