@@ -82,7 +82,7 @@ task<covey::actor<instance>> spawn_in_slot(const covey::call_options& slot, orde
     covey::call_options options = covey::on(slot.target);
     options.reservation = slot.reservation;
     return covey::remote(options, covey::fn<covey::detail::make_actor_there<instance, order, actor_plan>>, covey::actor_options().mailbox,
-                         std::move(what), std::move(plan));
+                         covey::moved(what), covey::moved(plan));
 }
 
 task<void> end_lost_actor(covey::actor<instance> lost) {

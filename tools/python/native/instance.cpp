@@ -282,18 +282,19 @@ covey::stream<outcome> resident::items_of(order what, std::vector<covey::byte_ob
         if (sent.process != nullptr) sent.process->cancel(sent.work);
         if (process != nullptr) process->send(std::make_shared<job>(step, target, covey::task_context()));
     });
-    outcome opened = co_await finish(std::exchange(sent, {}), is_exclusive);
+    const auto finish_sent = [&] { return finish(std::exchange(sent, {}), is_exclusive); };
+    outcome opened = co_await finish_sent();
     const bool is_open = opened.is == status::returned;
     // The caller sends its next call when it hears of the opening, so the generator's body must have started by then.
     std::optional<outcome> first;
     if (is_open && process->is_alive()) sent = co_await send(step, m_number, fetched_objects(), is_exclusive);
-    if (sent.work != nullptr && is_exclusive) first = co_await finish(std::exchange(sent, {}), true);
+    if (sent.work != nullptr && is_exclusive) first = co_await finish_sent();
     co_yield covey::moved(opened);
     if (!is_open) co_return;
     while (first || sent.work != nullptr) {
         outcome answer;
         if (first) answer = *std::exchange(first, std::nullopt);
-        if (sent.work != nullptr) answer = co_await finish(std::exchange(sent, {}), is_exclusive);
+        if (sent.work != nullptr) answer = co_await finish_sent();
         const bool is_last = answer.is != status::returned;
         co_yield covey::moved(answer);
         if (is_last) co_return;

@@ -43,8 +43,8 @@ task<result> send_rescue(std::vector<std::weak_ptr<call>> stored) {
         const call_ptr alive = each.lock();
         const result_ptr ended = alive != nullptr ? alive->get() : nullptr;
         if (ended == nullptr || alive->is_read()) continue;
-        std::vector<flow_output> outputs;
-        for (std::size_t i = 0; i < ended->count(); ++i) outputs.push_back(alive->output(i));
+        std::vector<flow_output> outputs(ended->count());
+        for (std::size_t i = 0; i < outputs.size(); ++i) outputs[i] = alive->output(i);
         result same = *ended;
         try {
             const std::vector<payload_ptr> copies = co_await copy_outputs(std::move(outputs));
