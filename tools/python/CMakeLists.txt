@@ -18,6 +18,7 @@ nanobind_add_module(_native NOMINSIZE NB_SUPPRESS_WARNINGS
 target_link_libraries(_native PRIVATE covey_python_core)
 # The runtime keeps its thread-local state and function table in inline variables, so all its code must agree on their visibility.
 set_target_properties(_native PROPERTIES CXX_VISIBILITY_PRESET default UNITY_BUILD ${COVEY_UNITY} UNITY_BUILD_BATCH_SIZE 0)
+target_compile_options(_native PRIVATE $<$<CXX_COMPILER_ID:GNU>:-Wno-attributes>)  # its classes have members of nanobind's hidden ones
 file(CONFIGURE OUTPUT exports.map CONTENT "{ global: PyInit__native; local: *; };\n")
 target_link_options(_native PRIVATE LINKER:--version-script=${CMAKE_CURRENT_BINARY_DIR}/exports.map)
 covey_own_target(_native)
