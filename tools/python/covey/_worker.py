@@ -97,7 +97,8 @@ def main() -> None:
     listener, connector = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     own = os.getpid()
     _native.share_claims()
-    if share.slots and os.fork() == 0:
+    forker = os.fork() if share.slots else -1
+    if forker == 0:
         control.close()
         listener.close()
         _become_forker(forkers_control, connector, share, own)
@@ -114,6 +115,7 @@ def main() -> None:
     from . import _bridge
 
     _bridge.serve(_session.Session(native), listener, control)
-    time.sleep(1)  # at the end of the job, the peer's thread exits
+    is_orderly = forker > 0 and os.waitpid(forker, 0)[1] == 0  # at the end of the job, whose peer's thread then exits
+    time.sleep(60 if is_orderly else 1)
     print("covey: the process that starts this worker's interpreters has ended", file=sys.stderr, flush=True)
     os._exit(1)
