@@ -45,11 +45,13 @@ def _peer_of_interpreter():
     return int(forker.rpartition(") ")[2].split()[1])
 
 
-def kill_worker():
-    """Kills the peer of a worker that this process has started, with its objects and actors. The launcher replaces it."""
+def kill_worker(waits=True):
+    """Kills the peer of a worker that this process has started, with its objects and actors. With `waits`, until another takes calls."""
     pid = covey.remote(_peer_of_interpreter).remote().result()
     os.kill(pid, signal.SIGKILL)
     until(lambda: not is_running(pid))
+    if waits:
+        covey.remote(os.getpid).options(retries=9).remote().result()
 
 
 def write(name, text):

@@ -1,5 +1,6 @@
 """Seeded graphs of large values against their serial results, with too little object memory and with workers that are killed."""
 
+import functools
 import os
 import random
 import sys
@@ -8,7 +9,7 @@ from pathlib import Path
 import covey
 import numpy as np
 import pytest
-from support import RUN, kill_worker, run
+from support import RUN, kill_worker, run, until
 
 SEEDS = int(os.environ.get("COVEY_PYTHON_SEEDS", "4"))
 SIZES = (1, 3000, 20_000, 150_000, 400_000)
@@ -37,6 +38,13 @@ class Combiner:
         return combine(*args)
 
 
+def without_retries(args):
+    """Returns its finished future, or None if it was sent to a worker that had just been killed."""
+    future = covey.remote(combine).options(retries=0).remote(*args)
+    covey.wait([future])
+    return None if future._call.result()[0] != 0 and isinstance(future.exception(), covey.WorkerLostError) else future
+
+
 def check(seed, pool, actor):
     choose = random.Random(seed)
     nodes: list[tuple] = []
@@ -53,8 +61,7 @@ def check(seed, pool, actor):
         if kind == "split":
             nodes += zip(covey.remote(split).options(returns=2, retries=9).remote(*args), values, strict=True)
         elif kind == "once":
-            nodes.append((covey.remote(combine).options(retries=0).remote(*args), values))
-            covey.wait([nodes[-1][0]])  # a kill while it runs would rightly fail it
+            nodes.append((until(functools.partial(without_retries, args)), values))
         else:
             method = {"method": actor.combine, "pool": pool.combine}.get(kind) or covey.remote(nested if kind == "nested" else combine)
             nodes.append((method.options(retries=9).remote(*args), values))
@@ -62,7 +69,7 @@ def check(seed, pool, actor):
             nodes.pop(choose.randrange(len(nodes)))[0]._call.dismiss_failure()
         if step in kills and nodes:
             covey.wait([future for future, _ in nodes], choose.randrange(1, len(nodes) + 1))
-            kill_worker()
+            kill_worker(waits=False)
     for future, value in choose.sample(nodes, len(nodes)):
         assert np.array_equal(future.result(), value), f"seed {seed}"
 

@@ -103,8 +103,9 @@ class Future(concurrent.futures.Future[T]):
 
     def add_done_callback(self, fn: Callable[[Any], object]) -> None:
         # `asyncio.wait` takes any future, and expects its callback on the event loop.
-        is_for_loop = getattr(fn, "__module__", None) == "asyncio.tasks"
-        super().add_done_callback(_OnLoop(fn) if is_for_loop else fn)
+        if getattr(fn, "__module__", None) == "asyncio.tasks":
+            fn = _OnLoop(fn)
+        super().add_done_callback(fn)
 
     def remove_done_callback(self, fn: Callable[[Any], object]) -> int:
         """For `asyncio.wait`."""

@@ -55,7 +55,8 @@ class Reservation(tuple[Slot, ...]):
         holding, ready = session.native.reserve((options if options.held else options.updated({"cores": 1})).native, size, layout)
         try:
             ready.wait(None, True)
-            made = super().__new__(cls, (Slot(*map(int, line.split())) for line in bytes(finish(ready, session)[0]).splitlines()))
+            slots: Any = [Slot(*map(int, line.split())) for line in bytes(finish(ready, session)[0]).splitlines()]
+            made = super().__new__(cls, slots)
         except BaseException:
             holding.interrupt()
             raise
@@ -110,7 +111,7 @@ class GangMethod:
                 others.kill(waits=False)
 
         for each in futures:
-            each.add_done_callback(end_all_after_loss)  # type: ignore[arg-type]
+            each.add_done_callback(end_all_after_loss)
         return futures
 
     def options(self, *, timeout: float | None = None, time_limit: float | None = None) -> "GangMethod":

@@ -69,7 +69,9 @@ class RemoteFunction(_Function, Generic[T]):
         """
         session = _session.kept()
         call = _calls.start(session, self._options, session.calls, self._original, args, kwargs)
-        return _calls.futures_of(call, session, self._options) if self._options.returns else Future(call, session)
+        if self._options.returns:
+            return _calls.futures_of(call, session, self._options)  # type: ignore[no-any-return]
+        return Future(call, session)
 
     def map(self, *iterables: Iterable[Any], progress: bool = False) -> list[T]:
         """Calls it as the built-in `map` would, and returns the results in order.
