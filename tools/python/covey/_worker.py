@@ -111,6 +111,7 @@ def main() -> None:
     variables = {"COVEY_ROLE": "serve", "COVEY_ISOLATE": "0", "COVEY_THREADS": str(share.cores), "COVEY_LABELS": labels}
     with _session.peer_environment(variables, " companion" if is_companion else ""):
         native = _native.start_worker(control.fileno() if share.slots else -1, share.slots)
+    _native.set_parent_job(None)  # allocates this thread's variables of the module, which the handler of a fatal signal reads
     _native.let_worker_join()
     from . import _bridge
 
