@@ -100,14 +100,17 @@ def test_a_reloaded_module_is_reloaded_in_the_workers_and_an_edited_one_refused(
 
 def job_by_hand(driver, *workers):
     """Each worker is a folder to start in, and a command. Returns the driver's output and errors."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        address = f"127.0.0.1:{free.getsockname()[1]}"
+    # On 127.0.0.1, another process could take the port before the driver does.
+    with socket.create_server((f"127.77.{os.getpid() >> 8 & 255}.{os.getpid() & 255}", 0)) as free:
+        address = "{}:{}".format(*free.getsockname())
     serving = os.environ | {"COVEY_ROLE": "serve", "COVEY_JOIN": address}
     main = os.environ | {"COVEY_BIND": address, "COVEY_PEERS": str(1 + len(workers))}
     children = [subprocess.Popen(command, cwd=folder, env=serving | {"COVEY_NAME": folder}) for folder, command in workers]
     try:
         with started(sys.executable, write("driver/script.py", driver), env=main, stderr=subprocess.PIPE) as child:
-            return child.communicate(timeout=LIMIT_S)
+            output, errors = child.communicate(timeout=LIMIT_S)
+            print(errors, file=sys.stderr)
+            return output, errors
     finally:
         for each in children:
             each.kill()
