@@ -42,7 +42,8 @@ def without_retries(args):
     """Returns its finished future, or None if it was sent to a worker that had just been killed."""
     future = covey.remote(combine).options(retries=0).remote(*args)
     covey.wait([future])
-    return None if future._call.result()[0] != 0 and isinstance(future.exception(), covey.WorkerLostError) else future
+    ended = future._call.result()  # unlike `exception`, it reads no large result
+    return None if ended and ended[0] != 0 and isinstance(future.exception(), covey.WorkerLostError) else future
 
 
 def check(seed, pool, actor):
