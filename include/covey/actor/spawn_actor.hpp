@@ -55,7 +55,7 @@ inline call_options place_of(const actor_options& options) noexcept {
 template <class T, class... Args>
 std::shared_ptr<actor_state> construct_actor(call_service& calls, std::uint32_t mailbox, std::tuple<Args...>& args,
                                              std::shared_ptr<resource_place> resources) {
-    auto made = std::make_shared<actor_cell<T>>(actors_of(calls), typeid(T), mailbox);
+    auto made = detail::make_actor_cell<T>(actors_of(calls), mailbox);
     made->keep(std::move(resources));
     std::apply([&](auto&... each) { made->construct(std::move(each)...); }, args);
     return made;

@@ -117,4 +117,12 @@ private:
     std::conditional_t<ends_with_user_code, std::unique_ptr<T>, std::optional<T>> m_value;
 };
 
+/// Makes an actor that has no instance yet.
+template <class T>
+std::shared_ptr<actor_cell<T>> make_actor_cell(std::shared_ptr<actors> home, std::size_t mailbox_max) {
+    auto made = std::make_shared<actor_cell<T>>(std::move(home), typeid(T), mailbox_max);
+    made->enlist();
+    return made;
+}
+
 }  // namespace covey::detail

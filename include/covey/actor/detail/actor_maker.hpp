@@ -74,7 +74,7 @@ private:
 template <class T, class... Args>
 struct maker_of {
     static std::shared_ptr<actor_state> make(std::shared_ptr<actors> home, std::size_t mailbox) {
-        return std::make_shared<actor_cell<T>>(std::move(home), typeid(T), mailbox);
+        return detail::make_actor_cell<T>(std::move(home), mailbox);
     }
     static void fill(actor_state& made, bytes_view arguments, bytes_view state) {
         auto& cell = static_cast<actor_cell<T>&>(made);

@@ -59,6 +59,8 @@ public:
     actor_state(const actor_state&) = delete;
     actor_state& operator=(const actor_state&) = delete;
     virtual ~actor_state();
+    /// Adds it to its peer's list, through which other threads find it. A shared_ptr must own it already.
+    void enlist() noexcept;
 
     const actor_home& home() const noexcept { return *m_home; }
     const std::type_info& type() const noexcept { return m_type; }

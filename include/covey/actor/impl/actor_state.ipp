@@ -57,6 +57,7 @@ COVEY_INLINE void actors::remove(actor_state& a) noexcept {
         m_by_number.erase(a.m_number);
     }
     const std::lock_guard lock(m_lock);
+    if (a.m_link.previous == nullptr && m_first != &a) return;  // its construction failed
     (a.m_link.previous != nullptr ? a.m_link.previous->m_link.next : m_first) = a.m_link.next;
     if (a.m_link.next != nullptr) a.m_link.next->m_link.previous = a.m_link.previous;
     if (m_first == nullptr) note_actors(m_calls, false);
@@ -157,8 +158,9 @@ COVEY_INLINE task<void> actors::on_drain() {
 COVEY_INLINE actor_state::actor_state(std::shared_ptr<actors> home, const std::type_info& type, std::size_t mailbox_max)
     : m_box(mailbox_max), m_home(std::move(home)), m_type(type) {
     if (const task_context* const maker = running_context()) m_job = maker->job;
-    all_at(*m_home).add(*this);
 }
+
+COVEY_INLINE void actor_state::enlist() noexcept { all_at(*m_home).add(*this); }
 
 COVEY_INLINE actor_state::~actor_state() {
     if ((m_marks.load(std::memory_order_relaxed) & watched) != 0) tell_end();
