@@ -223,6 +223,24 @@ TEST_CASE("a dial to oneself, to another cluster, with another key", "[net][link
         CHECK(b.ups == 0);
         CHECK(b.downs == 0);
     }
+    SECTION("another cluster has the port of a peer that is gone") {
+        const std::optional<cluster_key> shared = GENERATE(false, true) ? std::optional(key) : std::nullopt;
+        node a(env, 1, shared);
+        node b(env, 2);
+        hello other = introduce_table(2);
+        other.cluster = cluster_id::from_name("another");
+        b.table = std::make_unique<link_table>(env, link_config{}, other, shared, b, link_limits{});
+        const endpoint there = b.listen();
+        for (int round = 0; round < 2; ++round) {  // the second answers come from the remembered failure
+            const auto seed = a.dial(there);
+            const auto known = a.dial(there, peer_id{3});
+            REQUIRE(env.run_until([&] { return seed->calls == 1 && known->calls == 1; }));
+            CHECK(seed->why == errc::wrong_cluster);
+            CHECK(known->why == errc::unreachable);
+            CHECK_THAT(known->text, Catch::Contains("cluster"));
+        }
+        CHECK(a.table->statistics().dials == 1);
+    }
     SECTION("a key on one side only") {
         node a(env, 1, key);
         node b(env, 2);

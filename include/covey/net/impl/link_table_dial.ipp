@@ -19,6 +19,11 @@ namespace detail {
 /// Asio's category for system errors is not the standard's and does not compare with std::errc, but the numbers are the same.
 inline bool means(const std::error_code& code, std::errc what) noexcept { return code == what || code.value() == static_cast<int>(what); }
 
+/// What a failed dial means to a caller who wants a certain peer. If another cluster has its port, that peer is gone.
+inline errc dial_failure_for(peer_id expected, errc why) noexcept {
+    return expected && why == errc::wrong_cluster ? errc::unreachable : why;
+}
+
 }  // namespace detail
 
 COVEY_INLINE void link_table::core::connect(const endpoint& where, peer_id expected, duration timeout, connected done, link_use use) {
@@ -52,7 +57,7 @@ COVEY_INLINE void link_table::core::connect(const endpoint& where, peer_id expec
             ++m_waiting;
             return;
         } else if (failed != m_failures.end() && now < failed->second.until) {
-            refuse(failed->second.why, failed->second.text);
+            refuse(detail::dial_failure_for(expected, failed->second.why), failed->second.text);
         } else if (link_count() >= m_limits.links_max) {
             refuse(errc::overloaded, covey::detail::concat({"not connecting to ", to_string(where), ": there are ", m_limits.links_max,
                                                             " links already (links_max)"}));
@@ -246,7 +251,7 @@ COVEY_INLINE void link_table::core::fail_dial(const target& to, errc why, const 
                                          "; open its port for TCP and UDP, or give it --covey-advertise if it is behind NAT"}));
     }
     if (again != duration{}) return start_dial(to, again);
-    for (waiter& w : waiters) w.done(nullptr, make_error_code(why), text);
+    for (waiter& w : waiters) w.done(nullptr, make_error_code(detail::dial_failure_for(w.expected, why)), text);
 }
 
 /// With the mutex held: ends a dial.
