@@ -12,6 +12,7 @@
 #include <covey/impl/demand_metrics.hpp>
 #include <covey/impl/first_members.hpp>
 #include <covey/impl/peer_state.hpp>
+#include <covey/impl/proxy_environment.hpp>
 #include <covey/mesh/detail/change_list.hpp>
 #include <covey/mesh/detail/key_service.hpp>
 #include <covey/net/asio_environment.hpp>
@@ -38,7 +39,9 @@ COVEY_INLINE peer::peer(peer_config config, function_ref<void(peer&)> before_joi
         if (config.role == member_role::main) file.claim();
         runtime->workers->hold_clock_while([shared = std::move(file)] { return shared.is_paused(); });
     }
-    runtime->env = std::make_unique<asio_environment>(*runtime->workers);
+    if (config.reports_to_launcher && config.role == member_role::main)
+        runtime->env = detail::proxy_environment::inherit(*runtime->workers);
+    if (runtime->env == nullptr) runtime->env = std::make_unique<asio_environment>(*runtime->workers);
     environment& env = *runtime->env;
     m_state = std::make_unique<state>(*this, std::move(runtime), env, std::move(config));
     before_joining(*this);

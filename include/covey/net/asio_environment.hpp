@@ -29,7 +29,7 @@ struct near_counts;
 /// Who listens is also reached without the network by processes of the same machine and user, through `connect_closely`: over memory that
 /// both share, and where there is none to be had, over a local socket. COVEY_LINKS names the shortest way that is taken: memory (the
 /// default), socket or network; both sides should say the same.
-class asio_environment final : public environment {
+class asio_environment : public environment {
 public:
     /// `on` must outlive it.
     explicit asio_environment(pool& on);
