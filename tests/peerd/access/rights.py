@@ -95,6 +95,11 @@ def outcome_of_command(person, words, is_listing):
         scaler.expect(f"({REFUSALS})")
         scaler.kill()
         return "refused"
+    if words[0] == "forward":  # so does this
+        forwarder = person.start(*words)
+        said = forwarder.expect(f"(forwarding|{REFUSALS})")
+        forwarder.kill()
+        return "allowed" if said == "forwarding" else "refused"
     result = person.result(*words, stdin="value")
     if result.returncode != 0:
         return "refused" if re.search(REFUSALS, result.stderr + result.stdout) else f"failed: {result.stderr}"

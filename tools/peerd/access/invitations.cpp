@@ -68,7 +68,7 @@ void check_new_holder(const record& stored, const std::string& name, invited wha
 
 /// Returns the request that uses up the invitation, gives its holder an account, and forgets expired invitations.
 record_request plan_redemption(record_map known, const std::string& key, const invitation_terms& terms, const credentials& made) {
-    constexpr std::size_t max_certificates = 100, max_forgotten = 100;
+    constexpr std::size_t max_certificates = 200, max_forgotten = 100;
     const record& stored = known[accounts_prefix + made.name];
     check_new_holder(stored, made.name, terms.what);
     account holder = stored.version != 0 ? decode_account(stored.value) : account();
@@ -76,7 +76,7 @@ record_request plan_redemption(record_map known, const std::string& key, const i
         throw std::runtime_error("this invitation is void, because " + made.name + " was removed after it was made; ask for a new one");
     if (holder.added_ms == 0 || holder.is_removed()) holder.added_ms = wall_clock_ms();
     holder.role = role_for(terms.what);
-    if (holder.certificates.size() == max_certificates) holder.certificates.erase(holder.certificates.begin());
+    if (holder.certificates.size() >= max_certificates) holder.certificates.erase(holder.certificates.begin());
     holder.certificates.push_back(certificate_hash(made.certificate));
     record_request request;
     request.writes = {{key, 0, certificate_hash(made.certificate)}, {accounts_prefix + made.name, stored.version, encode_account(holder)}};
@@ -151,11 +151,10 @@ invitation issuer::invite(invited what, const std::string& person, std::uint32_t
             made.private_key};
 }
 
-/// A certificate can be removed, so it lasts as long as an authority does.
-credentials issuer::issue(invited what, const std::string& name) const {
+credentials issuer::issue(invited what, const std::string& name, std::chrono::hours lifetime) const {
     const auto who = covey::net::parse_certified_name("covey:" + std::string(role_for(what)) + "/" + name);
     if (!who) throw std::runtime_error("a machine's name has 1 to 64 letters, digits, '.', '_' and '-'; choose one with --name");
-    const covey::net::authority::texts made = load().issue(*who, {.until = std::chrono::hours(24 * 3650)});
+    const covey::net::authority::texts made = load().issue(*who, {.until = lifetime});
     credentials given{name, read_small_file(m_setup.mesh.certificates.authority), made.certificate, made.private_key};
     given.addresses.push_back(m_setup.mesh.address);
     if (what != invited::machine) return given;

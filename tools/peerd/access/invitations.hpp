@@ -62,7 +62,8 @@ public:
     explicit issuer(setup how);
 
     invitation invite(invited what, const std::string& person, std::uint32_t lifetime_s) const;
-    credentials issue(invited what, const std::string& name) const;
+    /// A certificate can be removed, so by default it lasts as long as an authority does.
+    credentials issue(invited what, const std::string& name, std::chrono::hours lifetime = std::chrono::hours(24 * 3650)) const;
 
 private:
     covey::net::authority load() const;

@@ -34,15 +34,6 @@ bool is_suspended(std::int32_t pid) {
     return line.compare(std::min(line.size(), line.rfind(')')), 3, ") T") == 0;
 }
 
-/// A local replica has no share of the machine and no workers, so it sees all GPUs, and its mesh stays on loopback.
-std::vector<std::string> local_environment(const std::vector<std::string>& of_job, const std::vector<std::string>& given) {
-    std::vector<std::string> changes = without_own_variables();
-    for (const char* const kept : {"COVEY_KEY_FILE", "COVEY_NAME", "COVEY_JOB_STORAGE", "COVEY_APPS_FILE"})
-        changes.push_back(kept + ("=" + value_in(of_job, kept).value_or("")));
-    changes.insert(changes.end(), given.begin(), given.end());
-    return changes;
-}
-
 std::string with_last_errors(const std::string& cause, std::string errors) {
     errors.erase(errors.find_last_not_of('\n') + 1);
     return errors.empty() || cause.find(errors) != std::string::npos ? cause : cause + ": " + errors;
@@ -115,13 +106,14 @@ void replica_host::add_port(const job_spec& spec, job_order& order, launch_optio
     if (each.report.is_local) {
         order.job = spec.id.substr(0, spec.id.rfind(':'));
         std::erase(order.environment, "COVEY_CLUSTER=job-" + std::to_string(each.report.token));
+        // It has no share of the machine and no workers, so it sees all GPUs, and its mesh stays on loopback.
+        launch.is_standalone = true;
+        for (const char* const kept : {"COVEY_JOB_STORAGE", "COVEY_APPS_FILE"})
+            launch.variables.push_back(kept + ("=" + value_in(order.environment, kept).value_or("")));
+        launch.variables.insert(launch.variables.end(), given.begin(), given.end());
     }
-    launch.adjustments.emplace_back([port, is_local = each.report.is_local, given](program& what, std::uint32_t) {
-        // Replicas reuse their ids, so they have no journal.
-        what.environment.insert(what.environment.end(), {"COVEY_JOB_ID", "COVEY_JOB_TOKEN"});
-        if (is_local) what.environment = local_environment(what.environment, given);
-        what.environment.push_back("PORT=" + port);
-    });
+    // Replicas reuse their ids, so they have no journal.
+    launch.variables.insert(launch.variables.end(), {"COVEY_JOB_ID", "COVEY_JOB_TOKEN", "PORT=" + port});
 }
 
 covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& launch) {
@@ -138,15 +130,18 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
         if (each->report.is_local) m_workspaces[key] = launch.folder;
     };
     co_await covey::blocking(open);
-    launch.adjustments.emplace_back([this, each](program& what, std::uint32_t) {
-        const std::string token = value_in(what.environment, token_secret).value_or("");
-        // llama.cpp and vLLM would otherwise serve anyone.
-        for (const char* const name : {"LLAMA_API_KEY", "VLLM_API_KEY"}) {
-            if (!token.empty() && value_in(what.environment, name).value_or("").empty()) what.environment.push_back(name + ("=" + token));
-        }
+    const auto value_of = [&](const std::string& name) {
+        return value_in(launch.variables, name).value_or(value_in(spec.environment, name).value_or(""));
+    };
+    const std::string token = value_of(token_secret);
+    // llama.cpp and vLLM would otherwise serve anyone.
+    for (const char* const name : {"LLAMA_API_KEY", "VLLM_API_KEY"}) {
+        if (!token.empty() && value_of(name).empty()) launch.variables.push_back(name + ("=" + token));
+    }
+    {
         const std::lock_guard lock(m_mutex);
         each->health.check().token = token;
-    });
+    }
     if (launch.has_main) m_tasks.spawn(keep_checking(each));
 }
 

@@ -60,8 +60,7 @@ covey::task<void> secret_store::add_to_job(const job_spec& spec, launch_options&
         if (m_records.daemons().size() > 1) throw host_fault(e.what());
         throw;
     }
-    launch.adjustments.emplace_back(
-        [variables](program& what, std::uint32_t) { what.environment.insert(what.environment.end(), variables.begin(), variables.end()); });
+    launch.variables.insert(launch.variables.end(), variables.begin(), variables.end());
 }
 
 std::string secret_store::open(const std::string& name, const record_map& sealed) const {

@@ -180,15 +180,4 @@ std::map<std::string, std::string> find_libraries(const std::string& program, co
     return found;
 }
 
-std::string loader_message(std::string_view output) {
-    for (const std::string_view mark : {"error while loading shared libraries: ", "symbol lookup error: ", "' not found (required by ",
-                                        "Error loading shared library ", "Error relocating ", "bwrap: "}) {
-        const std::size_t at = output.find(mark);
-        if (at == std::string_view::npos) continue;
-        const std::size_t start = output.rfind('\n', at) + 1;
-        return std::string(output.substr(start, output.find('\n', at) - start));
-    }
-    return {};
-}
-
 }  // namespace peerd

@@ -34,7 +34,4 @@ library_source source_of_library(std::string_view name);
 /// Runs the program's loader, but not the program. Throws std::runtime_error with the loader's message.
 std::map<std::string, std::string> find_libraries(const std::string& program, const std::vector<std::string>& plugins);
 
-/// Returns the line of a process's error output in which the loader refuses to run it, or an empty string.
-std::string loader_message(std::string_view output);
-
 }  // namespace peerd

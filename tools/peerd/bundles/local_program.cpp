@@ -48,17 +48,23 @@ bundle collect_program(const std::string& name, const bundle_options& options) {
     return command.empty() ? collect_bundle(local_path_of(name, options), complete) : collect_image_bundle(command, complete);
 }
 
-void use_local_image(job_options& job, bundle_options& options, bool has_other_hosts) {
+std::shared_ptr<const workspace> find_local_image(job_options& job, bundle_options& options, bool has_other_hosts) {
     use_python_of_image(job.argv, options);
     const std::string script = locate_local_script(job.argv, options, has_other_hosts);
-    if (!options.has_image()) return;
+    if (!options.has_image()) return nullptr;
     const std::string command = program_in_image(*options.built, job.argv[0]);
     const std::string file = command.empty() ? std::filesystem::absolute(local_path_of(job.argv[0], options)).string() : command;
     // A program that was compiled for this machine needs the image only elsewhere.
     const bool has_packages = !options.conda.empty() || !options.pip.empty();
-    if (has_other_hosts && command.empty() && !has_packages && covey::detail::images::read_text(file, 4) == "\177ELF") return;
-    const auto folder = std::make_shared<const workspace>(file, !command.empty(), options, script);
-    job.adjust = [folder](program& what) { folder->apply(what); };
+    if (has_other_hosts && command.empty() && !has_packages && covey::detail::images::read_text(file, 4) == "\177ELF") return nullptr;
+    return std::make_shared<const workspace>(file, !command.empty(), options, script);
+}
+
+int run_in_image(job_options job, const std::shared_ptr<const workspace>& image) {
+    std::vector<std::string>& variables = job.base.environment;
+    if (image && !job.key_file.empty()) variables.insert(variables.begin(), "COVEY_KEY_FILE=" + job.key_file);  // for its mount
+    if (image) image->apply(job.base);
+    return run_job(job);
 }
 
 std::vector<std::string> job_environment(const std::vector<std::string>& given) {

@@ -103,6 +103,7 @@ public:
     }
 
     std::string make_usage(const CLI::App* command, std::string name) const override {
+        if (command->get_name() == "exec") return "Usage: " + name + " [OPTIONS] JOB [COMMAND [ARGUMENTS]]\n";
         if (command->get_prefix_command()) return "Usage: " + name + " [OPTIONS] PROGRAM [ARGUMENTS]\n";
         return CLI::Formatter::make_usage(command, name);
     }

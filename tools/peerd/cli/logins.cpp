@@ -1,6 +1,7 @@
 #include <peerd/cli/logins.hpp>
 
 #include <peerd/access/accounts.hpp>
+#include <peerd/access/job_logins.hpp>
 #include <peerd/common/text.hpp>
 
 #include <covey/process/detail/image_files.hpp>
@@ -131,6 +132,7 @@ void choose_login(const std::string& name) {
 }
 
 void use_login(mesh_options& options, bool has_address, bool has_cluster) {
+    if (use_job_login(options, has_address)) return;
     if (!options.key_file.empty() || !options.certificates.empty() || current_login().empty()) return;
     const std::string folder = logins_folder() + "/" + current_login() + "/";
     const std::vector<std::string> addresses = read_lines(folder + "addresses"), cluster = read_lines(folder + "cluster");

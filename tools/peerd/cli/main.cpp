@@ -99,7 +99,7 @@ int run(int argc, char** argv) {
     line.app.require_subcommand(1);
     line.app.failure_message(say_misuse);
     using namespace peerd;
-    add_group(line, "Jobs", {add_run, add_submit, add_ps, add_jobs, add_sandbox});
+    add_group(line, "Jobs", {add_run, add_submit, add_ps, add_jobs, add_exec, add_sandbox});
     add_group(line, "Services", {add_apps, add_schedules, add_secrets});
     add_group(line, "Storage", {add_volumes, add_journals});
     add_group(line, "Cluster", {add_setup, add_up, add_autoscale, add_drain, add_members, add_state, add_quotas});

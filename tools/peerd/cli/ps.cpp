@@ -7,6 +7,7 @@
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_growth.hpp>
+#include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/job_report.hpp>
 
 #include <nlohmann/json.hpp>
@@ -88,9 +89,10 @@ bool add_submitted(observer& looking, std::map<std::string, known_job>& all, boo
             if (is_batch_id(record.spec.id)) continue;
             known_job& job = all[record.spec.id] = {};
             job.first = {record.spec.id, record.spec.argv.at(0), record.spec.by, record.submitted_ms / 1000, record.spec.peers, {}};
+            if (has_attached_main(record.spec)) ++job.first.peers;
             for (const job_share& share : record.shares) {
                 std::vector<std::uint32_t> peers(record.phase == job_phase::running ? share.count : 0);
-                std::iota(peers.begin(), peers.end(), share.first);
+                std::iota(peers.begin(), peers.end(), share.first + (has_attached_main(record.spec) ? 1 : 0));
                 if (!peers.empty() && is_extra_share(record.spec, share)) ++job.first.peers;
                 if (record.phase != job_phase::queued) job.machines.emplace_back(share.name, std::move(peers));
             }
@@ -147,6 +149,12 @@ std::string owner_of_known(const known_job& job) {
     return job.submitted && job.submitted->spec.settings.owner ? *job.submitted->spec.settings.owner : job.first.by;
 }
 
+/// A daemon tells only the owner, or any holder of the cluster's key.
+std::vector<std::string> own_arguments(const known_job& job, const mesh_options& viewer) {
+    if (!job.submitted || (viewer.certificates.empty() && job.submitted->spec.by != own_name())) return {};
+    return {job.submitted->spec.argv.begin() + 1, job.submitted->spec.argv.end()};
+}
+
 int run_ps(const ps_options& options) {
     const job_filter& filter = options.filter;
     const bool shows_ended = options.shows_all || !filter.states.empty() || !std::ranges::all_of(filter.ids, is_job_pattern);
@@ -184,6 +192,7 @@ int run_ps(const ps_options& options) {
                             {"running", job.is_running()},
                             {"machines", std::move(machines)}});
             if (job.submitted) list.back().update(details_of(*job.submitted));
+            if (const auto arguments = own_arguments(job, options.mesh); !arguments.empty()) list.back()["arguments"] = arguments;
             if (job.submitted && is_array(job.submitted->spec)) list.back()["tasks"] = tasks_json(job.submitted->spec);
         }
         print_json(list);
@@ -196,11 +205,16 @@ int run_ps(const ps_options& options) {
     std::vector<std::vector<std::string>> rows{{"JOB", "PROGRAM", "BY", "FOR", "PEERS", "MACHINES"}};
     const bool has_states = std::any_of(all.begin(), all.end(), [](const auto& each) { return each.second.submitted.has_value(); });
     if (has_states) rows[0].insert(rows[0].end(), {"STATE", "NODE-SECONDS", "COST"});
+    const bool has_arguments =
+        std::ranges::any_of(all, [&](const auto& each) { return !own_arguments(each.second, options.mesh).empty(); });
+    if (has_arguments) rows[0].emplace_back("ARGUMENTS");
     for (const auto& [id, job] : all) {
         rows.push_back({id, job.first.program, owner_of_known(job), duration_of_job(job), std::to_string(job.first.peers), text_of(job)});
         if (!has_states) continue;
         rows.back().push_back(state_text(job));
         for (std::string& cell : usage_cells(job)) rows.back().push_back(std::move(cell));
+        const std::string arguments = CLI::detail::join(own_arguments(job, options.mesh), " ");
+        if (has_arguments) rows.back().push_back(arguments.empty() ? "-" : printable(arguments, 100));
     }
     print_columns(rows);
     return code;

@@ -47,6 +47,8 @@ std::vector<job_record> find_failed_dependents(observer& looking, const std::str
 
 void submit_again(observer& looking, job_spec spec) {
     std::erase_if(spec.environment, [](const std::string& each) { return variable_name(each) == instance_variable; });
+    if (spec.settings.attachment)
+        throw std::runtime_error("job " + spec.id + " was attached to the command that submitted it; run that command again");
     spec.settings.progress = {};
     if (has_ranks(spec)) spec.peers = rank_range_of(spec).min;
     ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(30), submit_job, spec, true);

@@ -1,10 +1,13 @@
 // `peerd run`.
+#include <peerd/attach/queued_run.hpp>
+#include <peerd/bundles/local_program.hpp>
 #include <peerd/cli/logins.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/common/callers.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/launch/ranks.hpp>
 #include <peerd/launch/run_options.hpp>
+#include <peerd/records/record_store.hpp>
 #include <peerd/remote/rank_machines.hpp>
 
 namespace peerd {
@@ -14,6 +17,7 @@ namespace {
 struct run_command {
     job_options job;
     across_options across;
+    submit_options queued;
 };
 
 void add_run_option(CLI::App& command, const run_option& what, job_options& job) {
@@ -28,33 +32,96 @@ void add_run_option(CLI::App& command, const run_option& what, job_options& job)
     if (what.number != nullptr && job.*what.number != 0) option->capture_default_str();
 }
 
+constexpr const char* queue_group = "Options that put the job in the queue, with --address";
+
+/// Returns the first option that is given of those that need the queue, or an empty text.
+std::string first_queue_option(const CLI::App& command) {
+    for (const CLI::Option* const each : command.get_options()) {
+        if (each->get_group() == queue_group && each->count() != 0) return each->get_name();
+    }
+    return {};
+}
+
+/// Counts the daemons that have the labels and GPUs of a worker, but at least one.
+std::uint32_t count_daemons_for(observer& looking, const submit_options& job) {
+    const auto suits = [&job](const covey::member& daemon) {
+        const auto has = [&daemon](const std::string& label) {
+            return daemon.label(label.substr(0, label.find('='))) == label.substr(label.find('=') + 1);
+        };
+        return daemon.state() == covey::member_state::alive && daemon.gpus() >= job.spec.needs.gpus && std::ranges::all_of(job.where, has);
+    };
+    return static_cast<std::uint32_t>(std::max<std::ptrdiff_t>(std::ranges::count_if(state_daemons(looking), suits), 1));
+}
+
+int run_in_queue(run_command chosen, bool is_count_given) {
+    job_options& job = chosen.job;
+    submit_options& queued = chosen.queued;
+    job_spec& spec = queued.spec;
+    const bool has_ranks = !job.ranks.empty();
+    if (!has_ranks && is_count_given && job.peers == 1)
+        throw start_failure{"the main process runs here, so -n 1 leaves none for the cluster; `peerd submit -t` runs it there", misused};
+    if (job.threads != 0 && spec.needs.cpus == 0) spec.needs.cpus = job.threads;
+    if (job.threads != 0 && job.threads != spec.needs.cpus)
+        chosen.across.environment.push_back("COVEY_THREADS=" + std::to_string(job.threads));
+    queued.mesh = chosen.across.mesh;
+    queued.environment = chosen.across.environment;
+    queued.bundle = chosen.across.bundle;
+    spec.settings.stop_grace_s = job.stop_grace_s;
+    if (spec.id.empty()) spec.id = "run-" + to_hex(random_id() >> 24, 10);
+    const std::vector<std::string> argv = job.argv;
+    const std::shared_ptr<const workspace> image = has_ranks ? nullptr : find_local_image(job, queued.bundle, true);
+
+    // The observer's threads take no signals. Until the job begins, those end this process.
+    const sigset_t heeded = signals_of_a_job();
+    pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
+    observer looking(queued.mesh, "peerd-run", following_members());
+    pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
+    if (has_ranks) {
+        spec.settings.attachment = "connection";
+        spec.peers = spec.settings.ranks.emplace(parse_rank_range(job.ranks)).min;
+        if (chosen.across.ranks_per_host != 0) spec.settings.ranks_per_host = chosen.across.ranks_per_host;
+        spec.max_restarts = job.max_restarts;
+        return hold_ranks(looking, submit_held_job(looking, queued, argv));
+    }
+    spec.settings.attachment = "main";
+    spec.max_requeues = 0;
+    spec.peers = is_count_given ? job.peers - 1 : count_daemons_for(looking, queued);
+    queued.environment.insert(queued.environment.begin(), max_restarts_variable + ("=" + std::to_string(job.max_restarts)));
+    if (job.isolate) queued.environment.emplace_back("COVEY_ISOLATE=1");
+    if (!job.attaches && (!spec.settings.volumes.empty() || !queued.secrets.empty() || !spec.settings.outputs.empty()))
+        std::fputs("peerd: warning: only the workers have volumes, outputs and secrets; `peerd submit` runs the main process with them\n",
+                   stderr);
+    return run_attached_main(looking, submit_held_job(looking, queued, argv), job, chosen.across.bundle, image);
+}
+
 }  // namespace
 
 void add_run(command_line& line) {
     const auto run = [&line](run_command chosen) -> int {
         const CLI::App* const command = line.app.get_subcommand("run");
         const auto is_given = [command](const char* name) { return command->count(name) != 0; };
+        refuse_option_of_others(*command);
+        const std::string queue_option = first_queue_option(*command);
+        if (!queue_option.empty() && chosen.across.mesh.address.empty())
+            throw start_failure{queue_option + " needs --address, because only the daemons have a queue, volumes and secrets", misused};
         if (!complete_job(chosen.job, command->remaining(), is_given, "peerd run")) return misused;
         const char* const usual_key = std::getenv("COVEY_KEY_FILE");
         if (!chosen.across.mesh.address.empty())
             chosen.across.mesh.key_file =
                 !chosen.job.key_file.empty() || usual_key == nullptr ? std::exchange(chosen.job.key_file, {}) : usual_key;
-        if (!chosen.across.mesh.address.empty()) {
-            use_login(chosen.across.mesh, true, is_given("--cluster"));
-            if (is_user_of(chosen.across.mesh)) throw std::runtime_error("not allowed: a user starts programs with `peerd submit`");
-        }
+        const bool has_address = !chosen.across.mesh.address.empty();
+        if (has_address) use_login(chosen.across.mesh, true, is_given("--cluster"));
         if (!chosen.job.ranks.empty()) {
             check_rank_environment(chosen.across.environment);
             check_ranks_per_host_option(parse_rank_range(chosen.job.ranks), std::max(chosen.across.ranks_per_host, 1U));
-            if (!chosen.across.mesh.address.empty()) return run_ranks_across(chosen.job, chosen.across);
         }
-        if (!chosen.across.mesh.address.empty()) return run_across(chosen.job, chosen.across, is_given("--peers"));
-        use_local_image(chosen.job, chosen.across.bundle, false);
-        chosen.job.adjust = [in_image = chosen.job.adjust, variables = job_environment(chosen.across.environment)](program& what) {
-            what.environment.insert(what.environment.end(), variables.begin(), variables.end());
-            if (in_image) in_image(what);
-        };
-        return run_job(chosen.job);
+        if (has_address && (!queue_option.empty() || is_user_of(chosen.across.mesh)))
+            return run_in_queue(std::move(chosen), is_given("--peers"));
+        if (has_address && !chosen.job.ranks.empty()) return run_ranks_across(chosen.job, chosen.across);
+        if (has_address) return run_across(chosen.job, chosen.across, is_given("--peers"));
+        const std::shared_ptr<const workspace> image = find_local_image(chosen.job, chosen.across.bundle, false);
+        chosen.job.base.environment = job_environment(chosen.across.environment);
+        return run_in_image(chosen.job, image);
     };
     auto [command, options] =
         line.add<run_command>("run", "Start a program as several processes of one mesh, here or on several machines", run);
@@ -78,6 +145,12 @@ void add_run(command_line& line) {
     add_bundle_options(command, across.bundle);
     for (const char* const name : {"--files", "--working-dir"}) command.get_option(name)->needs("--address");
     add_certificate_options(command, across.mesh);
+    const std::size_t own_options = command.get_options().size();
+    add_value(command, "--id", "ID", options.queued.spec.id, "The job's id (default: a random one)")->check(check_by(check_job_id));
+    add_queue_options(command, options.queued);
+    add_output_option(command, options.queued.spec.settings);
+    const std::vector<CLI::Option*> all = command.get_options();
+    for (std::size_t i = own_options; i < all.size(); ++i) all[i]->group(queue_group);
 }
 
 }  // namespace peerd

@@ -2,6 +2,7 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/observe/job_sources.hpp>
 #include <peerd/observe/local_jobs.hpp>
 
 #include <nlohmann/json.hpp>
@@ -14,7 +15,7 @@ namespace peerd {
 namespace {
 
 struct stack_options {
-    mesh_options mesh;
+    view_options view;
     int pid = 0;
 };
 
@@ -56,9 +57,52 @@ void add_waits(result_table& all, const covey::member& member, const std::vector
     all.objects.back()["waits"] = std::move(listed);
 }
 
-int run_stack(const stack_options& options, bool has_address) {
+void add_job_members(result_table& all, observer* client, const std::string& id, const found_job& job) {
+    job_reader reader(id, job);
+    const mesh_sample sample = reader.sample(client, job.relays);
+    const covey::mesh::view view = view_of(sample);
+    std::vector<covey::member> members = view.members;
+    std::ranges::sort(members, {}, &covey::member::name);
+    for (const covey::member& each : members) {
+        if (each.role() == covey::member_role::observer) continue;
+        const auto news = std::ranges::find(sample.news, each.id(), &member_news::from);
+        add_running_calls(all, each, reader.calls_of(client, each.id()), view);
+        add_waits(all, each, news != sample.news.end() ? news->waiting : std::vector<covey::waiting_calls>());
+    }
+}
+
+/// Adds the jobs that have not ended, but for those that are listed already. Returns false if one does not answer.
+bool add_jobs_of_cluster(result_table& all, const view_options& options, const std::vector<local_job>& listed) {
+    one_look look(options, "peerd-stack");
+    bool has_all = true;
+    for (const auto& [id, job] : look.jobs()) {
+        if (std::ranges::count(listed, id, &local_job::id) != 0 || (has_ended(job.parts) && !job.queued_for && !job.tasks)) continue;
+        const std::size_t first_row = all.rows.size(), first_object = all.objects.size();
+        if (job.has_mesh() && !job.tasks && !job.queued_for) {
+            try {
+                add_job_members(all, look.client(), id, job);
+            } catch (const std::exception& e) {
+                std::fprintf(stderr, "peerd: job %s: %s\n", printable(id).c_str(), printable(words_of(e)).c_str());
+                has_all = false;
+            }
+        } else {
+            const bool waits = job.queued_for && has_ended(job.parts);
+            const std::string note = waits ? *job.queued_for : job.tasks ? "the tasks of an array" : "a program without a covey peer";
+            all.rows.push_back({"-", waits ? "queued" : "running", "-", "-", printable("(" + note + ")")});
+            all.objects.push_back(
+                {{"member", ""}, {"id", ""}, {"calls", nlohmann::json::array()}, {"waits", nlohmann::json::array()}, {"note", note}});
+        }
+        for (std::size_t i = first_row; i < all.rows.size(); ++i)
+            all.rows[i][0] = printable(id) + (all.rows[i][0] == "-" ? "" : "/" + all.rows[i][0]);
+        for (std::size_t i = first_object; i < all.objects.size(); ++i) all.objects[i]["job"] = id;
+    }
+    return has_all;
+}
+
+int run_stack(const stack_options& options) {
+    const bool has_job = !options.view.job.empty();
     std::vector<local_job> jobs;
-    if (!has_address || options.pid != 0) jobs = select_local_jobs(options.pid);
+    if ((!options.view.has_address && !has_job) || options.pid != 0) jobs = select_local_jobs(options.pid);
     result_table all({"MEMBER", "STATE", "TIME", "CALLER", "FUNCTION"});
     int code = worked;
     const auto report = [&code](const std::string& who, const covey::error& failure) {
@@ -81,7 +125,7 @@ int run_stack(const stack_options& options, bool has_address) {
             }
         }
     };
-    if (jobs.empty()) add_mesh(options.mesh);
+    if (jobs.empty() && !has_job) add_mesh(options.view.mesh);
     for (const local_job& job : jobs) {
         try {
             add_mesh(job.mesh);
@@ -89,20 +133,21 @@ int run_stack(const stack_options& options, bool has_address) {
             report("the job of process " + std::to_string(job.pid), e);
         }
     }
-    all.print(options.mesh.json);
+    if (options.pid == 0 && (has_job || needs_mesh(options.view, !jobs.empty())) && !add_jobs_of_cluster(all, options.view, jobs))
+        code = failed;
+    all.print(options.view.mesh.json);
     return code;
 }
 
 }  // namespace
 
 void add_stack(command_line& line) {
-    const auto run = [&line](const stack_options& chosen) {
-        return run_stack(chosen, line.app.get_subcommand("stack")->count("--address") != 0);
-    };
-    auto [command, options] = line.add<stack_options>("stack", "Show what every worker is running, and for how long", run);
-    command.footer("Without --address or COVEY_ADDRESS it shows the jobs that you have started on this machine with `peerd run`, if any.");
+    auto [command, options] =
+        line.add<stack_options>("stack", "Show what every worker of every job is running, and for how long", run_stack);
+    command.footer("Without --address or COVEY_ADDRESS it also shows the jobs that you have started on this machine with `peerd run`.");
     command.add_option("--pid", options.pid, "Only the job of this `peerd run` process")->check(CLI::PositiveNumber)->type_name("PID");
-    add_mesh_options(command, options.mesh, "an array");
+    add_view_options(command, options.view);
+    add_json_option(command, options.view.mesh.json, "an array");
 }
 
 }  // namespace peerd

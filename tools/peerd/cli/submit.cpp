@@ -2,6 +2,8 @@
 
 #include <peerd/apps/secrets.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/attach/held_job.hpp>
+#include <peerd/attach/terminal_client.hpp>
 #include <peerd/bundles/scripts.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
@@ -54,13 +56,15 @@ void warn_of_unread_input(const std::vector<std::string>& argv) {
     pollfd state{STDIN_FILENO, POLLIN, 0};
     const bool may_come = reads_script && S_ISFIFO(input.st_mode) && poll(&state, 1, 0) >= 0 && state.revents != POLLHUP;
     if ((bytes == 0 && !may_come) || std::exchange(has_warned, true)) return;
-    std::fputs("peerd: warning: the job does not get this command's standard input; name a script, or send a file with --files\n", stderr);
+    std::fputs("peerd: warning: the job does not get this command's standard input; add -i, name a script, or send a file with --files\n",
+               stderr);
 }
 
 struct submit_command {
     submit_options job;
     bool detaches = false;
     bool resumes = false;
+    bool has_input = false, has_terminal = false;
 };
 
 submission send_submission(observer& looking, const submit_command& options, const std::vector<std::string>& argv) {
@@ -84,9 +88,33 @@ submission send_submission(observer& looking, const submit_command& options, con
     return made;
 }
 
+/// The main process gets this command's input or terminal.
+int run_attached(submit_options job, bool has_terminal, const std::vector<std::string>& argv) {
+    job.spec.settings.attachment = has_terminal ? "terminal" : "input";
+    job.spec.max_requeues = 0;
+    if (has_terminal) job.environment.insert(job.environment.begin(), "TERM=" + terminal_name());
+    block_terminal_signals(false);
+    observer looking(job.mesh, "peerd-submit", following_members());
+    block_terminal_signals(true);
+    held_job held(looking, submit_held_job(looking, job, argv));
+    std::fprintf(stderr, "peerd: submitted job %s; it ends if this command does%s\n", held.id().c_str(),
+                 has_terminal ? "" : " before its input");
+    if (auto channel = held.attach({.kind = channel_request::type::input, .number = terminal_size()})) {
+        try {
+            use_channel(looking, std::move(channel), has_terminal);
+        } catch (const covey::error& e) {
+            std::fprintf(stderr, "peerd: %s\n", words_of(e).c_str());  // the job's end says the rest
+        }
+    }
+    for (;;) {
+        if (const std::optional<job_record> ended = held.wait(1h)) return report_job_end(*ended, job.mesh.json);
+    }
+}
+
 int run_submit(const submit_command& options, const CLI::App& command) {
     const std::optional<std::vector<std::string>> argv = program_arguments(command);
     if (!argv) return misused;
+    if (options.has_input || options.has_terminal) return run_attached(options.job, options.has_terminal, *argv);
     const mesh_options& mesh = options.job.mesh;
     observer looking(mesh, "peerd-submit", following_members());
     const submission made = send_submission(looking, options, *argv);
@@ -152,6 +180,22 @@ void add_array_options(CLI::App& command, submit_options& options) {
         ->check(CLI::Range(1, 1000));
 }
 
+CLI::Option* add_job_count(CLI::App& command, const char* name, std::uint32_t& value, const char* help, unsigned min, unsigned max) {
+    return command.add_option(name, value, help)->check(CLI::Range(min, max))->type_name("N")->capture_default_str();
+}
+
+CLI::Option* add_list(CLI::App& command, const char* name, std::vector<std::string>& values, const char* help, const char* type) {
+    return command.add_option(name, values, help)->type_name(type)->allow_extra_args(false);
+}
+
+void add_duration(CLI::App& command, const char* name, setting& value, const char* help, unsigned min) {
+    const auto keep = [&value](unsigned seconds) { value = seconds; };
+    command.add_option_function<unsigned>(name, keep, help)
+        ->type_name("DURATION")
+        ->transform(as_seconds())
+        ->check(CLI::Range(min, 1U << 30));
+}
+
 struct wait_command {
     mesh_options mesh;
     std::string id;
@@ -170,15 +214,39 @@ int report_job_end(const job_record& job, bool json) {
     if (json) {
         print_job_state(job);
     } else if (job.phase != job_phase::succeeded) {
-        const std::string how = job.phase == job_phase::stopped ? job.reason : phase_name(job.phase) + (": " + job.reason);
-        std::fprintf(stderr, "peerd: job %s %s\n", job.spec.id.c_str(), printable(how).c_str());
+        print_end_of_job(job);
         if (is_array(job.spec))
             std::fprintf(stderr, "peerd: `peerd rerun %s` runs the tasks that have not succeeded\n", job.spec.id.c_str());
     }
     return job.exit_code;
 }
 
+job_record submit_held_job(observer& looking, const submit_options& options, const std::vector<std::string>& argv) {
+    require_attachment_support(looking);
+    const submission made = send_submission(looking, {options}, argv);
+    if (!made.is_new) throw std::runtime_error("job " + made.job.spec.id + " exists already; use another --id");
+    return made.job;
+}
+
+void refuse_option_of_others(const CLI::App& command) {
+    const std::vector<std::string> words = command.remaining();
+    const std::string name = words.empty() ? "" : words[0].substr(0, words[0].find('='));
+    if (!name.starts_with("--") || name == "--") return;
+    const CLI::App* top = &command;
+    while (top->get_parent() != nullptr) top = top->get_parent();
+    const std::map<std::string, const char*> reasons{{"run", "its one job runs from this terminal, until it or this command ends"},
+                                                     {"submit", "its job runs on the daemons, once and to its end"},
+                                                     {"add", "a schedule starts its jobs by the clock, without a client"},
+                                                     {"deploy", "an app's replicas are started, replaced and ended as its requests need"}};
+    for (const char* const other : {"submit", "run", "deploy"}) {
+        if (top->get_subcommand(other)->get_option_no_throw(name) != nullptr && reasons.contains(command.get_name()))
+            throw start_failure{name + " is an option of `peerd " + other + "`, and not of this command: " + reasons.at(command.get_name()),
+                                misused};
+    }
+}
+
 std::optional<std::vector<std::string>> program_arguments(const CLI::App& command) {
+    refuse_option_of_others(command);
     std::vector<std::string> argv = command.remaining();
     if (!argv.empty() && argv[0] == "--") argv.erase(argv.begin());
     const bool has_program = !argv.empty() && !argv[0].empty();
@@ -234,7 +302,7 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     looking.self().run(send_bundle(daemon, files));
     spec.program = files.hash;
     spec.blobs = files.parts();
-    warn_of_unread_input(argv);
+    if (!spec.settings.attachment) warn_of_unread_input(argv);
     if (lines.blobs.empty()) return spec;
     looking.self().run(send_bundle(daemon, lines));
     spec.blobs.push_back(lines.hash);
@@ -262,25 +330,38 @@ void add_secret_option(CLI::App& command, std::vector<std::string>& names) {
         ->check(check_by(check_job_variable));
 }
 
+void add_queue_options(CLI::App& command, submit_options& options) {
+    job_spec& spec = options.spec;
+    add_job_count(command, "--cpus", spec.needs.cpus, "CPUs to reserve for each process", 0, 1024);
+    add_job_count(command, "--gpus", spec.needs.gpus, "GPUs for each process, which no other submitted job gets", 0, 1024);
+    add_job_count(command, "--memory-mib", spec.needs.memory_mib, "Memory to reserve for each process", 0, 1u << 30)->transform(as_mib());
+    add_list(command, "--resource", options.resources, "Custom resource for each process; may be repeated", "NAME=COUNT")
+        ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
+    add_list(command, "--where", options.where, "Label that its daemons must have; may be repeated", "NAME=VALUE")
+        ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
+    command.add_option("--priority", spec.priority, "Queued jobs with a higher priority start first")
+        ->type_name("N")
+        ->capture_default_str();
+    add_duration(command, "--time-limit", spec.settings.time_limit_s, "Stop each start after this time; it then fails with exit code 124",
+                 1);
+    add_secret_option(command, options.secrets);
+    add_volume_options(command, spec.settings);
+}
+
 void add_submit_options(CLI::App& command, submit_options& options) {
     job_spec& spec = options.spec;
-    const auto add_count = [&command](const char* name, std::uint32_t& value, const char* help, unsigned min, unsigned max) {
-        return command.add_option(name, value, help)->check(CLI::Range(min, max))->type_name("N")->capture_default_str();
-    };
-    const auto add_list = [&command](const char* name, std::vector<std::string>& values, const char* help, const char* type) {
-        return command.add_option(name, values, help)->type_name(type)->allow_extra_args(false);
-    };
     command.prefix_command();
-    add_count("-n,--peers", spec.peers, "Number of processes, spread over the daemons", 1, 1024);
+    add_job_count(command, "-n,--peers", spec.peers, "Number of processes, spread over the daemons", 1, 1024);
     command
         .add_option("--max-peers", options.max_peers,
                     "While work waits in the job, add workers on further daemons, up to so many processes")
         ->check(CLI::Range(1, 1024))
         ->type_name("N");
     const CLI::Option* const restarts =
-        add_count("--max-restarts,--restarts", spec.max_restarts,
-                  "Restarts after the main process, a rank or a task has failed; --ranks raises the default to 3", 0, 1000000);
-    add_count("--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0, 1000000);
+        add_job_count(command, "--max-restarts,--restarts", spec.max_restarts,
+                      "Restarts after the main process, a rank or a task has failed; --ranks raises the default to 3", 0, 1000000);
+    add_job_count(command, "--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0,
+                  1000000);
     const auto set_ranks = [&spec, restarts](const std::string& range) {
         spec.peers = spec.settings.ranks.emplace(parse_rank_range(range)).min;
         if (restarts->count() == 0) spec.max_restarts = default_rank_restarts;
@@ -294,29 +375,11 @@ void add_submit_options(CLI::App& command, submit_options& options) {
         ->excludes("--max-peers");
     add_ranks_per_host_option(command, [&spec](unsigned count) { spec.settings.ranks_per_host = count; });
     add_array_options(command, options);
-    add_count("--cpus", spec.needs.cpus, "CPUs to reserve for each process", 0, 1024);
-    add_count("--gpus", spec.needs.gpus, "GPUs for each process, which no other submitted job gets", 0, 1024);
-    add_count("--memory-mib", spec.needs.memory_mib, "Memory to reserve for each process", 0, 1u << 30)->transform(as_mib());
-    add_list("--resource", options.resources, "Custom resource for each process; may be repeated", "NAME=COUNT")
-        ->check(check_by([](const std::string& text) { covey::peer_config().add_resource(text); }));
-    add_list("--where", options.where, "Label that its daemons must have; may be repeated", "NAME=VALUE")
-        ->check(check_by([](const std::string& text) { covey::peer_config().add_label(text); }));
-    command.add_option("--priority", spec.priority, "Queued jobs with a higher priority start first")
-        ->type_name("N")
-        ->capture_default_str();
-    const auto add_seconds = [&command](const char* name, setting& value, const char* help, unsigned min) {
-        const auto keep = [&value](unsigned seconds) { value = seconds; };
-        command.add_option_function<unsigned>(name, keep, help)
-            ->type_name("DURATION")
-            ->transform(as_seconds())
-            ->check(CLI::Range(min, 1U << 30));
-    };
-    add_seconds("--time-limit", spec.settings.time_limit_s, "Stop each start after this time; it then fails with exit code 124", 1);
-    add_seconds("--stop-grace", spec.settings.stop_grace_s, "Time between SIGTERM and SIGKILL (default 3s)", 0);
-    add_list("--env", options.environment, "Environment variable; NAME alone copies the local value; may be repeated", "NAME=VALUE")
+    add_queue_options(command, options);
+    add_duration(command, "--stop-grace", spec.settings.stop_grace_s, "Time between SIGTERM and SIGKILL (default 3s)", 0);
+    add_list(command, "--env", options.environment, "Environment variable; NAME alone copies the local value; may be repeated",
+             "NAME=VALUE")
         ->check(check_by(check_job_variable));
-    add_secret_option(command, options.secrets);
-    add_volume_options(command, spec.settings);
     add_bundle_options(command, options.bundle);
     add_mesh_options(command, options.mesh);
 }
@@ -344,6 +407,10 @@ void add_submit(command_line& line) {
         ->check(check_by(check_job_id));
     add_submit_options(submit, job.job);
     add_output_option(submit, job.job.spec.settings);
+    for (CLI::Option* const each :
+         {submit.add_flag("-i,--interactive", job.has_input, "Give the main process this command's standard input"),
+          submit.add_flag("-t,--tty", job.has_terminal, "Give the main process this command's terminal")})
+        each->excludes("--detach", "--resume", "--max-restarts", "--requeues", "--ranks", "--array", "--each-line");
     add_json_option(submit, job.job.mesh.json, "one object per line");
 
     auto [wait, awaited] = line.add<wait_command>("wait", "Wait for a submitted job to end, and return its exit code", run_wait);

@@ -26,6 +26,8 @@ struct submit_options {
 
 /// Adds the options that describe a job, and those of the mesh. The program and its arguments remain; see `program_arguments`.
 void add_submit_options(CLI::App& command, submit_options& options);
+/// Adds those of them that need the queue, such as --cpus and --volume.
+void add_queue_options(CLI::App& command, submit_options& options);
 /// Adds --files, --working-dir, --exclude, --library, --no-libraries, --image, --conda, --pip and --rebuild.
 void add_bundle_options(CLI::App& command, bundle_options& options);
 /// Call it after --ranks has been added.
@@ -40,11 +42,15 @@ void add_output_option(CLI::App& command, job_settings& settings);
 /// Resolves the names of versions, and says which volumes are new. `keeps_versions`: the others get their latest. Throws if one is out of
 /// reach, or a daemon is too old for them.
 void prepare_volumes(observer& looking, job_settings& settings, bool keeps_versions);
+/// Throws start_failure with the reason if the first remaining word is an option that only other commands for jobs have.
+void refuse_option_of_others(const CLI::App& command);
 /// Returns nothing, after printing the reason, if the command line names no program.
 std::optional<std::vector<std::string>> program_arguments(const CLI::App& command);
 
 /// Sends the program to the daemon unless it is cached there. Throws start_failure for a program that cannot be run.
 job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv);
+/// Submits a new job that this command is to hold.
+job_record submit_held_job(observer& looking, const submit_options& options, const std::vector<std::string>& argv);
 /// Adds `peerd rerun`.
 void add_rerun(command_line& line);
 /// Prints how a job has ended, and returns its exit code.

@@ -1,5 +1,6 @@
 #include <peerd/daemon/daemon.hpp>
 
+#include <peerd/access/job_logins.hpp>
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/app_service.hpp>
 #include <peerd/apps/schedules.hpp>
@@ -174,6 +175,10 @@ public:
             app_service::setup{self.members().front().name(), bound.substr(0, bound.rfind(':')), address.substr(0, address.rfind(':')),
                                addresses_file, m_apps_changed, m_app_records_changed, m_leader.has_news()});
         m_sharing.start(self);
+        mesh_options own_mesh = m_options.mesh;
+        own_mesh.address = address;
+        m_logins.emplace(std::move(own_mesh), m_records, tasks);
+        provide(self.services(), static_cast<capacity_lender&>(runner));
         provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, m_storage, m_volumes, agent, *m_apps);
 
         tasks.spawn(repeat([this] { return m_records.tick(); }, m_never, m_records.tick_interval()));
@@ -218,6 +223,7 @@ private:
         co_await m_apps->add_variables(spec, order, launch);
         co_await m_secrets.add_to_job(spec, launch);
         co_await m_sharing.add_user_folders(spec, *m_apps, launch);
+        m_logins->add_to_job(spec, launch);
         co_await m_volumes.mount(spec, order, launch, *m_tasks);
         if (is_replica_id(spec.id)) co_await m_apps->replicas().add_files(spec, launch);
         co_await add_workspace(m_files.store(), spec.program, launch);
@@ -258,6 +264,7 @@ private:
     std::optional<job_runner> m_runner;
     std::optional<job_agent> m_agent;
     std::optional<app_service> m_apps;
+    std::optional<job_logins> m_logins;
 };
 
 covey::peer_config config_of(const up_options& options) {
@@ -321,7 +328,7 @@ int run_up(const up_options& options) {
     if (has_state) make_state_directory(options.state.directory);
     if (options.state.recovers) prepare_restore(options.state.directory, !config.key_file.empty() || !config.certificate_files().empty());
     if (has_state) config.add_label(std::string(volume_format_label) + "=3");
-    if (has_state) config.add_label(std::string(job_format_label) + "=4");
+    if (has_state) config.add_label(std::string(job_format_label) + "=5");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     warn_of_host(host.get(), options.gpus);
     std::optional<state_services> state;

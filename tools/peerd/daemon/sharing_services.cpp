@@ -67,9 +67,7 @@ covey::task<void> sharing_services::add_user_folders(const job_spec& spec, const
     if (user.empty()) co_return;
     const auto add = [&] {
         const std::string storage = make_user_storage(m_storage, user, launch.other_user), addresses = apps.addresses_file_of(user);
-        launch.adjustments.emplace_back([storage, addresses](program& what, std::uint32_t) {
-            what.environment.insert(what.environment.end(), {"COVEY_JOB_STORAGE=" + storage, "COVEY_APPS_FILE=" + addresses});
-        });
+        launch.variables.insert(launch.variables.end(), {"COVEY_JOB_STORAGE=" + storage, "COVEY_APPS_FILE=" + addresses});
     };
     co_await covey::blocking(add);
 }

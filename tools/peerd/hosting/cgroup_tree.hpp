@@ -24,7 +24,7 @@ delegation find_delegation();
 std::uint64_t daemon_reserve_bytes(std::uint64_t total_bytes) noexcept;
 
 /// Not thread-safe.
-class cgroup_tree {
+class cgroup_tree final : public cgroup_source {
 public:
     /// Moves this process into `daemon`, and kills what an earlier daemon has left. Returns null where that is not allowed or fails.
     /// Call it before any process is started.
@@ -32,8 +32,7 @@ public:
     /// Throws std::system_error.
     explicit cgroup_tree(delegation granted);
 
-    /// Limits without a controller are left out. Throws std::system_error.
-    std::shared_ptr<control_group> add(std::string job, std::uint32_t peer, resource_limits limits);
+    std::shared_ptr<control_group> add(std::string job, std::uint32_t peer, resource_limits limits) override;
 
 private:
     const delegation m_granted;

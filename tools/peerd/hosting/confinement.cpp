@@ -38,24 +38,6 @@ void mask_private_settings(launching::mount_table& mounts) {
     }
 }
 
-void add_devices(program& what) {
-    const bool has_gpus = !what.gpus.value_or("").empty();
-    for (const std::string& name : covey::detail::images::names_in("/dev")) {
-        if (name == "infiniband" || (has_gpus && name.starts_with("nvidia")))
-            what.mounts["/dev/" + name] = {mount_kind::devices, "/dev/" + name};
-    }
-}
-
-/// The program cannot see the daemon's descriptors, so its variables name its own copies.
-void pass_launcher_files(program& what) {
-    const std::string own = "=/proc/" + std::to_string(getpid()) + "/fd/";
-    for (const int each : what.named_fds) {
-        for (std::string& variable : what.environment) {
-            if (variable.ends_with(own + std::to_string(each))) variable.replace(variable.rfind(own), own.size(), "=/proc/self/fd/");
-        }
-    }
-}
-
 /// Returns null where the processes of a job cannot share one.
 scratch_folder make_shared_memory_folder(std::uint32_t user) {
     const std::string parent = "/dev/shm/covey-jobs-" + std::to_string(geteuid());
@@ -114,18 +96,7 @@ void job_confinement::apply(launch_options& launch, const std::string& owner, st
     if (!m_obstacle.empty()) throw host_fault("this daemon cannot isolate the jobs of users: " + m_obstacle);
     launch.other_user = m_user;
     const scratch_folder memory = count > 1 ? make_shared_memory_folder(m_user) : nullptr;
-    launch.wrappers.emplace_back(
-        [confined = launching::confinement{owner, m_user}, mounts = list_mounts(), memory, shared = m_setup.shared_paths](program& what) {
-            what.confined = confined;
-            const bool is_in_image = what.image && what.image->has_base;
-            for (const auto& each : mounts) {
-                const auto is_around = [&each](const std::string& folder) { return is_below(each.first, folder); };
-                if (!is_in_image || std::ranges::any_of(shared, is_around)) what.mounts.insert(each);
-            }
-            if (memory) what.mounts["/dev/shm"] = {mount_kind::writable, memory->path() + "/shm"};
-            add_devices(what);
-            pass_launcher_files(what);
-        });
+    launch.confined = {{owner, m_user}, list_mounts(), m_setup.shared_paths, memory};
 }
 
 }  // namespace peerd

@@ -3,6 +3,7 @@
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/host_loan.hpp>
 #include <peerd/hosting/job_host.hpp>
 #include <peerd/launch/job.hpp>
 
@@ -98,8 +99,16 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     if (const std::optional<std::string> seconds = value_in(order.environment, stop_grace_variable))
         launch.stop_grace = std::chrono::seconds(std::min(std::strtoul(seconds->c_str(), nullptr, 10), 86400UL));
     happening failure{happening::what::failed, order.first, 1, {}};
+    std::shared_ptr<hosted_job> job;
     try {
         co_await add_workspace(here.programs(), order.program, launch);
+        if (auto* const lender = find_service<capacity_lender>()) {
+            const std::shared_ptr<const host_loan> loan = lender->lend(order, launch.runs_ranks);
+            launch.free_gpus = loan->visible_gpus;
+            launch.resources.push_back(loan);
+        }
+        const auto plan = [&] { job = std::make_shared<hosted_job>(std::move(order), launch); };
+        co_await covey::blocking(plan);
     } catch (const std::runtime_error& e) {
         failure.text = e.what();
     }
@@ -107,8 +116,15 @@ covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
         co_yield covey::moved(failure);
         co_return;
     }
+    if (launch.free_gpus) {
+        happening warning{happening::what::error_output, failure.peer, 0,
+                          "peerd: warning: submitted jobs have GPUs of this machine, which leaves this job " +
+                              std::to_string(launch.free_gpus->size()) + "; with --gpus it waits for its own\n"};
+        co_yield covey::moved(warning);
+    }
+    launch = {};
     if (ctx.stop_token().stop_requested()) throw covey::stopped{};
-    const std::shared_ptr<hosted_job> job = here.start(std::move(order), std::move(launch));
+    here.start(job);
     const hearer until_then(here, job);
     // Whoever looks after this machine can read who ran what on it.
     const job_part what = job->describe();
@@ -140,7 +156,8 @@ covey::task<bool> end_job(covey::context& ctx, std::string job, std::string by, 
 }
 
 void signal_job(covey::context& ctx, std::string job, std::int32_t number) {
-    job_host& here = host_for(ctx);
+    job_host& here = host_for_submitter(ctx);
+    job = caller_of(ctx).own(job);
     if (!is_passed_on(number)) throw std::runtime_error("only SIGUSR1 and SIGUSR2 can be passed on to a job");
     if (const std::shared_ptr<hosted_job> found = here.find(job)) here.signal(*found, number);
 }
@@ -149,7 +166,7 @@ covey::task<void> set_job_state(covey::context& ctx, std::string job, job_state 
     const covey::task_context& around = co_await covey::get_context();
     static std::mutex in_order;
     const std::lock_guard lock(in_order);
-    if (!host_for(ctx).set_state(job, state, sequence)) co_return;
+    if (!host_for_submitter(ctx).set_state(caller_of(ctx).own(job), state, sequence)) co_return;
     covey::service_of<covey::call_service>(*around.peer).expect_silence(ctx.caller(), state == job_state::suspended);
 }
 

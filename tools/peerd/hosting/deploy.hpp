@@ -5,6 +5,7 @@
 #include <peerd/common/callers.hpp>
 #include <peerd/common/options.hpp>
 #include <peerd/launch/happening.hpp>
+#include <peerd/launch/process_plan.hpp>
 
 #include <covey/call/context.hpp>
 #include <covey/peer_config.hpp>
@@ -19,21 +20,6 @@
 namespace peerd {
 
 // ---- what travels
-
-/// Peers of a job, to be started on one machine.
-struct job_order {
-    std::string job;                       ///< its id, 8 hex digits
-    std::string program;                   ///< the SHA-256 of its file
-    std::vector<std::string> argv;         ///< as it was started where the job began
-    std::vector<std::string> environment;  ///< "NAME=value"
-    std::string key;                       ///< of the job's own mesh, as a key file has it; empty for ranks
-    std::string bind;                      ///< the address that they listen at, of this machine
-    std::string by;                        ///< who started the job, for people
-    std::uint32_t first = 0;               ///< the number of the first one
-    std::uint32_t count = 0;
-    std::uint32_t peers = 0;    ///< of the whole job
-    std::uint32_t threads = 0;  ///< of each; 0: the machine's are shared out
-};
 
 enum class job_state : std::uint8_t {
     running,

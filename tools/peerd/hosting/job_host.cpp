@@ -1,14 +1,10 @@
 #include <peerd/hosting/job_host.hpp>
 
-#include <peerd/bundles/libraries.hpp>
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
 #include <peerd/hosting/drain.hpp>
 #include <peerd/hosting/host_faults.hpp>
-#include <peerd/hosting/hosted_program.hpp>
-#include <peerd/hosting/job_scaling.hpp>
 #include <peerd/hosting/memory_watch.hpp>
-#include <peerd/launch/job.hpp>
 #include <peerd/launch/process_table.hpp>
 
 #include <algorithm>
@@ -32,37 +28,51 @@ namespace {
 using steady = std::chrono::steady_clock;
 
 constexpr std::uint32_t peers_max = 1024;
-constexpr std::size_t first_error_bytes_max = 2000;
 
-/// Returns nothing for a launcher that does not know about restarts.
-std::optional<unsigned> max_restarts_of(const job_order& order) {
-    const std::optional<std::string> limit = value_in(order.environment, max_restarts_variable);
-    if (!limit) return std::nullopt;
-    return static_cast<unsigned>(std::strtoul(limit->c_str(), nullptr, 10));
+job_part part_of_order(const job_order& order) {
+    if (order.argv.empty() || order.job.empty() || order.count == 0 || order.count > peers_max + 1)  // with an attached main process
+        throw std::runtime_error("a job without a program or peers, or with more than " + std::to_string(peers_max) + " on one machine");
+    return {order.job, order.argv[0], order.by, wall_clock_ms() / 1000, order.peers, {}};
+}
+
+bool is_fault_of_this_host(const std::exception_ptr& error) try {
+    if (error) std::rethrow_exception(error);
+    return false;
+} catch (const start_failure& failure) {
+    return is_host_fault(failure.error);
+} catch (const std::exception& failure) {
+    return is_host_fault(failure);
 }
 
 }  // namespace
 
 // ---- hosted_job
 
-hosted_job::hosted_job(job_order order, launch_options launch) : m_order(std::move(order)), m_launch(std::move(launch)) {
+hosted_job::hosted_job(job_order order, const launch_options& launch)
+    : m_part(part_of_order(order)),
+      m_monitor(job_monitor::for_host(order.job, order.argv, order.environment, order.key, order.by)),
+      m_has_main(launch.has_main),
+      m_runs_ranks(launch.runs_ranks),
+      m_stop_grace(launch.stop_grace),
+      m_attachment(launch.attachment),
+      m_folder(launch.folder) {
     m_pause.set_paused(false);
-    m_order.environment.push_back(m_pause.variable());
-    m_launch.adjustments.emplace_back([file = m_pause.file()](program& process, std::uint32_t) { process.named_fds.push_back(file); });
-    m_launch.adjustments.insert(m_launch.adjustments.begin(), job_scaling::launch_step(m_order.job, m_launch.has_main));
-    for (std::uint32_t i = 0; i < m_order.count; ++i) m_running.push_back(m_order.first + i);
+    for (std::uint32_t i = 0; i < order.count; ++i) m_running.push_back(order.first + i);
+    m_plan = std::make_shared<process_plan>(make_plan(std::move(order), launch, m_pause));
 }
 
 job_part hosted_job::describe() const {
-    job_part part;
-    part.job = m_order.job;
-    part.program = m_order.argv[0];
-    part.by = m_order.by;
-    part.since = std::chrono::duration_cast<std::chrono::seconds>(m_since.time_since_epoch()).count();
-    part.peers = m_order.peers;
+    job_part part = m_part;
     const std::lock_guard lock(m_mutex);
     part.here = m_running;
     return part;
+}
+
+std::vector<running_process> hosted_job::processes() const {
+    std::vector<running_process> all;
+    const std::lock_guard lock(m_mutex);
+    for (const auto& each : m_joinable) all.push_back(each.second);
+    return all;
 }
 
 std::optional<happening> hosted_job::next() {
@@ -95,8 +105,8 @@ std::uint64_t hosted_job::log_end() const {
 }
 
 void hosted_job::add(happening what) {
-    if (!m_launch.output_filter) return add_filtered(std::move(what));
-    for (happening& each : m_launch.output_filter(std::move(what))) add_filtered(std::move(each));
+    if (!m_filter) return add_filtered(std::move(what));
+    for (happening& each : m_filter->filter(std::move(what))) add_filtered(std::move(each));
 }
 
 void hosted_job::add_filtered(happening what) {
@@ -112,15 +122,6 @@ void hosted_job::add_filtered(happening what) {
             m_unread_bytes += bytes_of(what);
             m_unread.push_back(std::move(what));
         }
-    }
-    m_changed.set();
-}
-
-void hosted_job::forget(std::uint32_t peer) {
-    {
-        const std::lock_guard lock(m_mutex);
-        std::erase(m_running, peer);
-        m_has_ended = m_running.empty();
     }
     m_changed.set();
 }
@@ -175,7 +176,7 @@ void job_host::close() {
 
 void job_host::end_workers() {
     for (const std::shared_ptr<hosted_job>& job : jobs()) {
-        if (!job->m_launch.has_main && !job->m_launch.runs_ranks) end(*job, false, true);
+        if (!job->m_has_main && !job->m_runs_ranks) end(*job, false, true);
     }
 }
 
@@ -189,17 +190,19 @@ void job_host::wake() noexcept {
     static_cast<void>(!write(m_wake.get(), &one, sizeof one));
 }
 
-std::shared_ptr<hosted_job> job_host::start(job_order order, launch_options launch) {
-    if (order.argv.empty() || order.job.empty() || order.count == 0 || order.count > peers_max)
-        throw std::runtime_error("a job without a program or peers, or with more than " + std::to_string(peers_max) + " on one machine");
-    auto job = std::make_shared<hosted_job>(std::move(order), std::move(launch));
+void job_host::start(const std::shared_ptr<hosted_job>& job) {
+    job->m_plan->bound_host = m_bound_host;
+    job->m_plan->cgroups = m_cgroups.get();
+    if (job->m_attachment) {
+        job->m_attachment->own_host = job->m_plan->own_host();
+        job->m_attachment->bound_host = m_bound_host.empty() ? job->m_plan->own_host() : m_bound_host;
+    }
     {
         const std::lock_guard lock(m_mutex);
         if (m_is_closing) throw std::runtime_error("this machine's peerd is shutting down");
         m_jobs.push_back(job);
     }
     wake();
-    return job;
 }
 
 std::shared_ptr<hosted_job> job_host::find(const std::string& id) const {
@@ -226,6 +229,11 @@ void job_host::end(hosted_job& job, bool now, bool is_read) {
     wake();
 }
 
+void job_host::abandon(hosted_job& job) {
+    job.m_is_abandoned = true;
+    end(job, false, true);
+}
+
 void job_host::signal(hosted_job& job, int number) {
     const std::lock_guard lock(job.m_mutex);
     job.m_signals.insert(number);
@@ -245,15 +253,13 @@ bool job_host::set_state(const std::string& id, job_state state, std::uint64_t s
 
 void job_host::apply_state(hosted_job& job) {
     const std::lock_guard lock(job.m_mutex);
-    for (const int number : std::exchange(job.m_signals, {})) {
-        for (const auto& each : job.m_processes) each.lifecycle.process().signal_program(number);
-    }
+    for (const int number : std::exchange(job.m_signals, {})) job.m_processes->signal_programs(number, false);
     const job_state state = job.m_wish == hosted_job::wish::go_on ? job.m_state : job_state::running;
     const job_state before = std::exchange(job.m_applied_state, state);
     if (state == before) return;
     job.m_pause.set_paused(state != job_state::running);
     if (state != job_state::suspended && before != job_state::suspended) return;
-    for (const auto& each : job.m_processes) each.lifecycle.process().signal(state == job_state::suspended ? SIGSTOP : SIGCONT);
+    job.m_processes->set_suspended(state == job_state::suspended);
 }
 
 void job_host::say_stopped(hosted_job& job, const std::string& by) {
@@ -276,7 +282,6 @@ void job_host::run() {
 
 bool job_host::look_around() {
     const bool is_closing = this->is_closing();
-    m_pass_us = wall_clock_us();
     const std::vector<std::shared_ptr<hosted_job>> all = jobs();
     bool is_idle = true;
     for (const auto& job : all) {
@@ -284,12 +289,8 @@ bool job_host::look_around() {
             job->m_is_evicted = true;
             end(*job, false, true);
         }
-        if (!job->m_has_begun) begin(*job);
-        heed_wish(*job);
-        read_ready(*job);
-        apply_state(*job);
-        reap(*job);
-        is_idle = is_idle && job->m_processes.empty();
+        if (job->m_plan) supervise(*job);
+        is_idle = is_idle && !job->m_plan;
     }
     if (is_closing && is_idle) return false;
     if (m_memory && !is_idle && m_memory->is_nearly_full(steady::now())) free_memory(all);
@@ -298,64 +299,24 @@ bool job_host::look_around() {
     return true;
 }
 
-void job_host::begin(hosted_job& job) {
-    job.m_has_begun = true;
-    start_peers(job, job.m_launch.has_main ? 1 : job.m_order.count);
-}
-
-void job_host::open_rendezvous(hosted_job& job) {
-    const std::string address = own_host_of(job.m_order) + ":" + std::to_string(job.m_rendezvous.emplace().number());
-    add_rendezvous(job.m_order.environment, address);
-    job.add({happening::what::listening, 0, 0, address});
-}
-
-void job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number) {
-    const bool is_main = job.m_launch.has_main && number == 0;
-    program p = describe_hosted_program(job.m_order, job.m_launch, number, job.m_key.get(), m_bound_host);
-    if (m_cgroups) p.cgroup = m_cgroups->add(job.id(), number, p.limits);
-    lifecycle.start(std::move(p));
-    job.m_monitor->on_start(number, lifecycle.process().pid());
-    if (is_main) job.m_main_pid = lifecycle.process().pid();
-}
-
-void job_host::start_peers(hosted_job& job, std::uint32_t until) {
-    const job_order& order = job.m_order;
-    try {
-        if (!job.m_key) job.m_key = secret_file(std::exchange(job.m_order.key, {}), secret::of_one_child);
-        if (job.m_launch.runs_ranks && order.first == 0) open_rendezvous(job);
-        for (; job.m_started < until; ++job.m_started) {
-            const std::uint32_t number = order.first + job.m_started;
-            const bool is_essential = job.m_launch.runs_ranks || (job.m_launch.has_main && number == 0);
-            supervisor lifecycle(number, is_essential ? 0 : max_restarts_of(order).value_or(0));
-            start_process(job, lifecycle, number);
-            job.m_processes.push_back({number, std::move(lifecycle)});
-        }
-        return;
-    } catch (const start_failure& failure) {
-        job.m_has_host_fault = is_host_fault(failure.error);
-        happening h{happening::what::failed, order.first + job.m_started, failure.exit_code, failure.what};
-        job.add(std::move(h));
-    } catch (const std::exception& failure) {
-        job.m_has_host_fault = is_host_fault(failure);
-        happening h{happening::what::failed, order.first + job.m_started, 1, failure.what()};
-        job.add(std::move(h));
+void job_host::supervise(hosted_job& job) {
+    if (!job.m_processes && job.m_attachment && !job.m_attachment->is_taken) {
+        const bool is_late = steady::now() >= job.m_attach_by;
+        if (const std::lock_guard lock(job.m_mutex); job.m_wish == hosted_job::wish::go_on && !is_late) return;
+        job.add({happening::what::ended, 0, W_EXITCODE(0, SIGHUP), "the command that has submitted it has not attached"});
+        return finish(job);
     }
-    forget_unstarted(job);
-    end(job, true, true);
-}
-
-void job_host::forget_unstarted(hosted_job& job) {
-    for (; job.m_started < job.m_order.count; ++job.m_started) job.forget(job.m_order.first + job.m_started);
-}
-
-void job_host::read_ready(hosted_job& job) {
-    if (job.m_processes.empty()) return;
-    const std::string address = job.m_processes.front().lifecycle.process().read_address().value_or("");
-    if (address.empty() || job.m_done != hosted_job::wish::go_on) return;
-    job.m_order.environment.push_back("COVEY_JOIN=" + address);
-    job.m_monitor->set_address(address);
-    job.add({happening::what::listening, 0, 0, address});
-    start_peers(job, job.m_order.count);
+    if (!job.m_processes) job.m_processes.emplace(job.m_plan);
+    job_processes& processes = *job.m_processes;
+    heed_wish(job);
+    apply_state(job);
+    const bool has_room = !job.is_full();
+    std::vector<happening> events = processes.update(has_room, has_room);
+    job.m_has_succeeded = processes.has_succeeded();
+    job.m_has_main_lacked_memory = processes.has_main_lacked_memory();
+    if (const std::size_t killed = processes.take_timeouts()) count_killed(killed);
+    for (happening& each : events) take(job, std::move(each));
+    if (processes.has_ended()) finish(job);
 }
 
 void job_host::heed_wish(hosted_job& job) {
@@ -367,108 +328,69 @@ void job_host::heed_wish(hosted_job& job) {
     if (wanted <= job.m_done) return;
     job.m_done = wanted;
     job.m_monitor->on_stop();
-    for (auto& each : job.m_processes) {
-        each.lifecycle.cancel_restart();
-        if (wanted == hosted_job::wish::kill) each.lifecycle.process().kill();
-        // Without its main peer a job has nowhere to move to.
-        const bool may_drain = !job.m_launch.has_main && !job.m_launch.runs_ranks;
-        each.lifecycle.process().stop(may_drain ? worker_grace(job.m_launch.stop_grace) : job.m_launch.stop_grace);
-    }
+    if (wanted == hosted_job::wish::kill) return job.m_processes->kill();
+    // Without its main peer a job has nowhere to move to.
+    const bool may_drain = !job.m_has_main && !job.m_runs_ranks;
+    job.m_processes->stop(may_drain ? worker_grace(job.m_stop_grace) : job.m_stop_grace);
 }
 
-void job_host::read_output(hosted_job& job, hosted_job::peer_process& of) {
-    for (const bool is_error : {false, true}) {
-        of.lifecycle.process().read_output(is_error, [&](std::string_view bytes) {
-            if (is_error) of.has_open_error_line = !bytes.ends_with('\n');
-            if (is_error) of.first_errors += bytes.substr(0, first_error_bytes_max - of.first_errors.size());
-            job.add({is_error ? happening::what::error_output : happening::what::output, of.number, 0, std::string(bytes)});
-        });
-    }
-}
-
-void job_host::reap(hosted_job& job) {
-    job.m_processes.remove_if([&](hosted_job::peer_process& each) {
-        if (supervise(job, each)) return false;
-        job.forget(each.number);
-        if (job.m_launch.has_main && each.number == 0) {
-            forget_unstarted(job);
-            end(job, false, true);
+void job_host::take(hosted_job& job, happening event) {
+    using what = happening::what;
+    const std::uint32_t number = event.peer;
+    const bool is_main = job.m_has_main && number == 0;
+    if (event.kind == what::started) {
+        job.m_monitor->record(event);
+        if (is_main) job.m_main_pid = event.status;
+        const std::lock_guard lock(job.m_mutex);
+        for (const auto& [each, lifecycle] : job.m_processes->running()) {
+            if (each == number) job.m_joinable[number] = {job.m_plan, number, lifecycle->process().membership()};
         }
-        return true;
-    });
-    if (!job.m_processes.empty()) return;
-    job.m_launch.adjustments.clear();
-    job.m_launch.wrappers.clear();
-    job.m_launch.folder.reset();
-    job.m_launch.scratch.reset();
-    job.m_key.reset();
-    job.m_rendezvous.reset();
-    job.m_monitor->finish();
-}
-
-void job_host::on_peer_end(hosted_job& job, hosted_job::peer_process& peer) {
-    const int status = peer.lifecycle.process().status();
-    const bool may_restart = job.m_done == hosted_job::wish::go_on;
-    const std::optional<crash_report> crash = peer.lifecycle.on_end(may_restart);
-    const std::string refusal = status != 0 && !peer.lifecycle.has_run_peer() ? loader_message(peer.first_errors) : "";
-    if (!refusal.empty() && may_restart) job.add({happening::what::failed, peer.number, exit_code_of(status), refusal});
-    peer.why_ended = crash ? describe_crash(*crash) : describe_status(status);
-    const bool was_killed_for_memory = crash && crash->cause == covey::crash_cause::out_of_memory;
-    const bool is_explained = status != 0 && !peer.lifecycle.oom_explanation().empty();
-    if (is_explained)
-        peer.why_ended += (was_killed_for_memory ? ": " : ", after a child ran out of memory: ") + peer.lifecycle.oom_explanation();
-    if (peer.number == 0) job.m_has_main_lacked_memory = was_killed_for_memory || is_explained;
-    if (may_restart && status == 0) ++job.m_successes;
-    if (may_restart && status != 0 && job.m_launch.runs_ranks) {
-        job.add({happening::what::rank_failed, peer.number, status, rank_failure::of(status, m_pass_us, peer.why_ended).encode()});
-        end(job, false, true);
+        return;
     }
-    if (!crash || job.m_launch.runs_ranks) return;
-    if (peer.lifecycle.has_given_up()) peer.why_ended += ", and it has reached --max-restarts";
-    const hosted_job::peer_process& main = job.m_processes.front();
-    if (job.m_launch.has_main && main.number == 0 && peer.number != 0) main.lifecycle.notify(*crash);
-    const bool was_killed_here = !may_restart && WIFSIGNALED(status) && (WTERMSIG(status) == SIGKILL || WTERMSIG(status) == SIGTERM);
-    if (was_killed_here || !max_restarts_of(job.m_order)) return;
-    covey::byte_buffer encoded;
-    covey::wire::encode(encoded, *crash);
-    job.add({happening::what::crashed, peer.number, status, std::string(covey::as_text(encoded.view()))});
+    if (event.kind == what::exited) return;
+    if (event.kind == what::error_output && event.text.ends_with('\n')) job.m_open_error_lines.erase(number);
+    if (event.kind == what::error_output && !event.text.ends_with('\n')) job.m_open_error_lines.insert(number);
+    if (event.kind == what::failed && job.m_processes->start_error()) {
+        job.m_has_host_fault = is_fault_of_this_host(job.m_processes->start_error());
+        end(job, true, true);
+    }
+    if (event.kind == what::rank_failed || (event.kind == what::ended && is_main)) end(job, false, true);
+    if (event.kind == what::ended) name_discarded_files(job, number);
+    if (event.kind == what::ended && job.m_is_evicted && job.m_runs_ranks)
+        event = {what::ended, number, happening::lost_status, "its peerd has shut down"};
+    if (event.kind == what::ended && is_main && job.m_is_abandoned)
+        event = {what::ended, 0, W_EXITCODE(0, SIGHUP), "the connection to the command that gave it its input was lost"};
+    const what kind = event.kind;
+    job.add(std::move(event));
+    const std::lock_guard lock(job.m_mutex);
+    if (kind == what::ended || kind == what::crashed) job.m_joinable.erase(number);
+    if (kind == what::ended) std::erase(job.m_running, number);
 }
 
 /// The log ends with the main peer. A replica's folder may be used again.
-void job_host::name_discarded_files(hosted_job& job, const hosted_job::peer_process& ended) {
-    const auto is_left = [&ended](std::uint32_t number) { return number != ended.number; };
-    const bool is_last = job.m_launch.has_main ? ended.number == 0 : std::ranges::none_of(job.describe().here, is_left);
+void job_host::name_discarded_files(hosted_job& job, std::uint32_t ended) {
+    const auto is_left = [ended](std::uint32_t number) { return number != ended; };
+    const bool is_last = job.m_has_main ? ended == 0 : std::ranges::none_of(job.describe().here, is_left);
     const bool is_later_batch = job.id().find('+') != std::string::npos && !job.id().ends_with("+1");
-    const std::string names = is_last && !is_later_batch && !job.id().starts_with("app:") ? job.m_launch.folder->name_new_files() : "";
+    const std::string names = is_last && !is_later_batch && !job.id().starts_with("app:") ? job.m_folder->name_new_files() : "";
     if (names.empty()) return;
-    job.add({happening::what::error_output, ended.number, 0,
-             std::string(ended.has_open_error_line ? "\n" : "") + "peerd: warning: the working directory is discarded, with " + names +
-                 "; `peerd submit` keeps files with --output PATH or --volume\n"});
+    job.add({happening::what::error_output, ended, 0,
+             std::string(job.m_open_error_lines.contains(ended) ? "\n" : "") + "peerd: warning: the working directory is discarded, with " +
+                 names + "; `peerd submit` keeps files with --output PATH or --volume\n"});
 }
 
-bool job_host::supervise(hosted_job& job, hosted_job::peer_process& peer) {
-    const bool has_just_ended = peer.lifecycle.process().update();
-    // What it says before its end stands before that.
-    if (has_just_ended || peer.lifecycle.process().has_ended() || !job.is_full()) read_output(job, peer);
-    if (has_just_ended) on_peer_end(job, peer);
-    try {
-        if (peer.lifecycle.is_restart_due()) start_process(job, peer.lifecycle, peer.number);
-    } catch (const start_failure& failure) {
-        peer.why_ended = "it cannot be restarted: " + failure.what;
-        peer.lifecycle.cancel_restart();
-    } catch (const std::runtime_error& failure) {
-        peer.why_ended = std::string("it cannot be restarted: ") + failure.what();
-        peer.lifecycle.cancel_restart();
+void job_host::finish(hosted_job& job) {
+    {
+        const std::lock_guard lock(job.m_mutex);
+        job.m_running.clear();
+        job.m_joinable.clear();
+        job.m_has_ended = true;
     }
-    if (!peer.lifecycle.has_ended()) return true;
-    if (peer.lifecycle.process().has_timed_out()) count_killed(1);
-    name_discarded_files(job, peer);
-    if (job.m_is_evicted && job.m_launch.runs_ranks) {
-        job.add({happening::what::ended, peer.number, happening::lost_status, "its peerd has shut down"});
-    } else {
-        job.add({happening::what::ended, peer.number, peer.lifecycle.process().status(), peer.why_ended});
-    }
-    return false;
+    job.m_changed.set();
+    job.m_processes.reset();
+    job.m_plan.reset();
+    job.m_folder.reset();
+    job.m_monitor->finish();
 }
 
 void job_host::free_memory(const std::vector<std::shared_ptr<hosted_job>>& all) {
@@ -476,13 +398,13 @@ void job_host::free_memory(const std::vector<std::shared_ptr<hosted_job>>& all) 
     supervisor* victim = nullptr;
     std::int64_t max_excess = INT64_MIN;
     for (const auto& job : all) {
-        for (auto& each : job->m_processes) {
-            if (each.lifecycle.process().has_ended()) continue;
-            if (!each.lifecycle.oom_explanation().empty()) return;  // its memory is about to be free
-            const process_usage used = table.of_tree(each.lifecycle.process().pid());
+        if (!job->m_processes) continue;
+        for (const auto& [number, lifecycle] : job->m_processes->running()) {
+            if (!lifecycle->oom_explanation().empty()) return;  // its memory is about to be free
+            const process_usage used = table.of_tree(lifecycle->process().pid());
             const auto excess = static_cast<std::int64_t>(std::max(used.resident_bytes, used.object_bytes)) -
-                                (std::int64_t{job->m_launch.limits.memory_mib} << 20);
-            if (excess > max_excess) victim = &each.lifecycle;
+                                (std::int64_t{job->m_plan->base.limits.memory_mib} << 20);
+            if (excess > max_excess) victim = lifecycle;
             max_excess = std::max(max_excess, excess);
         }
     }
@@ -491,7 +413,7 @@ void job_host::free_memory(const std::vector<std::shared_ptr<hosted_job>>& all) 
 
 void job_host::forget_oldest() {
     const std::lock_guard lock(m_mutex);
-    const auto has_ended = [](const std::shared_ptr<hosted_job>& job) { return job->m_has_begun && job->m_processes.empty(); };
+    const auto has_ended = [](const std::shared_ptr<hosted_job>& job) { return job->m_plan == nullptr; };
     auto ended = static_cast<std::size_t>(std::count_if(m_jobs.begin(), m_jobs.end(), has_ended));
     std::erase_if(m_jobs, [&](const auto& job) { return ended > ended_max && has_ended(job) && ended-- > 0; });
 }
@@ -500,9 +422,11 @@ void job_host::wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& a
     std::vector<pollfd> fds{{m_wake.get(), POLLIN, 0}};
     steady::time_point wake_at = steady::time_point::max();
     for (const auto& job : all) {
-        if (m_memory && !job->m_processes.empty()) wake_at = std::min(wake_at, m_memory->next_check());
+        if (job->m_plan && !job->m_processes) wake_at = std::min(wake_at, job->m_attach_by);
+        if (!job->m_processes) continue;
+        if (m_memory) wake_at = std::min(wake_at, m_memory->next_check());
         const bool has_room = !job->is_full();
-        for (const auto& each : job->m_processes) wake_at = std::min(wake_at, each.lifecycle.watch(fds, has_room, has_room));
+        wake_at = std::min(wake_at, job->m_processes->watch(fds, has_room, has_room));
     }
     poll_until(fds, wake_at);
     std::uint64_t ignored = 0;

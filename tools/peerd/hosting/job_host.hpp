@@ -1,13 +1,10 @@
 // The processes that a machine runs for jobs of others.
 #pragma once
 
-#include <peerd/bundles/workspace.hpp>
 #include <peerd/hosting/deploy.hpp>
+#include <peerd/hosting/launch_options.hpp>
 #include <peerd/launch/job_monitor.hpp>
-#include <peerd/launch/pause.hpp>
-#include <peerd/launch/process.hpp>
-#include <peerd/launch/ranks.hpp>
-#include <peerd/launch/supervisor.hpp>
+#include <peerd/launch/job_processes.hpp>
 
 #include <covey/task/event.hpp>
 
@@ -16,11 +13,11 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
-#include <functional>
-#include <list>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <string>
 #include <thread>
 #include <vector>
@@ -44,52 +41,41 @@ public:
     virtual covey::task<std::string> finish() = 0;
 };
 
-/// How a daemon starts peers, beyond what the job_order says.
-struct launch_options {
-    /// Peer 0 is the main peer. The others start when it listens, and end with it.
-    bool has_main = false;
-    /// Instead, the processes are ranks. They start at once, and end when one fails. The host of rank 0 reports the rendezvous address as
-    /// `listening`.
-    bool runs_ranks = false;
-    /// Applied to each process before each start, on the host's thread, with the peer's number. They may throw start_failure.
-    std::vector<std::function<void(program&, std::uint32_t)>> adjustments;
-    /// Has the program. It is applied after the adjustments.
-    std::shared_ptr<const workspace> folder;
-    workspace_layout layout;
-    /// The user that confined processes become, and who must own their files; 0: this process's.
-    std::uint32_t other_user = 0;
-    /// Applied last, as the adjustments are.
-    std::vector<std::function<void(program&)>> wrappers;
-    /// Takes each piece of output, and returns what is to be reported in its place. It gets the end of a process too. May be empty.
-    std::function<std::vector<happening>(happening)> output_filter;
-    /// For the temporary files of all its processes; may be null.
-    scratch_folder scratch;
-    /// The time between SIGTERM and SIGKILL.
-    std::chrono::milliseconds stop_grace = grace;
-    /// Of each process with its descendants. They are enforced where the daemon has a delegated cgroup.
-    resource_limits limits;
-    /// The fencing token of a submitted job's start.
-    std::uint64_t token = 0;
-    /// Adds a line to a submitted job's log, until the processes start. Only one thread at a time may call it. Blocks.
-    std::function<void(const std::string&)> log;
-    /// For the job_runner; may be null.
-    std::shared_ptr<job_companion> companion;
+/// Changes what the processes of a job report, on the host's thread.
+class event_filter {
+public:
+    virtual ~event_filter() = default;
+    /// Takes each event, and returns those that are to be reported in its place.
+    virtual std::vector<happening> filter(happening what) = 0;
 };
 
-/// Returns the changes to this process's environment that keep a program out of the daemon's mesh. What describes the machine stays.
-std::vector<std::string> without_own_variables();
+/// A process that runs, with all that another needs to join it.
+struct running_process {
+    std::shared_ptr<const process_plan> plan;
+    std::uint32_t number = 0;
+    group_membership group;
+};
 
 /// A job's part on this machine. Thread-safe, but for what is the host's.
 class hosted_job {
 public:
-    hosted_job(job_order order, launch_options launch);
+    /// Blocks. Throws std::runtime_error for an order that cannot be carried out.
+    hosted_job(job_order order, const launch_options& launch);
 
-    const std::string& id() const noexcept { return m_order.job; }
+    /// Both are for the time before job_host::start.
+    program& base_program() noexcept { return m_plan->base; }
+    void set_filter(std::shared_ptr<event_filter> filter) noexcept { m_filter = std::move(filter); }
+
+    const std::string& id() const noexcept { return m_part.job; }
+    /// May be null.
+    const std::shared_ptr<job_attachment>& attachment() const noexcept { return m_attachment; }
+    /// Returns the processes that run, by number.
+    std::vector<running_process> processes() const;
     job_part describe() const;
     /// Returns 0 until the main peer has been started here.
     int main_pid() const noexcept { return m_main_pid; }
     /// Returns true if all processes have exited with 0 before they were asked to end.
-    bool has_succeeded() const noexcept { return m_successes == m_order.count; }
+    bool has_succeeded() const noexcept { return m_has_succeeded; }
 
     /// Returns true if a process could not be started because of this machine.
     bool has_host_fault() const noexcept { return m_has_host_fault; }
@@ -114,31 +100,22 @@ private:
     static constexpr std::size_t log_bytes_max = std::size_t{256} << 10;
 
     enum class wish : std::uint8_t { go_on, end, kill };
-    struct peer_process {
-        std::uint32_t number;
-        supervisor lifecycle;
-        std::string first_errors = {};  // for the loader's message
-        std::string why_ended = {};
-        bool has_open_error_line = false;
-    };
 
     static std::size_t bytes_of(const happening& what) noexcept { return sizeof what + what.text.size(); }
     void add(happening what);
     void add_filtered(happening what);
-    /// It does not run any more, which has been told.
-    void forget(std::uint32_t peer);
     void cut_log();
     bool is_full() const;
 
-    job_order m_order;  // does not change, but for the key, which is gone when the peers have it
-    const std::shared_ptr<job_monitor> m_monitor =
-        job_monitor::for_host(m_order.job, m_order.argv, m_order.environment, m_order.key, m_order.by);
-    launch_options m_launch;  // its adjustments and folders are released when the processes have ended
-    const std::chrono::system_clock::time_point m_since = std::chrono::system_clock::now();
+    const job_part m_part;
+    const std::shared_ptr<job_monitor> m_monitor;
+    const bool m_has_main, m_runs_ranks;
+    const std::chrono::milliseconds m_stop_grace;
+    const std::shared_ptr<job_attachment> m_attachment;
+    const std::chrono::steady_clock::time_point m_attach_by = std::chrono::steady_clock::now() + job_attachment::timeout;
     covey::event m_changed;
     std::atomic<int> m_main_pid{0};
-    std::atomic<std::uint32_t> m_successes{0};
-    std::atomic<bool> m_has_host_fault{false}, m_has_main_lacked_memory{false};
+    std::atomic<bool> m_has_succeeded{false}, m_has_host_fault{false}, m_has_main_lacked_memory{false}, m_is_abandoned{false};
 
     mutable std::mutex m_mutex;  // guards what follows
     std::deque<happening> m_unread;
@@ -148,6 +125,7 @@ private:
     std::size_t m_log_bytes = 0;
     std::uint64_t m_log_first = 0;  // its number
     std::vector<std::uint32_t> m_running;
+    std::map<std::uint32_t, running_process> m_joinable;
     bool m_has_ended = false;
     wish m_wish = wish::go_on;
     std::set<int> m_signals;  // to be passed on
@@ -155,14 +133,14 @@ private:
     std::uint64_t m_state_sequence = 0;
 
     // Of the host's thread alone.
-    std::list<peer_process> m_processes;
-    descriptor m_key;  // for restarts
-    std::optional<rendezvous_port> m_rendezvous;
-    bool m_has_begun = false;
-    bool m_is_evicted = false;    // it ends because the daemon does
-    std::uint32_t m_started = 0;  // how many of its peers were started or given up
-    wish m_done = wish::go_on;
     job_pause m_pause;
+    std::shared_ptr<const workspace> m_folder;  // it and the next two are released when the processes have ended
+    std::shared_ptr<process_plan> m_plan;
+    std::optional<job_processes> m_processes;
+    std::shared_ptr<event_filter> m_filter;  // may be null
+    std::set<std::uint32_t> m_open_error_lines;
+    bool m_is_evicted = false;  // it ends because the daemon does
+    wish m_done = wish::go_on;
     job_state m_applied_state = job_state::running;
 };
 
@@ -180,19 +158,21 @@ public:
     /// With certificates only those of the role `deploy` may start programs; with a key whoever has it.
     bool wants_certificate() const noexcept { return m_wants_certificate; }
 
-    /// Throws std::runtime_error for an order that cannot be carried out.
-    std::shared_ptr<hosted_job> start(job_order order, launch_options launch);
+    /// Throws std::runtime_error if the daemon is shutting down.
+    void start(const std::shared_ptr<hosted_job>& job);
     /// The one that was started last; null: there is none.
     std::shared_ptr<hosted_job> find(const std::string& id) const;
     std::vector<std::shared_ptr<hosted_job>> jobs() const;
     /// Asks its processes to end, then kills them. `is_read`: somebody still wants to know what happens.
     void end(hosted_job& job, bool now, bool is_read);
+    /// Ends a job whose client has gone. It fails, however its main process exits.
+    void abandon(hosted_job& job);
     /// Passes a signal on to the program of each of its processes.
     void signal(hosted_job& job, int number);
     /// Pauses or resumes a job. False: a newer state has been set.
     bool set_state(const std::string& id, job_state state, std::uint64_t sequence);
     void say_stopped(hosted_job& job, const std::string& by);
-    /// There is room again for what it prints.
+    /// There is room again for what it prints, or a client has taken its attachment.
     void has_read() noexcept { wake(); }
 
     /// Asks the jobs whose main peer runs elsewhere to end here.
@@ -208,21 +188,12 @@ private:
     void run();
     /// Does what there is to do; false: nothing will be any more.
     bool look_around();
-    void begin(hosted_job& job);
-    void start_peers(hosted_job& job, std::uint32_t until);
-    static void open_rendezvous(hosted_job& job);
-    void start_process(hosted_job& job, supervisor& lifecycle, std::uint32_t number);
-    /// Gives up the peers that have not been started.
-    static void forget_unstarted(hosted_job& job);
-    void read_ready(hosted_job& job);
+    void supervise(hosted_job& job);
     static void apply_state(hosted_job& job);
-    void heed_wish(hosted_job& job);
-    static void read_output(hosted_job& job, hosted_job::peer_process& of);
-    void on_peer_end(hosted_job& job, hosted_job::peer_process& peer);
-    void reap(hosted_job& job);
-    static void name_discarded_files(hosted_job& job, const hosted_job::peer_process& ended);
-    /// Returns true if the peer runs, or will run again.
-    bool supervise(hosted_job& job, hosted_job::peer_process& peer);
+    static void heed_wish(hosted_job& job);
+    void take(hosted_job& job, happening event);
+    static void name_discarded_files(hosted_job& job, std::uint32_t ended);
+    static void finish(hosted_job& job);
     /// Kills the process that is furthest above its reservation.
     static void free_memory(const std::vector<std::shared_ptr<hosted_job>>& all);
     void forget_oldest();
@@ -238,7 +209,6 @@ private:
     mutable std::mutex m_mutex;
     std::vector<std::shared_ptr<hosted_job>> m_jobs;  // guarded, as the next one
     bool m_is_closing = false;
-    std::int64_t m_pass_us = 0;  // when the thread began to look at the processes; only it uses this
     std::thread m_thread;
 };
 

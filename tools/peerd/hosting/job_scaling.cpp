@@ -51,20 +51,19 @@ void job_scaling::set_drain_limit(std::chrono::milliseconds limit) {
     scaling_file(m_path).write_drain_ms(static_cast<std::uint32_t>(limit.count()));
 }
 
-std::function<void(program&, std::uint32_t)> job_scaling::launch_step(const std::string& job, bool has_main) {
-    const auto file = std::make_shared<job_scaling>();
+std::shared_ptr<job_scaling> job_scaling::connect(program& processes, const std::string& job, bool has_main) {
+    auto file = std::make_shared<job_scaling>();
     hosted_scaling& files = hosted_scaling_files();
     const std::lock_guard lock(files.mutex);
     std::erase_if(files.all, [](const hosted_scaling::entry& each) { return each.file.expired(); });
     files.all.push_back({has_main ? job : "", file});
-    return [file](program& process, std::uint32_t) {
-        process.environment.push_back(file->variable());
-        process.named_fds.push_back(file->m_file.get());
-        // For a signal that reaches the worker before the daemon.
-        if (value_in(process.environment, covey::detail::drain_timeout_variable)) return;
-        process.environment.push_back(std::string(covey::detail::drain_timeout_variable) + "=" +
-                                      std::to_string(worker_drain_limit().count()) + "ms");
-    };
+    processes.environment.push_back(file->variable());
+    processes.named_fds.push_back(file->m_file.get());
+    // For a signal that reaches the worker before the daemon.
+    const std::string timeout = covey::detail::drain_timeout_variable;
+    if (!value_in(processes.environment, timeout))
+        processes.environment.push_back(timeout + "=" + std::to_string(worker_drain_limit().count()) + "ms");
+    return file;
 }
 
 std::shared_ptr<job_scaling> job_scaling::of_main(const std::string& job) {

@@ -6,7 +6,6 @@
 #include <covey/call/demand.hpp>
 
 #include <chrono>
-#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -28,8 +27,8 @@ public:
     /// Sets how long a worker may take to leave after SIGTERM.
     void set_drain_limit(std::chrono::milliseconds limit);
 
-    /// For a daemon: returns the step that connects the processes of a job to a new file, which lives as long as that step.
-    static std::function<void(program&, std::uint32_t)> launch_step(const std::string& job, bool has_main);
+    /// For a daemon: connects the processes of a job to a new file, which it returns.
+    static std::shared_ptr<job_scaling> connect(program& processes, const std::string& job, bool has_main);
     /// Returns the file of the latest job with this id whose main process runs on this daemon; null if there is none.
     static std::shared_ptr<job_scaling> of_main(const std::string& job);
     static std::vector<std::shared_ptr<job_scaling>> hosted();

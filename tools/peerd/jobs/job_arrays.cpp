@@ -124,6 +124,7 @@ job_record make_batch(job_record& array) {
     batch.spec.max_restarts = 0;
     batch.spec.max_requeues = 1;
     batch.spec.settings.array.lines = kept.lines;
+    batch.spec.settings.array.all_tasks = kept.total;
     batch.spec.settings.array.batch = waiting.take(size).text();
     batch.spec.settings.progress = {};
     batch.spec.settings.history.usage.reset();

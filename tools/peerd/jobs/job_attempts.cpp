@@ -20,21 +20,30 @@ namespace peerd {
 
 namespace {
 
-/// Limits a peer to what the scheduler has given it, whatever the job's own environment says. A rank sees the GPUs of its whole share:
-/// it selects its own by LOCAL_RANK, and NCCL needs the others for direct transfers.
-void grant_resources(program& process, const job_resources& needs, const job_share& share, std::uint32_t number, bool is_rank) {
-    std::string gpus;
-    const std::size_t first = is_rank ? 0 : std::size_t{number - share.first} * needs.gpus;
-    for (std::size_t i = 0; i < (is_rank ? share.gpus.size() : needs.gpus); ++i)
-        gpus.append(i == 0 ? "" : ",").append(share.gpus.at(first + i));
-    const auto set = [&process](const std::string& name, const std::string& value) { process.environment.push_back(name + "=" + value); };
-    process.gpus = gpus;
-    set("COVEY_GPUS", std::to_string(needs.gpus));
-    if (needs.memory_mib != 0) set("COVEY_MEMORY_MIB", std::to_string(needs.memory_mib));
-    std::string custom;
-    for (const auto& [name, count] : needs.custom)
-        custom.append(custom.empty() ? "" : ",").append(name).append("=").append(std::to_string(count));
-    if (!custom.empty()) set("COVEY_RESOURCES", custom);
+/// Limits the processes to what the scheduler has given them, whatever the job's own environment says.
+void grant_resources(launch_options& launch, const job_resources& needs, const job_share& share) {
+    launch.assigned_gpus = share.gpus;
+    launch.variables.push_back("COVEY_GPUS=" + std::to_string(needs.gpus));
+    if (needs.memory_mib != 0) launch.variables.push_back("COVEY_MEMORY_MIB=" + std::to_string(needs.memory_mib));
+    std::vector<std::string> custom;
+    for (const auto& [name, count] : needs.custom) custom.push_back(name + "=" + std::to_string(count));
+    if (!custom.empty()) launch.variables.push_back("COVEY_RESOURCES=" + join_with_commas(custom));
+}
+
+/// An attached main process has the number 0, and belongs to the first share.
+void attach_client(const job_spec& spec, job_order& order, launch_options& launch) {
+    const std::string held = spec.settings.attachment.value_or("connection");
+    if (has_attached_main(spec)) {
+        ++order.peers;
+        ++(launch.has_main ? order.count : order.first);
+    }
+    if (!launch.has_main || held == "connection") return;
+    launch.attachment = std::make_shared<job_attachment>(held == "main"    ? attached::main
+                                                         : held == "input" ? attached::input
+                                                                           : attached::terminal);
+    if (!has_attached_main(spec)) return;
+    launch.attachment->cluster = value_in(order.environment, "COVEY_CLUSTER").value_or("");
+    launch.attachment->key = order.key;
 }
 
 std::chrono::milliseconds as_limit(std::uint64_t seconds) { return std::chrono::seconds(std::min<std::uint64_t>(seconds, UINT32_MAX)); }
@@ -90,9 +99,10 @@ attempt_log& job_runner::log_of(attempt& each) const {
         each.log = std::make_shared<attempt_log>(m_setup.log_directory, id, log_start{first, each.assignment.token, each.has_main()});
         return *each.log;
     }
+    const std::uint64_t tasks = each.assignment.spec.settings.array.all_tasks.value_or(1);
     const std::lock_guard lock(m_array_logs_mutex);
     std::shared_ptr<attempt_log>& shared = m_array_logs[{id, first}];
-    if (!shared) shared = std::make_shared<attempt_log>(m_setup.log_directory, id, log_start{first});
+    if (!shared) shared = std::make_shared<attempt_log>(m_setup.log_directory, id, log_start{.min_segment = first, .tasks = tasks});
     each.log = shared;
     if (m_array_logs.size() > max_idle_array_logs)
         std::erase_if(m_array_logs, [](const auto& open) { return open.second.use_count() <= 1; });
@@ -134,7 +144,8 @@ void job_runner::write_to_log(attempt& each, happening& what) const {
     if (has_lacked_memory && what.peer == 0 && !each.policy.is_replica)
         log.append({now, 0, true, own_log_line("this process ended with " + what.text)});
     const std::uint32_t peers = each.assignment.spec.peers;
-    if (what.kind == happening::what::ended && what.peer == 0 && peers > 1 && !each.has_listened && !WIFSIGNALED(what.status))
+    if (what.kind == happening::what::ended && what.peer == 0 && peers > 1 && !each.has_listened &&
+        !has_attached_main(each.assignment.spec) && !WIFSIGNALED(what.status))
         log.append({now, 0, true,
                     own_log_line("warning: the program has ended without listening as a covey peer, so only 1 of its " +
                                  std::to_string(peers) + " processes has run; --ranks and --array start copies of any program")});
@@ -188,9 +199,8 @@ covey::task<void> job_runner::save_log(attempt& each) {
     m_setup.on_change();
 }
 
-covey::task<void> job_runner::prepare_batch(attempt& each, launch_options& options) {
+covey::task<void> job_runner::prepare_batch(attempt& each, hosted_job& processes, std::string folder) {
     const job_spec& spec = each.assignment.spec;
-    const std::string folder = options.folder->path();
     std::shared_ptr<task_batch> batch;
     bool is_quiet = false;
     const auto read = [&] {
@@ -203,11 +213,10 @@ covey::task<void> job_runner::prepare_batch(attempt& each, launch_options& optio
     std::vector<std::string> volumes;
     volumes.reserve(spec.settings.volumes.size());
     for (const auto& [path, name] : spec.settings.volumes) volumes.push_back(path);
-    options.wrappers.emplace_back([batch, folder, volumes, is_quiet](program& what) {
-        if (is_quiet) what.environment.push_back(quiet_starter_variable + std::string("=1"));
-        batch->wrap(what, task_folder_check(what, folder, volumes));
-    });
-    options.output_filter = [batch](happening what) { return batch->filter(std::move(what)); };
+    program& shell = processes.base_program();
+    if (is_quiet) shell.environment.push_back(quiet_starter_variable + std::string("=1"));
+    batch->wrap(shell, task_folder_check(shell, folder, volumes));
+    processes.set_filter(batch);
     const std::lock_guard lock(m_mutex);
     each.batch = std::move(batch);
 }
@@ -222,15 +231,23 @@ covey::task<void> job_runner::launch(attempt& each) {
     options.limits = {spec.needs.cpus, spec.needs.memory_mib};
     options.token = each.assignment.token;
     if (spec.settings.stop_grace_s) options.stop_grace = as_limit(*spec.settings.stop_grace_s);
-    const auto grant = [needs = spec.needs, share = each.assignment.share, is_rank = options.runs_ranks](
-                           program& process, std::uint32_t number) { grant_resources(process, needs, share, number, is_rank); };
-    if (each.policy.is_scheduled) options.adjustments.emplace_back(grant);
+    if (each.policy.is_scheduled) grant_resources(options, spec.needs, each.assignment.share);
     options.log = [this, &each](const std::string& line) { append_own_line(each, line); };
     options.layout.is_confined = !owner_in(spec.id).empty();
     if (options.layout.is_confined || is_batch_id(spec.id)) options.layout.program_name = spec.argv.at(0);
     co_await m_setup.prepare(spec, order, options);
-    if (is_batch_id(spec.id)) co_await prepare_batch(each, options);
     options.log = nullptr;
+    const bool needs_key = each.has_main() && max_peers_of(spec) > order.count;
+    const std::string line = "job " + spec.id + " of " + covey::net::printable(spec.by, 200) + ": " + std::to_string(order.count) + " of " +
+                             std::to_string(order.peers) + " peers of " + covey::net::printable(spec.argv[0], 200) + "\n";
+    attach_client(spec, order, options);
+    std::shared_ptr<hosted_job> processes;
+    const auto plan = [&] { processes = std::make_shared<hosted_job>(order, options); };
+    co_await covey::blocking(plan);
+    if (is_batch_id(spec.id)) {
+        std::string folder = options.folder->path();
+        co_await prepare_batch(each, *processes, std::move(folder));
+    }
     if (const auto& left = spec.settings.history.left_storage; left && each.has_main()) {
         std::string warning = "warning: the last start used the default storage of daemon " + *left + ". Unless " + m_setup.identity.name +
                               " now has that folder, its durable steps will RUN AGAIN; give all daemons the same --storage";
@@ -239,13 +256,12 @@ covey::task<void> job_runner::launch(attempt& each) {
     const std::lock_guard lock(m_mutex);
     if (steady_ms() >= m_lease_end) expire();
     if (each.is_over()) co_return;
-    if (each.has_main() && max_peers_of(spec) > order.count) each.report.key = order.key;
-    if (!each.batch)
-        std::fprintf(stderr, "job %s of %s: %u of %u peers of %s\n", spec.id.c_str(), covey::net::printable(spec.by, 200).c_str(),
-                     order.count, order.peers, covey::net::printable(spec.argv[0], 200).c_str());
+    if (needs_key) each.report.key = order.key;
+    if (!each.batch) std::fputs(line.c_str(), stderr);
     if (spec.settings.time_limit_s && each.policy.is_essential) each.time_limit_end = steady_ms() + as_limit(*spec.settings.time_limit_s);
     std::shared_ptr<job_companion> companion = std::move(options.companion);
-    each.processes = m_host.start(std::move(order), std::move(options));
+    m_host.start(processes);
+    each.processes = std::move(processes);
     each.stage = attempt_stage::running;
     if (companion) companion->start(each.processes);
     each.companion = std::move(companion);

@@ -30,6 +30,7 @@ class log_follower {
 public:
     log_follower(bool json, log_options options) : m_printer(json), m_options(options) {}
 
+    bool is_given_up() const noexcept { return m_options.gives_up != nullptr && *m_options.gives_up; }
     /// Prints what is new, ordered by time. A daemon that does not answer is reported once, and asked again later or at the last poll.
     void poll(observer& looking, const job_record& job, const std::vector<covey::member>& daemons, bool is_last) {
         m_id = job.spec.id;
@@ -194,6 +195,7 @@ public:
     job_record wait() {
         std::chrono::milliseconds answered = steady_ms();
         for (std::chrono::milliseconds pause = 10ms;; pause = std::min<std::chrono::milliseconds>(pause + 10ms, 250ms)) {
+            if (m_log != nullptr && m_log->is_given_up()) throw std::runtime_error("job " + m_id + " has not ended");
             std::optional<job_record> job;
             try {
                 job = poll();
@@ -339,6 +341,12 @@ job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::
     job_record job = job_waiter(looking, mesh, id, log ? &follower : nullptr).wait();
     if (log) follower.finish(job);
     return job;
+}
+
+void print_end_of_job(const job_record& job) {
+    if (job.phase == job_phase::succeeded) return;
+    const std::string how = job.phase == job_phase::stopped ? job.reason : phase_name(job.phase) + (": " + job.reason);
+    std::fprintf(stderr, "peerd: job %s %s\n", job.spec.id.c_str(), printable(how).c_str());
 }
 
 void print_job_log(observer& looking, const job_record& job, bool json, const log_options& options) {

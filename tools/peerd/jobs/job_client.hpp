@@ -6,6 +6,7 @@
 
 #include <covey/call/remote.hpp>
 
+#include <atomic>
 #include <functional>
 #include <optional>
 
@@ -40,11 +41,14 @@ std::vector<job_record> list_submitted(observer& looking, bool with_ended);
 struct log_options {
     std::optional<std::size_t> tail;  ///< print only so many of the lines that exist already
     bool has_timestamps = false;
-    std::optional<std::uint32_t> task{};  ///< of an array: print only its lines, and the daemons' own
+    std::optional<std::uint32_t> task{};          ///< of an array: print only its lines, and the daemons' own
+    const std::atomic<bool>* gives_up = nullptr;  ///< once it is set, a wait throws std::runtime_error
 };
 
 /// Returns when the job has ended. When daemons fail, it connects again to any that it has seen.
 job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, const std::optional<log_options>& log);
+/// Says on standard error why a job has not succeeded, if it has not.
+void print_end_of_job(const job_record& job);
 /// Prints the job's output so far.
 void print_job_log(observer& looking, const job_record& job, bool json, const log_options& options);
 

@@ -140,7 +140,8 @@ void job_log_writer::start_segment() {
     const std::lock_guard lock(log_folders_mutex);
     std::error_code ignored;
     std::filesystem::create_directories(m_directory, ignored);
-    trim_log(m_directory, log_segments_max - 1, closed_log_bytes_max);
+    const std::size_t jobs = std::clamp<std::uint64_t>(m_start.tasks, 1, 128);
+    trim_log(m_directory, std::max(log_segments_max, 8 * jobs) - 1, closed_log_bytes_max * jobs);
     const std::vector<std::uint64_t> segments = log_segments(m_directory);
     const std::uint64_t last = segments.empty() ? 0 : segments.back();
     const bool is_first = segments.empty() || last < m_start.min_segment;

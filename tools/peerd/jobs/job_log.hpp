@@ -52,6 +52,7 @@ struct log_start {
     std::uint64_t min_segment = 0;
     std::uint64_t token = 0;  ///< 0: the start is not marked
     bool has_main = false;
+    std::uint64_t tasks = 1;  ///< of an array, whose log has room for each, up to 128
 };
 
 /// Blocks. Output that cannot be written is dropped and marked, so that a full disk does not stop the job.

@@ -102,6 +102,13 @@ void check_job_spec(const job_spec& spec) {
     for (const std::string& variable : spec.environment) check_job_variable(variable);
     if (spec.argv.empty() || spec.argv[0].empty()) throw std::runtime_error("a job needs a program");
     if (spec.peers == 0 || spec.peers > 1024) throw std::runtime_error("a job has 1 to 1024 peers");
+    if (const std::optional<std::string>& held = spec.settings.attachment; held && *held != "connection") {
+        if (*held != "main" && *held != "input" && *held != "terminal") throw std::runtime_error("this kind of job needs a newer daemon");
+        if (spec.settings.ranks || is_array(spec)) throw std::runtime_error("ranks and arrays have no main process to attach to");
+        if (spec.max_restarts != 0 || spec.max_requeues != 0)
+            throw std::runtime_error("a job that is attached to a command cannot start again; leave out --max-restarts and --requeues");
+        if (has_attached_main(spec) && may_grow(spec)) throw std::runtime_error("a job whose main process is attached cannot grow");
+    }
     if (spec.settings.unknown.contains("ranks")) throw std::runtime_error("the number of ranks cannot be read");
     if (spec.settings.ranks) {
         check_rank_environment(spec.environment);

@@ -31,7 +31,12 @@ inline bool is_batch_id(std::string_view id) noexcept { return id.find('+') != i
 inline std::string array_of_batch(std::string_view id) { return std::string(id.substr(0, id.find('+'))); }
 
 /// In a daemon's labels: it knows owners, arrays and --after. Unless the value is 3, it also knows --after-any, and keeps tasks apart.
+/// From 5 on, it knows attached jobs.
 inline constexpr const char* job_format_label = "job-format";
+inline bool knows_attachments(const std::map<std::string, std::string>& labels) {
+    const auto format = labels.find(job_format_label);
+    return format != labels.end() && std::strtoul(format->second.c_str(), nullptr, 10) >= 5;
+}
 
 /// The exit code of a start that has reached its time limit, as from timeout(1).
 inline constexpr int timed_out_exit_code = 124;
@@ -94,6 +99,8 @@ struct job_record {
 inline bool is_array(const job_spec& spec) noexcept {
     return spec.settings.array.total.has_value() || spec.settings.array.tasks.has_value();
 }
+/// Returns true if the main process runs at the job's client. Then `peers` and the shares count only the workers, whose numbers are one higher.
+inline bool has_attached_main(const job_spec& spec) noexcept { return spec.settings.attachment == "main"; }
 /// Returns whose share of the cluster the job uses: the name in a certificate, or else the one that its submitter has given.
 std::string owner_of(const job_spec& spec);
 /// Returns true if earlier versions would run it wrongly.

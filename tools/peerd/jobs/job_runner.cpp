@@ -6,6 +6,7 @@
 #include <peerd/records/record_store.hpp>
 
 #include <covey/sched/blocking.hpp>
+#include <covey/sched/machine.hpp>
 
 #include <algorithm>
 #include <cstdio>
@@ -28,6 +29,10 @@ host_report job_runner::report() const {
     report.is_closing = report.is_closing || m_is_closing || m_is_draining;
     report.labels[ranks_label] = "yes";
     if (!m_fault.empty()) report.labels[fault_label] = "yes";
+    if (const host_loan all = lent(); all.cpus != 0 || !all.gpus.empty()) {
+        std::string& text = report.labels[loans_label] = std::to_string(all.cpus);
+        for (const std::string& gpu : all.gpus) text.append(" ").append(gpu);
+    }
     for (const auto& each : m_attempts) {
         report.attempts.push_back(each->report);
         if (each->stage == attempt_stage::preparing && each->report.state == attempt_outcome::running && each->report.reason.empty())
@@ -35,6 +40,58 @@ host_report job_runner::report() const {
         if (each->stage == attempt_stage::saving_log && !m_is_closing) report.attempts.back().state = attempt_outcome::running;
     }
     return report;
+}
+
+host_loan job_runner::lent() const {
+    host_loan all;
+    std::set<std::string> gpus;
+    for (const auto& each : m_loans) {
+        const std::shared_ptr<const host_loan> loan = each.lock();
+        if (!loan) continue;
+        all.cpus = std::min(all.cpus + loan->cpus, m_setup.identity.capacity.cpus);
+        gpus.insert(loan->gpus.begin(), loan->gpus.end());
+    }
+    all.gpus.assign(gpus.begin(), gpus.end());
+    return all;
+}
+
+/// A job has all the GPUs that are free, unless its variables say otherwise. As a submitted job does, it has CPUs only if it names a number.
+std::shared_ptr<const host_loan> job_runner::lend(const job_order& order, bool runs_ranks) {
+    const std::vector<std::string>& offered = m_setup.identity.gpus;
+    std::vector<std::string> visible = covey::machine_gpus();
+    if (visible.empty()) visible = offered;
+    const std::optional<std::string> named = value_in(order.environment, "CUDA_VISIBLE_DEVICES");
+    const bool wants_none = value_in(order.environment, "COVEY_GPUS") == "0";
+    const auto is_wanted = [&](const std::string& gpu) {
+        return named ? ("," + *named + ",").find("," + gpu + ",") != std::string::npos : !wants_none;
+    };
+    auto loan = std::make_shared<host_loan>();
+    loan->cpus =
+        static_cast<std::uint32_t>(std::min<std::uint64_t>(std::uint64_t{order.threads} * order.count, m_setup.identity.capacity.cpus));
+    const std::lock_guard lock(m_mutex);
+    const std::size_t all = visible.size();
+    for (const std::string& gpu : offered) {
+        const auto has_it = [&gpu](const auto& each) {
+            return !each->is_over() && std::ranges::count(each->assignment.share.gpus, gpu) != 0;
+        };
+        if (std::ranges::none_of(m_attempts, has_it)) {
+            if (is_wanted(gpu)) loan->gpus.push_back(gpu);
+        } else if (named && is_wanted(gpu)) {
+            throw std::runtime_error("a submitted job has GPU " + gpu + "; with --gpus, this job waits for its own");
+        } else {
+            std::erase(visible, gpu);
+        }
+    }
+    if (visible.size() != all && !named) {
+        if (runs_ranks && !wants_none && visible.size() < order.count)
+            throw std::runtime_error("submitted jobs leave only " + std::to_string(visible.size()) + " GPUs for " +
+                                     std::to_string(order.count) + " ranks; with --gpus 1, this job waits for its own");
+        loan->visible_gpus = std::move(visible);
+    }
+    std::erase_if(m_loans, [](const auto& each) { return each.expired(); });
+    m_loans.push_back(loan);
+    m_setup.on_change();
+    return loan;
 }
 
 std::string job_runner::fault() const {
@@ -212,6 +269,8 @@ bool job_runner::may_start(const job_assignment& assignment) const {
         const bool shares_gpu = std::find_first_of(gpus.begin(), gpus.end(), share.gpus.begin(), share.gpus.end()) != gpus.end();
         return each->report.id == assignment.spec.id || (shares_gpu && !each->is_over());
     };
+    const std::vector<std::string> lent_gpus = lent().gpus;
+    if (std::ranges::find_first_of(lent_gpus, share.gpus) != lent_gpus.end() && assignment.stopped_by.empty()) return false;
     return is_ready && !m_is_closing && !m_is_draining && std::none_of(m_attempts.begin(), m_attempts.end(), is_in_the_way);
 }
 

@@ -26,7 +26,7 @@ struct replica_attempt {
 };
 
 /// Thread-safe.
-class job_runner {
+class job_runner final : public capacity_lender {
 public:
     struct setup {
         host_report identity;  ///< without attempts
@@ -43,6 +43,7 @@ public:
     job_runner(job_host& host, covey::scope& tasks, setup how) : m_host(host), m_tasks(tasks), m_setup(std::move(how)) {}
 
     host_report report() const;
+    std::shared_ptr<const host_loan> lend(const job_order& order, bool runs_ranks) override;
     /// Takes the answer to a report that was sent at `sent`, which renews the lease.
     void apply(const std::vector<job_assignment>& assigned, std::chrono::milliseconds sent);
     /// Kills all processes if the lease has expired.
@@ -73,6 +74,8 @@ private:
     void end(attempt& each, bool now);
     void expire();
     void enforce_time_limits();
+    /// Returns all loans together.
+    host_loan lent() const;
     bool may_start(const job_assignment& assignment) const;
     void settle(attempt& each, attempt_report::outcome state, int exit_code, std::string reason);
     void settle_failed_start(attempt& each, int exit_code, std::string reason, bool has_main_started, bool is_fault_of_host);
@@ -88,7 +91,7 @@ private:
     covey::task<void> finish_companion(attempt& each);
     void log_for_companion(attempt& each) const;
     attempt_log& log_of(attempt& each) const;
-    covey::task<void> prepare_batch(attempt& each, launch_options& options);
+    covey::task<void> prepare_batch(attempt& each, hosted_job& processes, std::string folder);
     void write_to_log(attempt& each, happening& what) const;
     void append_own_line(attempt& each, const std::string& line) const;
     covey::task<void> add_to_log(attempt& each, std::string line);
@@ -104,6 +107,7 @@ private:
     std::vector<std::shared_ptr<attempt>> m_attempts;
     /// The ids and tokens of the latest ranks that have started here. They must not start again while the others go on.
     std::deque<std::pair<std::string, std::uint64_t>> m_started_ranks;
+    std::vector<std::weak_ptr<const host_loan>> m_loans;
     std::chrono::milliseconds m_lease_end{};
     bool m_is_draining = false;
     bool m_is_closing = false;

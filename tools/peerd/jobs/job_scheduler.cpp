@@ -9,6 +9,7 @@
 #include <cstdlib>
 #include <exception>
 #include <optional>
+#include <sstream>
 
 namespace peerd {
 
@@ -49,20 +50,11 @@ void requeue(job_record& job, std::string why, std::int64_t wall_ms) {
     job.reason = std::move(why);
 }
 
-/// Why a start of ranks ends. The lowest counts, because it may have caused the others.
-struct rank_trouble {
-    enum class kind { cannot_start, refused, lost, failed };
-
-    kind what;
-    const job_share* share;
-    attempt_report report;
-
-    bool operator<(const rank_trouble& other) const {
-        return std::pair(what, report.failure_time()) < std::pair(other.what, other.report.failure_time());
-    }
+struct rank_trouble : start_trouble {
+    const job_share* share = nullptr;
 };
 
-void on_main_exit(job_record& job, const attempt_report& main, std::int64_t wall_ms) {
+void on_main_exit(job_record& job, int exit_code, const std::string& reason, std::int64_t wall_ms) {
     if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
     job_progress& progress = job.spec.settings.progress;
     if (const auto withdrawn = std::exchange(progress.withdrawn, std::nullopt)) {
@@ -71,16 +63,14 @@ void on_main_exit(job_record& job, const attempt_report& main, std::int64_t wall
         return;
     }
     progress.refusals.reset();
-    if (main.exit_code == 0) return finish_job(job, job_phase::succeeded, 0, "", wall_ms);
-    if (main.exit_code == suspended_exit_code) return finish_job(job, job_phase::suspended, main.exit_code, main.reason, wall_ms);
-    if (has_ranks(job.spec) && !progress.first_failure) progress.first_failure = main.reason;
-    std::string reason = main.reason;
-    if (progress.first_failure && *progress.first_failure != reason) reason += "; at first, " + *progress.first_failure;
-    if (job.restarts >= job.spec.max_restarts || (has_ranks(job.spec) && !may_succeed_after_restart(main.exit_code)))
-        return finish_job(job, job_phase::failed, main.exit_code, std::move(reason), wall_ms);
+    if (exit_code == 0) return finish_job(job, job_phase::succeeded, 0, "", wall_ms);
+    if (exit_code == suspended_exit_code) return finish_job(job, job_phase::suspended, exit_code, reason, wall_ms);
+    const restart_verdict verdict =
+        judge_failure({job.spec.max_restarts, has_ranks(job.spec)}, exit_code, reason, job.restarts, progress.first_failure);
+    if (!verdict.pause) return finish_job(job, job_phase::failed, exit_code, verdict.reason, wall_ms);
     job.phase = job_phase::queued;
-    job.reason = "restarting after " + main.reason;
-    job.not_before_ms = wall_ms + restart_backoff.at(job.restarts++) / std::chrono::milliseconds(1);
+    job.reason = "restarting after " + reason;
+    job.not_before_ms = wall_ms + *verdict.pause / std::chrono::milliseconds(1);
 }
 
 /// Call it when no rank runs any more.
@@ -91,12 +81,12 @@ void end_rank_start(job_record& job, const std::optional<rank_trouble>& trouble,
     const bool has_succeeded = std::all_of(job.shares.begin(), job.shares.end(), has_finished);
     job.spec.settings.progress.finished_shares.clear();
     if (!job.stopped_by.empty()) return finish_stopped_job(job, wall_ms);
-    if (has_succeeded) return on_main_exit(job, {}, wall_ms);
+    if (has_succeeded) return on_main_exit(job, 0, {}, wall_ms);
     if (!trouble) return requeue(job, withdrawn.value_or(""), wall_ms);  // a daemon that was silent has come back
-    const attempt_report& cause = trouble->report;
+    const start_trouble& cause = *trouble;
     if (trouble->what == kind::cannot_start) return finish_job(job, job_phase::failed, cause.exit_code, cause.reason, wall_ms);
     if (trouble->what == kind::lost) return requeue(job, cause.reason, wall_ms);
-    if (trouble->what == kind::failed) return on_main_exit(job, cause, wall_ms);
+    if (trouble->what == kind::failed) return on_main_exit(job, cause.exit_code, cause.reason, wall_ms);
     if (!note_refusal(job, *trouble->share, cause.reason, wall_ms)) return;
     job.phase = job_phase::queued;
     job.reason = cause.reason;
@@ -136,6 +126,12 @@ void job_scheduler::hear(host_report report, time now) {
     known.runs_replicas = report.labels.erase(replicas_label) != 0;
     known.runs_ranks = report.labels.erase(ranks_label) != 0;
     known.confines = report.labels.erase(confinement_label) != 0;
+    known.lent = {};
+    if (const auto lent = report.labels.extract(loans_label)) {
+        std::istringstream words(lent.mapped());
+        words >> known.lent.cpus;
+        for (std::string gpu; words >> gpu;) known.lent.gpus.push_back(gpu);
+    }
     known.report = std::move(report);
     known.heard = now;
 }
@@ -205,28 +201,29 @@ void job_scheduler::follow_ranks(job_record& job, time now, std::int64_t wall_ms
     for (const job_share& share : job.shares) {
         if (find_finished_share(job.spec, share) != nullptr) continue;
         const attempt_report* const known = attempt_on(share.daemon, job);
-        rank_trouble here{kind::failed, &share, known != nullptr ? *known : attempt_report()};
-        attempt_report& report = here.report;
+        attempt_report report = known != nullptr ? *known : attempt_report();
+        kind what = kind::failed;
         if (report.state == outcome::running) {
             std::string why = will_never_start(job, share) ? "daemon " + share.name + " shut down" : why_lost(job, share, now);
             if (!why.empty()) report = {{}, 0, outcome::lost, 0, std::move(why), {}, {}};
         }
         is_over = is_over && report.state != outcome::running;
         if (report.state == outcome::cannot_start || report.is_refused()) {
-            here.what = report.is_refused() ? kind::refused : kind::cannot_start;
+            what = report.is_refused() ? kind::refused : kind::cannot_start;
             report.reason = cannot_start_reason(share, report.reason);
         } else if (report.state == outcome::lost) {
-            here.what = kind::lost;
+            what = kind::lost;
         } else if (report.exit_code == 0) {
             if (report.state == outcome::exited) job.spec.settings.progress.finished_shares[share.first] = report.main_address;
             continue;
         } else if (report.failure_time() == INT64_MAX && !who_stops(job).empty()) {
             continue;  // it has ended on request
         }
+        rank_trouble here{{what, report.failure_time(), report.exit_code, std::move(report.reason)}, &share};
         if (!first || here < *first) first = std::move(here);
     }
     if (is_over) return end_rank_start(job, first, wall_ms);
-    if (first && !job.spec.settings.progress.withdrawn) job.spec.settings.progress.withdrawn = first->report.reason;
+    if (first && !job.spec.settings.progress.withdrawn) job.spec.settings.progress.withdrawn = first->reason;
 }
 
 /// A start that a daemon has refused for a fault of its own costs the job nothing. The job avoids that daemon for a while, and fails only
@@ -265,7 +262,7 @@ void job_scheduler::follow(job_record& job, time now, std::int64_t wall_ms) cons
         return;
     }
     const attempt_report* const main = attempt_on(job.shares[0].daemon, job);
-    if (main != nullptr && main->state == attempt_report::outcome::exited) return on_main_exit(job, *main, wall_ms);
+    if (main != nullptr && main->state == attempt_report::outcome::exited) return on_main_exit(job, main->exit_code, main->reason, wall_ms);
     if (follow_refusals(job, wall_ms)) return;
     for (const job_share& share : job.shares) {
         const attempt_report* const attempt = attempt_on(share.daemon, job);

@@ -4,11 +4,11 @@
 // It kills them when the lease expires. The scheduler waits a quarter longer, from when it last heard the daemon or became the leader.
 #pragma once
 
+#include <peerd/hosting/host_loan.hpp>
 #include <peerd/jobs/cluster_load.hpp>
 #include <peerd/jobs/fair_shares.hpp>
 #include <peerd/jobs/job_record.hpp>
-
-#include <covey/util/backoff.hpp>
+#include <peerd/launch/restart_policy.hpp>
 
 #include <chrono>
 #include <cstdlib>
@@ -52,6 +52,8 @@ inline constexpr const char* fault_label = "covey.fault";
 inline constexpr const char* replicas_label = "covey.replicas";
 /// Likewise: the daemon can confine the jobs of users.
 inline constexpr const char* confinement_label = "covey.confines";
+/// Likewise: what jobs of `peerd run` have of the daemon, as the number of CPUs and the names of GPUs, separated by spaces.
+inline constexpr const char* loans_label = "covey.lent";
 
 struct host_report {
     daemon_id daemon = 0;
@@ -135,6 +137,7 @@ private:
         bool runs_replicas = false;
         bool runs_ranks = false;
         bool confines = false;
+        host_loan lent{};
     };
     /// A new leader needs so long to hear all daemons.
     static constexpr time first_reports_time{1500};
@@ -151,6 +154,7 @@ private:
 
     // In job_scheduler_queue.cpp.
     struct placement_round;
+    static host_capacity capacity_beside_loans(const host& daemon);
     bool would_fit_faulty_daemon(const job_spec& spec) const;
     bool may_use(const job_record& job, const host_capacity& daemon) const;
     bool is_blocked_by_apps(const job_spec& spec, placement_round& round) const;
@@ -187,8 +191,6 @@ private:
     std::uint64_t m_wishes_version = 0;
     time m_wishes_until{};
 };
-
-inline constexpr covey::util::backoff restart_backoff{std::chrono::milliseconds(250), std::chrono::seconds(32)};
 
 /// Returns false if the job is tied to another --storage, because it has started with one or is running.
 bool may_use_storage(const job_record& job, const std::string& storage);

@@ -70,6 +70,13 @@ bool expire_refusals(job_progress& progress, std::int64_t wall_ms) {
 
 }  // namespace
 
+host_capacity job_scheduler::capacity_beside_loans(const host& daemon) {
+    host_capacity left{&daemon.report, daemon.report.capacity, daemon.report.gpus, 0};
+    left.take({.cpus = daemon.lent.cpus, .custom = {}});
+    for (const std::string& gpu : daemon.lent.gpus) std::erase(left.gpus, gpu);
+    return left;
+}
+
 bool job_scheduler::would_fit_faulty_daemon(const job_spec& spec) const {
     return std::any_of(m_hosts.begin(), m_hosts.end(), [&spec](const auto& each) {
         const host_report& daemon = each.second.report;
@@ -85,6 +92,7 @@ bool job_scheduler::may_use(const job_record& job, const host_capacity& daemon) 
     if (!known.runs_replicas && (is_replica_id(spec.id) || !spec.settings.volumes.empty())) return false;
     if (!known.confines && !owner_in(spec.id).empty()) return false;
     if (is_array(spec) && !daemon.host->labels.contains(job_format_label)) return false;
+    if (spec.settings.attachment && !knows_attachments(daemon.host->labels)) return false;
     return !spec.settings.progress.refused_at_ms.contains(daemon.host->daemon) && daemon.fits(spec);
 }
 
@@ -151,6 +159,9 @@ std::string job_scheduler::explain_wait(const job_record& job, const job_record*
         return make_reason(reason_kind::fits_nowhere, describe_needs(job.spec) + ", even when idle" + of_nodes);
     }
     if (has_no_place) {
+        std::vector<host_capacity> whole;
+        for (const host_capacity& each : round.idle) whole.push_back({each.host, each.host->capacity, each.host->gpus, 0});
+        if (!place_job(whole, job).empty()) return describe_wait(job.spec, types) + ", which jobs of `peerd run` hold";
         return job.spec.settings.history.storage ? "waits for daemons with the --storage that it started with; see peerd state"
                                                  : "waits for enough daemons with the same --storage; see peerd state";
     }
@@ -193,7 +204,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
     constexpr std::int64_t longest_backoff_ms = restart_backoff.max / time(1);
     placement_round round{jobs, now, wall_ms, fair_queue(jobs, m_ended, wall_ms)};
     for (const auto& [id, each] : m_hosts) {
-        if (takes_jobs(each, now)) round.idle.push_back({&each.report, each.report.capacity, each.report.gpus, 0});
+        if (takes_jobs(each, now)) round.idle.push_back(capacity_beside_loans(each));
     }
     round.hosts = round.idle;
     round.earlier.emplace(round.idle, jobs, m_quotas, wall_ms);

@@ -172,6 +172,7 @@ std::map<daemon_id, host_load> job_scheduler::host_loads(const std::vector<job_r
         loads[id] = {daemon.name,   amounts_of_host(daemon), amounts_of_host(daemon),
                      daemon.labels, is_answering(each, now), daemon.is_closing,
                      is_busy};
+        subtract_share(loads[id].free, {each.lent.cpus, static_cast<std::uint32_t>(each.lent.gpus.size()), 0, {}}, 1);
         loads[id].silent_ms = (now - each.heard).count();
     }
     for (const job_record& job : jobs) {
@@ -310,6 +311,7 @@ void job_scheduler::add_extra_workers(std::vector<job_record>& jobs, time now) c
                 if (std::any_of(job.shares.begin(), job.shares.end(), is_there) || attempt_on(id, job) != nullptr || is_kept(load))
                     continue;
                 std::vector<std::string> gpus = unassigned_gpus(daemon, jobs);
+                for (const std::string& lent : each.lent.gpus) std::erase(gpus, lent);
                 load.free.gpus = static_cast<double>(gpus.size());
                 if (!serve_requests(need.requests, load.free, load.labels)) continue;
                 add_extra_share(job, {id, daemon.boot, daemon.name, daemon.lease_ms, 0, 1, std::move(gpus)}, all_of_free(load.free));

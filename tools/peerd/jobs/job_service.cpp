@@ -2,11 +2,13 @@
 
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/jobs/user_jobs.hpp>
 #include <peerd/launch/job_report.hpp>
+#include <peerd/launch/output.hpp>
 #include <peerd/records/record_changes.hpp>
 
 #include <covey/call/expose.hpp>
@@ -65,6 +67,16 @@ void check_queue_limits(const job_spec& spec, const std::vector<job_record>& act
     if (alike >= max_alike_jobs) throw std::runtime_error("1000 such jobs of " + printable(owner) + remedy);
     if (own >= max_jobs_of_owner) throw std::runtime_error("2000 jobs of " + printable(owner) + remedy);
     if (active.size() >= max_active_jobs) throw std::runtime_error("20000 jobs" + remedy);
+}
+
+/// Keeps the program's name, and so many bytes of its arguments. An ellipsis stands for more.
+void shorten_arguments(std::vector<std::string>& argv, std::size_t bytes) {
+    if (bytes == 0) argv.resize(1);
+    for (std::size_t i = 1; i < argv.size(); bytes -= argv[i++].size() + 1) {
+        if (argv[i].size() < bytes) continue;
+        argv[i] = argv[i].substr(0, character_start(argv[i], bytes - std::min<std::size_t>(bytes, 1))) + "...";
+        return argv.resize(i + 1);
+    }
 }
 
 /// Only a resumed job can be awaited by those that it waits for.
@@ -210,15 +222,19 @@ covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string
 
 covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended) {
     const caller who = caller_of(ctx);
+    constexpr std::size_t max_listed_argument_bytes = 1000;
+    const bool may_deploy = !state_service<job_host>().wants_certificate() || ctx.caller_role() == covey::net::link_role::deploy;
     std::vector<job_record> jobs = co_await state_service<job_service>().list(with_ended);
     std::erase_if(jobs, [&who](const job_record& each) { return !who.owns(each.spec.id); });
     for (job_record& job : jobs) {
         job = show_job(who, std::move(job));
-        job.spec.argv.resize(1);
+        const bool is_own = who.is_user || (may_deploy && (who.name.empty() || owner_of(job.spec) == who.name));
+        shorten_arguments(job.spec.argv, is_own ? max_listed_argument_bytes : 0);
         job.spec.environment.clear();
         job_settings all = std::exchange(job.spec.settings, {});
         job_settings& shown = job.spec.settings;
         shown.owner = all.owner;
+        shown.attachment = all.attachment;
         for (const auto count : {&array_settings::total, &array_settings::succeeded, &array_settings::failed, &array_settings::running})
             shown.array.*count = all.array.*count;
         shown.array.parallel = all.array.parallel;

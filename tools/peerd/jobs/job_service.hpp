@@ -98,7 +98,8 @@ covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string
 covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from);
 /// Returns this daemon's --storage; empty for the default.
 std::string tell_job_storage(covey::context& ctx);
-/// Open to every role, so it leaves out arguments, environment, most settings and a failure's output.
+/// Open to every role, so it leaves out the environment, most settings and a failure's output. Only an owner gets a job's arguments,
+/// and only their start.
 covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_ended);
 /// An unlimited quota removes the owner's. Only administrators may call it.
 covey::task<void> set_quota(covey::context& ctx, std::string owner, quota limits);

@@ -67,6 +67,7 @@ struct array_settings {
     std::optional<std::string> lines;  ///< the hash of its task_lines
     setting parallel;                  ///< the most tasks that run at a time
     std::optional<std::string> batch;  ///< the tasks of a batch, which only that has
+    setting all_tasks;                 ///< of a batch: how many its array has
 
     // What the scheduler keeps.
     setting total, succeeded, failed, running;  ///< numbers of tasks
@@ -116,6 +117,8 @@ struct job_settings {
     std::optional<std::string> owner;    ///< the name in the certificate of the administrator who has submitted it
     std::vector<std::string> after;      ///< the jobs that must still succeed before it starts
     std::vector<std::string> after_any;  ///< those among them that need only end
+    /// What its client holds it with, so that it ends with that: its "main" process, its "input", its "terminal", or only a "connection".
+    std::optional<std::string> attachment;
     array_settings array;
     replica_settings replica;
     gateway_settings gateway;

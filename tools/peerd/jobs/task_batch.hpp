@@ -1,9 +1,8 @@
 // Runs the tasks of a batch. One shell starts them in turn, and writes a mark with the exit code to both of its streams after each.
 #pragma once
 
+#include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_record.hpp>
-#include <peerd/launch/happening.hpp>
-#include <peerd/launch/process.hpp>
 
 #include <array>
 #include <chrono>
@@ -12,7 +11,7 @@
 namespace peerd {
 
 /// Thread-safe.
-class task_batch {
+class task_batch final : public event_filter {
 public:
     /// `lines`: the file of the array's task_lines, or an empty text. With --output it runs only its first task, whose files those then are.
     /// Blocks. Throws std::runtime_error.
@@ -21,8 +20,8 @@ public:
     /// Turns the start of the job's program into that of the shell. `folder_check`: from task_folder_check.
     void wrap(program& what, const std::string& folder_check) const;
     std::size_t size() const noexcept { return m_tasks.size(); }
-    /// As launch_options::output_filter: removes the marks, and makes a task's number the peer of its output.
-    std::vector<happening> filter(happening what);
+    /// Removes the marks, and makes a task's number the peer of its output.
+    std::vector<happening> filter(happening what) override;
 
     /// Returns those of the tasks that have ended.
     std::vector<int> exit_codes() const;

@@ -5,6 +5,7 @@
 #include <covey/util/cgroup.hpp>
 
 #include <cstdint>
+#include <memory>
 #include <stdexcept>
 #include <string>
 #include <string_view>
@@ -46,6 +47,13 @@ private:
     const std::string m_folder;
     const std::string m_process_list = m_folder + "/cgroup.procs";
     const resource_limits m_limits;
+};
+
+class cgroup_source {
+public:
+    virtual ~cgroup_source() = default;
+    /// Limits without a controller are left out. Throws std::system_error.
+    virtual std::shared_ptr<control_group> add(std::string job, std::uint32_t peer, resource_limits limits) = 0;
 };
 
 }  // namespace peerd

@@ -1,4 +1,4 @@
-// The events of a peer on another machine.
+// The events of a job's processes.
 #pragma once
 
 #include <cstdint>
@@ -15,9 +15,11 @@ struct happening {
         failed,       ///< it could not be started; `text` says why
         stopped,      ///< somebody else ends the job; `text` says who
         crashed,      ///< `text` is an encoded crash_report; `ended` follows unless the peer is replaced
-        listening,    ///< `text` is the address of a submitted job's main peer; it is never sent
+        listening,    ///< `text` is the address of the main peer or of rank 0
         added,        ///< a running job gets this peer on the machine named `text`; it is never sent
         rank_failed,  ///< only for ranks; `text` is an encoded rank_failure, and `ended` follows
+        started,      ///< or replaced; `status` is its pid. It is never sent
+        exited,       ///< the main process has, although its descendants may still run; it is never sent
     };
     /// The status of one that has ended because its machine was lost or has shut down.
     static constexpr std::int32_t lost_status = -1;

@@ -1,8 +1,7 @@
 #include <peerd/launch/job_monitor.hpp>
 
-#include <peerd/launch/job.hpp>
 #include <peerd/launch/job_listing.hpp>
-#include <peerd/launch/output.hpp>
+#include <peerd/launch/process_plan.hpp>
 #include <peerd/launch/process_table.hpp>
 #include <peerd/launch/supervisor.hpp>
 
@@ -94,35 +93,11 @@ std::vector<std::shared_ptr<job_monitor>> job_monitor::hosted() {
     return all;
 }
 
-void job_monitor::set_address(std::string address) {
-    const std::lock_guard lock(m_mutex);
-    m_access.address = std::move(address);
-}
-
-void job_monitor::on_start(std::uint32_t number, int pid) {
-    const std::lock_guard lock(m_mutex);
-    m_pids[number] = pid;
-}
-
-void job_monitor::on_end(std::uint32_t number, std::string failure) {
-    const std::lock_guard lock(m_mutex);
-    m_pids.erase(number);
-    if (!failure.empty()) add_failure(number, std::move(failure), {});
-}
-
-void job_monitor::follow(std::uint32_t number, line_prefixer& out, line_prefixer& err) {
-    for (const bool is_error : {false, true}) {
-        (is_error ? err : out).copy_to([this, number, is_error](std::string_view line) {
-            const std::lock_guard lock(m_mutex);
-            add_output(number, is_error, line);
-            add_output(number, is_error, "\n");
-        });
-    }
-}
-
 void job_monitor::record(const happening& what) {
     using report_kind = happening::what;
     const std::lock_guard lock(m_mutex);
+    if (what.kind == report_kind::started && what.status != 0) m_pids[what.peer] = what.status;
+    if (what.kind == report_kind::listening && !m_access.key.empty()) m_access.address = what.text;
     if (what.kind == report_kind::output || what.kind == report_kind::error_output)
         return add_output(what.peer, what.kind == report_kind::error_output, what.text);
     if (what.kind != report_kind::crashed && what.kind != report_kind::ended && what.kind != report_kind::failed) return;

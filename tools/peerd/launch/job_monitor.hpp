@@ -17,7 +17,6 @@
 
 namespace peerd {
 
-class line_prefixer;
 class process_table;
 
 /// "ann@laptop", for people who look who does what.
@@ -47,16 +46,7 @@ public:
     job_monitor(std::string job, const std::string& program, std::string by);
 
     const std::string& job() const noexcept { return m_job; }
-    /// Sets the main peer's address, where the order has no COVEY_JOIN.
-    void set_address(std::string address);
 
-    /// A peer was started or restarted.
-    void on_start(std::uint32_t number, int pid);
-    /// A launcher's child has ended. `failure`: why; empty if it ended on purpose.
-    void on_end(std::uint32_t number, std::string failure);
-    /// Copies a launcher's child's lines. The monitor must outlive their use.
-    void follow(std::uint32_t number, line_prefixer& out, line_prefixer& err);
-    /// Takes a daemon's output, crashes and exits.
     void record(const happening& what);
     /// The job was asked to end, so exits are no failures any more.
     void on_stop();

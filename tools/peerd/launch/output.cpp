@@ -65,7 +65,6 @@ void line_prefixer::finish() {
 }
 
 void line_prefixer::pass_on(std::string_view line) {
-    if (m_reader) m_reader(line);
     show(line);
     m_to->append({});
     m_shown = 0;

@@ -3,7 +3,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <functional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -68,8 +67,6 @@ public:
     void finish();
     /// Passes on the start of any line, for a process that has the output to itself.
     void show_unfinished_lines() noexcept { m_shows_all = true; }
-    /// Also gives each line to `reader`, without the prefix and the newline.
-    void copy_to(std::function<void(std::string_view)> reader) { m_reader = std::move(reader); }
 
 private:
     void pass_on(std::string_view line);
@@ -82,7 +79,6 @@ private:
     std::size_t m_shown = 0;        // bytes of it that have been passed on
     std::uint64_t m_open_line = 0;  // of the sink, which has them
     bool m_redraws = false, m_shows_all = false;
-    std::function<void(std::string_view)> m_reader;
 };
 
 /// Returns true if a line has a carriage return or backspace before its last byte, which may be the start of CRLF.

@@ -14,9 +14,11 @@
 
 #include <fcntl.h>
 #include <sched.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -82,7 +84,7 @@ void become(const program& what, const launch& how, char* const* argv, char* con
 #ifdef SYS_close_range
     // Other threads may have opened something a moment ago that is not marked yet. Who names no file of its own gets those that are meant for all.
     constexpr unsigned mark_to_close = 4;  // CLOSE_RANGE_CLOEXEC, of Linux 5.11
-    if (what.detached && what.inherited_fd >= 0) syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, mark_to_close);
+    if (what.detached && (what.inherited_fd >= 0 || what.input_fd >= 0)) syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, mark_to_close);
 #endif
     if (what.inherited_fd >= 0) fcntl(what.inherited_fd, F_SETFD, 0);
     if (what.launcher_fd >= 0) fcntl(what.launcher_fd, F_SETFD, 0);
@@ -123,6 +125,12 @@ pipe_ends make_pipe() {
     return {descriptor(fds[0]), descriptor(fds[1])};
 }
 
+std::pair<descriptor, descriptor> make_message_pair() {
+    std::array<int, 2> ends{};
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) != 0) throw_errno("socketpair");
+    return {descriptor(ends[0]), descriptor(ends[1])};
+}
+
 descriptor secret_file(const std::string& text, secret whose) {
     const unsigned flags = whose == secret::of_one_child ? MFD_CLOEXEC : 0;
     constexpr unsigned no_exec_seal = 8;  // MFD_NOEXEC_SEAL, of Linux 6.3, which some systems insist on
@@ -140,6 +148,7 @@ void use_scratch(program& what, const scratch_folder& scratch) {
 
 launch launch_of(const program& what) {
     launch made = launching::derive_launch(what, launching::inspect_host());
+    if (made.view && made.view->confined) made.view->confined->has_terminal = what.has_terminal;
     launching::create_files(made);
     if (what.confined) {
         for (const std::string& each : {what.folder + "/home", what.folder + "/work", what.temporary})
@@ -178,6 +187,17 @@ pid_t spawn(const program& what, const std::function<bool()>& prepare) {
         throw describe_exec_error(how.argv[0], how.file.empty() ? how.argv[0] : how.file, error);
     }
     return pid;
+}
+
+bool detach_child(const program& what) noexcept {
+    if (!what.has_terminal) {
+        setpgid(0, 0);
+        dup2(what.input_fd >= 0 ? what.input_fd : open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
+        return true;
+    }
+    const auto becomes = [&what](int stream) { return dup2(what.input_fd, stream) >= 0; };
+    return setsid() >= 0 && ioctl(what.input_fd, TIOCSCTTY, 0) == 0 && becomes(STDIN_FILENO) && becomes(STDOUT_FILENO) &&
+           becomes(STDERR_FILENO);
 }
 
 sigset_t signals_of_a_job() {

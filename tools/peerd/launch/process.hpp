@@ -30,6 +30,9 @@ struct pipe_ends {
 /// A pipe that programs started later do not inherit. Throws std::system_error.
 pipe_ends make_pipe();
 
+/// Returns the ends of a SOCK_SEQPACKET pair, likewise.
+std::pair<descriptor, descriptor> make_message_pair();
+
 enum class secret : bool {
     of_one_child,  ///< the one that is given it as `program::inherited_fd`
     of_all_children
@@ -53,6 +56,8 @@ struct program : launching::launch_request {
     /// False: shares terminal, input, output and process group with the launcher.
     bool detached = false;
     bool pipes_output = false, pipes_errors = false;  ///< although it is not detached
+    int input_fd = -1;                                ///< its standard input, if it is detached
+    bool has_terminal = false;                        ///< that input is a terminal of its own, which also takes its output
     bool has_default_signals = false;                 ///< otherwise it ignores those that this process does, as under nohup
     int inherited_fd = -1;                            ///< one more descriptor that the program gets, under the same number
     std::vector<int> named_fds;            ///< those that its variables name as this process's; it gets them only if it is confined
@@ -84,6 +89,9 @@ launch launch_of(const program& what);
 /// Starts a child that the kernel kills when the calling thread ends. `prepare` runs between fork and exec, so it must not allocate, and
 /// returns false with errno set on failure. Throws start_failure, or std::system_error when this machine has no room for a process.
 pid_t spawn(const program& what, const std::function<bool()>& prepare);
+
+/// For `prepare`: gives a detached program its process group and input, or its session and terminal.
+bool detach_child(const program& what) noexcept;
 
 /// Returns the signals that a launcher handles. SIGHUP is left out if it is ignored, as under nohup.
 sigset_t signals_of_a_job();

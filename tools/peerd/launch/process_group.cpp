@@ -49,8 +49,6 @@ void set_mark(std::uint64_t mark) noexcept {
     setrlimit(RLIMIT_LOCKS, &limit);
 }
 
-descriptor open_pidfd(pid_t pid) noexcept { return descriptor(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))); }
-
 bool has_exited(const descriptor& pidfd, int wait_ms = 0) noexcept {
     pollfd end{pidfd.get(), POLLIN, 0};
     return !pidfd || poll(&end, 1, wait_ms) > 0;
@@ -175,8 +173,8 @@ process_group::process_group(program what)
       m_awaits_address(what.reports_address) {
     const std::uint64_t launcher = launcher_mark();
     descriptor out, err, ready;
-    if (m_is_detached || what.pipes_output) out = open_child_pipe(m_out);
-    if (m_is_detached || what.pipes_errors) err = open_child_pipe(m_err);
+    if ((m_is_detached && !what.has_terminal) || what.pipes_output) out = open_child_pipe(m_out);
+    if ((m_is_detached && !what.has_terminal) || what.pipes_errors) err = open_child_pipe(m_err);
     if (m_is_detached) m_tie = make_pipe();
     if (m_awaits_address) {
         ready = open_child_pipe(m_ready);
@@ -185,7 +183,7 @@ process_group::process_group(program what)
     if (const uid_t user = what.other_user(); user != 0) {
         // The program opens these again, as /dev/stdout or below /proc/self/fd.
         std::vector<int> reopened = what.named_fds;
-        reopened.insert(reopened.end(), {out.get(), err.get(), what.inherited_fd});
+        reopened.insert(reopened.end(), {out.get(), err.get(), what.inherited_fd, what.input_fd});
         for (const int each : reopened) {
             if (each >= 0 && fchown(each, user, user) != 0) throw_errno("fchown");
         }
@@ -196,11 +194,8 @@ process_group::process_group(program what)
         if (!oom_score.empty()) write_kernel_file(oom_score_file, oom_score);
         set_mark(launcher | static_cast<std::uint64_t>(getpid()));
         if (ready) fcntl(ready.get(), F_SETFD, 0);
-        if (m_is_detached) {
-            setpgid(0, 0);
-            tie_own_group(m_tie);
-            dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
-        }
+        if (m_is_detached && !detach_child(what)) return false;
+        if (m_is_detached) tie_own_group(m_tie);
         return (!out || dup2(out.get(), STDOUT_FILENO) >= 0) && (!err || dup2(err.get(), STDERR_FILENO) >= 0);
     });
     m_mark = launcher | static_cast<std::uint64_t>(m_pid);
@@ -313,9 +308,13 @@ void process_group::read_output(bool is_error, const std::function<void(std::str
 }
 
 std::optional<std::string> process_group::read_address() {
+    return m_awaits_address ? read_reported_address(m_ready, m_awaits_address) : std::nullopt;
+}
+
+std::optional<std::string> read_reported_address(const descriptor& pipe, bool& is_awaited) {
     std::array<char, 256> bytes{};  // the line is written at once, and is far shorter
-    if (!m_awaits_address || read(m_ready.get(), bytes.data(), bytes.size() - 1) < 0) return std::nullopt;
-    m_awaits_address = false;
+    if (read(pipe.get(), bytes.data(), bytes.size() - 1) < 0) return std::nullopt;
+    is_awaited = false;
     const std::size_t end = std::string_view(bytes.data()).find('\n');
     if (end == 0 || end == std::string_view::npos) return std::nullopt;
     return std::string(bytes.data(), end);
@@ -328,6 +327,13 @@ void poll_until(std::vector<pollfd>& fds, process_group::clock::time_point until
 }
 
 void guard_cgroup(const std::string& folder) { launcher_mark(folder + "/cgroup.kill"); }
+
+descriptor open_pidfd(pid_t pid) noexcept { return descriptor(static_cast<int>(syscall(SYS_pidfd_open, pid, 0))); }
+
+bool group_membership::join() const noexcept {
+    set_mark(mark);
+    return !cgroup || cgroup->enter();
+}
 
 void clear_mark() noexcept { set_mark(RLIM_INFINITY); }
 

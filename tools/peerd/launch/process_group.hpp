@@ -13,6 +13,16 @@ namespace peerd {
 /// Between a request to end and SIGKILL.
 inline constexpr std::chrono::seconds grace{3};
 
+/// What makes a process a member of a process_group.
+struct group_membership {
+    pid_t leader = 0;
+    std::uint64_t mark = 0;
+    std::shared_ptr<control_group> cgroup;  ///< may be null
+
+    /// Makes the calling process one. It is safe after fork.
+    bool join() const noexcept;
+};
+
 /// A started program, the leader, with its descendants, including those that move to another group or session. When the leader ends, the
 /// others are stopped. When this process dies, all are killed. It belongs to the thread that made it, which must outlive the leader.
 class process_group {
@@ -35,6 +45,7 @@ public:
     bool has_timed_out() const noexcept { return m_has_timed_out; }
     /// May be null.
     const control_group* cgroup() const noexcept { return m_cgroup.get(); }
+    group_membership membership() const { return {m_pid, m_mark, m_cgroup}; }
 
     void signal(int number) const;
     /// Signals only the program, and neither its wrapper nor its descendants, which may have no handler.
@@ -75,6 +86,11 @@ private:
     descriptor m_ready;  // stays open, because a late writer would get SIGPIPE
     bool m_awaits_address = false;
 };
+
+/// Reads the non-blocking pipe of COVEY_READY_FD. Clears `is_awaited` once it has had a line or its end.
+std::optional<std::string> read_reported_address(const descriptor& pipe, bool& is_awaited);
+/// Returns an empty descriptor if the process is gone, or before Linux 5.3.
+descriptor open_pidfd(pid_t pid) noexcept;
 
 /// Waits until a descriptor is ready or the time has come.
 void poll_until(std::vector<pollfd>& fds, process_group::clock::time_point until);

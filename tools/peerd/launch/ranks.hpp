@@ -82,7 +82,4 @@ struct rank_failure {
 };
 std::int64_t wall_clock_us();
 
-/// Returns false for the exit codes by which a shell says that a program is missing or cannot be executed.
-constexpr bool may_succeed_after_restart(int exit_code) noexcept { return exit_code != 126 && exit_code != 127; }
-
 }  // namespace peerd

@@ -5,6 +5,7 @@
 #include <peerd/launch/supervisor.hpp>
 
 #include <array>
+#include <functional>
 #include <string_view>
 
 namespace peerd {
@@ -21,7 +22,7 @@ struct run_option {
     std::string job_options::* text = nullptr;
 };
 
-inline constexpr std::array<run_option, 8> run_options{{
+inline constexpr std::array<run_option, 9> run_options{{
     {"-n,--peers", "N", "Number of processes (default with --address: one per machine)", &job_options::peers},
     {.names = "--ranks",
      .value_name = "N|MIN:MAX",
@@ -38,6 +39,10 @@ inline constexpr std::array<run_option, 8> run_options{{
      "Restarts in a row of a worker that keeps crashing within 10 s, or of all ranks (default 3); 0: never", &job_options::max_restarts, 0,
      1000000, max_restarts_variable},
     {"--stop-grace", "S", "Time between SIGTERM and SIGKILL", &job_options::stop_grace_s, 0, 86400},
+    {.names = "--attach",
+     .value_name = "",
+     .help = "For libraries: start only workers, for the main process at the socket that is the standard input",
+     .flag = &job_options::attaches},
     {.names = "--key-file",
      .value_name = "FILE",
      .help = "The cluster key (default: COVEY_KEY_FILE, else none)",
@@ -47,7 +52,8 @@ inline constexpr std::array<run_option, 8> run_options{{
 /// The other options of `peerd run`.
 inline constexpr std::string_view options_for_other_hosts =
     "--address,--env,--files,--working-dir,--exclude,--library,--no-libraries,--image,--conda,--pip,--rebuild,"
-    "--certificate,--private-key,--authority,--cluster,--ranks-per-host";
+    "--certificate,--private-key,--authority,--cluster,--ranks-per-host,"
+    "--id,--cpus,--gpus,--memory-mib,--resource,--where,--priority,--time-limit,--secret,--volume,--commit-every,--output";
 
 inline constexpr const char* run_help =
     "The main process (number 0) has the terminal; output of the others is prefixed with their number: \"[2] ...\".\n"

@@ -3,16 +3,13 @@
 #include <peerd/launch/oom_kills.hpp>
 
 #include <algorithm>
-#include <array>
 
 namespace peerd {
 
 void supervisor::start(program what) {
     m_restart_time.reset();
-    std::array<int, 2> ends{};
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends.data()) != 0) throw_errno("socketpair");
-    m_socket = covey::detail::launcher_socket(descriptor(ends[0]));
-    const descriptor other_end(ends[1]);
+    auto [own_end, other_end] = make_message_pair();
+    m_socket = covey::detail::launcher_socket(std::move(own_end));
     what.launcher_fd = other_end.get();
     what.environment.push_back(std::string(covey::detail::launcher_socket::variable) + "=" + std::to_string(other_end.get()));
     m_oom_kills_at_start = count_oom_kills();

@@ -155,6 +155,11 @@ covey::task<covey::span_list> spans_of_job(covey::context& ctx, std::string job,
     return inspect(std::move(job), [member](mesh_reader& reader) { return reader.spans_of(member); });
 }
 
+covey::task<std::vector<covey::running_call>> calls_of_job(covey::context& ctx, std::string job, covey::peer_id member) {
+    job = caller_of(ctx).own(job);
+    return inspect(std::move(job), [member](mesh_reader& reader) { return reader.calls_of(member); });
+}
+
 covey::task<std::vector<failed_call>> failed_calls_of_job(covey::context& ctx, std::string job) {
     const caller who = caller_of(ctx);
     job = who.own(job);
@@ -169,3 +174,4 @@ template struct covey::expose<peerd::failed_calls_of_job>;
 template struct covey::expose<peerd::describe_host>;
 template struct covey::expose<peerd::inspect_job>;
 template struct covey::expose<peerd::spans_of_job>;
+template struct covey::expose<peerd::calls_of_job>;

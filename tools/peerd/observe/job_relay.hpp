@@ -42,9 +42,10 @@ private:
 /// and the daemon's usage together with that of all its jobs. The `measured_ns` of a batch counts from its start, because it may not
 /// live to be measured twice.
 covey::task<daemon_report> describe_host(covey::context& ctx);
-/// Both make the daemon join the job's mesh as an observer, until nobody has asked for some seconds.
+/// These make the daemon join the job's mesh as an observer, until nobody has asked for some seconds.
 covey::task<mesh_sample> inspect_job(covey::context& ctx, std::string job);
 covey::task<covey::span_list> spans_of_job(covey::context& ctx, std::string job, covey::peer_id member);
+covey::task<std::vector<covey::running_call>> calls_of_job(covey::context& ctx, std::string job, covey::peer_id member);
 /// Returns none to a caller that may not read logs.
 covey::task<std::vector<failed_call>> failed_calls_of_job(covey::context& ctx, std::string job);
 

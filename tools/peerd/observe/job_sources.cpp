@@ -182,6 +182,11 @@ covey::span_list job_reader::spans_of(observer* client, covey::peer_id member) {
     return client->call(covey::on(m_relay, {.deadline = 15s}), spans_of_job, m_id, member);
 }
 
+std::vector<covey::running_call> job_reader::calls_of(observer* client, covey::peer_id member) {
+    if (m_local) return m_local->calls_of(member);
+    return client->call(covey::on(m_relay, {.deadline = 15s}), calls_of_job, m_id, member);
+}
+
 std::vector<failed_call> job_reader::failed_calls(observer* client, const mesh_sample& sample) try {
     if (std::none_of(sample.news.begin(), sample.news.end(), call_failures::count_in)) return {};
     if (m_local) return m_local->failed_calls();

@@ -58,6 +58,7 @@ public:
     mesh_sample sample(observer* client, const std::vector<covey::peer_id>& relays);
     /// After a successful `sample`.
     covey::span_list spans_of(observer* client, covey::peer_id member);
+    std::vector<covey::running_call> calls_of(observer* client, covey::peer_id member);
     /// Likewise, with that sample. Returns none if they cannot be read.
     std::vector<failed_call> failed_calls(observer* client, const mesh_sample& sample);
     void stop();

@@ -222,4 +222,10 @@ covey::span_list mesh_reader::spans_of(covey::peer_id id) {
     return m_client->self().run(m_client->self().spans_of(id));
 }
 
+std::vector<covey::running_call> mesh_reader::calls_of(covey::peer_id id) {
+    if (m_client == nullptr) view();
+    m_client->wait_for(id);
+    return m_client->self().run(m_client->self().running_at(id));
+}
+
 }  // namespace peerd

@@ -65,6 +65,7 @@ public:
     /// Of the members in the last sample.
     std::vector<failed_call> failed_calls();
     covey::span_list spans_of(covey::peer_id id);
+    std::vector<covey::running_call> calls_of(covey::peer_id id);
 
     /// Null while it is not connected.
     const std::shared_ptr<observer>& client() const noexcept { return m_client; }

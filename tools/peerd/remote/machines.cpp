@@ -1,5 +1,6 @@
 #include <peerd/remote/machines.hpp>
 
+#include <peerd/bundles/local_program.hpp>
 #include <peerd/bundles/scripts.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/launcher_reports.hpp>
@@ -38,9 +39,7 @@ machines::machines(const across_options& options, bool spreads, unsigned threads
       m_looking(options.mesh, "peerd-run", spreads ? std::vector<std::string>{"push_pull_interval=1s"} : std::vector<std::string>{}),
       m_placement(m_looking.self().address(), [this](const covey::member& m) { return m_demand ? m_demand->type_of(m) : std::nullopt; }),
       m_calls(m_looking.self().root_context()) {
-    // All that run here read it, and what these start in turn.
     m_order.key = covey::net::cluster_key::generate().to_text();
-    m_key = secret_file(m_order.key, secret::of_all_children);
     m_order.threads = threads;
     if (spreads) m_demand.emplace(threads);
 }
@@ -48,6 +47,11 @@ machines::machines(const across_options& options, bool spreads, unsigned threads
 void event_queue::close(covey::peer& self, covey::scope& calls) {
     calls.request_stop();
     events.close();  // for those that wait for room
+    close_scope(self, calls);
+}
+
+void close_scope(covey::peer& self, covey::scope& calls) {
+    calls.request_stop();
     try {
         self.run([](covey::scope& all) -> covey::task<void> { co_await all.join(); }(calls));
     } catch (...) {
@@ -141,41 +145,32 @@ covey::task<void> machines::bring_with_retries(machine& to) {
     }
 }
 
-std::string machines::machine_of(unsigned number) const {
-    for (const machine& m : m_placement.all()) {
-        if (number >= m.first && number < m.first + m.count) return m.name;
-    }
-    return m_placement.here();
+void machines::add_to(job_options& job) {
+    job.others = this;
+    job.other_peers = m_peers;
+    job.bind = m_placement.here() + ":0";
+    job.launched_at = m_options.mesh.address;
+    m_key = use_job_key(job, m_order.key);
+    if (m_demand) m_demand->add_to(job.base.environment);
 }
 
-void machines::add_to(program& peer) const {
-    std::vector<std::string>& environment = peer.environment;
-    name_network_interface(peer, m_placement.here(), false);
-    environment.push_back("COVEY_BIND=" + m_placement.here() + ":0");
-    environment.push_back("COVEY_KEY_FILE=/proc/self/fd/" + std::to_string(m_key.get()));
-    // Those are for the mesh of the machines.
-    for (const char* const name : {"COVEY_CERTIFICATE_FILE", "COVEY_PRIVATE_KEY_FILE", "COVEY_AUTHORITY_FILE"})
-        environment.emplace_back(name);
-    if (m_demand) m_demand->add_to(environment);
-}
-
-std::string machines::start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
-                            std::shared_ptr<job_monitor> monitor, unsigned next_number) {
-    m_order.job = cluster.substr(cluster.find('-') + 1).substr(0, 8);
-    m_order.environment.push_back("COVEY_CLUSTER=" + cluster);
-    m_order.environment.push_back("COVEY_JOIN=" + main_address);
-    std::string line = "job " + m_order.job + ": " + std::to_string(m_order.peers - m_peers) + " here";
+other_hosts::placed machines::start(const start_request& how) {
+    m_order.job = how.ranks.job;
+    m_order.environment.push_back("COVEY_CLUSTER=" + how.cluster);
+    m_order.environment.push_back("COVEY_JOIN=" + how.main_address);
+    placed started{{}, "job " + m_order.job + ": " + std::to_string(m_order.peers - m_peers) + " here"};
     std::vector<covey::peer_id> daemons;
-    m_monitor = std::move(monitor);
+    m_monitor = how.monitor;
     for (const machine& m : m_first) {
         m_calls.spawn(follow(m));
         report_processes_to(daemons.emplace_back(m.id));
-        line += ", " + std::to_string(m.count) + " on " + m.name;
+        started.machines.insert(started.machines.end(), m.count, m.name);
+        started.line += ", " + std::to_string(m.count) + " on " + m.name;
     }
-    m_pauses.emplace(m_calls, m_order.job, std::move(daemons), pause);
+    m_pauses.emplace(m_calls, m_order.job, std::move(daemons), how.pause);
     if (m_demand) m_calls.spawn(keep_reporting_demand());
-    if (m_demand) m_calls.spawn(keep_spreading(next_number));
-    return line;
+    if (m_demand) m_calls.spawn(keep_spreading(m_order.peers));
+    return started;
 }
 
 launcher_demand machines::current_demand() {
@@ -255,7 +250,7 @@ covey::task<void> machines::follow(machine on) {
             std::optional<happening> next = co_await all.next();
             if (!next) break;
             if (next->kind != happening::what::stopped && (next->peer < on.first || next->peer - on.first >= on.count)) continue;
-            if (next->kind == happening::what::added) continue;
+            if (next->kind >= happening::what::listening) continue;  // no daemon sends those for workers
             if (next->kind == happening::what::failed && on.is_added) {
                 why = "it cannot be started: " + next->text;  // which does not end a job that runs
                 continue;
@@ -310,11 +305,25 @@ covey::task<void> machines::ask_to_end(covey::peer_id who, bool now) {
     }
 }
 
+descriptor use_job_key(job_options& job, const std::string& key) {
+    descriptor file = secret_file(key, secret::of_all_children);
+    job.key_file = "/proc/self/fd/" + std::to_string(file.get());
+    // Those are for the mesh of the machines.
+    job.base.environment.insert(job.base.environment.end(), {"COVEY_CERTIFICATE_FILE", "COVEY_PRIVATE_KEY_FILE", "COVEY_AUTHORITY_FILE"});
+    return file;
+}
+
+int run_with_others(job_options job, const bundle_options& files, const std::shared_ptr<const workspace>& image) {
+    job.base.directory = files.working_directory;
+    if (!job.base.directory.empty() && !image) job.base.file = std::filesystem::absolute(path_of(job.argv[0]));
+    return run_in_image(std::move(job), image);
+}
+
 int run_across(job_options job, const across_options& where, bool is_count_given) {
     across_options options = where;
     add_stop_grace(options.environment, job);
     const std::vector<std::string> argv = job.argv;
-    use_local_image(job, options.bundle, true);
+    const std::shared_ptr<const workspace> image = find_local_image(job, options.bundle, true);
     // The threads of the observer take none of them. Until the job begins they end this process, which has started nothing yet.
     const sigset_t heeded = signals_of_a_job();
     pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
@@ -324,11 +333,9 @@ int run_across(job_options job, const across_options& where, bool is_count_given
     pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
     job.peers = others.prepare(argv, is_count_given ? job.peers : 0);
     pthread_sigmask(SIG_BLOCK, &heeded, nullptr);
-    job.others = &others;
-    job.directory = where.bundle.working_directory;
-    if (!job.directory.empty() && !job.adjust) job.file = std::filesystem::absolute(path_of(job.argv[0]));
-    if (job.isolate && job.peers + others.peers() == 1) job.peers = 2;
-    return run_job(job);
+    others.add_to(job);
+    if (job.isolate && job.peers + job.other_peers == 1) job.peers = 2;
+    return run_with_others(job, where.bundle, image);
 }
 
 }  // namespace peerd

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/bundles/bundle.hpp>
+#include <peerd/bundles/workspace.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/launch/job.hpp>
 #include <peerd/remote/demand_reporter.hpp>
@@ -22,6 +23,9 @@ struct across_options {
     bundle_options bundle;
     unsigned ranks_per_host = 0;  ///< 0: any number
 };
+
+/// Asks the tasks to stop, and waits for their end.
+void close_scope(covey::peer& self, covey::scope& calls);
 
 /// Carries events from the observer's threads to the launcher's, which polls `ready`.
 struct event_queue {
@@ -51,12 +55,10 @@ public:
     /// Throws std::runtime_error, start_failure.
     unsigned prepare(const std::vector<std::string>& argv, unsigned peers);
 
-    unsigned peers() const override { return m_peers; }
-    std::string machine_of(unsigned number) const override;
-    const std::string& address() const override { return m_options.mesh.address; }
-    void add_to(program& peer) const override;
-    std::string start(const std::string& cluster, const std::string& main_address, const job_pause& pause,
-                      std::shared_ptr<job_monitor> monitor, unsigned next_number) override;
+    /// Makes the job use these machines.
+    void add_to(job_options& job);
+
+    placed start(const start_request& how) override;
     void stop_spreading() override { m_is_ending = true; }
     void set_suspended(bool suspended) override;
     void end(bool now) override;
@@ -96,6 +98,11 @@ private:
     covey::scope m_calls;
     std::optional<pause_reporter> m_pauses;
 };
+
+/// Gives the processes on this machine a job's own key, which stays readable for their children as long as the result lives.
+descriptor use_job_key(job_options& job, const std::string& key);
+/// Runs a job whose other hosts are ready, as run_job does.
+int run_with_others(job_options job, const bundle_options& files, const std::shared_ptr<const workspace>& image);
 
 /// `peerd run --address`. `is_count_given`: else there is one peer on each machine. As run_job.
 int run_across(job_options job, const across_options& where, bool is_count_given);

@@ -1,7 +1,6 @@
 #include <peerd/remote/placement.hpp>
 
 #include <peerd/hosting/deploy.hpp>
-#include <peerd/launch/job.hpp>
 
 #include <covey/call/detail/node_types.hpp>
 

@@ -2,7 +2,6 @@
 
 #include <peerd/bundles/scripts.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
-#include <peerd/launch/rank_job.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/task/event.hpp>
@@ -52,13 +51,7 @@ public:
     }
     void set_suspended(bool suspended) { m_pauses->set_suspended(suspended); }
     int news() const noexcept { return m_news.ready.get(); }
-
-    std::vector<happening> take_events() {
-        constexpr std::size_t max_events = 16;
-        std::vector<happening> events;
-        for (std::optional<happening> next; events.size() < max_events && (next = m_news.pop());) events.push_back(std::move(*next));
-        return events;
-    }
+    std::optional<happening> next() { return m_news.pop(); }
 
 private:
     job_order order_for(unsigned index, const std::string& program) const {
@@ -90,6 +83,7 @@ private:
                 std::optional<happening> next = co_await all.next();
                 if (!next) break;
                 if (next->kind != happening::what::stopped && next->peer - on.first >= on.count) continue;
+                if (next->kind >= happening::what::started || next->kind == happening::what::added) continue;
                 if (next->kind == happening::what::ended) has_ended[next->peer - on.first] = true;
                 if (next->kind == happening::what::listening && !m_may_start.is_set()) {
                     m_rendezvous = next->text;
@@ -151,7 +145,7 @@ private:
     std::optional<pause_reporter> m_pauses;
 };
 
-class rank_machines final : public rank_hosts {
+class rank_machines final : public other_hosts {
 public:
     rank_machines(const job_options& job, const across_options& where)
         : m_range(parse_rank_range(job.ranks)),
@@ -172,16 +166,21 @@ public:
         m_files = collect_command_line(m_order.argv, options, {m_order.environment, true});
     }
 
-    std::vector<std::string> start(const rank_start& how) override {
+    placed start(const start_request& request) override {
+        const rank_start& how = request.ranks;
         if (m_start) m_members = m_looking.self().mesh_view()->members;  // the member at --address may be the lost one
         m_start.reset();
         std::vector<machine> chosen = share_out_ranks(find_machines(), m_range, m_per_host);
         std::vector<std::string> names;
-        for (const machine& m : chosen) names.insert(names.end(), m.count, m.name);
+        std::string line = "job " + how.job;
+        for (const machine& m : chosen) {
+            line += (names.empty() ? ": " : ", ") + std::to_string(m.count) + " on " + m.name;
+            names.insert(names.end(), m.count, m.name);
+        }
         m_order.job = how.job;
         m_order.peers = static_cast<std::uint32_t>(names.size());
         m_start.emplace(m_looking.self(), m_files, m_order, how, std::move(chosen), m_stop_grace);
-        return names;
+        return {std::move(names), std::move(line)};
     }
     void end(bool now) override {
         if (m_start) m_start->end(now);
@@ -192,13 +191,8 @@ public:
     void set_suspended(bool suspended) override {
         if (m_start) m_start->set_suspended(suspended);
     }
-    process_group::clock::time_point watch(std::vector<pollfd>& fds, bool has_room) override {
-        if (m_start && has_room) fds.push_back({m_start->news(), POLLIN, 0});
-        return process_group::clock::time_point::max();
-    }
-    std::vector<happening> take_events(bool has_room) override {
-        return m_start && has_room ? m_start->take_events() : std::vector<happening>();
-    }
+    int news() const override { return m_start ? m_start->news() : -1; }
+    std::optional<happening> next() override { return m_start ? m_start->next() : std::nullopt; }
 
 private:
     /// Returns the daemons that answer, until they have a place for each rank. `count` is that of --ranks-per-host, of their GPUs, or one.
@@ -262,7 +256,9 @@ int run_ranks_across(const job_options& job, const across_options& where) {
     rank_machines hosts(job, where);
     pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
     hosts.prepare(where.bundle);
-    return run_ranks(job, &hosts);
+    job_options across = job;
+    across.others = &hosts;
+    return run_job(across);
 }
 
 }  // namespace peerd

@@ -87,7 +87,7 @@ public:
         const mounted_volume::logger to_log = [this](const std::string& line) { log(line); };
         m_placed = co_await place_volumes(&m_volumes, folders, m_workspace.get(), launch.other_user, to_log);
         if (!spec.settings.outputs.empty()) co_await add_outputs(spec);
-        if (m_placed.mounts) launch.adjustments.emplace_back([within = m_placed.mounts](program& p, std::uint32_t) { p.within = within; });
+        launch.within = m_placed.mounts;
         launch.folder = m_workspace;
         m_early_log = nullptr;
     }

@@ -54,6 +54,9 @@ struct confinement {
     std::string user_name;
     /// The user that it becomes under a full root. Otherwise this is 0, and it stays this process's user.
     std::uint32_t user = 0;
+    bool has_terminal = false;  ///< one of its own, whose session it stays in
+    /// The descriptors of the namespaces of a running program, whose processes it is to see. Negative: it gets new ones.
+    int pid_namespace = -1, outer_user_namespace = -1, inner_user_namespace = -1;
     /// All that it sees of the host besides its mounts, read-only.
     static constexpr const char* system_folders[] = {"/bin",    "/etc", "/lib",  "/lib32", "/lib64",
                                                      "/libx32", "/opt", "/sbin", "/sys",   "/usr"};

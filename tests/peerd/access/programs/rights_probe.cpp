@@ -7,6 +7,7 @@
 #include <peerd/apps/app_logs.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/apps/secrets.hpp>
+#include <peerd/attach/channel.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/kept_logs.hpp>
 #include <peerd/jobs/shares.hpp>
@@ -20,6 +21,7 @@
 #include <covey/core/hash.hpp>
 #include <covey/wire/codec.hpp>
 
+#include <csignal>
 #include <cstdio>
 
 namespace {
@@ -105,6 +107,20 @@ struct probe {
         list("peerd::tell_app_metrics", tell_app_metrics);
         list("peerd::tell_audit_log", tell_audit_log, 1000U);
         list("peerd::tell_jobs", tell_jobs);
+        use("peerd::calls_of_job", calls_of_job, mine, covey::peer_id());
+        use("peerd::set_job_state", set_job_state, mine, job_state::running, std::uint64_t{0});
+        use("peerd::signal_job", signal_job, mine, std::int32_t{SIGKILL});  // which it does not pass on
+        report("peerd::hold_job", [&] {
+            ask_daemon(looking, daemon, std::chrono::seconds(mine == "mine" ? 1 : 60), hold_job, mine, std::uint64_t{0});
+            return "allowed";
+        });
+        using kind = channel_request::type;
+        for (const kind each : {kind::probe, kind::command, kind::port, kind::app, kind::input, kind::tunnel, kind::dial, kind::accept}) {
+            report("peerd::open_channel", [&] {
+                looking.self().run(open_channel_at(daemon, {.kind = each, .job = mine, .words = {"true"}}));
+                return "allowed";
+            });
+        }
         use("peerd::failed_calls_of_job", failed_calls_of_job, mine);
         use("peerd::find_job", find_job, mine);
         use("peerd::find_volume", find_volume, mine, false);

@@ -34,7 +34,7 @@ public:
     words build(const wrapping& how) {
         if (how.dies_with_parent) add({"--die-with-parent"});
         if (m_view.sandbox) isolate(*m_view.sandbox);
-        if (m_view.confined) add({"--unshare-user", "--unshare-pid", "--unshare-ipc", "--new-session", "--cap-drop", "ALL"});
+        if (m_view.confined) confine(*m_view.confined);
         const bool is_rebuilt = m_view.sandbox || is_confined_to_host() || (!m_missing.empty() && !m_has_layer);
         if (m_has_layer) {
             add({"--overlay-src", m_view.root, "--tmp-overlay", "/"});
@@ -86,6 +86,18 @@ private:
                 bind(path);
             }
         }
+    }
+
+    void confine(const confinement& how) {
+        if (how.pid_namespace < 0) {
+            add({"--unshare-user", "--unshare-pid"});
+        } else {
+            add({"--userns", std::to_string(how.outer_user_namespace), "--pidns", std::to_string(how.pid_namespace)});
+            if (how.inner_user_namespace >= 0) add({"--userns2", std::to_string(how.inner_user_namespace)});
+        }
+        add({"--unshare-ipc"});
+        if (!how.has_terminal) add({"--new-session"});
+        add({"--cap-drop", "ALL"});
     }
 
     void isolate(const isolation& sandbox) {

@@ -1,0 +1,80 @@
+#include <peerd/attach/channel_finder.hpp>
+
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/records/record_store.hpp>
+
+#include <covey/task/timeout.hpp>
+
+#include <thread>
+
+namespace peerd {
+
+bool channel_finder::is_at(const covey::member& daemon, std::uint32_t process, std::string& excuse) try {
+    const channel_request probe{m_is_app ? channel_request::type::app : channel_request::type::probe, m_job, process};
+    const auto ask = [](covey::peer_id there, channel_request request) -> covey::task<bool> {
+        covey::task<std::unique_ptr<remote_channel>> opening = open_channel_at(there, std::move(request));
+        const std::unique_ptr<remote_channel> channel = co_await std::move(opening);
+        co_return channel != nullptr;
+    };
+    m_looking.wait_for(daemon.id());
+    return m_looking.self().run(covey::timeout(ask(daemon.id(), probe), records_deadline));
+} catch (const covey::remote_error&) {
+    throw;
+} catch (const covey::error& e) {
+    excuse = "; " + printable(daemon.name()) + (e.code() == covey::errc::unknown_function ? " is too old for this" : ": " + words_of(e));
+    return false;
+}
+
+bool channel_finder::search(std::uint32_t process, std::string& excuse) {
+    std::vector<covey::member> daemons = machines_of(m_looking);
+    std::unique_lock lock(m_mutex);
+    std::ranges::partition(daemons, [this](const covey::member& each) { return each.id() == m_daemon; });
+    lock.unlock();
+    for (const covey::member& each : daemons) {
+        if (!each.is_live() || !is_at(each, process, excuse)) continue;
+        lock.lock();
+        m_daemon = each.id();
+        m_process = process;
+        return true;
+    }
+    return false;
+}
+
+void channel_finder::find() {
+    using namespace std::chrono_literals;
+    const std::string name = (m_is_app ? "app " : "job ") + printable(m_job);
+    for (const std::chrono::milliseconds give_up = steady_ms() + 60s;; std::this_thread::sleep_for(100ms)) {
+        std::string excuse;
+        if (search(m_wanted.value_or(0), excuse)) return;
+        if (m_is_app) throw std::runtime_error("no gateway of an " + name + " is up; for a job, name the port too" + excuse);
+        // Jobs of `peerd run` need no majority.
+        const bool may_be_direct = m_job.size() == 8 && m_job.find_first_not_of("0123456789abcdef") == std::string::npos;
+        if (may_be_direct && !m_wanted && search(channel_request::any_process, excuse)) return;
+        const std::optional<job_record> job = find_submitted(m_looking, m_job);
+        if (!job)
+            throw std::runtime_error("no " + name + " is running" + (m_wanted ? " that process" : "") + "; `peerd ps` lists the jobs" +
+                                     excuse);
+        if (is_array(job->spec))
+            throw std::runtime_error(name + " is an array, whose tasks have no lasting process; submit one task as a job");
+        if (job->has_ended()) throw std::runtime_error(name + " has ended");
+        if (job->phase == job_phase::queued) throw std::runtime_error(name + " is queued: " + printable(job->reason));
+        const bool is_attached = has_attached_main(job->spec);
+        if (is_attached && !m_wanted && search(channel_request::any_process, excuse)) return;
+        const auto has_it = [number = m_wanted.value_or(0) - (is_attached ? 1 : 0)](const job_share& each) {
+            return number - each.first < each.count;
+        };
+        if (m_wanted && std::ranges::none_of(job->shares, has_it))
+            throw std::runtime_error(name + " has no process " + std::to_string(*m_wanted) + " on a daemon; see `peerd ps`");
+        if (!excuse.empty() || steady_ms() >= give_up) throw std::runtime_error(name + " has no such process that runs" + excuse);
+    }
+}
+
+covey::task<std::unique_ptr<remote_channel>> channel_finder::open(channel_request request) const {
+    const std::lock_guard lock(m_mutex);
+    request.job = m_job;
+    request.process = m_process;
+    return open_channel_at(m_daemon, std::move(request));
+}
+
+}  // namespace peerd

@@ -1,0 +1,212 @@
+// The remote functions of channels and of held jobs.
+#include <peerd/attach/job_ends.hpp>
+
+#include <peerd/apps/app_records.hpp>
+#include <peerd/common/audit_log.hpp>
+#include <peerd/jobs/job_service.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/task/schedule.hpp>
+#include <covey/task/shield.hpp>
+
+namespace peerd {
+
+namespace {
+
+/// A peer service. A channel is open only to the peer that has opened it.
+struct channel_table {
+    using key = std::pair<covey::peer_id, std::uint64_t>;
+
+    std::shared_ptr<channel_end> find(const key& which) {
+        const std::lock_guard lock(mutex);
+        const auto found = all.find(which);
+        return found != all.end() ? found->second : nullptr;
+    }
+
+    std::mutex mutex;
+    std::map<key, std::shared_ptr<channel_end>> all;
+    std::uint64_t last_number = 0;
+};
+
+class listed_channel {
+public:
+    listed_channel(std::shared_ptr<channel_table> table, covey::peer_id client, std::shared_ptr<channel_end> end)
+        : m_table(std::move(table)) {
+        const std::lock_guard lock(m_table->mutex);
+        m_key = {client, ++m_table->last_number};
+        m_table->all.emplace(m_key, std::move(end));
+    }
+    listed_channel(const listed_channel&) = delete;
+    listed_channel& operator=(const listed_channel&) = delete;
+    ~listed_channel() {
+        const std::lock_guard lock(m_table->mutex);
+        m_table->all.erase(m_key);
+    }
+
+    std::uint64_t number() const noexcept { return m_key.second; }
+
+private:
+    const std::shared_ptr<channel_table> m_table;
+    channel_table::key m_key;
+};
+
+class empty_end final : public channel_end {
+public:
+    covey::task<std::optional<channel_item>> read() override { co_return std::nullopt; }
+    covey::task<void> write(channel_item /*item*/) override { co_return; }
+};
+
+covey::task<std::shared_ptr<channel_end>> connect_to_any(std::vector<covey::endpoint> addresses) {
+    for (const covey::endpoint& each : addresses) {
+        descriptor socket = co_await connect_to(each);
+        if (socket) co_return make_socket_end(std::move(socket));
+    }
+    throw std::runtime_error("nothing listens on port " + std::to_string(addresses.at(0).port) + " there");
+}
+
+/// Makes the end of one request. Its functions return null for what is not on this daemon.
+struct channel_opening {
+    const caller who;
+    const covey::peer_id client;
+    const channel_request request;
+    job_host& host;
+    std::string note{};
+
+    covey::task<std::shared_ptr<channel_end>> open() {
+        using type = channel_request::type;
+        if (request.kind == type::input || request.kind == type::tunnel) co_return take_attachment();
+        std::vector<covey::endpoint> addresses;
+        if (request.kind == type::dial || request.kind == type::accept) {
+            const auto tunnel = std::dynamic_pointer_cast<tunnel_end>(peer_services().get<channel_table>()->find({client, request.tunnel}));
+            if (!tunnel) co_return nullptr;
+            descriptor waiting = request.kind == type::accept ? tunnel->take_connection(request.number) : descriptor();
+            if (request.kind == type::accept) co_return waiting ? make_socket_end(std::move(waiting)) : nullptr;
+            addresses.push_back(covey::endpoint::parse(request.words.at(0)));
+        } else if (request.kind == type::app) {
+            addresses = co_await gateway_here();
+            if (addresses.empty()) co_return nullptr;
+            if (request.number == 0) co_return std::make_shared<empty_end>();
+        } else {
+            const std::optional<running_process> process = find_process();
+            if (!process) co_return nullptr;
+            if (request.kind == type::probe) co_return std::make_shared<empty_end>();
+            if (request.kind == type::command) co_return run_command(*process);
+            if (request.kind != type::port) throw std::runtime_error("this needs a newer daemon");
+            for (const std::string& each : {std::string("127.0.0.1"), std::string("[::1]"), process->plan->own_host()})
+                addresses.push_back(covey::endpoint::parse(each + ":" + std::to_string(request.number)));
+        }
+        covey::task<std::shared_ptr<channel_end>> connecting = connect_to_any(std::move(addresses));
+        co_return co_await std::move(connecting);
+    }
+
+    std::optional<running_process> find_process() const {
+        const std::shared_ptr<hosted_job> job = host.find(request.job);
+        for (running_process& each : job ? job->processes() : std::vector<running_process>()) {
+            if (each.number == request.process || request.process == channel_request::any_process) return std::move(each);
+        }
+        return std::nullopt;
+    }
+
+    std::shared_ptr<channel_end> run_command(const running_process& beside) {
+        std::shared_ptr<channel_end> end = start_command(beside, request, note);
+        audit(who, "job exec", request.job, request.words.empty() ? "a shell" : request.words[0]);
+        return end;
+    }
+
+    std::shared_ptr<channel_end> take_attachment() {
+        const std::shared_ptr<hosted_job> job = host.find(request.job);
+        if (!job || job->describe().here.empty()) return nullptr;
+        const std::shared_ptr<job_attachment>& attachment = job->attachment();
+        if (!attachment || (attachment->what == attached::main) != (request.kind == channel_request::type::tunnel))
+            throw std::runtime_error("this job was not submitted for that; `peerd exec` runs a command in it");
+        if (attachment->is_taken.exchange(true)) throw std::runtime_error("another command is attached to this job");
+        host.has_read();
+        if (request.kind == channel_request::type::input) {
+            if (attachment->what == attached::terminal) resize_terminal(attachment->outer, request.number);
+            return make_input_end(host, job);
+        }
+        try {
+            auto tunnel = std::make_shared<tunnel_end>(attachment);
+            note = tunnel->settings();
+            return tunnel;
+        } catch (const std::exception&) {
+            host.abandon(*job);
+            throw;
+        }
+    }
+
+    covey::task<std::vector<covey::endpoint>> gateway_here() const {
+        auto* const records = find_service<record_store>();
+        std::vector<covey::endpoint> addresses;
+        if (records == nullptr) co_return addresses;
+        const app_entry app = co_await read_app(*records, request.job);
+        const gateway_address* const gateway = app.current ? app.current->gateway_on(records->id()) : nullptr;
+        if (gateway == nullptr) co_return addresses;
+        covey::endpoint& address = addresses.emplace_back(covey::endpoint::parse(gateway->listen));
+        if (address.is_unspecified())
+            address = covey::endpoint::parse((address.is_v4() ? "127.0.0.1:" : "[::1]:") + std::to_string(address.port));
+        co_return addresses;
+    }
+};
+
+covey::task<void> stop_abandoned_job(job_service* jobs, std::string id, std::uint64_t submission) {
+    const std::optional<job_record> job = co_await jobs->find(id);
+    if (!job || job->submission != submission || !job->spec.settings.attachment) co_return;
+    if (job->spec.settings.attachment == "input" && job->phase != job_phase::queued) co_return;
+    const std::string by = "the end of its command";
+    co_await jobs->stop(id, by);
+}
+
+}  // namespace
+
+covey::stream<channel_item> open_channel(covey::context& ctx, channel_request request) {
+    const caller who = require_submitter(ctx);
+    request.job = who.own(request.job);
+    std::shared_ptr<channel_table> table = peer_services().get<channel_table>();
+    channel_opening opening{who, ctx.caller(), std::move(request), state_service<job_host>()};
+    const std::shared_ptr<channel_end> end = co_await opening.open();
+    channel_item first{channel_item::type::absent};
+    if (!end) {
+        co_yield covey::moved(first);
+        co_return;
+    }
+    const listed_channel listed(std::move(table), ctx.caller(), end);
+    first = {channel_item::type::opened, listed.number(), std::move(opening.note)};
+    co_yield covey::moved(first);
+    for (;;) {
+        std::optional<channel_item> next = co_await end->read();
+        if (!next) co_return;
+        co_yield covey::moved(*next);
+    }
+}
+
+covey::task<void> write_channel(covey::context& ctx, std::uint64_t channel, covey::stream<channel_item> items) {
+    require_submitter(ctx);
+    const std::shared_ptr<channel_end> end = peer_services().get<channel_table>()->find({ctx.caller(), channel});
+    while (end) {
+        std::optional<channel_item> next = co_await items.next();
+        if (!next) co_return;
+        covey::task<void> writing = end->write(std::move(*next));
+        co_await std::move(writing);
+    }
+}
+
+covey::task<void> hold_job(covey::context& ctx, std::string id, std::uint64_t submission) {
+    id = require_submitter(ctx).own(id);
+    auto& jobs = state_service<job_service>();
+    const auto& host = state_service<job_host>();
+    try {
+        while (!host.is_closing()) co_await covey::schedule_after(std::chrono::milliseconds(250));
+    } catch (const covey::stopped&) {
+        // The caller has gone.
+    }
+    if (host.is_closing()) co_return;
+    covey::task<void> stopping = stop_abandoned_job(&jobs, std::move(id), submission);
+    co_await covey::shield(std::move(stopping));
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::open_channel>;
+template struct covey::expose<peerd::write_channel>;
+template struct covey::expose<peerd::hold_job>;

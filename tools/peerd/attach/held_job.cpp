@@ -1,0 +1,89 @@
+#include <peerd/attach/held_job.hpp>
+
+#include <peerd/common/text.hpp>
+#include <peerd/records/record_store.hpp>
+#include <peerd/remote/machines.hpp>
+
+#include <covey/task/schedule.hpp>
+
+namespace peerd {
+
+void require_attachment_support(observer& looking) {
+    for (const covey::member& each : state_daemons(looking)) {
+        if (!knows_attachments({each.labels().begin(), each.labels().end()}))
+            throw std::runtime_error("daemon " + printable(each.name()) + " is too old for attached jobs; upgrade its peerd");
+    }
+}
+
+held_job::held_job(observer& looking, job_record submitted)
+    : m_looking(looking), m_job(std::move(submitted)), m_holder(find_state_daemon(looking)), m_calls(looking.self().root_context()) {
+    const auto following = std::make_shared<std::packaged_task<job_record()>>(
+        [this, mesh = looking.options()] { return wait_for_job(m_looking, mesh, id(), log_options{.gives_up = &m_is_released}); });
+    m_ended = following->get_future();
+    m_follower = start_without_signals([following] { (*following)(); });
+    m_calls.spawn(hold());
+}
+
+held_job::~held_job() {
+    m_is_released = true;
+    close_scope(m_looking.self(), m_calls);
+    m_follower.join();
+}
+
+/// When a daemon goes, another one takes its place.
+covey::task<void> held_job::hold() {
+    for (std::size_t turn = 0;; ++turn) {
+        try {
+            co_await covey::remote(covey::on(m_holder.load()), hold_job, m_job.spec.id, m_job.submission);
+        } catch (const std::exception&) {
+            // A request to stop ends the pause below.
+        }
+        co_await covey::schedule_after(std::chrono::milliseconds(500));
+        std::vector<covey::member> others = m_looking.self().mesh_members();
+        std::erase_if(others, [](const covey::member& each) { return daemon_id_of(each) == 0 || !each.is_live(); });
+        if (!others.empty()) m_holder = others[turn % others.size()].id();
+    }
+}
+
+std::vector<covey::peer_id> held_job::daemons_of(const job_record& job) const {
+    const std::vector<covey::member> members = m_looking.self().mesh_members();
+    std::vector<covey::peer_id> found;
+    for (const job_share& share : job.shares) {
+        const auto daemon =
+            std::ranges::find_if(members, [&share](const auto& each) { return each.is_live() && daemon_id_of(each) == share.daemon; });
+        if (daemon == members.end() && found.empty()) break;
+        if (daemon != members.end() && std::ranges::count(found, daemon->id()) == 0) found.push_back(daemon->id());
+    }
+    return found;
+}
+
+std::vector<covey::peer_id> held_job::daemons() try {
+    const std::optional<job_record> job = ask_daemon(m_looking, m_holder, records_deadline, find_job, id());
+    return job && job->phase == job_phase::running ? daemons_of(*job) : std::vector<covey::peer_id>();
+} catch (const std::exception&) {
+    return {};  // the thread that follows the job reports that
+}
+
+std::unique_ptr<remote_channel> held_job::attach(channel_request request, int lifeline) {
+    using namespace std::chrono_literals;
+    request.job = id();
+    for (std::chrono::milliseconds pause = 0ms; !wait(pause); pause = std::min(pause + 10ms, 250ms)) {
+        if (pollfd state{lifeline, 0, 0}; poll(&state, 1, 0) == 1) break;
+        const std::vector<covey::peer_id> hosts = daemons();
+        try {
+            std::unique_ptr<remote_channel> channel = hosts.empty() ? nullptr : m_looking.self().run(open_channel_at(hosts[0], request));
+            if (channel) return channel;
+        } catch (const covey::remote_error&) {
+            throw;
+        } catch (const covey::error&) {
+            // The job ends if this daemon is lost, or gets no client in time.
+        }
+    }
+    return nullptr;
+}
+
+std::optional<job_record> held_job::wait(std::chrono::milliseconds limit) {
+    return m_ended.wait_for(limit) == std::future_status::ready ? std::optional(m_ended.get()) : std::nullopt;
+}
+
+}  // namespace peerd

@@ -1,0 +1,88 @@
+#include <peerd/hosting/launch_options.hpp>
+
+#include <peerd/hosting/job_scaling.hpp>
+#include <peerd/launch/supervisor.hpp>
+
+#include <algorithm>
+
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+void confine_program(program& what, const confinement_options& how) {
+    what.confined = how.identity;
+    const bool is_in_image = what.image && what.image->has_base;
+    for (const auto& each : how.mounts) {
+        const auto is_around = [&each](const std::string& folder) { return (each.first + "/").starts_with(folder + "/"); };
+        if (!is_in_image || std::ranges::any_of(how.shared_paths, is_around)) what.mounts.insert(each);
+    }
+    if (how.shared_memory) what.mounts["/dev/shm"] = {launching::mount_kind::writable, how.shared_memory->path() + "/shm"};
+    const bool has_gpus = !what.gpus.value_or("").empty();
+    for (const std::string& name : covey::detail::images::names_in("/dev")) {
+        if (name == "infiniband" || (has_gpus && name.starts_with("nvidia")))
+            what.mounts["/dev/" + name] = {launching::mount_kind::devices, "/dev/" + name};
+    }
+    // The program cannot see the daemon's descriptors, so its variables name its own copies.
+    const std::string own = "=/proc/" + std::to_string(getpid()) + "/fd/";
+    for (const int each : what.named_fds) {
+        for (std::string& variable : what.environment) {
+            if (variable.ends_with(own + std::to_string(each))) variable.replace(variable.rfind(own), own.size(), "=/proc/self/fd/");
+        }
+    }
+}
+
+process_kind kind_of_processes(const launch_options& launch) {
+    if (launch.runs_ranks) return process_kind::ranks;
+    if (launch.is_standalone) return process_kind::standalone;
+    return launch.has_main ? process_kind::main_and_workers : process_kind::workers;
+}
+
+void use_attachment(process_plan& plan, job_attachment& attachment) {
+    const auto inner = std::make_shared<const descriptor>(std::move(attachment.inner));
+    plan.resources.push_back(inner);
+    (attachment.what == attached::main ? plan.attached_main : plan.main_input) = inner->get();
+    plan.has_terminal = attachment.what == attached::terminal;
+}
+
+}  // namespace
+
+process_plan make_plan(job_order order, const launch_options& launch, const job_pause& pause) {
+    process_plan plan{{}, kind_of_processes(launch)};
+    plan.is_hosted = true;
+    plan.pools_host = launch.token == 0;  // each peer of a submitted job has limits of its own
+    if (const std::optional<std::string> limit = value_in(order.environment, max_restarts_variable))
+        plan.max_restarts = static_cast<unsigned>(std::strtoul(limit->c_str(), nullptr, 10));
+    plan.assigned_gpus = launch.assigned_gpus;
+    plan.free_gpus = launch.free_gpus;
+    const auto key = std::make_shared<const descriptor>(secret_file(std::exchange(order.key, {}), secret::of_one_child));
+    plan.key_file = "/proc/self/fd/" + std::to_string(key->get());
+    plan.resources = launch.resources;
+    plan.resources.insert(plan.resources.end(),
+                          {key, launch.folder, launch.scratch, launch.confined ? launch.confined->shared_memory : nullptr});
+    if (launch.attachment) use_attachment(plan, *launch.attachment);
+
+    program& base = plan.base;
+    base.argv = order.argv;
+    base.is_preferred_oom_victim = base.has_default_signals = true;
+    base.inherited_fd = key->get();
+    base.limits = launch.limits;
+    base.grace = launch.stop_grace;
+    base.within = launch.within;
+    if (launch.assigned_gpus) base.gpus = join_with_commas(*launch.assigned_gpus);
+    if (!launch.is_standalone) {
+        base.environment = std::move(order.environment);
+        base.environment.push_back(pause.variable());
+        base.named_fds.push_back(pause.file());
+        plan.resources.push_back(job_scaling::connect(base, order.job, launch.has_main));
+    }
+    base.environment.insert(base.environment.end(), launch.variables.begin(), launch.variables.end());
+    launch.folder->apply(base);
+    use_scratch(base, launch.scratch);
+    if (launch.confined) confine_program(base, *launch.confined);
+    plan.order = std::move(order);
+    return plan;
+}
+
+}  // namespace peerd
