@@ -164,3 +164,38 @@ def test_pip_sends_covey_to_the_hosts(address):
         write("script.py", SCRIPT.format("")),
     ]
     assert "2 /covey-env" in run(*submit, **path).stdout
+
+
+def test_an_executor_that_reserves_cpus_is_a_job_in_the_queue(address):
+    text = f"""
+        import json, os, subprocess, covey
+
+        def write():
+            open("data/file", "w").write("kept")
+            return os.environ["COVEY_JOB_ID"]
+
+        with covey.Executor(2, address={address!r}, cpus=1, volumes={{"data": "results"}}) as executor:
+            job = executor.submit(write).result()
+            assert executor.submit(len, bytes(20_000_000)).result() == 20_000_000
+            assert len(executor.submit(bytes, 20_000_000).result()) == 20_000_000
+            listed, = json.loads(subprocess.check_output([{PEERD!r}, "ps", "--json", "--address", {address!r}]))
+            assert (listed["job"], listed["state"], listed["peers"]) == (job, "running", 3), listed
+        print(job)
+    """
+    job = script(text).stdout.strip()
+    run(PEERD, "wait", "--address", address, job)
+    assert run(PEERD, "volume", "get", "--address", address, "results", "file", "-").stdout == "kept"
+
+
+def test_an_invited_user_has_workers_on_the_cluster(monkeypatch, tmp_path):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "logins"))
+    folders = {sys.prefix, sys.base_prefix, os.path.dirname(os.path.realpath(sys.executable)), str(TOP), *filter(os.path.isdir, sys.path[1:])}
+    shares = [f"--share-path={each}" for each in folders if not each.startswith("/usr")]
+    with started(PEERD, "init", "--json", "--bind", "127.0.0.1:0", "--state-dir", "state", "--machines", "0", *shares) as daemon:
+        there = next(each["address"] for each in map(json.loads, daemon.stdout) if each["event"] == "up")
+        state = until(lambda: [each for each in json.loads(run(PEERD, "state", "--json").stdout) if each["role"] == "leader"])
+        if state[0]["limits"]:
+            pytest.skip(state[0]["limits"][0])
+        run(PEERD, "login", json.loads(run(PEERD, "invite", "--json", "alice").stdout)["invitation"])
+        text = f"import os, covey\nprint(covey.Executor(2, address={there!r}).submit(os.getenv, 'USER').result())"
+        assert script(text).stdout == "alice\n"

@@ -5,7 +5,7 @@ import functools
 import itertools
 import threading
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
 from . import _calls, _native, _options, _session
@@ -52,7 +52,7 @@ class Executor(concurrent.futures.Executor):
 
     Args:
         max_workers: How many calls run at a time. The default is one for each CPU.
-        address, key_file, pip, conda, image, working_dir, env: As for `covey.init`.
+        address, key_file, pip, conda, image, working_dir, env, cpus, gpus, memory_mib, volumes, secrets: As for `covey.init`.
         retries: How often a call is repeated if its process or host is lost. The default is 3.
         initializer: Runs once in each process before its first call. Those processes serve only this executor.
         initargs: The arguments of `initializer`.
@@ -74,6 +74,11 @@ class Executor(concurrent.futures.Executor):
         image: Path | None = None,
         working_dir: Path | None = None,
         env: Mapping[str, str] | None = None,
+        cpus: int | None = None,
+        gpus: int | None = None,
+        memory_mib: int | None = None,
+        volumes: Mapping[str, str] | None = None,
+        secrets: Sequence[str] | None = None,
         retries: int | None = None,
         initializer: Callable[..., object] | None = None,
         initargs: Iterable[Any] = (),
@@ -86,7 +91,8 @@ class Executor(concurrent.futures.Executor):
         settings = _session.settings_of(
             address=address, key_file=key_file, pip=pip, conda=conda, image=image, working_dir=working_dir, env=env
         )
-        self._session, self._group = _session.add_executor(max_workers, settings)
+        queued = _session.settings_of(cpus=cpus, gpus=gpus, memory_mib=memory_mib, volumes=volumes, secrets=secrets)
+        self._session, self._group = _session.add_executor(max_workers, {**settings, **queued})
         self._max_workers = max_workers or _session.slots_of(self._session) or 1  # Dask reads it
         self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self._session, self._group)

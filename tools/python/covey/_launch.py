@@ -1,7 +1,7 @@
-"""Starts workers with peerd, and lets this process take the place of the job's main process.
+"""Starts workers with peerd, and attaches this process to their job as its main process.
 
-The launcher starts, replaces and ends the workers. Its main process is a stand-in that hands its variables and descriptors to this one,
-and then lives as long as their socket. So the job ends with this process, however that ends.
+The launcher starts, replaces and ends the workers. It sends the main process's variables and descriptors through a socket, and ends the job
+when that closes. So the job ends with this process, however that ends.
 """
 
 import os
@@ -18,24 +18,12 @@ _OWN_FILES = "/proc/self/fd/"
 _MAX_DESCRIPTORS = 16
 _END_TIMEOUT_S = 10
 
-_PROGRAM = f"""\
-import os, sys
-if os.environ["COVEY_ROLE"] == "main":
-    import _socket
-    variables = [each for each in os.environ.items() if each[0].startswith("COVEY_")]
-    files = [int(value.rpartition("/")[2]) for name, value in variables if name.endswith("_FD") or value.startswith("{_OWN_FILES}")]
-    rights = (_socket.SOL_SOCKET, _socket.SCM_RIGHTS, b"".join(each.to_bytes(4, sys.byteorder) for each in files))
-    channel = _socket.socket(fileno=0)
-    channel.sendmsg([os.fsencode("\\0".join(map("=".join, variables)))], [rights])
-    for each in files:
-        os.close(each)
-    os.read(0, 1)
-    os._exit(0)
-{WORKER}"""
+_PROGRAM = "import os, sys\n" + WORKER
 
 # What a launcher says about one process, and neither its children nor a job within it must inherit.
 PEER_VARIABLES = [
-    "COVEY_" + each for each in ("ROLE", "JOIN", "CLUSTER", "BIND", "ADVERTISE", "NAME", "PEERS", "READY_FD", "LAUNCHER_FD", "SCALING_FILE")
+    "COVEY_" + each
+    for each in ("ROLE", "JOIN", "CLUSTER", "BIND", "ADVERTISE", "NAME", "PEERS", "READY_FD", "LAUNCHER_FD", "PROXY_FD", "SCALING_FILE")
 ]
 
 
@@ -55,7 +43,7 @@ class Launcher:
         """Without `remote_options`, the workers run on this host, where one peer stands for them all."""
         self.workers = workers
         peers = workers if remote_options else 1
-        arguments = ["--isolate"] + (["-n", str(peers + 1)] if peers is not None else [])
+        arguments = ["--attach", "--isolate"] + (["-n", str(peers + 1)] if peers is not None else [])
         if remote_options:
             if workers is not None:
                 variables = {"COVEY_PYTHON_THREADS": os.environ.get("COVEY_PYTHON_THREADS", "1"), **variables}

@@ -9,7 +9,7 @@ import sys
 import threading
 import time
 import warnings
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import cloudpickle
@@ -168,6 +168,10 @@ def peer_environment(variables: Mapping[str, str], tag_suffix: str = "") -> Iter
                 os.environ[name] = value
 
 
+def _text_of(value: Path | int) -> str:
+    return str(value) if isinstance(value, int) else os.fspath(value)
+
+
 def _start(workers: int | None, settings: Settings) -> Session:
     from ._launch import PEER_VARIABLES, Launcher
 
@@ -181,7 +185,11 @@ def _start(workers: int | None, settings: Settings) -> Session:
     if workers is None and not given:
         threads = os.environ.get("COVEY_THREADS", "")
         workers = int(threads) if threads.isdigit() else _native.available_cpus()
-    options = [word for name, value in given.items() for word in ("--" + name.replace("_", "-"), os.fspath(value))]
+    options = [word for path, name in given.pop("volumes", {}).items() for word in ("--volume", f"{name}={os.fspath(path)}")]
+    if isinstance(given.get("secrets"), str):
+        raise TypeError("secrets is a list of names")
+    options += [word for name in given.pop("secrets", ()) for word in ("--secret", name)]
+    options += [word for name, value in given.items() for word in ("--" + name.replace("_", "-"), _text_of(value))]
     _settings.note_start()
     launcher = Launcher(workers, options, variables)
     try:
@@ -279,6 +287,11 @@ def init(
     env: Mapping[str, str] | None = None,
     resources: Mapping[str, int] | None = None,
     labels: Mapping[str, str] | None = None,
+    cpus: int | None = None,
+    gpus: int | None = None,
+    memory_mib: int | None = None,
+    volumes: Mapping[str, str] | None = None,
+    secrets: Sequence[str] | None = None,
 ) -> None:
     """Starts workers, which otherwise start on first use. Under `peerd run -n` or `peerd submit -n`, the job's workers are used instead.
 
@@ -293,6 +306,11 @@ def init(
         env: Variables for the workers.
         resources: Counted resources that each worker offers, such as `{"licence": 1}`.
         labels: The labels of each worker, for the option `where`.
+        cpus: What each worker reserves. With this or a later argument, and for a user of a shared cluster, the workers wait in its queue.
+        gpus: The same for GPUs.
+        memory_mib: The same for memory.
+        volumes: The names of volumes, by the paths at which the workers get them.
+        secrets: The names of secrets, which the workers get as variables.
 
     Raises:
         Error: The workers cannot start, or others with different settings are running.
@@ -303,7 +321,8 @@ def init(
         2
     """
     settings = settings_of(address=address, key_file=key_file, pip=pip, conda=conda, image=image, working_dir=working_dir)
-    session = acquire(workers, {**settings, **settings_of(env=env, resources=resources, labels=labels)}, keep=True)
+    queued = settings_of(cpus=cpus, gpus=gpus, memory_mib=memory_mib, volumes=volumes, secrets=secrets)
+    session = acquire(workers, {**settings, **queued, **settings_of(env=env, resources=resources, labels=labels)}, keep=True)
     if session.launcher is not None and workers is not None and workers != (session.launcher.workers or len(workers_of(session))):
         raise Error("another number of workers is running; call covey.shutdown() first", "bad_argument")
 
