@@ -144,6 +144,26 @@ void hosted_job::cut_log() {
     }
 }
 
+job_roots hosted_job::roots() const {
+    const std::lock_guard lock(m_mutex);
+    job_roots now = m_roots;
+    now.is_ending = m_wish != wish::go_on || m_has_ended;
+    now.is_suspended = !now.is_ending && m_state == job_state::suspended;
+    return now;
+}
+
+void hosted_job::update_roots(bool is_changing) {
+    job_roots now{.is_changing = is_changing};
+    for (const peer_process& each : m_processes) {
+        const process_group& group = each.lifecycle.process();
+        if (group.has_ended()) continue;
+        now.leaders.push_back(group.pid());
+        if (group.cgroup() != nullptr) now.cgroups.push_back(group.cgroup()->folder());
+    }
+    const std::lock_guard lock(m_mutex);
+    m_roots = std::move(now);
+}
+
 bool hosted_job::is_full() const {
     const std::lock_guard lock(m_mutex);
     return m_unread_bytes >= unread_bytes_max;
@@ -289,6 +309,7 @@ bool job_host::look_around() {
         read_ready(*job);
         apply_state(*job);
         reap(*job);
+        job->update_roots(false);
         is_idle = is_idle && job->m_processes.empty();
     }
     if (is_closing && is_idle) return false;
@@ -313,6 +334,7 @@ void job_host::start_process(hosted_job& job, supervisor& lifecycle, std::uint32
     const bool is_main = job.m_launch.has_main && number == 0;
     program p = describe_hosted_program(job.m_order, job.m_launch, number, job.m_key.get(), m_bound_host);
     if (m_cgroups) p.cgroup = m_cgroups->add(job.id(), number, p.limits);
+    job.update_roots(true);
     lifecycle.start(std::move(p));
     job.m_monitor->on_start(number, lifecycle.process().pid());
     if (is_main) job.m_main_pid = lifecycle.process().pid();

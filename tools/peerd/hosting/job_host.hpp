@@ -3,6 +3,7 @@
 
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/hosting/deploy.hpp>
+#include <peerd/hosting/job_roots.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/pause.hpp>
 #include <peerd/launch/process.hpp>
@@ -88,6 +89,7 @@ public:
     job_part describe() const;
     /// Returns 0 until the main peer has been started here.
     int main_pid() const noexcept { return m_main_pid; }
+    job_roots roots() const;
     /// Returns true if all processes have exited with 0 before they were asked to end.
     bool has_succeeded() const noexcept { return m_successes == m_order.count; }
 
@@ -128,6 +130,8 @@ private:
     /// It does not run any more, which has been told.
     void forget(std::uint32_t peer);
     void cut_log();
+    /// For the host's thread. `is_changing`: it is about to start a process.
+    void update_roots(bool is_changing);
     bool is_full() const;
 
     job_order m_order;  // does not change, but for the key, which is gone when the peers have it
@@ -153,6 +157,7 @@ private:
     std::set<int> m_signals;  // to be passed on
     job_state m_state = job_state::running;
     std::uint64_t m_state_sequence = 0;
+    job_roots m_roots;
 
     // Of the host's thread alone.
     std::list<peer_process> m_processes;

@@ -35,6 +35,7 @@ public:
     control_group& operator=(const control_group&) = delete;
     ~control_group() { remove_cgroup(m_folder); }
 
+    const std::string& folder() const noexcept { return m_folder; }
     /// Moves the calling process in. It is safe after fork.
     bool enter() const noexcept { return write_kernel_file(m_process_list.c_str(), "0"); }
     bool contains(pid_t pid) const { return (cgroup_of(pid) + "/").starts_with(m_folder + "/"); }

@@ -329,6 +329,18 @@ void poll_until(std::vector<pollfd>& fds, process_group::clock::time_point until
 
 void guard_cgroup(const std::string& folder) { launcher_mark(folder + "/cgroup.kill"); }
 
+std::vector<pid_t> members_of_groups(const std::vector<pid_t>& leaders) {
+    const std::uint64_t launcher = launcher_mark();
+    std::vector<pid_t> found;
+    for_each_numbered("/proc", [&](int, const char*, pid_t pid) {
+        const auto is_its_leader = [&, group = getpgid(pid), mark = mark_of(pid)](pid_t each) {
+            return each == pid || each == group || mark == (launcher | static_cast<std::uint64_t>(each));
+        };
+        if (std::ranges::any_of(leaders, is_its_leader)) found.push_back(pid);
+    });
+    return found;
+}
+
 void clear_mark() noexcept { set_mark(RLIM_INFINITY); }
 
 void reap_orphans(const std::function<bool(pid_t)>& is_leader) {

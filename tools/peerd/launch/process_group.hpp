@@ -82,6 +82,9 @@ void poll_until(std::vector<pollfd>& fds, process_group::clock::time_point until
 /// Has all in that cgroup killed when this process dies. Call it before the first process_group is made.
 void guard_cgroup(const std::string& folder);
 
+/// Returns the processes of the process_groups with these leaders, which must not have ended. Any thread may call it.
+std::vector<pid_t> members_of_groups(const std::vector<pid_t>& leaders);
+
 /// Lets the calling process outlive the process_group that it descends from, if it also calls setsid. It is safe after fork.
 void clear_mark() noexcept;
 

@@ -1,0 +1,161 @@
+#include <peerd/hosting/job_freezer.hpp>
+
+#include <peerd/launch/process_group.hpp>
+#include <peerd/launch/process_table.hpp>
+
+#include <algorithm>
+#include <cerrno>
+#include <csignal>
+#include <fstream>
+#include <sstream>
+#include <thread>
+
+namespace peerd {
+
+namespace {
+
+enum class process_motion : std::uint8_t { gone, stopped, moving };
+
+/// Returns the fields of a file "stat" from the state on, or an empty text.
+std::string stat_fields_in(const std::string& folder) {
+    const std::string text = covey::util::read_kernel_file(folder + "/stat");
+    const std::size_t name_end = text.rfind(") ");
+    return name_end == std::string::npos ? "" : text.substr(name_end + 2);
+}
+
+std::string folder_of_process(pid_t pid) { return "/proc/" + std::to_string(pid); }
+
+/// `stopped_states`: those of a thread that count as stopped.
+process_motion motion_of(pid_t pid, std::string_view stopped_states = "Tt") {
+    const std::string threads = folder_of_process(pid) + "/task/";
+    process_motion found = process_motion::gone;
+    for_each_numbered(threads.c_str(), [&](int, const char* name, int) {
+        if (found == process_motion::moving) return;
+        const std::string fields = stat_fields_in(threads + name);
+        if (fields.empty() || fields[0] == 'Z' || fields[0] == 'X') return;
+        found = stopped_states.find(fields[0]) != std::string_view::npos ? process_motion::stopped : process_motion::moving;
+    });
+    return found;
+}
+
+pid_t parent_of_process(pid_t pid) {
+    const std::string fields = stat_fields_in(folder_of_process(pid));
+    return fields.empty() ? 0 : static_cast<pid_t>(std::strtol(fields.c_str() + 1, nullptr, 10));
+}
+
+/// SIGCONT discards the requests to stop that wait in a stopped process, so this leaves or repeats them.
+void continue_process(pid_t pid) {
+    constexpr std::string_view label = "\nShdPnd:";
+    const std::string status = covey::util::read_kernel_file(folder_of_process(pid) + "/status");
+    const std::size_t at = status.find(label);
+    const std::uint64_t pending = at == std::string::npos ? 0 : std::strtoull(status.c_str() + at + label.size(), nullptr, 16);
+    const auto is_pending = [pending](int number) { return (pending >> (number - 1) & 1) != 0; };
+    if (is_pending(SIGSTOP) && status.find("\nState:\tT") != std::string::npos) return;
+    kill(pid, SIGCONT);
+    if (is_pending(SIGTSTP)) kill(pid, SIGTSTP);
+}
+
+bool is_frozen_cgroup(const std::string& folder) { return covey::util::read_counter(folder + "/cgroup.events", "frozen").value_or(0) != 0; }
+
+}  // namespace
+
+job_freezer::job_freezer(std::function<job_roots()> roots, std::chrono::seconds limit)
+    : m_roots(std::move(roots)), m_first(m_roots()), m_limit(limit), m_deadline(std::chrono::steady_clock::now() + limit) {
+    if (m_first.is_changing || m_first.is_ending) throw job_in_transition();
+    try {
+        freeze_cgroups();
+        if (m_frozen.empty()) stop_processes();
+    } catch (...) {
+        thaw();
+        throw;
+    }
+}
+
+/// Does nothing where that is not possible, as before Linux 5.2.
+void job_freezer::freeze_cgroups() {
+    if (m_first.cgroups.size() != m_first.leaders.size()) return;
+    m_frozen = m_first.cgroups;
+    for (const std::string& each : m_first.cgroups) {
+        if (!write_kernel_file((each + "/cgroup.freeze").c_str(), "1")) return thaw();
+    }
+    wait_until([this] { return std::ranges::all_of(m_frozen, is_frozen_cgroup); });
+}
+
+/// Parents stop first and continue last, so that none finds a stopped child when it waits for one.
+void job_freezer::stop_processes() {
+    for (std::vector<pid_t> left; !(left = unheld_members()).empty();) {
+        check_time();
+        const std::size_t first = m_held.size();
+        for (const pid_t each : left) {
+            if (std::ranges::count(left, parent_of_process(each)) != 0) continue;
+            held_process& held = m_held.emplace_back(held_process{each, motion_of(each, "T") == process_motion::moving});
+            if (held.is_signalled && kill(each, SIGSTOP) != 0 && errno != ESRCH)
+                throw std::runtime_error("the daemon may not pause process " + std::to_string(each) + ", which is another user's");
+        }
+        for (std::size_t i = first; i < m_held.size(); ++i) {
+            wait_until([&held = m_held[i]] {
+                const process_motion now = motion_of(held.pid);
+                held.is_alive = now == process_motion::stopped;
+                return now != process_motion::moving;
+            });
+        }
+    }
+}
+
+std::vector<pid_t> job_freezer::unheld_members() const {
+    std::set<pid_t> held;
+    for (const held_process& each : m_held) held.insert(each.pid);
+    std::vector<pid_t> all = members_of_groups(m_first.leaders);
+    std::erase_if(all, [&held](pid_t each) { return held.contains(each); });
+    return all;
+}
+
+void job_freezer::wait_until(const std::function<bool()>& is_done) const {
+    for (std::chrono::microseconds pause{50}; !is_done(); pause = std::min(2 * pause, std::chrono::microseconds(1000))) {
+        check_time();
+        std::this_thread::sleep_for(pause);
+    }
+}
+
+void job_freezer::check_time() const {
+    const job_roots now = m_roots();
+    if (now.is_ending || now.is_changing || now.leaders != m_first.leaders) throw job_in_transition();
+    if (std::chrono::steady_clock::now() >= m_deadline)
+        throw std::runtime_error("the job would have to pause for more than " + std::to_string(m_limit.count()) +
+                                 " s, because it keeps writing to very large or very many files, or hangs in the kernel");
+}
+
+void job_freezer::verify() const {
+    check_time();
+    const auto has_moved = [](const held_process& each) { return each.is_alive && motion_of(each.pid) != process_motion::stopped; };
+    const bool is_still = m_frozen.empty() ? unheld_members().empty() && std::ranges::none_of(m_held, has_moved)
+                                           : std::ranges::all_of(m_frozen, is_frozen_cgroup);
+    if (!is_still) throw std::runtime_error("a signal has woken or ended a process of the job while it was paused");
+}
+
+void job_freezer::thaw() noexcept {
+    for (const std::string& each : std::exchange(m_frozen, {})) write_kernel_file((each + "/cgroup.freeze").c_str(), "0");
+    const std::vector<held_process> held = std::exchange(m_held, {});
+    for (auto each = held.rbegin(); each != held.rend(); ++each) {
+        if (each->is_signalled) continue_process(each->pid);
+    }
+    if (held.empty() || !m_roots().is_suspended) return;
+    for (const held_process& each : held) kill(each.pid, each.is_signalled ? SIGSTOP : 0);
+}
+
+std::set<std::int64_t> mapped_inodes(const job_roots& job) {
+    std::set<std::int64_t> inodes;
+    for (const pid_t each : members_of_groups(job.leaders)) {
+        std::ifstream maps(folder_of_process(each) + "/maps");
+        for (std::string line; std::getline(maps, line);) {
+            const std::size_t rights = line.find(' ') + 1;
+            if (line.size() < rights + 4 || line[rights + 1] != 'w' || line[rights + 3] != 's') continue;
+            std::istringstream fields(line.substr(rights + 4));
+            std::string offset, device;
+            if (std::uint64_t inode = 0; fields >> offset >> device >> inode) inodes.insert(static_cast<std::int64_t>(inode));
+        }
+    }
+    return inodes;
+}
+
+}  // namespace peerd
