@@ -1,9 +1,13 @@
 #include <peerd/bundles/image.hpp>
 
 #include <peerd/bundles/libraries.hpp>
+#include <peerd/common/disk_space.hpp>
 
 #include <covey/util/tool.hpp>
 
+#include <algorithm>
+#include <array>
+#include <fstream>
 #include <stdexcept>
 
 #include <unistd.h>
@@ -62,6 +66,20 @@ launching::words hide_variables(launch& what, launching::words env) {
     return env;
 }
 
+/// gzip stores the size, without its high bits. For zstd this is an estimate.
+std::uint64_t unpacked_size_of(const std::string& archive) {
+    std::ifstream file(archive, std::ios::binary);
+    std::array<char, 4> start{}, end{};
+    file.read(start.data(), start.size()).seekg(-std::ssize(end), std::ios::end).read(end.data(), end.size());
+    if (!file) return 0;
+    const auto size = static_cast<std::uint64_t>(static_cast<std::streamoff>(file.tellg()));
+    const std::string_view magic(start.data(), start.size());
+    if (!magic.starts_with("\x1f\x8b")) return magic == "\x28\xb5\x2f\xfd" ? 3 * size : size;
+    std::uint64_t stored = 0;
+    for (auto each = end.rbegin(); each != end.rend(); ++each) stored = stored << 8 | static_cast<unsigned char>(*each);
+    return std::max(stored, size);
+}
+
 }  // namespace
 
 std::string require_blob(program_store& store, const std::string& hash) {
@@ -83,7 +101,11 @@ held_folder unpack_image(const layered_image& what) { return images::unpack(cont
 
 held_folder unpack_image(program_store& store, const std::vector<std::string>& layers) {
     const images::build_context context({.cache_directory = store.directory(), .max_unused_bytes = std::uint64_t{4} << 30});
-    return images::unpack(context, layers, [&](std::size_t i) { return require_blob(store, layers[i]); });
+    return images::unpack(context, layers, [&](std::size_t i) {
+        std::string archive = require_blob(store, layers[i]);
+        require_room("a layer of the image", store.directory(), unpacked_size_of(archive));
+        return archive;
+    });
 }
 
 std::string program_in_image(const layered_image& what, const std::string& name) {

@@ -1,5 +1,6 @@
 #include <peerd/bundles/program_store.hpp>
 
+#include <peerd/common/disk_space.hpp>
 #include <peerd/launch/control_group.hpp>
 
 #include <algorithm>
@@ -117,6 +118,7 @@ program_store::arrival program_store::receive(const std::string& hash, std::uint
                                  " (peerd up --programs-mib)");
     }
     make_room(bytes);
+    require_room_for_job("a program", m_directory, bytes);
     return {*this, hash, bytes};
 }
 

@@ -1,5 +1,7 @@
 #include <peerd/jobs/job_log.hpp>
 
+#include <peerd/common/disk_space.hpp>
+
 #include <covey/util/files.hpp>
 
 #include <algorithm>
@@ -167,7 +169,8 @@ void job_log_writer::write(const std::string& bytes) {
     if (!m_file || m_bytes >= log_segment_bytes) start_segment();
     const std::string all = (m_bytes == 0 || m_has_lost ? m_top + describe_state() : "") + bytes;
     m_first_unsynced = m_first_unsynced.value_or(m_segment);
-    m_has_lost = !covey::util::write_all(m_file.get(), covey::as_bytes_view(all), static_cast<std::int64_t>(m_bytes));
+    m_has_lost = !has_room_for_log(m_directory, all.size()) ||
+                 !covey::util::write_all(m_file.get(), covey::as_bytes_view(all), static_cast<std::int64_t>(m_bytes));
     if (!m_has_lost) {
         m_bytes += all.size();
         m_top.clear();
