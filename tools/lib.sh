@@ -120,6 +120,7 @@ need_to_test() {
     need buildah,uidmap "builds images" have buildah
     need skopeo "pulls images" have skopeo
     need python3-pip "tests peerd's --pip" python3 -c 'import pip'
+    need python3-lmdb "a database in the tests of volumes" /usr/bin/python3 -c 'import lmdb'
     need libcurl4-openssl-dev "S3 in covey::storage" have_header curl/curl.h
     need libexpat1-dev "S3 in covey::storage" have_header expat.h
     need libarchive-dev "tar shards in covey::data" have_header archive.h

@@ -51,8 +51,8 @@ struct scene {
     covey::durable::volume mount(const std::string& name = "disk") const {
         return sync_wait(covey::durable::volume::mount(name, {.location = location}));
     }
-    std::unique_ptr<volume_upload> stage(volume_store& writer, const std::string& name, const std::string& text,
-                                         local_change::source_state state = local_change::source_state::copied) {
+    std::unique_ptr<volume_upload> stage(volume_store& writer, const std::string& name, const std::string& text) {
+        const auto state = local_change::source_state::copied;
         const file_entry entry{entry_kind::file, 0644, file_time{}};
         local_changes changes{{name, {entry, folder.write("source-" + std::to_string(++sources), text), text.size(), state}}};
         auto upload = std::make_unique<volume_upload>(writer, std::move(changes), [](const std::string&) { return nullptr; }, progress);
@@ -104,7 +104,7 @@ TEST_CASE_METHOD(scene, "a growing file is not stored again with each commit") {
     std::string text;
     for (int i = 0; i < 128; ++i) {
         text += std::to_string(1000 + i) + std::string(996, '.');
-        sync_wait(stage(writer, "log", text, local_change::source_state::growing)->publish());
+        sync_wait(stage(writer, "log", text)->publish());
         REQUIRE(writer.files().at("log").pieces.size() <= 8);
     }
     std::uintmax_t bytes = 0;

@@ -70,7 +70,7 @@ def sharing():
 
     alice("volume", "share", "data", "bob")
     alice("secret", "share", "TOKEN", "bob")
-    assert bob(*read).strip() == bob("volume", "get", "alice~data@2", "file", "-") == "text"
+    assert bob(*read).strip() == bob("volume", "get", "alice~data@1", "file", "-") == "text"
     assert bob(*reveal) == "value\n"
     assert bob("secret", "list") == "alice~TOKEN\n"
     assert [each["volume"] for each in bob.json("volume list")] == ["alice~data"]

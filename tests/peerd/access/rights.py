@@ -40,6 +40,11 @@ class Scene:
         alice("deploy", "--name", "mine", "--min", "1", *SERVER)
         alice("submit", "--id", "mine-done", DURABLE_JOB, "/dev/null")
         alice("submit", "--id", "mine-failed", "false", code=1)
+        alice("volume", "put", "broken", write("file", "text"))
+        [chunks] = Path().glob("**/volumes/alice~broken/chunks")
+        shutil.rmtree(chunks)
+        chunks.touch()
+        alice("submit", "--id", "mine-kept", "--volume", "broken/new=v", "sh", "-c", "echo 1 > v/file", code=1)
         alice.start("submit", "--id", "mine", "sh", "-c", "echo up; sleep 600").expect("(up)\n")
         # It has the owner's name.
         self.nobody = Person("nobody")

@@ -107,6 +107,28 @@ TEST_CASE("a roll keeps all replicas ready, or all but one in a full cluster") {
     });
 }
 
+TEST_CASE("a replica that has handed its volumes over is replaced only if its successor fails") {
+    covey_test::run_seeds(100, [](std::uint64_t seed) {
+        CAPTURE(seed);
+        simulated_app app(seed);
+        const bool works = app.below(2) == 0;
+        for (const bool is_first : {true, false}) {
+            app.deploy(1, 1, is_first || works);
+            app.seen.next->may_have_state = true;
+            const std::uint64_t starts = app.starts;
+            while (app.seen.next) {
+                REQUIRE(app.starts <= starts + 1);
+                app.step();
+                if (app.count(replica_state::starting, replica_state::starting) == 0) continue;
+                for (auto& each : app.seen.replicas) each.state = each.state == replica_state::ready ? replica_state::stopping : each.state;
+            }
+            app.run(60s);
+            REQUIRE(app.ready() == 1);
+            REQUIRE(app.seen.replicas.at(0).version == (!is_first && works ? 5 : 3));
+        }
+    });
+}
+
 TEST_CASE("after any events, replicas settle at the count that the load needs") {
     covey_test::run_seeds(200, [](std::uint64_t seed) {
         CAPTURE(seed);

@@ -40,7 +40,7 @@ def stored(name):
     return describe("fetched")
 
 
-def start_unprivileged(name):
+def start_unprivileged(name, *options):
     """Starts a worker without storage, which is not root if this user is and others can run this build."""
     Path(name).mkdir(exist_ok=True)
     shutil.copy("key", f"{name}/key")
@@ -50,7 +50,7 @@ def start_unprivileged(name):
         for each in (name, f"{name}/key"):
             os.chown(each, 54321, 54321)
     daemon = Process(*user, PEERD, "up", "--bind", "127.0.0.1:0", "--name", name, "--state-dir", f"{name}/state", "--label", f"node={name}",
-                     "--key-file", f"{name}/key", "--worker", "--join", os.environ["COVEY_ADDRESS"])
+                     "--key-file", f"{name}/key", "--worker", "--join", os.environ["COVEY_ADDRESS"], *options)
     daemon.expect(r"(up at)")
     return daemon
 

@@ -51,6 +51,11 @@ def shell(script, *options, code=0):
     return peerd("submit", *options, "/bin/sh", "-ec", script, code=code)
 
 
+def log_of(job):
+    """Returns its output with its errors."""
+    return subprocess.getoutput(f"'{PEERD}' logs {job}")
+
+
 def gate(name):
     """Returns a shell command that waits for the file."""
     return f"until [ -e '{os.path.abspath(name)}' ]; do sleep 0.1; done"
@@ -233,8 +238,8 @@ def snapshots():
 
     def look():
         tree = fetch("v")
-        assert tree["open"] == b"old", tree
         if "latest" in tree:
+            assert tree["open"] == b"half", tree
             assert tree["step-" + tree["latest"].decode()] == b"begin " + tree["latest"], tree
             seen.add(tree["latest"])
         return len(seen) >= 4

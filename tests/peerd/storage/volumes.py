@@ -10,9 +10,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import PEERD, need_state_directories, peerd, run_case, skip, until
+from harness import need_state_directories, peerd, run_case, skip, until
 from storage.disk import describe, start_unprivileged, stored
-from storage.manage import HERE, fetch, gate, listing, put, shell, start, write_tree
+from storage.manage import HERE, fetch, gate, listing, log_of, put, shell, start, write_tree
 from views import fetch as http_get
 
 SERVER = """import http.server, os, pathlib
@@ -33,12 +33,13 @@ def chunks(name):
 
 def versions():
     start("a")
+    put("v", {"text": b"1"})
     for i in range(2, 6):
         put("v", {"big": random.Random(i).randbytes(300_000), "text": b"%d" % i})
     history = listing("volume", "history", "v")
-    assert [(each["version"], each["changes"]) for each in history] == [(5, 2), (4, 2), (3, 2), (2, 2), (1, 0)] and "@" in history[0]["by"]
+    assert [(each["version"], each["changes"]) for each in history] == [(5, 2), (4, 2), (3, 2), (2, 2), (1, 1)] and "@" in history[0]["by"]
     assert [each["version"] for each in listing("volume", "history", "v@3", "--limit", "2")] == [3, 2]
-    assert peerd("volume", "get", "v@3", "text", "-") == "3" and peerd("volume", "list", "v@1") == ""
+    assert peerd("volume", "get", "v@3", "text", "-") == "3" and peerd("volume", "list", "v@1") == "text\n"
     assert shell("cat old/text new/text", "--volume", "v@2=old:ro", "--volume", "v=new") == "25\n"
     for command, cause in ((["volume", "get", "v@9"], "the latest is 5"), (["volume", "put", "v@3", "key"], "cannot be changed"),
                            (["volume", "remove", "v@3"], "prune"), (["submit", "--volume", "v@9=v", "true"], "the latest is 5"),
@@ -51,7 +52,7 @@ def versions():
     # A job that starts from an old version finds its own checkpoint after a restart.
     assert shell("cat v/text; [ -e v/step ] || { touch v/step; exit 1; }", "--volume", "v@2=v", "--restarts", "1").split() == ["2", "2"]
     peerd("schedule", "add", "--name", "rare", "--cron", "0 0 29 2 *", "--volume", "v@3=v", "cat", "v/text")
-    assert len(chunks("v")) == 8
+    assert len(chunks("v")) == 9
     for _ in range(2):
         peerd("volume", "prune", "v")
         assert len(chunks("v")) == 4 and peerd("schedule", "run", "rare") == "3\n" and fetch("v")["text"] == b"5"
@@ -94,7 +95,7 @@ def builds():
     peerd("volume", "prune", "v")
     peerd("app", "rollback", "web")
     assert ask() == "old later note"
-    deploy("v@2")
+    deploy("v@1")
     assert ask() == "old stale"
     deploy("v@latest")
     put("v", {"model": b"newest"})
@@ -154,8 +155,7 @@ for i in range(2400):
     put("v", {"log": b"of an earlier run\n"})
     peerd("submit", "-d", "--id", "job", "--volume", "v=v", "--commit-every", "1", sys.executable, "job.py")
     until(lambda: fetch("v")["log"].count(b"\n"), lambda lines: lines > 60)
-    until(lambda: peerd("volume", "list", "v"), lambda _: "v/data.db is open" in subprocess.getoutput(f"'{PEERD}' logs job"))
-    assert "v/pipe is not committed" in subprocess.getoutput(f"'{PEERD}' logs job")
+    assert "v/pipe is not committed" in log_of("job")
     daemon.kill()
     del os.environ["COVEY_ADDRESS"]
     shutil.copytree("a/storage", "b/storage")
@@ -166,6 +166,7 @@ for i in range(2400):
     assert lines == [str(i) for i in range(len(lines))]
     with contextlib.closing(sqlite3.connect("fetched/data.db")) as database:
         assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+        assert len(lines) - database.execute("SELECT a FROM t").fetchone()[0] in (0, 1)
 
 
 def busy_folders():
@@ -212,7 +213,7 @@ def writers():
     put("v", {"model": b"theirs"})
     Path("go").touch()
     peerd("wait", "job")
-    log = subprocess.getoutput(f"'{PEERD}' logs job")
+    log = log_of("job")
     version = re.search(r"v/model replaces what another has committed meanwhile, which remains in (v@\d+)", log)
     assert version and fetch(version[1])["model"] == b"theirs" and fetch("v@latest")["model"] == b"mine\n" and "virtual environment" in log
 
@@ -231,6 +232,67 @@ def outputs():
     assert "link to a file that is not kept" in shell("touch real; ln -s real link; exit 4", "--output", "link", code=4)
     for bad in ("/tmp/x", "../x", ""):
         shell("true", "--output", bad, code=2)
+
+
+def mounts():
+    os.environ["HOME"] = os.path.abspath("home")
+    os.mkdir("home")
+    os.umask(0o022)
+    start("a")
+    write_tree("source", {"blobs/a": b"model", "snapshot/config": b"1", "other/big": random.Random(1).randbytes(1 << 20)})
+    os.symlink("../blobs/a", "source/snapshot/model")
+    os.symlink("snapshot", "source/latest")
+    peerd("volume", "put", "v", "source")
+    assert shell("cat in/model in/config", "--volume", "v@1/latest/=in:ro") == "model1\n" and not list(Path("a/volume-cache").rglob("big"))
+    shell("echo 2 > in/config; rm in/model; chmod 700 in", "--volume", "v/snapshot=in")
+    assert "is new" in shell("echo 3 > out/f; exit 1", "--volume", "v/new/deep=out", code=1)
+    assert {name: data for name, data in fetch("v").items() if "big" not in name} == {"blobs/a": b"model", "snapshot/config": b"2\n", "new/deep/f": b"3\n"}
+    assert shell("stat -c %a in", "--volume", "v/snapshot=in") == "700\n"
+    for mount, cause, code in (("v/missing=in:ro", "no folder missing", 1), ("v/blobs/a=in", "not a folder", 1), ("v/../w=in", '".."', 2)):
+        assert cause in shell("true", "--volume", mount, code=code)
+
+    # The volume's own folder keeps its mode, and holes stay.
+    write_tree("project", {"data/.gitkeep": b""})
+    script = "chmod 700 data; truncate -s 1G data/sparse; echo 1 | dd of=data/sparse bs=1M seek=500 conv=notrunc; exit 1"
+    assert "created the volume db" in shell(script, "--volume", "db=data", "--working-dir", "project", code=1)
+    peerd("volume", "prune", "db")
+    mode, size, blocks = shell("stat -c %a data; stat -c '%s %b' data/sparse", "--volume", "db=data").split()
+    assert (mode, int(size)) == ("700", 1 << 30) and int(blocks) < 1000
+    peerd("volume", "get", "db")
+    with Path("db/sparse").open("rb") as sparse:
+        assert os.pread(sparse.fileno(), 4, (500 << 20) - 1) == b"\0001\n\0" and os.stat("db").st_mode & 0o777 == 0o700
+
+    # A volume that an earlier job makes, or fails to make.
+    shell(gate("go"), "-d", "--id", "first")
+    shell("echo 1 > out/f", "-d", "--id", "second", "--after", "first", "--volume", "made=out")
+    for name in ("made", "never"):
+        shell("cat in/f", "-d", "--id", name, "--after", "second", "--volume", name + "=in:ro")
+    Path("go").touch()
+    peerd("wait", "made")
+    assert "no volume never" in peerd("wait", "never", code=1)
+
+    # A first upload that has failed, as this release and as earlier ones leave it.
+    Path("a/storage/volumes/half/versions", f"{1:020}/x").mkdir(parents=True)
+    peerd("volume", "put", "half", "source", code=1)
+    shutil.rmtree("a/storage/volumes/half/versions")
+    os.mkdir("nothing")
+    peerd("volume", "put", "earlier", "nothing")
+    assert shell("ls in", "--volume", "earlier=in:ro") == ""
+    shutil.copytree("a/storage/volumes/half/chunks", "a/storage/volumes/earlier/chunks")
+    for name in ("half", "earlier"):
+        for command in (["submit", "--volume", name + "=in", "true"], ["submit", "--volume", name + "=in:ro", "true"], ["volume", "get", name]):
+            assert "is incomplete" in peerd(*command, code=1)
+        peerd("volume", "put", name, "source")
+        assert shell("cat in/blobs/a", "--volume", name + "=in") == "model\n"
+
+    if not shutil.which("bwrap") or subprocess.run(["bwrap", "--dev-bind", "/", "/", "true"], check=False).returncode != 0:
+        skip("the rest needs bubblewrap and user namespaces")
+    for each in ["/bin/sh", *(word for word in subprocess.check_output(["ldd", "/bin/sh"], text=True).split() if word.startswith("/"))]:
+        Path("image" + each).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(each, "image" + each)
+    for name, options in (("plain", []), ("given", ["--env", "HOME=/covey-test/home"]), ("image", ["--image", "image"])):
+        shell(f"echo > ~/.cache/models/{name}", "--volume", "hf-cache=~/.cache/models", *options)
+    assert sorted(fetch("hf-cache")) == ["given", "image", "plain"] and not os.listdir("home/.cache/models")
 
 
 def samples():

@@ -32,7 +32,7 @@ constexpr std::string_view functions_for_users[] = {
     "peerd::scale_app", "peerd::set_secret", "peerd::tell_app_details", "peerd::tell_app_metrics", "peerd::tell_replica_logs",
     // Storage
     "peerd::find_volume", "peerd::find_volume_pins", "peerd::forget_volume", "peerd::list_shares", "peerd::require_unused_volume",
-    "peerd::set_share", "peerd::survey_storage", "peerd::use_storage"};
+    "peerd::set_share", "peerd::survey_storage", "peerd::tell_volume_states", "peerd::use_kept_files", "peerd::use_storage"};
 
 }  // namespace
 

@@ -16,9 +16,16 @@ void app_controller::on_failure(daemon_id daemon, const replica_report& replica,
 replica_policy::goal app_controller::goal_of(const app_definition& app) const {
     const auto& [build, options] = app.versions.front();
     const std::uint32_t max = m_home != 0 ? 1 : options.max;  // a local replica gives way to the first scheduled one
-    return {app.version_id,      std::min(options.min, max),         max,
-            options.concurrency, std::chrono::seconds(build.idle_s), std::chrono::seconds(build.ready_limit_s),
-            app.is_local()};
+    const job_settings settings = decode_settings(options.extras);
+    const bool may_have_state = options.max == 1 && settings.volumes.size() > settings.read_only_volumes.size();
+    return {app.version_id,
+            std::min(options.min, max),
+            max,
+            options.concurrency,
+            std::chrono::seconds(build.idle_s),
+            std::chrono::seconds(build.ready_limit_s),
+            app.is_local(),
+            may_have_state};
 }
 
 replica_policy::replica app_controller::replica_of(const job_record& job, const heard_reports& reports, time now) const {

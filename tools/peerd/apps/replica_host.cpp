@@ -18,6 +18,7 @@ using namespace std::chrono_literals;
 constexpr std::chrono::milliseconds surplus_drain_timeout = 1h;
 constexpr std::chrono::milliseconds unasked_silence_timeout = 10min;
 constexpr auto failure_report_time = 10s;
+constexpr auto min_suspension = 4s;  // longer than a commit of its volumes pauses a replica
 
 void fill_in_port(std::vector<std::string>& texts, const std::string& port) {
     constexpr std::string_view placeholder = "{port}";
@@ -80,6 +81,7 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     own.ready_limit_s = build.ready_limit_s;
     own.health_timeout_s = options.health_timeout_s;
     own.is_local = app.is_local();
+    own.is_sole = options.max == 1 && !spec.settings.volumes.empty();
     return spec;
 }
 
@@ -233,8 +235,9 @@ std::string replica_host::check_deadline(replica& each, time now) {
     }
     if (each.report.was_ready) {
         // A program that works may be unable to answer: during a request, or in work that has outlasted one.
-        const bool may_be_working =
-            !health.is_asked_for() && each.report.state == replica_state::unhealthy && !is_suspended(each.report.pid);
+        const bool may_be_silent = !health.is_asked_for() && each.report.state == replica_state::unhealthy;
+        if (!may_be_silent || !is_suspended(each.report.pid)) each.seen_running = now;
+        const bool may_be_working = may_be_silent && now - each.seen_running < min_suspension;
         if (may_be_working && m_relay.users(each.report.address()) != 0) each.deadline = now + each.health_timeout;
         if (now < each.deadline || (may_be_working && health.last().status == 0 && now - each.deadline < unasked_silence_timeout))
             return {};

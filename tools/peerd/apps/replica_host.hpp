@@ -47,6 +47,7 @@ private:
         time health_timeout{};
         time drain_timeout{};
         time deadline = time::max();    // of its state; while stopping, when that began
+        time seen_running{};            // when it was last not suspended
         bool lacks_mesh = false;        // its workers have nothing to join yet
         bool needs_http = false;        // its app has gateway_settings
         std::optional<bool> has_calls;  // spawned ones; nothing until it has been asked

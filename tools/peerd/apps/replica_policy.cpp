@@ -70,7 +70,7 @@ public:
         if (keeps_current) {
             const std::size_t needed = m_policy.demand(*m_seen.current, m_now);
             while (!m_stale.empty() && m_stale.size() + count(current, replica_state::ready) > needed) stop_one(m_stale);
-            const std::size_t wanted = m_seen.load != 0 ? needed : m_seen.current->min;
+            const std::size_t wanted = is_handing_over() ? 0 : m_seen.load != 0 ? needed : m_seen.current->min;
             resize(current, *m_seen.current, wanted - std::min(wanted, m_stale.size()), needed);  // stale ones serve too
             m_stale.insert(m_stale.end(), current.begin(), current.end());
         }
@@ -90,6 +90,13 @@ private:
     bool is_intact(std::size_t i, const goal& of) const { return at(i).version == of.version && !at(i).is_leaving && !at(i).is_degraded; }
     std::size_t count(const group& some, replica_state state) const {
         return static_cast<std::size_t>(std::count_if(some.begin(), some.end(), [&](std::size_t i) { return at(i).state == state; }));
+    }
+
+    /// Returns true if a new replica of the current version could take the volumes back from the one on trial.
+    bool is_handing_over() const {
+        const auto is_blocked = [this](std::size_t i) { return at(i).state == replica_state::queued && !at(i).reason.empty(); };
+        const bool has_state = m_wanted.may_have_state || (m_seen.current && m_seen.current->may_have_state);
+        return has_state && (m_fresh.empty() || !std::ranges::all_of(m_fresh, is_blocked));
     }
 
     void note_progress() {

@@ -24,7 +24,8 @@ public:
         std::uint32_t concurrency = 1;
         time idle{};  ///< 0: one replica always runs
         time ready_limit{};
-        bool is_lazy = false;  ///< with `min` 0, only a request replaces a lost replica
+        bool is_lazy = false;         ///< with `min` 0, only a request replaces a lost replica
+        bool may_have_state = false;  ///< its only replica can write to a volume, and then ends when a successor starts
     };
 
     /// What a queued replica waits for.

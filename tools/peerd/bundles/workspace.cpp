@@ -2,6 +2,7 @@
 
 #include <peerd/bundles/image.hpp>
 #include <peerd/bundles/libraries.hpp>
+#include <peerd/common/disk_space.hpp>
 
 #include <covey/util/text.hpp>
 
@@ -145,6 +146,9 @@ void workspace::fill(program_store& store, const bundle_manifest& manifest) {
         place_binary(require_blob(store, manifest.program), root / "bin" / manifest.name);
         place_libraries(store, manifest);
     }
+    std::uint64_t bytes = 0;
+    for (const bundle_manifest::file& each : manifest.files) bytes += each.bytes;
+    require_room_for_job("the job's files", store.directory(), bytes);
     std::map<std::string, std::string> blobs;
     for (const bundle_manifest::file& each : manifest.files) {
         const fs::path path = root / "work" / each.path;
@@ -199,6 +203,9 @@ std::string workspace::add_folder(program_store& store, const std::string& path)
     if (!m_folder) m_folder.emplace(store.workspaces());
     const bool is_absolute = path.starts_with('/');
     std::string folder = m_folder->path() + (is_absolute ? "/mounts/" + std::to_string(m_mounts.size()) : "/work/" + path);
+    // Version control needs such a file to keep an empty folder.
+    std::error_code missing;
+    for (const char* const each : {"/.gitkeep", "/.keep", "/.gitignore"}) fs::remove(folder + each, missing);
     if (fs::exists(folder) && !(fs::is_directory(folder) && fs::is_empty(folder)))
         throw std::runtime_error("cannot put a volume at " + path + ": --files or --working-dir has files there; choose another path");
     fs::create_directories(folder);
@@ -215,8 +222,22 @@ std::string workspace::add_folder(program_store& store, const std::string& path)
         std::error_code not_writable;
         if (has_parent) fs::create_directories(path, not_writable);
     }
+    // The folders around it must belong to the job's user.
+    if (m_is_confined && path.starts_with(workspace_in_image + "/home/"))
+        fs::create_directories(m_folder->path() + path.substr(workspace_in_image.size()));
     m_mounts[path] = {mount_kind::writable, folder};
     return folder;
+}
+
+/// A home stays the processes' own, even if they could not write to it, once something is mounted in it.
+std::string workspace::home(const std::vector<std::string>& environment) const {
+    std::optional<std::string> given = value_in(environment, "HOME");
+    if (!given && has_base()) given = value_in(m_image->variables, "HOME");
+    if (given) return *given;
+    const std::string own = launching::inspect_host().home;
+    const auto is_within = [&own](const auto& each) { return (each.first + "/").starts_with(own + "/"); };
+    const bool stays = !has_fixed_path() || (!m_is_confined && !own.empty() && std::ranges::any_of(m_mounts, is_within));
+    return stays ? own : workspace_in_image + "/home";
 }
 
 void workspace::keep(program_store& store, const std::string& path) {

@@ -40,6 +40,8 @@ public:
     /// Returns a new folder that the processes see at `path`, which is absolute or below their working directory. Call it before `apply`,
     /// on one thread. Blocks. Throws std::runtime_error.
     std::string add_folder(program_store& store, const std::string& path);
+    /// Returns the HOME of processes with these variables, if a folder is added in it. It may be empty. Blocks.
+    std::string home(const std::vector<std::string>& environment) const;
 
     /// Makes the processes start in the private working directory, where somebody takes care of `path`. Call it as `add_folder`.
     void keep(program_store& store, const std::string& path);

@@ -4,6 +4,7 @@
 #include <peerd/cli/app_directory.hpp>
 #include <peerd/cli/gateway_options.hpp>
 #include <peerd/cli/submit.hpp>
+#include <peerd/cli/volume_client.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -137,6 +138,7 @@ int roll_and_report(app_directory& mesh, covey::peer_id daemon, const app_option
         if (status.state == "running" && !status.failure.empty())
             std::fprintf(stderr, "peerd: warning: %s\n", printable(status.failure).c_str());
     }
+    warn_of_app_volumes(mesh.looking, {{options.name, app}});
     return report_deployment(options, app);
 }
 
@@ -287,6 +289,7 @@ int run_app_list(const mesh_options& options) {
         if (!options.json && !status.failure.empty())
             std::fprintf(stderr, "peerd: app %s: %s\n", name.c_str(), printable(status.failure).c_str());
     }
+    warn_of_app_volumes(mesh.looking, mesh.apps);
     all.print(options.json);
     return worked;
 }

@@ -1,6 +1,7 @@
 // `peerd ps`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/job_filter.hpp>
+#include <peerd/cli/volume_client.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/cost.hpp>
@@ -34,6 +35,7 @@ struct known_job {
     job_part first;
     std::vector<std::pair<std::string, std::vector<std::uint32_t>>> machines;
     std::optional<job_record> submitted;
+    std::vector<volume_state> volumes;  ///< of its running shares
 
     bool is_running() const {
         if (submitted) return submitted->phase == job_phase::running;
@@ -134,6 +136,37 @@ std::vector<std::string> usage_cells(const known_job& job) {
     return {seconds, used->cost <= 0 ? "-" : used->cost < 0.0001 ? "<0.0001" : cost};
 }
 
+/// Returns the first thing that is wrong with its volumes, or an empty text.
+std::string volume_trouble_of(const known_job& job) {
+    for (const volume_state& each : job.volumes) {
+        if (std::string text = describe_volume_state(each); !text.empty()) return text;
+    }
+    return {};
+}
+
+nlohmann::json volumes_json(const known_job& job) {
+    std::int64_t age_ms = 0, paused_us = 0;
+    std::uint64_t pauses = 0;
+    for (const volume_state& each : job.volumes) {
+        age_ms = std::max(age_ms, each.commit_age_ms);
+        paused_us = std::max(paused_us, each.paused_us);
+        pauses = std::max(pauses, each.pauses);
+    }
+    return {{"commit_age_s", static_cast<double>(age_ms) / 1e3},
+            {"pauses", pauses},
+            {"paused_s", static_cast<double>(paused_us) / 1e6},
+            {"trouble", volume_trouble_of(job)}};
+}
+
+void add_volume_states(std::map<std::string, known_job>& all, const std::vector<volume_state>& states) {
+    for (const volume_state& each : states) {
+        auto found = all.find(array_of_batch(each.job));
+        // A local replica is listed as its app.
+        if (found == all.end() && is_replica_id(each.job)) found = all.find(each.job.substr(0, each.job.rfind(':')));
+        if (found != all.end() && !each.has_ended && found->second.is_running()) found->second.volumes.push_back(each);
+    }
+}
+
 std::string state_text(const known_job& job) {
     if (!job.submitted) return job.is_running() ? "running" : "ended";
     const std::string& reason = job.submitted->reason;
@@ -152,15 +185,18 @@ int run_ps(const ps_options& options) {
     const bool shows_ended = options.shows_all || !filter.states.empty() || !std::ranges::all_of(filter.ids, is_job_pattern);
     observer looking(options.mesh, "peerd-ps");
     std::map<std::string, known_job> all;
+    std::vector<volume_state> states;
     for_each_machine(looking, [&](const covey::member& m) {
         for (const job_part& part : looking.call(covey::on(m.id(), {.deadline = 5s}), tell_jobs)) {
             known_job& job = all[part.job];
             if (job.machines.empty() || part.since < job.first.since) job.first = part;
             job.machines.emplace_back(m.name(), part.here);
         }
+        for (volume_state& each : read_volume_states(looking, m)) states.push_back(std::move(each));
     });
     if (!shows_ended) std::erase_if(all, [](const auto& each) { return !each.second.is_running(); });
     int code = add_submitted(looking, all, shows_ended) ? worked : failed;
+    add_volume_states(all, states);
     for (const std::string& id : filter.ids) {
         if (is_job_pattern(id) || all.contains(id)) continue;
         std::fprintf(stderr, "peerd: no job %s is known\n", printable(id).c_str());
@@ -184,6 +220,7 @@ int run_ps(const ps_options& options) {
                             {"running", job.is_running()},
                             {"machines", std::move(machines)}});
             if (job.submitted) list.back().update(details_of(*job.submitted));
+            if (!job.volumes.empty()) list.back()["volumes"] = volumes_json(job);
             if (job.submitted && is_array(job.submitted->spec)) list.back()["tasks"] = tasks_json(job.submitted->spec);
         }
         print_json(list);
@@ -194,12 +231,14 @@ int run_ps(const ps_options& options) {
         return code;
     }
     std::vector<std::vector<std::string>> rows{{"JOB", "PROGRAM", "BY", "FOR", "PEERS", "MACHINES"}};
-    const bool has_states = std::any_of(all.begin(), all.end(), [](const auto& each) { return each.second.submitted.has_value(); });
+    const bool has_states = std::any_of(all.begin(), all.end(),
+                                        [](const auto& each) { return each.second.submitted || !volume_trouble_of(each.second).empty(); });
     if (has_states) rows[0].insert(rows[0].end(), {"STATE", "NODE-SECONDS", "COST"});
     for (const auto& [id, job] : all) {
         rows.push_back({id, job.first.program, owner_of_known(job), duration_of_job(job), std::to_string(job.first.peers), text_of(job)});
         if (!has_states) continue;
-        rows.back().push_back(state_text(job));
+        const std::string trouble = volume_trouble_of(job);
+        rows.back().push_back(state_text(job) + (trouble.empty() ? "" : "; " + printable(trouble)));
         for (std::string& cell : usage_cells(job)) rows.back().push_back(std::move(cell));
     }
     print_columns(rows);

@@ -5,8 +5,11 @@
 #include <peerd/storage/volume_mounts.hpp>
 
 #include <algorithm>
+#include <array>
 #include <cstdio>
+#include <ctime>
 #include <filesystem>
+#include <set>
 
 namespace peerd {
 
@@ -38,6 +41,7 @@ named_volume find_named_volume(storage_client& client, const storage_options& op
     named_volume found = find_named_volume(client.looking(), options.name, [&](const std::string& name) {
         return options.daemon.empty() ? client.ask(find_volume, name, false) : client.sites().front();
     });
+    if (found.store && !may_be_new) client.self().run(found.store->require_finished());
     if (!found.exists() && !may_be_new) throw_no_volume(options.name);
     return found;
 }
@@ -69,8 +73,41 @@ void print_file_count(const char* verb, std::size_t count, const std::string& na
                 std::to_string(version).c_str());
 }
 
+std::string utc_time_of(std::int64_t seconds) {
+    std::tm parts{};
+    const std::time_t time = seconds;
+    std::array<char, 64> text{};
+    return gmtime_r(&time, &parts) != nullptr ? std::string(text.data(), std::strftime(text.data(), text.size(), "%FT%TZ", &parts)) : "";
+}
+
 void throw_no_volume(const std::string& name) {
     throw std::runtime_error("there is no volume " + printable(name) + "; `peerd volume list` lists them");
+}
+
+std::vector<volume_state> read_volume_states(observer& looking, const covey::member& daemon) try {
+    if (daemon.state() != covey::member_state::alive || daemon.label(volume_format_label).value_or("3") == "3") return {};
+    return looking.call(covey::on(daemon.id(), {.deadline = std::chrono::seconds(5)}), tell_volume_states);
+} catch (const std::exception&) {
+    return {};
+}
+
+std::string describe_volume_state(const volume_state& state) {
+    if (!state.waits_for.empty()) return "waits for " + state.waits_for;
+    if (state.failure.empty()) return state.warning;
+    return state.has_ended ? state.failure : "last commit " + std::to_string(state.commit_age_ms / 1000) + " s ago: " + state.failure;
+}
+
+void warn_of_app_volumes(observer& looking, const std::map<std::string, app_definition>& apps) {
+    const auto has_volumes = [](const auto& each) { return !decode_settings(each.second.versions.at(0).options.extras).volumes.empty(); };
+    if (std::ranges::none_of(apps, has_volumes)) return;
+    std::set<std::string> lines;
+    for (const covey::member& daemon : state_daemons(looking)) {
+        for (const volume_state& each : read_volume_states(looking, daemon)) {
+            const std::string app(is_replica_id(each.job) ? app_of_replica(each.job) : ""), text = describe_volume_state(each);
+            if (apps.contains(app) && each.waits_for.empty() && !text.empty()) lines.insert(("app " + app + ": ").append(text));
+        }
+    }
+    for (const std::string& each : lines) std::fprintf(stderr, "peerd: warning: %s\n", printable(each).c_str());
 }
 
 void warn_of_default_storage(observer& looking, const storage_site& site, const std::string& name) {

@@ -1,7 +1,9 @@
 // How commands find and read a volume.
 #pragma once
 
+#include <peerd/apps/stored_formats.hpp>
 #include <peerd/cli/storage_client.hpp>
+#include <peerd/storage/volume_states.hpp>
 
 #include <covey/durable/detail/volume_transfer.hpp>
 
@@ -37,6 +39,16 @@ void print_file_count(const char* verb, std::size_t count, const std::string& na
 [[noreturn]] void throw_no_volume(const std::string& name);
 void warn_of_default_storage(observer& looking, const storage_site& site, const std::string& name);
 
+/// Returns none if the daemon does not tell them.
+std::vector<volume_state> read_volume_states(observer& looking, const covey::member& daemon);
+/// Returns an empty text if all is well.
+std::string describe_volume_state(const volume_state& state);
+/// Prints the failed commits and lost updates of their replicas.
+void warn_of_app_volumes(observer& looking, const std::map<std::string, app_definition>& apps);
+/// Returns "2026-03-29T01:00:00Z".
+std::string utc_time_of(std::int64_t seconds);
+
+void run_volume_kept(storage_client& client, const storage_options& options);
 void run_volume_put(storage_client& client, const storage_options& options);
 void run_volume_get(storage_client& client, const storage_options& options);
 

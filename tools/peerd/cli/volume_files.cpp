@@ -28,11 +28,6 @@ volumes::local_change change_for(const std::string& source) {
     return {file.entry, source, file.size()};
 }
 
-bool leaves_its_tree(const std::string& path, const volumes::file_entry& link) {
-    const std::string target = (std::filesystem::path(path).parent_path() / link.target).lexically_normal();
-    return target.starts_with('/') || (target + "/").starts_with("../");
-}
-
 /// A link to a file outside the folder, as in a model cache, is stored as that file.
 volumes::local_changes collect_folder(const std::string& source, const std::string& path) {
     const volumes::folder_listing listed = volumes::list_folder(volumes::open_folder(source).get());
@@ -46,7 +41,7 @@ volumes::local_changes collect_folder(const std::string& source, const std::stri
     for (const auto& [name, file] : listed.files) {
         const std::string local = path_below(source, name), stored = path.empty() ? name : path_in_volume(path_below(path, name));
         std::error_code leads_nowhere;
-        const bool leaves = file.entry.kind == entry_kind::link && leaves_its_tree(name, file.entry);
+        const bool leaves = file.entry.kind == entry_kind::link && volumes::leaves_its_tree(name, file.entry);
         if (leaves && std::filesystem::is_directory(local, leads_nowhere))
             std::fprintf(stderr, "peerd: warning: %s is stored as a link, without the folder that it leads to\n", printable(name).c_str());
         const bool is_followed = leaves && std::filesystem::is_regular_file(local, leads_nowhere);
@@ -73,15 +68,14 @@ void check_nothing_in_the_way(const volumes::file_set& files, const std::string&
         throw std::runtime_error(printable("cannot store " + path + ": the " + obstacle + " is in its way; delete that first"));
 }
 
-/// An interrupted upload then leaves a volume that can be listed and deleted.
+/// An interrupted upload then leaves a volume that can be listed and deleted, but not mounted.
 void create_volume(storage_client& client, const storage_options& options, named_volume& volume) {
     if (options.daemon.empty()) {
         volume.store = read_volume(client.looking(), client.ask(find_volume, volume.name, true), volume.name);
-    } else if (client.ask(find_volume, volume.name, false).daemon != 0) {
+    } else if (const daemon_id home = client.ask(find_volume, volume.name, false).daemon; home != 0 && home != volume.site.daemon) {
         throw std::runtime_error("another daemon has the volume " + printable(volume.name) + "; leave out --daemon");
     }
-    const volumes::file_changes none;
-    if (!volume.exists()) client.self().run(volume.store.value().commit(&none, true));
+    if (!volume.exists()) client.self().run(volume.store.value().storage().create(volumes::uploading_key, covey::bytes_view()));
     warn_of_default_storage(client.looking(), client.ask(find_volume, volume.name, true), volume.name);
 }
 
@@ -96,18 +90,9 @@ void print_volume_file(storage_client& client, const volumes::volume_store& volu
     }
 }
 
-/// Returns what is below a folder, by relative paths. A link to a file elsewhere in the volume becomes that file.
 volumes::file_set contents_of_folder(const volumes::file_set& files, const std::string& path, const std::string& volume) {
-    volumes::file_set contents;
-    for (const auto& [name, entry] : select_files(files, path, volume)) {
-        if (name == path) continue;
-        const std::string relative = name.substr(path.empty() ? 0 : path.size() + 1);
-        const bool leaves = entry.kind == entry_kind::link && leaves_its_tree(relative, entry);
-        const volumes::file_entry* const target =
-            leaves ? volumes::find_file(files, volumes::resolve_links(files, name).value_or("")) : nullptr;
-        contents.emplace_hint(contents.end(), relative, target != nullptr && target->kind == entry_kind::file ? *target : entry);
-    }
-    return contents;
+    if (!path.empty()) select_files(files, path, volume);
+    return volumes::files_below(files, path);
 }
 
 void fetch_into(storage_client& client, const volumes::volume_store& volume, volumes::file_set files, const std::string& folder,
@@ -149,11 +134,18 @@ void run_volume_put(storage_client& client, const storage_options& options) {
         check_nothing_in_the_way(volume.files(), name, change.entry.value().kind);
         count += change.entry.value().kind != entry_kind::folder ? 1U : 0U;
     }
+    // Some programs refuse a folder that others may enter.
+    const bool is_first = volume.version() == 0;
+    if (is_first && is_folder && path.empty() && (single.entry.value().mode & 055) != 055 && !volume.keeps_first_format())
+        changes[""] = single;
     volumes::transfer_progress progress(progress_printer("stored"));
     const auto stored = [&volume](const std::string& name) { return volumes::find_file(volume.files(), name); };
     volumes::volume_upload upload(volume, std::move(changes), stored, progress);
     client.self().run(upload.stage());
     client.self().run(upload.publish());
+    const volumes::file_changes none;
+    if (volume.version() == 0) client.self().run(volume.commit(&none, true));
+    if (is_first) client.self().run(volume.storage().remove(volumes::uploading_key));
     print_file_count("stored", count, found.name, volume.version());
 }
 
@@ -173,6 +165,7 @@ void run_volume_get(storage_client& client, const storage_options& options) {
     if (is_single && (!target.has_filename() || std::filesystem::is_directory(options.local))) target /= name;
     const bool is_new = !exists(target) && target.has_filename();
     if (!is_single) fetch_into(client, volume, contents, target, options.overwrites);
+    if (const auto mode = volume.latest().top_mode(); mode && path.empty() && is_new) chmod(target.c_str(), *mode | S_IRWXU);
     if (is_single || (entry != nullptr && is_new))
         fetch_into(client, volume, {{target.filename(), *entry}}, target.has_parent_path() ? target.parent_path() : ".",
                    options.overwrites);

@@ -32,8 +32,13 @@ void prepare_volume(observer& looking, covey::peer_id daemon, const volume_mount
     }
     const storage_site site = locate(name, !mount.is_read_only);
     if (site.has_volume) return;
-    if (mount.is_read_only) throw_no_volume(name);
-    std::fprintf(stderr, "peerd: the volume %s is new, and starts empty\n", printable(name).c_str());
+    const bool waits = !settings.after.empty() || !settings.after_any.empty();
+    if (mount.is_read_only && !waits) throw_no_volume(name);
+    const char* const fate = !waits               ? "is new, and starts empty"
+                             : mount.is_read_only ? "does not exist yet, so the job fails unless an earlier one makes it"
+                                                  : "is new, and starts empty unless an earlier job makes it";
+    std::fprintf(stderr, "peerd: the volume %s %s\n", printable(name).c_str(), fate);
+    if (mount.is_read_only) return;
     warn_of_default_storage(looking, site, name);
 }
 
@@ -48,12 +53,13 @@ void add_volume_options(CLI::App& command, job_settings& settings) {
         }
         return true;
     };
-    CLI::Option* const volume = command
-                                    .add_option("--volume", CLI::callback_t(add),
-                                                "Volume, or NAME@VERSION, to provide as the folder PATH, whose changes are committed; "
-                                                "PATH:ro is read-only; may be repeated")
-                                    ->type_name("NAME=PATH")
-                                    ->take_all();
+    CLI::Option* const volume =
+        command
+            .add_option("--volume", CLI::callback_t(add),
+                        "Volume, NAME@VERSION or NAME/FOLDER, to provide as the folder PATH, whose changes are committed; "
+                        "PATH:ro is read-only; may be repeated")
+            ->type_name("NAME=PATH")
+            ->take_all();
     const auto keep = [&settings](unsigned seconds) { settings.commit_every_s = seconds; };
     command.add_option_function<unsigned>("--commit-every", keep, "Time between commits of the volumes; 0: only at the end (default 5s)")
         ->type_name("DURATION")
@@ -89,6 +95,12 @@ void prepare_volumes(observer& looking, job_settings& settings, bool keeps_versi
         throw too_old("the daemon");
     }
     const std::optional<std::string> old = find_daemon_of_first_format(state_daemons(looking));
+    const bool has_new_mounts = !settings.volume_folders.empty() || std::ranges::any_of(volume_mounts(settings), &volume_mount::is_in_home);
+    for (const covey::member& each : has_new_mounts ? state_daemons(looking) : std::vector<covey::member>()) {
+        if (each.is_live() && each.label(volume_format_label).value_or("3") == "3")
+            throw std::runtime_error("daemon " + printable(each.name()) +
+                                     " is too old for NAME/FOLDER and ~/ in --volume; upgrade its peerd");
+    }
     for (const volume_mount& each : volume_mounts(settings)) prepare_volume(looking, daemon, each, settings, keeps_versions && !old);
     volume_mounts(settings);  // two names may have become one
     if (old && !(settings.outputs.empty() && settings.read_only_volumes.empty() && settings.volume_versions.empty()))

@@ -1,12 +1,12 @@
 // `peerd volume`.
 #include <peerd/cli/volume_client.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/storage/counted_storage.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
 #include <nlohmann/json.hpp>
 
 #include <cstdio>
-#include <ctime>
 #include <set>
 
 namespace peerd {
@@ -22,6 +22,7 @@ void list_all_volumes(storage_client& client, bool as_json) {
             nlohmann::json row{{"volume", name}, {"files", nullptr}, {"version", nullptr}, {"storage", storage_text(site)}};
             try {
                 const volumes::volume_store volume = read_volume(client.looking(), site, name);
+                client.self().run(volume.require_finished());
                 if (volume.version() == 0) continue;
                 row["files"] = count_files(volume.files());
                 row["version"] = volume.version();
@@ -32,13 +33,6 @@ void list_all_volumes(storage_client& client, bool as_json) {
         }
     }
     print_listing(all, {"volume", "files", "version", "storage"}, as_json);
-}
-
-std::string utc_time_of(std::int64_t seconds) {
-    std::tm parts{};
-    const std::time_t time = seconds;
-    std::array<char, 64> text{};
-    return gmtime_r(&time, &parts) != nullptr ? std::string(text.data(), std::strftime(text.data(), text.size(), "%FT%TZ", &parts)) : "";
 }
 
 nlohmann::json describe_entry(const std::string& path, const volumes::file_entry& entry) {
@@ -102,10 +96,26 @@ void check_unused(storage_client& client, const covey::storage::store& store, co
     client.ask(require_unused_volume, name, client.self().run(store.sub(covey::durable::detail::user_prefix).list()));
 }
 
+/// On a full storage, it removes contents until the mark fits. Returns false if that was there already.
+bool mark_as_deleted(storage_client& client, const covey::storage::store& store) {
+    std::optional<std::vector<std::string>> chunks;
+    for (;;) {
+        try {
+            return client.self().run(store.create(volumes::deleting_key, covey::bytes_view()));
+        } catch (const covey::storage::storage_error& e) {
+            if (!is_storage_full(e)) throw;
+            if (!chunks) chunks = client.self().run(store.list(volumes::chunk_prefix));
+            if (chunks->empty()) throw;
+        }
+        client.self().run(store.remove(chunks->back()));
+        chunks->pop_back();
+    }
+}
+
 /// A job that comes after the mark cannot mount the volume, and one that came before it is seen by the second check.
 void delete_whole_volume(storage_client& client, const covey::storage::store& store, const std::string& name) {
     using covey::durable::detail::deleting_key;
-    const bool is_first_attempt = client.self().run(store.create(deleting_key, covey::bytes_view()));
+    const bool is_first_attempt = mark_as_deleted(client, store);
     try {
         check_unused(client, store, name);
     } catch (const std::exception&) {
@@ -187,6 +197,13 @@ void add_volumes(command_line& line) {
     add_value(prune.syntax, "--keep", "N", prune.options.count = 1, "Number of the latest versions to keep")
         ->check(CLI::Range(1U, 1U << 30))
         ->capture_default_str();
+
+    const auto kept =
+        add_storage_command(line, group, "kept", "List or fetch the files that were kept when a last commit failed", run_volume_kept, true);
+    CLI::Option* const id = kept.syntax.add_option("ID", kept.options.name, "Fetch these files; the job's log has the id");
+    CLI::Option* const target =
+        kept.syntax.add_option("TARGET", kept.options.local, "A new local folder (default: the volume's name)")->type_name("PATH");
+    kept.syntax.add_flag("--remove", kept.options.forgets, "Delete them instead")->needs(id)->excludes(target);
 
     const auto erase =
         add_storage_command(line, group, "remove", "Delete a volume that nothing uses, or files in it", run_volume_delete, false);

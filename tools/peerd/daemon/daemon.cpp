@@ -183,6 +183,7 @@ public:
         tasks.spawn(repeat([this] { return m_leader.schedule(); }, m_leader.has_news(), 250ms));
         tasks.spawn(repeat([this] { return m_files.keep(); }, m_files_changed, 1s));
         tasks.spawn(repeat([this] { return m_volumes.trim_cache(); }, m_never, 1min));
+        tasks.spawn(repeat([this] { return m_volumes.guard_disk(); }, m_never, 250ms));
         if (!m_options.mesh.certificates.empty()) tasks.spawn(repeat([this] { return m_sharing.refresh(); }, m_never, 1s));
         tasks.spawn(repeat(release_memory, m_never, 10s));
         tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
@@ -320,7 +321,7 @@ int run_up(const up_options& options) {
     const bool has_state = !options.state.directory.empty();
     if (has_state) make_state_directory(options.state.directory);
     if (options.state.recovers) prepare_restore(options.state.directory, !config.key_file.empty() || !config.certificate_files().empty());
-    if (has_state) config.add_label(std::string(volume_format_label) + "=3");
+    if (has_state) config.add_label(std::string(volume_format_label) + "=4");
     if (has_state) config.add_label(std::string(job_format_label) + "=4");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     warn_of_host(host.get(), options.gpus);

@@ -20,6 +20,7 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("volume-read-only/", all.read_only_volumes);
     visit("volume-version/", all.volume_versions);
     visit("volume-since/", all.own_writes_since);
+    visit("volume-folder/", all.volume_folders);
     visit("output/", all.outputs);
     visit("secrets", all.secrets);
     visit("schedule/setbacks", all.setbacks);
@@ -50,6 +51,7 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("app/health", all.replica.health_path);
     visit("app/avoid", all.replica.avoided_daemon);
     visit("app/local", all.replica.is_local);
+    visit("app/sole", all.replica.is_sole);
     visit("app/crowded", all.replica.is_crowded);
     visit("app/watched", all.replica.is_watched);
     visit("app/waits_for_loading", all.replica.waits_for_loading);

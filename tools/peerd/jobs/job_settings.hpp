@@ -49,6 +49,7 @@ struct replica_settings {
     bool waits_for_loading = false;          ///< although it need only listen, it gets no requests while it answers 503 at its start
     bool needs_protocol = false;             ///< its gateways must know whether it speaks HTTP
     bool is_local = false;
+    bool is_sole = false;     ///< its build has at most one replica
     bool is_crowded = false;  ///< a successor would run on a daemon that has none of its app
 };
 
@@ -110,6 +111,7 @@ struct job_settings {
     std::map<std::string, std::string> volumes;  ///< their names, by normalized path
     /// By the same paths; see volume_mount.
     std::map<std::string, std::uint64_t> read_only_volumes, volume_versions, own_writes_since;
+    std::map<std::string, std::string> volume_folders;
     std::map<std::string, std::uint64_t> outputs;  ///< 1 for each path
     std::vector<std::string> secrets;
     setting setbacks;                    ///< how often its schedule has followed a clock that was set back

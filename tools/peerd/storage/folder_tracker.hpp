@@ -1,12 +1,17 @@
-// Finds what a program has changed in a folder, also while it runs.
+// Finds what a program has changed in a folder, and keeps copies of that while it runs.
 #pragma once
 
-#include <peerd/storage/open_files.hpp>
+#include <peerd/bundles/program_store.hpp>
+#include <peerd/storage/file_copy.hpp>
 
+#include <memory>
 #include <set>
 
 namespace peerd {
 
+/// A file is *settled* if any further write would change its stamp: it was neither open for writing nor mapped when that was taken, and the
+/// clock had moved on. Each look compares the other files with their copies, byte by byte.
+///
 /// Not thread-safe. Its functions block, follow no link, and throw std::runtime_error.
 class folder_tracker {
 public:
@@ -14,49 +19,94 @@ public:
         int top = -1;                                     ///< a folder that the program cannot replace, as the program sees it
         std::string path;                                 ///< below that
         std::string upper{};                              ///< if it is in an overlay: where that keeps the writes below `top`
-        std::function<bool(const std::string&)> wants{};  ///< as for list_folder
+        std::function<bool(const std::string&)> wants{};  ///< as for list_folder; with it, the folder's own mode does not count
     };
     using base_finder = std::function<const volumes::file_entry*(const std::string&)>;
+    using inode_finder = std::function<std::set<std::int64_t>()>;
 
     struct changes {
-        volumes::local_changes local;
-        volumes::file_stamps stamps;                 ///< of those that are no removals
-        std::vector<covey::util::descriptor> files;  ///< through which sources are read
-        std::map<std::string, std::string> notes;    ///< what is not committed, and why
+        volumes::local_changes local;              ///< the empty path is the folder itself
+        covey::util::descriptor folder;            ///< through which sources may be read
+        std::map<std::string, std::string> notes;  ///< what is not committed, and why
+    };
+
+    struct look_options {
+        std::string scratch;            ///< the parent of the folder for copies
+        inode_finder find_mapped{};     ///< empty while the program is paused
+        std::function<void()> check{};  ///< is called often, and may throw
+    };
+    /// What looks have seen.
+    struct sighting {
+        bool has_moved = false;   ///< something differs from the look before
+        bool has_mapped = false;  ///< a file can change without a trace, and change back
+        bool is_whole = true;
+        std::optional<volumes::file_stamp> youngest;  ///< if one was too young to show a further change
     };
 
     /// `base_of` is as for volume_upload.
-    folder_tracker(place where, base_finder base_of) : m_place(std::move(where)), m_base_of(std::move(base_of)) {}
+    folder_tracker(place where, base_finder base_of);
 
-    /// Takes the present files as unchanged. @{
+    /// Takes the present files as unchanged. The layer must outlive this. @{
     void begin_with_copy();
-    void begin_with_layer(const volumes::file_set& layer);
+    void begin_with_layer(const volumes::file_set& layer) { m_layer = &layer; }
     /// @}
 
-    /// For a folder that nobody writes any more.
-    changes final_changes() const;
-    /// Copies the changed files into `staging` until the copies match the folder at one moment. A file that is open for writing counts as
-    /// unchanged, unless it is only appended to. If the folder never rests, each file is still whole and comes with all that is older, and a
-    /// removal waits for the next snapshot.
-    changes snapshot(const std::string& staging);
+    /// Brings the copies up to date, and adds to `seen`. They are the state of one moment if nothing wrote meanwhile.
+    void look(const look_options& how, sighting& seen);
+    /// Returns true if the last look has found changes since the last `accept`.
+    bool has_changes() const;
+    /// Returns those. They are valid until the next look.
+    changes copied_changes() const;
     /// Call it once they are committed.
-    void accept(const changes& committed);
+    void accept();
+    /// The next changes will have this path in any case.
+    void doubt(const std::string& path);
+    /// Frees their space. The next look makes them again.
+    void drop_copies();
+
+    /// Returns true if anything has changed since the last `accept`, or is open for writing.
+    bool is_written(const inode_finder& find_mapped);
+    /// For a folder that nobody writes any more.
+    changes final_changes();
+    /// Gives a new folder all files of such a one, by hard links where it can. `layer`: the folder with the files of the layer.
+    void keep_in(const std::string& target, const std::string& layer);
 
 private:
-    struct capture;
-    covey::util::descriptor open_root() const;
+    struct private_copy;
+    struct taken_entry {
+        volumes::local_file seen;
+        std::shared_ptr<private_copy> copy;  // of a file
+        std::uint64_t revision = 0;          // of that
+        bool is_settled = false;
+        bool is_changed = false;
+    };
+    struct pass;
+
+    covey::util::descriptor open_root();
+    covey::util::descriptor open_upper() const;
     volumes::folder_listing list(int root) const;
-    bool capture_changed(int root, const volumes::folder_listing& listed, capture& taken) const;
-    std::vector<std::string> find_gone(const volumes::folder_listing& listed, const changes& taken) const;
-    void capture_open(int root, capture& taken);
-    void note_removal(const std::string& path, changes& to) const;
-    void forget_renamed(const volumes::folder_listing& listed, capture& taken) const;
+    void take(const std::string& path, const volumes::local_file& listed, pass& now);
+    bool copy_file(const std::string& path, taken_entry& next, pass& now);
+    bool is_as_committed(const std::string& path, const taken_entry& taken) const;
+    void forget_missing(const volumes::folder_listing& listed, sighting& seen);
+    void distrust(const std::string& path);
+    void add_top(const volumes::local_file& top, changes& to) const;
 
     const place m_place;
     const base_finder m_base_of;
-    volumes::file_stamps m_known;
-    std::map<std::string, open_file_watch> m_open;  // at the last snapshot, as is the next
+    bool m_trusts_times = true;
+    const volumes::file_set* m_layer = nullptr;  // until m_known has it
+    volumes::file_stamps m_known;                // as committed
+    std::optional<std::uint32_t> m_known_top_mode;
+
+    // What the last look has found.
+    std::optional<scratch_directory> m_staging;
+    std::map<std::pair<std::uint64_t, std::uint64_t>, std::weak_ptr<private_copy>> m_copies;  // by device and inode, so a rename keeps it
+    std::uint64_t m_copies_made = 0;
+    std::map<std::string, taken_entry> m_taken;  // what is changed, or not settled
     std::set<std::string> m_gone;
+    std::optional<volumes::local_file> m_top;
+    std::map<std::string, std::string> m_notes;
 };
 
 }  // namespace peerd

@@ -3,8 +3,10 @@
 
 #include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/storage/kept_files.hpp>
 #include <peerd/storage/storage_access.hpp>
 #include <peerd/storage/tree_cache.hpp>
+#include <peerd/storage/volume_states.hpp>
 
 #include <covey/task/scope.hpp>
 
@@ -23,11 +25,30 @@ enum class rank_commit_step : std::uint8_t {
     await_end,   ///< ends the ranks, and returns after their last commit; the others ask this of the host of rank 0
 };
 
+/// A new replica asks the daemons of the earlier ones to release the volumes. Both are sent in calls. @{
+struct release_request {
+    std::string app;
+    std::uint64_t token = 0, version = 0;  ///< of the new replica
+    std::vector<std::string> volumes;
+    bool is_sole = false;      ///< otherwise it follows only the sole replica of another version
+    bool has_written = false;  ///< the app is known to write
+};
+struct release_answer {
+    bool has_reader = false;  ///< one that has not written goes on
+    bool has_writer = false;  ///< one has not yet made its last commit
+    std::string failure;      ///< of such a commit
+};
+/// @}
+
 /// Thread-safe.
 class job_volumes {
 public:
     job_volumes(job_service& jobs, job_host& host, own_storage& storage)
-        : m_jobs(jobs), m_host(host), m_storage(storage), m_cache(jobs.options().directory + "/volume-cache") {}
+        : m_jobs(jobs),
+          m_host(host),
+          m_storage(storage),
+          m_cache(jobs.options().directory + "/volume-cache"),
+          m_kept(host.programs().directory() + "/kept") {}
 
     /// A launch step: if the job has volumes or outputs, makes its workspace with them, and sets its companion.
     covey::task<void> mount(const job_spec& spec, const job_order& order, launch_options& launch, covey::scope& tasks);
@@ -37,7 +58,15 @@ public:
     covey::task<std::string> finish_workers(std::string job, std::uint64_t token);
     /// Returns why that has failed, or an empty text. `boot`: of this daemon when the ranks were assigned.
     covey::task<std::string> take_step(std::string job, std::uint64_t token, std::uint64_t boot, rank_commit_step step);
+    /// Stops the earlier replicas here that write.
+    covey::task<release_answer> release(release_request request);
+    std::vector<volume_state> states() const;
+    const kept_files& kept() const noexcept { return m_kept; }
+    /// Returns the size of the largest volume that would fit here now. Blocks.
+    std::uint64_t room() { return m_cache.room(); }
     covey::task<void> trim_cache();
+    /// Frees space if the disk is nearly full, at last by ending the job that fills it. Call it several times a second.
+    covey::task<void> guard_disk();
     /// After the processes have ended: waits for their last commits.
     covey::task<void> close();
 
@@ -51,15 +80,23 @@ private:
         std::weak_ptr<hosted_job> processes;
         std::weak_ptr<share> source;
         covey::event is_done;
-        std::string failure;  // valid once it is done
+        std::string failure;  // valid once it is done, as are the next two
+        volume_state last_state;
+        std::chrono::milliseconds done_at{};
     };
+    std::vector<std::shared_ptr<share>> shares() const;
+    std::string spare_file() const { return m_jobs.options().directory + "/spare"; }
+    /// Throws for a start that has found no room: a host_fault if another daemon might have that.
+    covey::task<void> refuse_start(const job_spec& spec, no_room cause);
     std::list<std::shared_ptr<result>> results() const;
 
     job_service& m_jobs;
     job_host& m_host;
     own_storage& m_storage;
     tree_cache m_cache;
-    mutable std::mutex m_mutex;                    // guards the list
+    const kept_files m_kept;
+    mutable std::mutex m_mutex;                    // guards the lists
+    std::list<std::weak_ptr<share>> m_shares;      // also those that have not started
     std::list<std::shared_ptr<result>> m_results;  // of the running shares, and the latest failed ones
 };
 

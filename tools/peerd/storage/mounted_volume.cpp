@@ -1,6 +1,7 @@
 #include <peerd/storage/mounted_volume.hpp>
 
 #include <peerd/common/observer.hpp>
+#include <peerd/storage/counted_storage.hpp>
 
 #include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>
@@ -10,31 +11,40 @@
 #include <algorithm>
 #include <filesystem>
 
+#include <fcntl.h>
+
 namespace peerd {
 
-mounted_volume::mounted_volume(volume_mount how, volumes::volume_store store, logger log)
+mounted_volume::mounted_volume(volume_mount how, volumes::volume_store store, surroundings around)
     : m_how(std::move(how)),
-      m_log(std::move(log)),
+      m_around(std::move(around)),
       m_store(std::move(store)),
-      m_fetching([this](const std::string& text) { m_log("fetching the volume " + m_how.name + ": " + text); }),
-      m_copying([this](const std::string& text) { m_log("copying the volume " + m_how.name + ": " + text); }),
-      m_storing([this](const std::string& text) { m_log("committing the volume " + m_how.name + ": " + text); }) {}
+      m_fetching([this](const std::string& text) { m_around.log("fetching the volume " + m_how.name + ": " + text); }),
+      m_copying([this](const std::string& text) { m_around.log("copying the volume " + m_how.name + ": " + text); }),
+      m_storing([this](const std::string& text) { m_around.log("committing the volume " + m_how.name + ": " + text); }) {}
+
+// ---- Fetching
 
 covey::task<void> mounted_volume::fetch(tree_cache* cache, std::string owner, bool fences) {
     constexpr int max_attempts = 10;
     const volumes::file_changes none;
     co_await m_store.refresh();
+    co_await m_store.require_finished();
+    const bool is_new = m_store.version() == 0;
+    if (is_new && m_how.is_read_only) throw std::runtime_error("there is no volume " + m_how.name + "; `peerd volume list` lists them");
+    if (is_new && !m_around.creator.empty()) {
+        volumes::volume_store plain(m_store.storage(), {.by = m_around.creator});
+        plain.prefer_first_format(m_store.keeps_first_format());
+        co_await plain.commit(&none, true);
+        co_await m_store.refresh();
+    }
     if ((fences && !m_how.is_read_only) || m_store.version() == 0) co_await m_store.commit(&none, true);
-    const std::string prefix = m_how.path.starts_with('/') || m_how.is_read_only ? "" : m_how.path;
-    for (int attempt = 1;; ++attempt) {
-        volumes::file_set files = co_await m_store.files_at(m_how.version.value_or(m_store.version()));
-        if (m_how.version) m_store.latest().add_own_writes(files, owner, m_how.own_writes_since);
-        if (files.empty()) co_return;
+    if (is_new && m_store.version() == 1) m_around.log("created the volume " + m_how.name);
+    for (int attempt = 1; m_fetched_version != m_store.version(); ++attempt) {
         std::exception_ptr failure;
         try {
-            covey::task<std::shared_ptr<const cached_tree>> getting =
-                cache->get(&m_store, m_how.name, std::move(files), prefix, &m_fetching);
-            m_tree = co_await std::move(getting);
+            co_await fetch_version(cache, owner);
+            m_fetched_version = m_store.version();
             co_return;
         } catch (const covey::storage::storage_error&) {
             failure = std::current_exception();
@@ -46,9 +56,43 @@ covey::task<void> mounted_volume::fetch(tree_cache* cache, std::string owner, bo
     }
 }
 
-covey::task<void> mounted_volume::copy_to(std::string folder) {
+covey::task<void> mounted_volume::fetch_version(tree_cache* cache, std::string owner) {
+    volumes::file_set files = co_await m_store.files_at(m_how.version.value_or(m_store.version()));
+    if (m_how.version) m_store.latest().add_own_writes(files, owner, m_how.own_writes_since);
+    m_top_mode = m_store.latest().top_mode();
+    if (!m_how.folder.empty()) files = select_folder(std::move(files));
+    m_tree.reset();
+    if (files.empty()) co_return;
+    const std::string prefix = m_how.path.starts_with('/') || m_how.is_read_only ? "" : m_how.path;
+    covey::task<std::shared_ptr<const cached_tree>> getting =
+        cache->get(&m_store, m_folder.empty() ? m_how.name : m_how.name + "/" + m_folder, std::move(files), prefix, &m_fetching);
+    m_tree = co_await std::move(getting);
+}
+
+volumes::file_set mounted_volume::select_folder(volumes::file_set files) {
+    const std::string name = m_how.folder + " of the volume " + m_how.name;
+    m_folder = volumes::resolve_links(files, m_how.folder).value_or("");
+    bool is_folder = !m_folder.empty();
+    for (std::size_t end = 0; is_folder && end != std::string::npos;) {
+        end = m_folder.find('/', end + 1);
+        const volumes::file_entry* const level = volumes::find_file(files, m_folder.substr(0, end));
+        is_folder = level == nullptr || level->kind == volumes::entry_kind::folder;
+    }
+    if (!is_folder) throw std::runtime_error(name + " is not a folder in it; mount the folder around it");
+    const volumes::file_entry* const own = volumes::find_file(files, m_folder);
+    m_top_mode = own != nullptr ? std::optional(own->mode) : std::nullopt;
+    if (own != nullptr || volumes::has_files_below(files, m_folder)) return volumes::files_below(files, m_folder);
+    if (m_how.is_read_only) throw std::runtime_error("there is no folder " + name + "; `peerd volume list` lists its files");
+    if (!m_fetched_version) m_around.log("the folder " + name + " is new, and starts empty");
+    return {};
+}
+
+covey::task<void> mounted_volume::copy_to(std::string folder, tree_cache* cache) {
     volumes::file_set files = m_tree->files;
     for (auto& each : files) each.second.mode &= m_how.is_read_only && each.second.kind != volumes::entry_kind::link ? ~0222U : ~0U;
+    std::unique_ptr<space_claim> claim;
+    const std::function<void()> count = [&] { claim = cache->claim("a copy of the volume " + m_how.name, folder, m_tree->bytes); };
+    co_await covey::blocking(count);
     const volumes::local_copy nearby{m_tree->folder, &m_tree->files, volumes::local_copy::use::copy};
     const volumes::download_options options{&nearby, true};
     const covey::util::descriptor target = volumes::open_folder(folder);
@@ -56,100 +100,187 @@ covey::task<void> mounted_volume::copy_to(std::string folder) {
     if (m_how.is_read_only) chmod(folder.c_str(), 0500);
 }
 
-const volumes::file_entry* mounted_volume::base_of(const std::string& path) const {
-    if (const auto own = m_committed.find(path); own != m_committed.end()) return own->second ? &*own->second : nullptr;
-    return m_tree ? volumes::find_file(m_tree->files, path) : nullptr;
-}
-
 void mounted_volume::track(folder_tracker::place where, std::string temporary_path) {
     m_temporary_path = std::move(temporary_path);
-    if (m_tree && !where.upper.empty()) m_layer = &m_tree->files;
-    m_tracker.emplace(std::move(where), [this](const std::string& path) { return base_of(path); });
-    if (m_tree && m_layer == nullptr) m_tracker->begin_with_copy();
+    if (m_top_mode) fchmodat(where.top, where.path.c_str(), *m_top_mode | S_IRWXU, 0);
+    const bool is_overlay = !where.upper.empty();
+    folder_tracker& made = m_tracker.emplace(std::move(where), [this](const std::string& path) { return base_of(stored_path_of(path)); });
+    if (m_tree) is_overlay ? made.begin_with_layer(m_tree->files) : made.begin_with_copy();
 }
 
-covey::task<std::string> mounted_volume::commit(const std::string* scratch, steps which) {
+// ---- Paths
+
+std::string mounted_volume::stored_path_of(const std::string& local) const {
+    return m_folder.empty() || local.empty() ? m_folder + local : m_folder + "/" + local;
+}
+
+std::string mounted_volume::local_path_of(const std::string& path) const {
+    return m_folder.empty() ? path : path.substr(std::min(path.size(), m_folder.size() + 1));
+}
+
+std::string mounted_volume::shown_path_of(const std::string& path) const {
+    return (std::filesystem::path(m_how.path) / local_path_of(path)).lexically_normal();
+}
+
+const volumes::file_entry* mounted_volume::base_of(const std::string& path) const {
+    if (m_doubted.contains(path)) return nullptr;
+    if (const auto own = m_committed.find(path); own != m_committed.end()) return own->second ? &*own->second : nullptr;
+    return m_tree ? volumes::find_file(m_tree->files, local_path_of(path)) : nullptr;
+}
+
+// ---- Committing
+
+covey::task<std::string> mounted_volume::commit(bool is_last, steps which) {
     constexpr covey::util::backoff pauses{std::chrono::milliseconds(250), std::chrono::seconds(8)};
     // The last commit waits about a minute for a daemon, which may be restarting. S3 has retries of its own.
     constexpr unsigned max_retries_for_daemon = 12, max_retries_for_storage = 2;
     if (!m_tracker) co_return std::string();
     for (unsigned retry = 0;; ++retry) {
+        std::string failure;
+        unsigned max_retries = 0;
+        bool is_full = false;
         try {
-            if (which != steps::publish) co_await stage(scratch);
+            if (which != steps::publish) co_await stage(is_last);
             if (which != steps::stage) co_await publish();
-            co_return std::string();
         } catch (const std::exception& e) {
-            const unsigned max_retries = dynamic_cast<const covey::error*>(&e) != nullptr                    ? max_retries_for_daemon
-                                         : dynamic_cast<const covey::storage::storage_error*>(&e) != nullptr ? max_retries_for_storage
-                                                                                                             : 0;
-            if (scratch != nullptr || retry >= max_retries) co_return "cannot commit the volume " + m_how.name + ": " + words_of(e);
+            failure = "cannot commit the volume " + m_how.name + ": " + words_of(e);
+            is_full = is_storage_full(e);
+            m_is_fenced = m_is_fenced || dynamic_cast<const covey::durable::fenced*>(&e) != nullptr;
+            if (dynamic_cast<const covey::storage::storage_error*>(&e) != nullptr) max_retries = max_retries_for_storage;
+            if (dynamic_cast<const covey::error*>(&e) != nullptr) max_retries = max_retries_for_daemon;
         }
+        bool has_freed_space = false;
+        if (is_full || (failure.empty() && !is_last && which != steps::stage && is_storage_short()))
+            has_freed_space = co_await drop_earlier_commits();
+        if (failure.empty()) co_return failure;
+        if (has_freed_space && retry == 0 && which != steps::publish) continue;
+        if (!is_last || retry >= max_retries) co_return failure;
         co_await covey::schedule_after(pauses.at(retry));
     }
 }
 
-void mounted_volume::look(staged_changes& next, const std::string* scratch) {
-    if (m_layer != nullptr) m_tracker->begin_with_layer(*std::exchange(m_layer, nullptr));
-    next.found = scratch != nullptr ? m_tracker->snapshot(next.copies.emplace(*scratch).path()) : m_tracker->final_changes();
-    for (auto& [path, change] : next.found.local) {
-        if (!change.entry || m_temporary_path.empty() || !(change.entry->target + "/").starts_with(m_temporary_path + "/")) continue;
-        const std::filesystem::path folder = std::filesystem::path(m_temporary_path + "/" + path).parent_path();
-        change.entry->target = std::filesystem::path(change.entry->target).lexically_relative(folder);
+/// Returns true if this job's commits take more space than remains.
+bool mounted_volume::is_storage_short() const {
+    constexpr std::size_t min_versions = 3;
+    if (m_around.storage_directory.empty() || m_intermediate.size() < min_versions || !m_has_new_versions) return false;
+    const std::optional<disk_space> disk = measure_disk(m_around.storage_directory);
+    return disk && m_storing.stored() - m_stored_at_drop > disk->room();
+}
+
+/// It also removes what a failed commit has stored. Returns false if there was nothing to remove, or that has failed.
+covey::task<bool> mounted_volume::drop_earlier_commits() {
+    if (m_store.keeps_first_format() || !m_around.find_pins || (!m_has_new_versions && m_storing.stored() == m_stored_at_drop))
+        co_return false;
+    try {
+        co_await volumes::prune_volume(&m_store, 0, &m_around.find_pins, &m_intermediate);
+    } catch (const std::exception&) {
+        co_return false;  // the commit that lacks the space says so
     }
-    for (const auto& [path, change] : next.found.local) {
+    if (std::exchange(m_has_new_versions, false))
+        m_around.log("storage is short, so the versions of the volume " + m_how.name + " that this job has committed before " + m_how.name +
+                     "@" + std::to_string(m_store.version()) + " are removed");
+    m_intermediate = {m_store.version()};
+    m_stored_at_drop = m_storing.stored();
+    co_return true;
+}
+
+void mounted_volume::prepare(staged_changes& next) {
+    next.found = next.is_last ? m_tracker.value().final_changes() : m_tracker.value().copied_changes();
+    if (m_store.keeps_first_format()) next.found.local.erase("");
+    volumes::local_changes changes;
+    for (auto& [path, change] : next.found.local) {
+        if (change.entry && !m_temporary_path.empty() && (change.entry->target + "/").starts_with(m_temporary_path + "/")) {
+            const std::filesystem::path folder = std::filesystem::path(m_temporary_path + "/" + path).parent_path();
+            change.entry->target = std::filesystem::path(change.entry->target).lexically_relative(folder);
+        }
         if (change.entry && !m_temporary_path.empty() && ("/" + path).ends_with("/pyvenv.cfg") && m_how.path != ".")
             note(path, "belongs to a virtual environment, which works only at one path; give the volume an absolute one");
+        const std::string stored = stored_path_of(path);
+        if (!stored.empty() && !volumes::is_contained(stored))
+            throw std::runtime_error("a path in its folder " + m_folder + " is too long");
+        changes.emplace_hint(changes.end(), stored, std::move(change));
     }
     for (const auto& [path, why] : next.found.notes) note(path, why);
+    next.upload.emplace(m_store, std::move(changes), [this](const std::string& path) { return base_of(path); }, m_storing);
 }
 
 void mounted_volume::note(const std::string& path, const std::string& what) {
     constexpr std::size_t max_notes = 20;
-    if (m_noted.size() > max_notes || !m_noted.insert(path).second) return;
-    const std::string name = (std::filesystem::path(m_how.path) / (path == "." ? "" : path)).lexically_normal();
-    m_log("warning: " + (m_noted.size() <= max_notes ? name + " " + what : "further files of the volume " + m_how.name + " are not named"));
+    const std::string line = shown_path_of(stored_path_of(path == "." ? "" : path)) + " " + what;
+    if (m_noted.size() > max_notes || !m_noted.insert(line).second) return;
+    m_around.log("warning: " + (m_noted.size() <= max_notes ? line : "further files of the volume " + m_how.name + " are not named"));
 }
 
-void mounted_volume::note_conflicts(const volumes::file_changes& staged) {
-    const auto have_same_contents = [](const volumes::file_entry* a, const volumes::file_entry* b) {
-        return a != nullptr && std::ranges::equal(a->pieces, b->pieces, {}, &volumes::file_piece::contents, &volumes::file_piece::contents);
+std::vector<std::string> mounted_volume::find_conflicts(const volumes::file_changes& staged) const {
+    const auto is_lost = [&](const std::string& path, const volumes::file_entry& other) {
+        return other.kind != volumes::entry_kind::folder && !m_doubted.contains(path) && !other.has_contents_of(base_of(path));
     };
+    const volumes::file_set& files = m_store.files();
+    std::set<std::string> found;
     for (const auto& [path, entry] : staged) {
-        const volumes::file_entry* const other = volumes::find_file(m_store.files(), path);
-        if (other == nullptr || other->kind != volumes::entry_kind::file) continue;
-        if (have_same_contents(base_of(path), other) || have_same_contents(entry ? &*entry : nullptr, other)) continue;
-        m_has_replaced_files = true;
-        if (m_how.path == ".") continue;
-        note(path,
-             "replaces what another has committed meanwhile, which remains in " + m_how.name + "@" + std::to_string(m_store.version()));
+        const volumes::file_entry* const other = volumes::find_file(files, path);
+        if (other != nullptr && is_lost(path, *other) && !other->has_contents_of(entry ? &*entry : nullptr)) found.insert(path);
+        if (!entry || entry->kind == volumes::entry_kind::folder) continue;
+        for (auto below = files.lower_bound(path + '/'); below != files.end() && below->first.starts_with(path + '/'); ++below) {
+            if (is_lost(below->first, below->second)) found.insert(below->first);
+        }
     }
+    return {found.begin(), found.end()};
 }
 
-covey::task<void> mounted_volume::stage(const std::string* scratch) {
-    std::unique_ptr<staged_changes> next;
-    const std::function<void()> prepare = [&] {
+void mounted_volume::tell_conflicts(const std::vector<std::string>& paths) {
+    constexpr std::size_t max_named = 10;
+    m_has_replaced_files = m_has_replaced_files || !paths.empty();
+    const std::string rest =
+        " what another has committed meanwhile, which remains in " + m_how.name + "@" + std::to_string(m_store.version() - 1);
+    for (std::size_t i = 0; i < std::min(paths.size(), max_named) && m_how.path != "."; ++i)
+        m_around.warn(shown_path_of(paths[i]) + " replaces" + rest);
+    if (paths.size() > max_named && m_how.path != ".")
+        m_around.warn(std::to_string(paths.size() - max_named) + " more files replace" + rest);
+}
+
+covey::task<void> mounted_volume::stage(bool is_last) {
+    auto next = std::make_unique<staged_changes>();
+    next->is_last = is_last;
+    const std::function<void()> begin = [&] {
         m_staged.reset();
-        look(*(next = std::make_unique<staged_changes>()), scratch);
-        volumes::local_changes changes;
-        for (const auto& [path, change] : next->found.local)
-            changes.emplace_hint(changes.end(), m_folder.empty() ? path : m_folder + "/" + path, change);
-        next->upload.emplace(m_store, std::move(changes), [this](const std::string& path) { return base_of(path); }, m_storing);
+        prepare(*next);
     };
-    co_await covey::blocking(prepare);
-    co_await next->upload->stage();
+    co_await covey::blocking(begin);
+    co_await next->upload.value().stage();
     m_staged = std::move(next);
 }
 
 covey::task<void> mounted_volume::publish() {
     std::unique_ptr<staged_changes> next = std::move(m_staged);
     if (!next) co_return;
-    const std::function<void()> compare = [&] { note_conflicts(next->upload->staged()); };
-    co_await covey::blocking(compare);
-    if (!next->upload->staged().empty()) co_await next->upload->publish();
+    volumes::volume_upload& upload = next->upload.value();
+    std::vector<std::string> conflicts;
+    bool may_have_arrived = false;
+    const std::function<void()> inspect = [&] {
+        conflicts = find_conflicts(upload.staged());
+        if (const std::string objection = m_veto ? m_veto(conflicts) : ""; !objection.empty()) throw covey::durable::fenced(objection);
+        may_have_arrived = true;
+    };
+    const bool has_changes = !upload.staged().empty();
+    try {
+        if (has_changes) co_await upload.publish(&inspect);
+    } catch (const std::exception&) {
+        for (const auto& each : upload.staged()) {
+            if (may_have_arrived) m_tracker.value().doubt(local_path_of(*m_doubted.insert(each.first).first));
+        }
+        throw;
+    }
     const std::function<void()> accept = [&] {
-        for (const auto& [path, entry] : next->upload->staged()) m_committed.insert_or_assign(path, entry);
-        m_tracker->accept(next->found);
-        next.reset();
+        tell_conflicts(conflicts);
+        for (const auto& [path, entry] : upload.staged()) {
+            if (!path.empty()) m_committed.insert_or_assign(path, entry);
+            m_doubted.erase(path);
+        }
+        if (next->is_last) return;
+        m_tracker.value().accept();
+        if (has_changes) m_intermediate.insert(m_store.version());
+        m_has_new_versions = m_has_new_versions || has_changes;
     };
     co_await covey::blocking(accept);
 }

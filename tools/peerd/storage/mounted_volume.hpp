@@ -1,10 +1,11 @@
 // One volume in a job's workspace.
 #pragma once
 
-#include <peerd/bundles/program_store.hpp>
 #include <peerd/storage/folder_tracker.hpp>
 #include <peerd/storage/tree_cache.hpp>
 #include <peerd/storage/volume_mounts.hpp>
+
+#include <covey/durable/detail/volume_prune.hpp>
 
 #include <optional>
 
@@ -18,57 +19,90 @@ public:
     /// Adds a line to the job's log. It is called from any thread, and may block.
     using logger = std::function<void(const std::string&)>;
 
-    mounted_volume(volume_mount how, volumes::volume_store store, logger log);
+    struct surroundings {
+        logger log;
+        logger warn;  ///< for a lost update, of which `ps` and `app list` tell too
+        std::function<std::vector<volumes::volume_pin>()> find_pins;
+        std::string storage_directory;  ///< if this machine has the storage as one
+        std::string creator;            ///< not empty: it creates a new volume under this name, and leaves no token there
+    };
+
+    mounted_volume(volume_mount how, volumes::volume_store store, surroundings around);
 
     const volume_mount& how() const noexcept { return m_how; }
     volumes::volume_store& store() noexcept { return m_store; }
 
-    /// Brings the files to this machine. `owner`: whose writes a kept version shows. `fences`: earlier starts of the job can commit
-    /// nothing from now on.
+    /// Brings the files to this machine, or brings them up to date. `owner`: whose writes a kept version shows. `fences`: writers of its
+    /// name with a lower token can commit nothing from now on.
     covey::task<void> fetch(tree_cache* cache, std::string owner, bool fences);
     /// Returns null for a volume without files.
     const cached_tree* tree() const noexcept { return m_tree.get(); }
     /// Fills a folder where the tree cannot be shared.
-    covey::task<void> copy_to(std::string folder);
+    covey::task<void> copy_to(std::string folder, tree_cache* cache);
     /// Begins to follow the changes. Links to `temporary_path` will be stored as relative ones. Blocks.
     void track(folder_tracker::place where, std::string temporary_path);
-    /// For a volume that starts empty: commits the files below this folder of it.
-    void commit_below(std::string folder) { m_folder = std::move(folder); }
+    /// Returns null for a volume that is read-only. A look at it needs `unstage` first.
+    folder_tracker* tracker() noexcept { return m_tracker ? &*m_tracker : nullptr; }
+    void unstage() noexcept { m_staged.reset(); }
+    bool is_staged() const noexcept { return m_staged != nullptr; }
+
+    /// Returns why that has failed, or an empty text. It commits the tracker's last look, or with `is_last` the folder itself.
+    covey::task<std::string> commit(bool is_last, steps which = steps::both);
+    /// Returns the changes of the commits so far, by their paths in the volume.
+    const volumes::file_changes& committed() const noexcept { return m_committed; }
     /// Returns true if a commit has replaced a file that another writer had committed.
     bool has_replaced_files() const noexcept { return m_has_replaced_files; }
-
-    /// Returns why that has failed, or an empty text. `scratch`: where to copy files while the program runs; null after its end.
-    covey::task<std::string> commit(const std::string* scratch, steps which = steps::both);
-    /// Returns the changes of the commits so far.
-    const volumes::file_changes& committed() const noexcept { return m_committed; }
+    /// Returns true if a later writer of its name has made a commit fail.
+    bool is_fenced() const noexcept { return m_is_fenced; }
+    /// `find_objection` is asked just before changes are published, with the paths at which they would replace another writer's files. Unless
+    /// it returns an empty text, the commit is fenced.
+    using veto = std::function<std::string(const std::vector<std::string>&)>;
+    void set_veto(veto find_objection) { m_veto = std::move(find_objection); }
 
 private:
     struct staged_changes {
-        std::optional<scratch_directory> copies;
         folder_tracker::changes found;
         std::optional<volumes::volume_upload> upload;
+        bool is_last = false;
     };
 
+    covey::task<void> fetch_version(tree_cache* cache, std::string owner);
+    volumes::file_set select_folder(volumes::file_set files);
+    /// These take a path in the volume. @{
+    std::string local_path_of(const std::string& path) const;
     const volumes::file_entry* base_of(const std::string& path) const;
-    covey::task<void> stage(const std::string* scratch);
-    void look(staged_changes& next, const std::string* scratch);
+    std::string shown_path_of(const std::string& path) const;
+    /// @}
+    std::string stored_path_of(const std::string& local) const;
+    covey::task<void> stage(bool is_last);
+    void prepare(staged_changes& next);
     covey::task<void> publish();
-    /// Names each path once in the log.
+    covey::task<bool> drop_earlier_commits();
+    bool is_storage_short() const;
+    /// Says each thing once in the log.
     void note(const std::string& path, const std::string& what);
-    void note_conflicts(const volumes::file_changes& staged);
+    std::vector<std::string> find_conflicts(const volumes::file_changes& staged) const;
+    void tell_conflicts(const std::vector<std::string>& paths);
 
     const volume_mount m_how;
-    const logger m_log;
+    const surroundings m_around;
     volumes::volume_store m_store;
     volumes::transfer_progress m_fetching, m_copying, m_storing;
+    std::string m_folder = m_how.folder;  // without links
+    std::optional<std::uint64_t> m_fetched_version;
     std::shared_ptr<const cached_tree> m_tree;
+    std::optional<std::uint32_t> m_top_mode;
     volumes::file_changes m_committed;
+    std::set<std::string> m_doubted;  // paths of a commit that has failed, but may have arrived
     std::optional<folder_tracker> m_tracker;
-    const volumes::file_set* m_layer = nullptr;  // until the tracker has it
-    std::string m_temporary_path, m_folder;
-    bool m_has_replaced_files = false;
-    std::set<std::string> m_noted;  // paths that the log has named
+    std::string m_temporary_path;
+    bool m_has_replaced_files = false, m_is_fenced = false;
+    veto m_veto;
+    std::set<std::string> m_noted;
     std::unique_ptr<staged_changes> m_staged;
+    std::set<std::uint64_t> m_intermediate;  // the versions that it has committed while the job ran
+    std::uint64_t m_stored_at_drop = 0;      // m_storing's count when those were last dropped
+    bool m_has_new_versions = false;         // since then
 };
 
 }  // namespace peerd

@@ -50,7 +50,7 @@ std::vector<mount_call> plan_mounts(const std::string& top, const shared_mounts&
         for (const std::string& each : layers) options += (&each == layers.data() ? "" : ":") + escaped_for_overlay(each);
         // The files do not outlast the job, so nothing needs to wait for the disk.
         options += ",upperdir=" + escaped_for_overlay(folder) + ",workdir=" + escaped_for_overlay(work) + ",volatile,index=off," +
-                   (is_root ? "redirect_dir=on" : "userxattr");
+                   (is_root ? "redirect_dir=on,metacopy=off" : "userxattr");
         if (options.size() > max_option_bytes) return {};
         calls.push_back({"volume", folder, "overlay", 0, std::move(options)});
     }

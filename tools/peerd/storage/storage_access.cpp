@@ -2,6 +2,7 @@
 
 #include <peerd/common/audit_log.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/storage/counted_storage.hpp>
 #include <peerd/storage/user_storage.hpp>
 
 #include <covey/call/expose.hpp>
@@ -92,7 +93,7 @@ own_storage::own_storage(const state_options& options, bool is_worker)
 std::shared_ptr<covey::storage::backend> own_storage::backend() {
     if (!exists()) throw covey::error(covey::errc::bad_argument, "a worker has no storage of its own; start it with --storage");
     const std::lock_guard lock(m_mutex);
-    if (!m_backend) m_backend = covey::storage::open_backend(m_location);
+    if (!m_backend) m_backend = is_directory() ? open_counted_directory(m_location) : covey::storage::open_backend(m_location);
     return m_backend;
 }
 

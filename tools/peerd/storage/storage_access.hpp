@@ -25,6 +25,7 @@ public:
     const std::string& location() const noexcept { return m_location; }
     /// A worker has no default storage.
     bool exists() const noexcept { return !m_location.empty(); }
+    bool is_directory() const noexcept { return m_location.find("://") == std::string::npos; }
     /// Opens it at the first use. Throws covey::error.
     std::shared_ptr<covey::storage::backend> backend();
     /// The id that it should have, once find_storage_fault has read that. @{

@@ -66,7 +66,18 @@ struct tree_cache::build {
     std::shared_ptr<cached_tree> earlier{};
     volumes::local_copy nearby{};
     covey::util::descriptor folder{};
+    std::unique_ptr<space_claim> claim{};
 };
+
+std::uint64_t disk_bytes_of(const volumes::file_entry& entry) {
+    constexpr std::uint64_t block_bytes = 4096;
+    std::uint64_t bytes = entry.kind == volumes::entry_kind::folder ? block_bytes : 0;
+    for (const volumes::file_piece& each : entry.pieces) {
+        const bool is_hole = each.size == volumes::chunk_bytes && each.contents == volumes::digest_of_hole();
+        if (!is_hole) bytes += each.size == volumes::file_piece::unknown_size ? block_bytes : each.size;
+    }
+    return (bytes + block_bytes - 1) / block_bytes * block_bytes;
+}
 
 tree_cache::tree_cache(const std::string& directory) : m_directory(images::absolute_path(directory)), m_boot(boot_of_machine()) {}
 
@@ -123,6 +134,46 @@ void tree_cache::choose_earlier_tree(build& next) {
     next.nearby = {files_of_tree(path, latest.prefix), &next.earlier_files, latest.boot == m_boot ? use::link : use::verify};
 }
 
+/// The earlier tree goes too if the new one fits only without it.
+void tree_cache::claim_for(build& next, const std::string& name) {
+    const bool links = next.nearby.files != nullptr && next.nearby.how == volumes::local_copy::use::link;
+    std::uint64_t all = 0, unshared = 0;
+    for (const auto& [path, entry] : next.tree->files) {
+        const volumes::file_entry* const earlier = links ? volumes::find_file(next.earlier_files, path) : nullptr;
+        const std::uint64_t bytes = disk_bytes_of(entry);
+        all += bytes;
+        unshared += earlier != nullptr && entry.kind == volumes::entry_kind::file && earlier->is_same_as(entry) ? 0 : bytes;
+    }
+    const std::string what = "the volume " + name;
+    try {
+        next.claim = claim(what, m_directory, unshared);
+    } catch (const no_room&) {
+        next.earlier.reset();
+        next.nearby = {};
+        next.claim = claim(what, m_directory, all);
+    }
+}
+
+std::unique_ptr<space_claim> tree_cache::claim(const std::string& what, const std::string& path, std::uint64_t bytes) {
+    const std::optional<disk_space> disk = measure_disk(path), own = measure_disk(m_directory);
+    if (disk && own && disk->device == own->device && disk->room() < bytes && bytes <= room()) trim(true);
+    return std::make_unique<space_claim>(what, path, bytes);
+}
+
+std::uint64_t tree_cache::room() {
+    std::optional<disk_space> disk = measure_disk(m_directory);
+    if (!disk) return UINT64_MAX;
+    const std::lock_guard lock(m_mutex);
+    std::error_code missing;
+    for (const auto& volume : std::filesystem::directory_iterator(m_directory, missing)) {
+        for (const auto& tree : std::filesystem::directory_iterator(volume.path(), missing)) {
+            const auto held = m_held.find(tree.path());
+            if (held == m_held.end() || held->second.expired()) disk->free += tree_record::read(tree.path()).value_or(tree_record()).bytes;
+        }
+    }
+    return disk->room();
+}
+
 covey::task<std::shared_ptr<const cached_tree>> tree_cache::get(const volumes::volume_store* volume, std::string name,
                                                                 volumes::file_set files, std::string prefix,
                                                                 volumes::transfer_progress* progress) {
@@ -134,16 +185,27 @@ covey::task<std::shared_ptr<const cached_tree>> tree_cache::get(const volumes::v
     }
     const auto alone = co_await building->lock();
     build next{std::move(files)};
-    const std::function<void()> begin = [&] { prepare(next, name, prefix); };
-    co_await covey::blocking(begin);
-    if (!next.record) co_return next.tree;
-    const volumes::download_options options{next.nearby.files != nullptr ? &next.nearby : nullptr, true};
-    co_await volumes::download_files(volume, &next.tree->files, next.folder.get(), options, progress);
+    const std::function<void()> begin = [&] {
+        prepare(next, name, prefix);
+        if (next.record) claim_for(next, name);
+    };
+    std::exception_ptr failure;
+    try {
+        co_await covey::blocking(begin);
+        if (!next.record) co_return next.tree;
+        const volumes::download_options options{next.nearby.files != nullptr ? &next.nearby : nullptr, true};
+        co_await volumes::download_files(volume, &next.tree->files, next.folder.get(), options, progress);
+    } catch (const std::exception&) {
+        failure = std::current_exception();
+    }
+    const std::function<void()> discard = [&next] { images::remove_tree(next.path); };
+    if (failure && next.record) co_await covey::blocking(discard);
+    if (failure) std::rethrow_exception(failure);
     const std::function<void()> finish = [&next] {
         for (const auto& [path, entry] : next.tree->files) {
             std::error_code unreadable;
-            const std::optional<std::uint64_t> size = entry.size();
-            const std::uint64_t bytes = size ? *size : std::filesystem::file_size(next.tree->folder + "/" + path, unreadable);
+            const std::uint64_t bytes =
+                entry.size() ? disk_bytes_of(entry) : std::filesystem::file_size(next.tree->folder + "/" + path, unreadable);
             next.record->bytes += unreadable ? 0 : bytes;
         }
         next.tree->bytes = next.record->bytes;
@@ -154,7 +216,7 @@ covey::task<std::shared_ptr<const cached_tree>> tree_cache::get(const volumes::v
 }
 
 /// Renames them, so that nobody finds them while they are removed.
-std::vector<std::string> tree_cache::take_evicted() {
+std::vector<std::string> tree_cache::take_evicted(bool evicts_all) {
     constexpr std::int64_t lifetime_s = std::int64_t{7} * 24 * 3600;
     const std::lock_guard lock(m_mutex);
     std::erase_if(m_held, [](const auto& each) { return each.second.expired(); });
@@ -177,12 +239,13 @@ std::vector<std::string> tree_cache::take_evicted() {
         const auto held = m_held.lower_bound(parent);
         if (held == m_held.end() || !held->first.starts_with(parent)) rmdir(parent.c_str());
     }
-    std::uint64_t room = used / 2 + std::filesystem::space(m_directory).available / 2;
+    std::uint64_t left = used / 2 + std::filesystem::space(m_directory).available / 2;
     std::set<std::string> seen;
     for (const auto& [time_ms, tree] : by_use) {
         const bool is_last = seen.insert(images::parent_of(tree.first)).second;
-        if (m_held.contains(tree.first) || (is_last && tree.second <= room && time_ms / 1000 > std::time(nullptr) - lifetime_s)) {
-            room -= std::min(room, tree.second);
+        if (m_held.contains(tree.first) ||
+            (is_last && !evicts_all && tree.second <= left && time_ms / 1000 > std::time(nullptr) - lifetime_s)) {
+            left -= std::min(left, tree.second);
         } else {
             std::filesystem::rename(tree.first, evicted.emplace_back(m_directory + "/evicted-" + covey::util::to_hex(random_id())));
         }
@@ -190,9 +253,9 @@ std::vector<std::string> tree_cache::take_evicted() {
     return evicted;
 }
 
-void tree_cache::trim() {
+void tree_cache::trim(bool evicts_all) {
     if (images::type_of(m_directory) != S_IFDIR) return;
-    for (const std::string& each : take_evicted()) images::remove_tree(each);
+    for (const std::string& each : take_evicted(evicts_all)) images::remove_tree(each);
 }
 
 }  // namespace peerd

@@ -1,6 +1,8 @@
 // Keeps versions of volumes on this machine as ordinary folders, which all its jobs share and nobody changes.
 #pragma once
 
+#include <peerd/common/disk_space.hpp>
+
 #include <covey/durable/detail/volume_transfer.hpp>
 #include <covey/task/async_mutex.hpp>
 
@@ -18,17 +20,24 @@ struct cached_tree {
     std::uint64_t bytes = 0;
 };
 
+/// Returns about the space that the entry takes on a disk.
+std::uint64_t disk_bytes_of(const volumes::file_entry& entry);
+
 /// A new version takes what it can from the volume's last one. Thread-safe.
 class tree_cache {
 public:
     explicit tree_cache(const std::string& directory);
 
     /// Returns a tree with those files of the volume `name` below `prefix`, which is a contained path or empty. Concurrent calls build it
-    /// once. Throws what storage throws.
+    /// once. Throws no_room, and what storage throws.
     covey::task<std::shared_ptr<const cached_tree>> get(const volumes::volume_store* volume, std::string name, volumes::file_set files,
                                                         std::string prefix, volumes::transfer_progress* progress);
     /// Of the trees that nobody holds, it keeps the last one of each volume for a week, in no more space than remains free. Blocks.
-    void trim();
+    void trim(bool evicts_all = false);
+    /// Claims space, and evicts all that it can if that is needed and enough. Blocks. Throws no_room.
+    std::unique_ptr<space_claim> claim(const std::string& what, const std::string& path, std::uint64_t bytes);
+    /// Returns the size of the largest tree that would fit now. Blocks.
+    std::uint64_t room();
 
 private:
     struct build;
@@ -37,7 +46,8 @@ private:
     std::shared_ptr<cached_tree> hold(const std::string& path);
     void prepare(build& next, const std::string& name, const std::string& prefix);
     void choose_earlier_tree(build& next);
-    std::vector<std::string> take_evicted();
+    void claim_for(build& next, const std::string& name);
+    std::vector<std::string> take_evicted(bool evicts_all);
 
     const std::string m_directory, m_boot;
     std::mutex m_mutex;  // guards the maps, and the renaming of folders

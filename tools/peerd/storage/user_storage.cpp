@@ -20,8 +20,6 @@ namespace {
 
 namespace stored = covey::durable::detail;
 
-bool is_directory_storage(const own_storage& storage) { return storage.location().find("://") == std::string::npos; }
-
 /// A folder in which a job may have put links, pipes and huge files.
 class untrusted_folder final : public covey::storage::backend {
 public:
@@ -105,7 +103,7 @@ remote_storage::reply apply_to_user_journals(own_storage& storage, remote_storag
     check_user_name(user);
     std::shared_ptr<covey::storage::backend> from = storage.backend();
     std::string top = "users/" + user + "/";
-    if (is_directory_storage(storage)) from = std::make_shared<untrusted_folder>(storage.location() + "/" + std::exchange(top, {}));
+    if (storage.is_directory()) from = std::make_shared<untrusted_folder>(storage.location() + "/" + std::exchange(top, {}));
     covey::storage::detail::check_key(top + folder + key.rest + (what == list || what == folders ? "x" : ""), "key");
     remote_storage::reply result = apply_to_storage(*from, what, top + folder + key.rest, {});
     for (std::string& each : result.keys) {
@@ -117,7 +115,7 @@ remote_storage::reply apply_to_user_journals(own_storage& storage, remote_storag
 std::string make_user_storage(const own_storage& storage, const std::string& user, std::uint32_t other_user) {
     if (!storage.exists()) return no_storage;
     std::string location = storage.location() + "/users/" + user;
-    if (!is_directory_storage(storage)) return location;
+    if (!storage.is_directory()) return location;
     if (std::filesystem::create_directories(location)) chmod(location.c_str(), S_IRWXU);
     if (other_user != 0 && chown(location.c_str(), other_user, other_user) != 0)
         throw host_fault("cannot change the owner of " + location + "; where root may not do that, run the daemon as another user");

@@ -57,6 +57,7 @@ covey::task<storage_site> describe_own_storage(std::string volume) {
         namespace stored = covey::durable::detail;
         const std::string folder = volume_folder(volume) + "/";
         site.has_volume = storage.backend()->exists(folder + stored::numbered_key(stored::version_prefix, 1)) ||
+                          storage.backend()->exists(folder + std::string(stored::uploading_key)) ||
                           storage.backend()->exists(folder + std::string(stored::deleting_key));
     };
     if (site.has_storage && !volume.empty()) co_await covey::blocking(look);
@@ -247,7 +248,11 @@ covey::task<storage_site> find_volume(covey::context& ctx, std::string name, boo
 
 covey::task<std::vector<covey::durable::detail::volume_pin>> find_volume_pins(covey::context& ctx, std::string name) {
     name = require_submitter(ctx).own(name);
-    const std::vector<volume_user> users = co_await read_volume_users(state_service<record_store>());
+    co_return co_await read_volume_pins(&state_service<record_store>(), std::move(name));
+}
+
+covey::task<std::vector<covey::durable::detail::volume_pin>> read_volume_pins(record_store* records, std::string name) {
+    const std::vector<volume_user> users = co_await read_volume_users(*records);
     std::vector<covey::durable::detail::volume_pin> pins;
     for (const volume_user& user : users) {
         for (const volume_mount& each : volume_mounts(user.settings)) {

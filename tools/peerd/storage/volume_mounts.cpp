@@ -18,6 +18,8 @@ constexpr std::size_t max_mounts = 32;
 
 void check_mount(const volume_mount& mount, const std::vector<volume_mount>& others) {
     volume_folder(mount.name);
+    if (!mount.folder.empty() && !covey::durable::detail::is_contained(mount.folder))
+        throw std::runtime_error("a folder of a volume has no \"..\"; write NAME/FOLDER=PATH");
     const std::string folder = mount.path + "/";
     if (!covey::durable::detail::is_contained(std::string_view(mount.path).substr(mount.path.starts_with('/') ? 1 : 0)))
         throw std::runtime_error("a volume needs a folder of its own, such as data or /data, without \"..\"");
@@ -30,12 +32,16 @@ void check_mount(const volume_mount& mount, const std::vector<volume_mount>& oth
     for (const volume_mount& other : others) {
         if (other.name == mount.name && !other.is_read_only && !mount.is_read_only)
             throw std::runtime_error("the volume " + mount.name + " is given twice; add :ro to the path of one");
-        if (folder.starts_with(other.path + "/") || other.path.starts_with(folder))
-            throw std::runtime_error("the volumes at " + other.path + " and " + mount.path + " overlap");
+        check_mounts_apart(other, mount);
     }
 }
 
 }  // namespace
+
+void check_mounts_apart(const volume_mount& one, const volume_mount& other) {
+    if ((one.path + "/").starts_with(other.path + "/") || other.path.starts_with(one.path + "/"))
+        throw std::runtime_error("the volumes at " + one.path + " and " + other.path + " overlap");
+}
 
 std::string volume_folder(const std::string& name) {
     std::string folder = covey::durable::detail::folder_of("volumes", name);
@@ -48,9 +54,14 @@ void add_volume_mount(job_settings& settings, const std::string& text) {
     if (sign == text.npos) throw std::runtime_error("write NAME=PATH, such as models=models");
     const bool is_read_only = text.ends_with(":ro");
     const std::string path = text.substr(sign + 1, text.size() - sign - (is_read_only ? 4 : 1));
-    volume_mount mount{text.substr(0, sign), std::filesystem::path(path).lexically_normal(), is_read_only};
+    const std::size_t slash = std::min(text.find('/'), sign);
+    volume_mount mount{text.substr(0, slash), std::filesystem::path(path).lexically_normal(), is_read_only};
     if (mount.path.ends_with('/')) mount.path.pop_back();
+    mount.folder = std::filesystem::path(text.substr(slash, sign - slash)).relative_path().lexically_normal();
+    if (mount.folder.ends_with('/')) mount.folder.pop_back();
+    if (mount.folder == ".") mount.folder.clear();
     check_mount(mount, volume_mounts(settings));
+    if (!mount.folder.empty()) settings.volume_folders[mount.path] = mount.folder;
     settings.volumes[mount.path] = mount.name;
     if (is_read_only) settings.read_only_volumes[mount.path] = 1;
 }
@@ -81,6 +92,7 @@ std::vector<volume_mount> volume_mounts(const job_settings& settings) {
         if (const auto found = settings.volume_versions.find(path); found != settings.volume_versions.end()) mount.version = found->second;
         if (const auto found = settings.own_writes_since.find(path); found != settings.own_writes_since.end())
             mount.own_writes_since = found->second;
+        if (const auto found = settings.volume_folders.find(path); found != settings.volume_folders.end()) mount.folder = found->second;
         check_mount(mount, all);
         all.push_back(mount);
     }

@@ -9,13 +9,17 @@ namespace peerd {
 
 struct volume_mount {
     std::string name;
-    std::string path;  ///< normalized; absolute, or below the working directory
+    std::string path;  ///< normalized; absolute, in the home "~", or below the working directory
     bool is_read_only = false;
     setting version{};                   ///< nothing: the latest
     std::uint64_t own_writes_since = 0;  ///< with a version: it also has what its app or job has committed after this one
+    std::string folder{};                ///< the one of the volume that is mounted; empty: all
+
+    bool is_in_home() const { return (path + "/").starts_with("~/"); }
 };
 
-/// In a daemon's labels: it reads volumes with times, links and packs.
+/// In a daemon's labels: it reads volumes with times, links and packs. Unless the value is 3, it also mounts their folders, and in a
+/// job's home.
 inline constexpr const char* volume_format_label = "volume-format";
 /// Returns the name of a daemon that lacks that label, or nothing.
 std::optional<std::string> find_daemon_of_first_format(const std::vector<covey::member>& members);
@@ -36,7 +40,9 @@ void add_output_path(job_settings& settings, const std::string& text);
 
 /// Returns "volumes/NAME". Throws covey::error for an invalid name.
 std::string volume_folder(const std::string& name);
-/// Adds "NAME=PATH" or "NAME=PATH:ro". Throws std::runtime_error if that is invalid, or overlaps another mount.
+/// Throws std::runtime_error if the paths of two mounts overlap.
+void check_mounts_apart(const volume_mount& one, const volume_mount& other);
+/// Adds "NAME[/FOLDER]=PATH[:ro]". Throws std::runtime_error if that is invalid, or overlaps another mount.
 void add_volume_mount(job_settings& settings, const std::string& text);
 /// Throws likewise.
 std::vector<volume_mount> volume_mounts(const job_settings& settings);

@@ -44,7 +44,7 @@ shared_mounts plan_sharing(const std::list<mounted_volume>& all, const std::vect
 }  // namespace
 
 covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::vector<std::string> folders, const workspace* in,
-                                          std::uint32_t other_user, mounted_volume::logger log) {
+                                          tree_cache* cache, std::uint32_t other_user, mounted_volume::logger log) {
     const std::string& top = in->path();
     placed_volumes placed;
     mount_privilege how = mount_privilege::root;
@@ -70,7 +70,7 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
     for (mounted_volume& each : *all) {
         const std::string& folder = *next++;
         const bool is_shared = placed.mounts && may_share(each, how);
-        if (!is_shared && each.tree() != nullptr) co_await each.copy_to(folder);
+        if (!is_shared && each.tree() != nullptr) co_await each.copy_to(folder, cache);
         const std::function<void()> track = [&] {
             if (!is_shared && other_user != 0 && lchown(folder.c_str(), 0, 0) == 0)
                 launching::give_folder(folder, other_user);  // with its copy

@@ -18,6 +18,6 @@ struct placed_volumes {
 
 /// `folders`: what `add_folder` has returned for each. `other_user`: as in launch_options. The result must outlive the volumes' commits.
 covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::vector<std::string> folders, const workspace* in,
-                                          std::uint32_t other_user, mounted_volume::logger log);
+                                          tree_cache* cache, std::uint32_t other_user, mounted_volume::logger log);
 
 }  // namespace peerd

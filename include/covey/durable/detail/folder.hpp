@@ -46,6 +46,8 @@ util::descriptor open_folder(const std::string& path);
 util::descriptor open_below(int folder, const std::string& path, int flags);
 /// Returns a path that leads to an open file, also in another mount namespace.
 std::string path_of_descriptor(int file);
+/// Returns the first position from `from` on that is not in a hole, or the maximum if there is none.
+std::uint64_t find_data(int file, std::uint64_t from);
 /// Waits until another write would give the file another stamp.
 void wait_for_next_tick(const file_stamp& stamp);
 

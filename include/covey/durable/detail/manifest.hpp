@@ -59,6 +59,8 @@ struct file_entry {
 
     /// Returns nothing for a file of the first format.
     std::optional<std::uint64_t> size() const;
+    /// Compares the kind, and the contents or target. `other` may be null.
+    bool has_contents_of(const file_entry* other) const;
     /// Compares all but where the contents are stored.
     bool is_same_as(const file_entry& other) const;
     friend bool operator==(const file_entry&, const file_entry&) = default;
@@ -66,7 +68,7 @@ struct file_entry {
 
 /// Only folders have entries below them, but a folder need not have an entry itself.
 using file_set = std::map<std::string, file_entry>;
-/// Nothing stands for a removal.
+/// Nothing stands for a removal. The empty path is the volume's own folder, of which only the mode is kept.
 using file_changes = std::map<std::string, std::optional<file_entry>>;
 
 /// Returns null if the path is absent.
@@ -75,6 +77,10 @@ const file_entry* find_file(const file_set& files, const std::string& path);
 bool has_files_below(const file_set& files, const std::string& path);
 /// Follows the links in a path. Returns nothing if they leave the volume or form a cycle. The result need not exist.
 std::optional<std::string> resolve_links(const file_set& files, const std::string& path);
+/// Returns what is below a folder, by relative paths. A link to a file elsewhere in the volume becomes that file.
+file_set files_below(const file_set& files, const std::string& folder);
+/// Returns true if the target of the link at that relative path is outside the folder in which the path begins.
+bool leaves_its_tree(const std::string& path, const file_entry& link);
 /// Adds the folders that have no entry. Those, and the files of the first format, get that time, and a mode without `mask`.
 void complete_files(file_set& files, std::int64_t seconds, std::uint32_t mask = 022);
 /// A new entry replaces what is in its way. Removing a folder leaves what others have added to it.
@@ -102,6 +108,9 @@ struct own_write {
     std::optional<file_entry> entry;
 };
 
+/// The owner whose only write is the volume's own folder. Earlier releases ignore it there.
+inline constexpr const char* owner_of_top = "/";
+
 enum class version_kind : std::uint8_t { whole = 1, delta, pruned };
 
 /// Functions that read throw storage::corrupt or storage::unsupported_version, with `name` in the message.
@@ -115,6 +124,10 @@ struct manifest {
     version_note note;
     bool has_first_format = true;  ///< earlier releases can read it
 
+    /// Returns the mode of the volume's own folder, if a commit has set one.
+    std::optional<std::uint32_t> top_mode() const;
+    /// Returns the token with which the job has last committed, or 0.
+    std::uint64_t token_of(const std::string& job) const;
     /// Returns false if the job has committed with a higher token.
     bool admits(const std::string& job, std::uint64_t token) const;
     /// The same, and records the writer.

@@ -21,7 +21,8 @@ struct prune_result {
 };
 
 /// Keeps the latest `keep` versions, and those of the pins, for which it asks twice. It is safe beside commits and other prunes, and can
-/// be interrupted.
-task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const std::function<std::vector<volume_pin>()>* find_pins);
+/// be interrupted. Unless `only` is null, it keeps all versions that are not in it too.
+task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const std::function<std::vector<volume_pin>()>* find_pins,
+                                const std::set<std::uint64_t>* only = nullptr);
 
 }  // namespace covey::durable::detail

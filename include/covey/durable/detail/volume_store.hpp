@@ -17,8 +17,12 @@ inline constexpr std::string_view chunk_prefix = "chunks/";
 inline constexpr std::string_view user_prefix = "users/";
 /// An empty blob that exists while the volume is being deleted.
 inline constexpr std::string_view deleting_key = "deleting";
+/// An empty blob that an upload creates before a volume's first version. Without that version, it means that the volume is incomplete.
+inline constexpr std::string_view uploading_key = "uploading";
 
 digest digest_of(bytes_view data);
+/// Returns that of a whole chunk of zeros, which is how a hole is stored.
+const digest& digest_of_hole();
 std::string chunk_key(const chunk_name& name);
 
 struct versioned_name {
@@ -52,21 +56,27 @@ public:
 
     /// Finds the latest version with a number of requests that is logarithmic in the number of new ones.
     task<void> refresh();
+    /// Returns true if its first upload has begun and not finished. It must be refreshed.
+    task<bool> is_unfinished() const;
+    /// Throws storage::storage_error for such a volume.
+    task<void> require_finished() const;
     /// Returns nothing for a version that was pruned. It must not be later than `version()`.
     task<std::optional<manifest>> read_version(std::uint64_t number) const;
     /// The same, but throws storage::storage_error with the cause for any version that is not there.
     task<file_set> files_at(std::uint64_t number) const;
 
     /// Publishes changes whose chunks are stored. Without changes, it does so only if `always`. Returns false, and publishes nothing, if a
-    /// prune may remove those chunks: store them again.
-    task<bool> commit(const file_changes* changes, bool always = false);
+    /// prune may remove those chunks: store them again. `inspect` may be null. It runs when `latest()` is the version that the changes
+    /// would follow, and may block or throw.
+    task<bool> commit(const file_changes* changes, bool always = false, const std::function<void()>* inspect = nullptr);
     /// Commits a new epoch. `edit` may remove own writes.
     task<void> begin_epoch(const std::function<void(manifest&)>* edit);
     task<void> register_user() const;
 
     /// Returns verified contents. `path` is for messages.
     task<storage::bytes> read_chunk(chunk_name name, std::string path) const;
-    task<void> write_chunk(chunk_name name, bytes_view data) const;
+    /// Returns false if it was there already.
+    task<bool> write_chunk(chunk_name name, bytes_view data) const;
 
 private:
     struct version_chain;

@@ -4,6 +4,7 @@
 #include <covey/durable/detail/folder.hpp>
 #include <covey/durable/detail/volume_store.hpp>
 
+#include <atomic>
 #include <chrono>
 #include <functional>
 #include <mutex>
@@ -21,9 +22,14 @@ public:
 
     void begin(std::uint64_t bytes);
     void add(std::uint64_t bytes);
+    /// The bytes of the new chunks of all uploads. @{
+    void add_stored(std::uint64_t bytes) noexcept { m_stored += bytes; }
+    std::uint64_t stored() const noexcept { return m_stored; }
+    /// @}
 
 private:
     const std::function<void(const std::string&)> m_show;
+    std::atomic<std::uint64_t> m_stored{0};
     std::mutex m_mutex;
     std::uint64_t m_done = 0, m_total = 0;
     std::chrono::steady_clock::time_point m_begun, m_next;
@@ -33,9 +39,8 @@ private:
 
 struct local_change {
     enum class source_state : std::uint8_t {
-        closed,   ///< it must still have that size and time
-        copied,   ///< nobody writes to the copy
-        growing,  ///< only its first `size` bytes count
+        closed,  ///< it must still have that size and time
+        copied,  ///< nobody writes to the copy
     };
 
     std::optional<file_entry> entry{};  ///< without pieces; nothing for a removal
@@ -60,8 +65,8 @@ public:
 
     /// Throws storage::storage_error, also if a file changes meanwhile.
     task<void> stage();
-    /// Stages again if a prune has come between.
-    task<void> publish();
+    /// Stages again if a prune has come between. `inspect` is as for volume_store::commit.
+    task<void> publish(const std::function<void()>* inspect = nullptr);
     const file_changes& staged() const noexcept { return m_staged; }
 
 private:

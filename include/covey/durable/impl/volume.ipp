@@ -4,11 +4,13 @@
 #include <covey/durable/volume.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/async_mutex.hpp>
+#include <covey/util/text.hpp>
 
 #include <fcntl.h>
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstdio>
 #include <cstdlib>
 #include <ctime>
 #include <filesystem>
@@ -37,6 +39,7 @@ public:
             if (other.version() != 0) earlier = co_await other.files_at(versioned->version);
             if (earlier) m_store = std::move(other);
         }
+        co_await m_store.require_finished();
         co_await m_store.register_user();
         const std::function<void()> create = [this] { create_folder(); };
         co_await blocking(create);
@@ -59,7 +62,14 @@ public:
             self->m_store, std::move(changes), [&self](const std::string& path) { return find_file(self->m_base, path); },
             self->m_progress);
         co_await upload.stage();
-        co_await upload.publish();
+        std::string replaced;
+        const std::function<void()> inspect = [&] { replaced = self->find_replaced(upload.staged()); };
+        co_await upload.publish(&inspect);
+        if (!replaced.empty())
+            std::fprintf(
+                stderr,
+                "covey: warning: a commit to the volume %s replaces %s, which another has committed meanwhile; version %s has that\n",
+                self->m_name.c_str(), util::printable(replaced).c_str(), std::to_string(self->m_store.version() - 1).c_str());
         for (const auto& [path, entry] : upload.staged()) apply_change(self->m_base, path, entry);
         accept_listing(listed, self->m_stamps);
         co_return self->m_store.version();
@@ -78,6 +88,16 @@ private:
         file_set written;  ///< with the folders around them
         std::vector<std::string> removed;
     };
+
+    /// Returns the first file of another writer that the changes would replace, or an empty text.
+    std::string find_replaced(const file_changes& changes) const {
+        for (const auto& [path, entry] : changes) {
+            const file_entry* const other = find_file(m_store.files(), path);
+            if (other == nullptr || other->kind == entry_kind::folder) continue;
+            if (!other->has_contents_of(find_file(m_base, path)) && !other->has_contents_of(entry ? &*entry : nullptr)) return path;
+        }
+        return {};
+    }
 
     volume_store store_of(std::string_view name) const {
         return volume_store(m_job.cluster.sub(folder_of("volumes", name)), {m_job.unique_name, m_job.token, {}, m_job.id});

@@ -12,8 +12,10 @@
 #include <peerd/jobs/shares.hpp>
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/observe/view_service.hpp>
+#include <peerd/storage/kept_files.hpp>
 #include <peerd/storage/storage_access.hpp>
 #include <peerd/storage/volume_catalog.hpp>
+#include <peerd/storage/volume_states.hpp>
 
 #include <covey/call/detail/outgoing.hpp>
 #include <covey/call/service.hpp>
@@ -105,6 +107,8 @@ struct probe {
         list("peerd::tell_app_metrics", tell_app_metrics);
         list("peerd::tell_audit_log", tell_audit_log, 1000U);
         list("peerd::tell_jobs", tell_jobs);
+        list("peerd::tell_volume_states", tell_volume_states);
+        list("peerd::use_kept_files", use_kept_files, kept_operation::list_folders, std::string(), std::string(), std::uint64_t{0});
         use("peerd::failed_calls_of_job", failed_calls_of_job, mine);
         use("peerd::find_job", find_job, mine);
         use("peerd::find_volume", find_volume, mine, false);

@@ -133,6 +133,12 @@ util::descriptor open_below(int folder, const std::string& path, int flags) {
 
 std::string path_of_descriptor(int file) { return "/proc/self/fd/" + std::to_string(file); }
 
+std::uint64_t find_data(int file, std::uint64_t from) {
+    const off_t found = ::lseek(file, static_cast<off_t>(from), SEEK_DATA);
+    if (found >= 0) return static_cast<std::uint64_t>(found);
+    return errno == ENXIO ? UINT64_MAX : from;
+}
+
 /// Some file systems count whole seconds, or two. The bound is for those with another clock.
 void wait_for_next_tick(const file_stamp& stamp) {
     constexpr std::int64_t second = 1'000'000'000;

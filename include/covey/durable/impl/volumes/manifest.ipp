@@ -1,6 +1,7 @@
 #include <covey/durable/detail/manifest.hpp>
 
 #include <algorithm>
+#include <filesystem>
 
 namespace covey::durable::detail {
 
@@ -13,10 +14,13 @@ std::optional<std::uint64_t> file_entry::size() const {
     return sum;
 }
 
+bool file_entry::has_contents_of(const file_entry* other) const {
+    return other != nullptr && kind == other->kind && target == other->target &&
+           std::ranges::equal(pieces, other->pieces, {}, &file_piece::contents, &file_piece::contents);
+}
+
 bool file_entry::is_same_as(const file_entry& other) const {
-    return kind == other.kind && mode == other.mode && modified == other.modified && target == other.target &&
-           std::equal(pieces.begin(), pieces.end(), other.pieces.begin(), other.pieces.end(),
-                      [](const file_piece& a, const file_piece& b) { return a.contents == b.contents; });
+    return mode == other.mode && modified == other.modified && has_contents_of(&other);
 }
 
 const file_entry* find_file(const file_set& files, const std::string& path) {
@@ -48,6 +52,24 @@ std::optional<std::string> resolve_links(const file_set& files, const std::strin
         }
     }
     return done.erase(0, 1);
+}
+
+bool leaves_its_tree(const std::string& path, const file_entry& link) {
+    const std::string target = (std::filesystem::path(path).parent_path() / link.target).lexically_normal();
+    return target.starts_with('/') || (target + "/").starts_with("../");
+}
+
+file_set files_below(const file_set& files, const std::string& folder) {
+    const std::string prefix = folder.empty() ? "" : folder + "/";
+    file_set below;
+    for (auto each = files.lower_bound(prefix); each != files.end() && each->first.starts_with(prefix); ++each) {
+        const auto& [path, entry] = *each;
+        const std::string relative = path.substr(prefix.size());
+        const bool leaves = entry.kind == entry_kind::link && leaves_its_tree(relative, entry);
+        const file_entry* const target = leaves ? find_file(files, resolve_links(files, path).value_or("")) : nullptr;
+        below.emplace_hint(below.end(), relative, target != nullptr && target->kind == entry_kind::file ? *target : entry);
+    }
+    return below;
 }
 
 void complete_files(file_set& files, std::int64_t seconds, std::uint32_t mask) {
@@ -89,10 +111,20 @@ bool is_contained(std::string_view path) {
     return true;
 }
 
-bool manifest::admits(const std::string& job, std::uint64_t token) const {
-    return token == 0 ||
-           std::none_of(writers.begin(), writers.end(), [&](const auto& each) { return each.first == job && each.second > token; });
+std::optional<std::uint32_t> manifest::top_mode() const {
+    const auto found = own_writes.find(owner_of_top);
+    if (found == own_writes.end() || found->second.empty()) return std::nullopt;
+    const std::optional<file_entry>& entry = found->second.begin()->second.entry;
+    return entry ? std::optional(entry->mode) : std::nullopt;
 }
+
+std::uint64_t manifest::token_of(const std::string& job) const {
+    std::uint64_t token = 0;
+    for (const auto& each : writers) token = each.first == job ? std::max(token, each.second) : token;
+    return token;
+}
+
+bool manifest::admits(const std::string& job, std::uint64_t token) const { return token == 0 || token_of(job) <= token; }
 
 bool manifest::admit(const std::string& job, std::uint64_t token) {
     constexpr std::size_t max_writers = 256;
@@ -107,6 +139,10 @@ void manifest::apply(const file_changes& changes, const volume_writer& writer, v
     admit(writer.job, writer.token);
     note = std::move(next_note);
     for (const auto& [path, entry] : changes) {
+        if (path.empty()) {
+            own_writes[owner_of_top]["top"] = {number, entry};
+            continue;
+        }
         apply_change(files, path, entry);
         if (!writer.owner.empty()) own_writes[writer.owner][path] = {number, entry};
     }

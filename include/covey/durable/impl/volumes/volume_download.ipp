@@ -9,6 +9,7 @@
 #include <atomic>
 #include <cerrno>
 #include <cstdio>
+#include <cstring>
 #include <deque>
 
 namespace covey::durable::detail {
@@ -60,6 +61,12 @@ public:
             if (make_at_once(at, added)) continue;
             std::uint64_t position = 0;
             for (const file_piece& piece : each.second.pieces) {
+                if (piece.size == chunk_bytes && &piece != &each.second.pieces.back() && piece.contents == digest_of_hole()) {
+                    --added.pieces_left;
+                    position += piece.size;
+                    m_progress.add(piece.size);
+                    continue;
+                }
                 const std::size_t index = indexes.emplace(piece.chunk, m_chunks.size()).first->second;
                 if (index == m_chunks.size()) m_chunks.emplace_back();
                 m_chunks[index].push_back({&added, &piece, std::exchange(position, position + piece.size)});
@@ -208,10 +215,17 @@ private:
         if (!from || ::fstat(from.get(), &status) != 0 ||
             entry.size().value_or(describe_file(status).size()) != describe_file(status).size())
             return false;
-        for (std::uint64_t left = describe_file(status).size(); left != 0;) {
-            const ssize_t count = ::copy_file_range(from.get(), nullptr, to.get(), nullptr, std::min<std::uint64_t>(left, 256 << 20), 0);
+        for (off_t at = 0; at < status.st_size;) {
+            off_t end = status.st_size;
+            if (status.st_blocks * 512 < status.st_size) {
+                at = static_cast<off_t>(std::min(find_data(from.get(), static_cast<std::uint64_t>(at)), describe_file(status).size()));
+                if (at == status.st_size) return ::ftruncate(to.get(), at) == 0;
+                if (const off_t hole = ::lseek(from.get(), at, SEEK_HOLE); hole > at) end = hole;
+            }
+            off_t to_at = at;
+            const auto wanted = static_cast<std::size_t>(std::min<off_t>(end - at, 256 << 20));
+            const ssize_t count = ::copy_file_range(from.get(), &at, to.get(), &to_at, wanted, 0);
             if (count <= 0) return false;
-            left -= static_cast<std::uint64_t>(count);
             m_progress.add(static_cast<std::uint64_t>(count));
         }
         return true;
@@ -240,9 +254,27 @@ private:
         return data;
     }
 
+    /// Leaves holes for long runs of zeros. The file must be new, or have these contents already.
+    static bool write_sparsely(int file, bytes_view data, std::uint64_t position, bool is_last) {
+        constexpr std::size_t block_bytes = 64 << 10;
+        std::size_t begin = 0;
+        const auto write_until = [&](std::size_t end) {
+            return end == begin || util::write_all(file, data.subspan(begin, end - begin), static_cast<std::int64_t>(position + begin));
+        };
+        for (std::size_t at = 0; at < data.size() && data.size() >= block_bytes; at += block_bytes) {
+            const bytes_view block = data.subspan(at, std::min(block_bytes, data.size() - at));
+            if (block[0] != std::byte{} || std::memcmp(block.data(), block.data() + 1, block.size() - 1) != 0) continue;
+            if (!write_until(at)) return false;
+            begin = at + block.size();
+        }
+        if (begin < data.size()) return write_until(data.size());
+        return !is_last || ::ftruncate(file, static_cast<off_t>(position + data.size())) == 0;
+    }
+
     void write_piece(folder_cursor& at, const placement& where, bytes_view data) const {
         util::descriptor file = open_target(at, *where.file);
-        if (!util::write_all(file.get(), data, static_cast<std::int64_t>(where.position)) || ::close(file.release()) != 0)
+        const bool is_last = where.piece == &where.file->item->second.pieces.back();
+        if (!write_sparsely(file.get(), data, where.position, is_last) || ::close(file.release()) != 0)
             throw_file_error("write", where.file->item->first);
         if (--where.file->pieces_left == 0) complete(at, *where.file);
         m_progress.add(size_of(*where.piece));

@@ -26,6 +26,7 @@ task<std::vector<std::uint64_t>> unpruned_versions(const storage::store* store, 
 /// Writes after `known` may be those of an owner that is newer than the pins.
 void forget_own_writes(manifest& latest, const std::vector<volume_pin>& pins, std::uint64_t known) {
     for (auto& [owner, writes] : latest.own_writes) {
+        if (owner == owner_of_top) continue;
         std::uint64_t useless = known;
         for (const volume_pin& each : pins) useless = each.owner == owner ? std::min(useless, each.since) : useless;
         std::erase_if(writes, [useless](const auto& each) { return each.second.version <= useless; });
@@ -69,7 +70,8 @@ task<std::vector<std::pair<std::uint64_t, version_note>>> read_history(const vol
     co_return found;
 }
 
-task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const std::function<std::vector<volume_pin>()>* find_pins) {
+task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const std::function<std::vector<volume_pin>()>* find_pins,
+                                const std::set<std::uint64_t>* only) {
     const storage::store& store = volume->storage();
     co_await volume->refresh();
     const std::uint64_t known = volume->version();
@@ -83,7 +85,9 @@ task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const 
     // Its own version has the same files as the one before, and does not count.
     std::vector<std::uint64_t> dropped = co_await unpruned_versions(&store, volume->version(), SIZE_MAX);
     std::set<std::uint64_t> kept{volume->version()};
-    for (std::size_t i = 0; i < dropped.size() && i <= keep; ++i) kept.insert(dropped[i]);
+    for (std::size_t i = 0; i < dropped.size(); ++i) {
+        if (i <= keep || (only != nullptr && !only->contains(dropped[i]))) kept.insert(dropped[i]);
+    }
     for (const volume_pin& each : pins) {
         if (each.version != 0 && each.version < volume->version()) kept.insert(each.version);
     }

@@ -25,6 +25,11 @@ digest digest_of(bytes_view data) {
     return made;
 }
 
+const digest& digest_of_hole() {
+    static const digest known = digest_of(storage::bytes(chunk_bytes));
+    return known;
+}
+
 std::string chunk_key(const chunk_name& name) {
     return std::string(chunk_prefix) + util::to_hex(name.hash) + (name.epoch != 0 ? "-" + std::to_string(name.epoch) : "");
 }
@@ -103,6 +108,24 @@ task<void> volume_store::refresh() {
     }
 }
 
+/// Earlier releases began an upload with an empty version, which a mount also does, but under the name of its job or app.
+task<bool> volume_store::is_unfinished() const {
+    if (m_version == 0) co_return co_await m_store.exists(uploading_key);
+    const version_note& note = m_latest.note;
+    if (m_version > 1 || !files().empty() || note.time_ms == 0 || note.by.starts_with("job ") || note.by.starts_with("app "))
+        co_return false;
+    const std::vector<std::string> chunks = co_await m_store.list(chunk_prefix);
+    co_return !chunks.empty();
+}
+
+task<void> volume_store::require_finished() const {
+    const bool is_incomplete = co_await is_unfinished();
+    if (is_incomplete)
+        throw storage::storage_error(m_store.location() +
+                                     " is incomplete: its first upload is still running or was interrupted; repeat `peerd volume put`, "
+                                     "or remove the volume");
+}
+
 task<std::optional<manifest>> volume_store::read_version(std::uint64_t number) const {
     COVEY_ASSERT(number <= m_version);
     if (number == m_version) co_return m_latest;
@@ -142,12 +165,13 @@ task<bool> volume_store::publish(const file_changes* changes, const std::functio
         if (!exists) throw storage::storage_error("cannot commit to " + m_store.location() + ": the volume has been deleted");
     }
     const auto now = std::chrono::duration_cast<std::chrono::milliseconds>(simulated_system::wall_clock());
-    const version_note note{now.count(), m_writer.by, changes->size()};
+    const version_note note{now.count(), m_writer.by, changes->size() - changes->count("")};
     byte_buffer encoded;
     std::optional<manifest> whole;
     const std::function<void()> encode = [&] {
         encoded = manifest::encode_delta(*changes, m_writer, note);
-        if (edit == nullptr && !m_latest.has_first_format && m_delta_cost + cost_of_delta(encoded) < m_whole_bytes) return;
+        const bool may_be_delta = edit == nullptr && !m_latest.has_first_format && !changes->contains("");
+        if (may_be_delta && m_delta_cost + cost_of_delta(encoded) < m_whole_bytes) return;
         whole.emplace(m_latest).apply(*changes, m_writer, note, m_version + 1);
         if (edit != nullptr) (*edit)(*whole);
         std::optional<byte_buffer> plain = keeps_first_format() && edit == nullptr ? whole->convert_to_first_format() : std::nullopt;
@@ -175,13 +199,14 @@ task<void> volume_store::wait_for_turn(unsigned attempt) const {
     co_await schedule_after(std::chrono::microseconds(sortable_at(random_bytes(8)) % (std::uint64_t{5000} * attempt)));
 }
 
-task<bool> volume_store::commit(const file_changes* changes, bool always) {
+task<bool> volume_store::commit(const file_changes* changes, bool always, const std::function<void()>* inspect) {
     for (unsigned attempt = 1;; ++attempt) {
         co_await refresh();
         if (!m_latest.admits(m_writer.job, m_writer.token))
             throw fenced("cannot commit to " + m_store.location() + ": a later start of this job has committed");
         if (changes->empty() && !always) co_return true;
         if (!has_safe_chunks(*changes)) co_return false;
+        if (inspect != nullptr) co_await blocking(*inspect);
         const bool is_published = co_await publish(changes, nullptr);
         if (is_published) co_return true;
         co_await wait_for_turn(attempt);
@@ -222,11 +247,12 @@ task<storage::bytes> volume_store::read_chunk(chunk_name name, std::string path)
 }
 
 /// Asking first lets an interrupted upload continue.
-task<void> volume_store::write_chunk(chunk_name name, bytes_view data) const {
+task<bool> volume_store::write_chunk(chunk_name name, bytes_view data) const {
     constexpr std::size_t min_bytes_to_ask = 64 << 10;
     bool is_stored = false;
     if (data.size() >= min_bytes_to_ask) is_stored = co_await m_store.exists(chunk_key(name));
-    if (!is_stored) co_await m_store.create(chunk_key(name), data);
+    if (is_stored) co_return false;
+    co_return co_await m_store.create(chunk_key(name), data);
 }
 
 }  // namespace covey::durable::detail

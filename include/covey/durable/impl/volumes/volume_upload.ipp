@@ -23,12 +23,26 @@ public:
     void add_file(const std::string& path, const local_change& change, file_entry& entry) {
         const std::vector<std::uint32_t> sizes = sizes_of_pieces(path, change);
         entry.pieces.resize(sizes.size());
-        std::uint64_t position = 0;
+        const util::descriptor file(sizes.size() > 1 ? ::open(change.source.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1);
+        std::uint64_t position = 0, data = 0;
         for (std::size_t i = 0; i < sizes.size(); position += sizes[i++]) {
             entry.pieces[i].size = sizes[i];
+            if (file && data <= position) data = find_data(file.get(), position);
+            // The last piece is read in any case, which finds a file that has changed.
+            const bool is_hole = sizes[i] == chunk_bytes && i + 1 < sizes.size() && data >= position + chunk_bytes;
+            if (is_hole) m_holes.push_back(&entry.pieces[i]);
+            if (is_hole && m_holes.size() > 1) continue;
             add_range({&path, &change, position, &entry.pieces[i]});
+            m_bytes += sizes[i];
         }
-        m_bytes += change.size;
+    }
+
+    /// Call it when the chunks are stored. All holes share the chunk of the first.
+    void complete_holes() const {
+        for (file_piece* const each : m_holes) {
+            if (m_holes.front()->contents != digest_of_hole()) throw storage::storage_error("cannot commit a file: it is being written");
+            *each = *m_holes.front();
+        }
     }
 
     void finish() {
@@ -57,7 +71,9 @@ public:
             for (file_piece* const each : added) each->chunk = name;
         };
         co_await blocking(read);
-        if (!data.empty()) co_await m_volume.write_chunk(name, data);
+        bool is_new = false;
+        if (!data.empty()) is_new = co_await m_volume.write_chunk(name, data);
+        if (is_new) m_progress.add_stored(data.size());
         const std::function<void()> count = [&] { m_progress.add(bytes); };
         co_await blocking(count);
     }
@@ -78,7 +94,7 @@ private:
     std::vector<std::uint32_t> sizes_of_pieces(const std::string& path, const local_change& change) const {
         std::vector<std::uint32_t> sizes(change.size / chunk_bytes, chunk_bytes);
         auto left = static_cast<std::uint32_t>(change.size % chunk_bytes);
-        const bool keeps_pieces = change.state == local_change::source_state::growing && !m_volume.keeps_first_format();
+        const bool keeps_pieces = change.state == local_change::source_state::copied && !m_volume.keeps_first_format();
         const file_entry* const earlier = keeps_pieces ? find_file(m_volume.files(), path) : nullptr;
         while (earlier != nullptr && sizes.size() < earlier->pieces.size()) {
             const std::uint32_t size = earlier->pieces[sizes.size()].size;
@@ -129,6 +145,7 @@ private:
     transfer_progress& m_progress;
     std::vector<std::vector<range>> m_chunks;
     std::vector<range> m_pack;
+    std::vector<file_piece*> m_holes;
     std::uint64_t m_pack_bytes = 0, m_bytes = 0;
     std::map<digest, const file_piece*> m_known;
 };
@@ -195,16 +212,17 @@ task<void> volume_upload::stage() {
     co_await blocking(make_plan);
     const std::function<task<void>(std::size_t)> store = [&plan](std::size_t index) { return plan.store_chunk(index); };
     co_await run_in_parallel(plan.chunk_count(), &store);
+    plan.complete_holes();
     std::erase_if(m_staged, [this](const auto& each) {
         const file_entry* const base = m_base_of(each.first);
         return each.second && base != nullptr && base->is_same_as(*each.second);
     });
 }
 
-task<void> volume_upload::publish() {
+task<void> volume_upload::publish(const std::function<void()>* inspect) {
     constexpr int max_attempts = 20;
     for (int attempt = 1;; ++attempt) {
-        const bool is_published = co_await m_volume.commit(&m_staged);
+        const bool is_published = co_await m_volume.commit(&m_staged, false, inspect);
         if (is_published) co_return;
         if (attempt == max_attempts)
             throw storage::storage_error("cannot commit to " + m_volume.storage().location() +

@@ -1,0 +1,141 @@
+"""An app with one replica has one writer at a time: handover.py CASE"""
+
+import os
+import signal
+import subprocess
+import sys
+import threading
+import urllib.request
+from pathlib import Path
+
+from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from storage.disk import PYTHON
+from storage.manage import fetch, listing, put, start
+
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+# It opens its file only for a request. The arguments are the build's name, and a file for which it waits.
+SERVER = """import http.server, os, sys, time
+assert sys.argv[1] != "broken"
+while sys.argv[2:] and not os.path.exists(sys.argv[2]):
+    open(sys.argv[2] + "-waits", "w").close()
+    time.sleep(0.05)
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        if self.path == "/add":
+            with open("v/rows", "a") as rows:
+                rows.write("x")
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(f"{sys.argv[1]} {os.path.getsize('v/rows') if os.listdir('v') else 0}".encode())
+    def log_message(self, *_):
+        pass
+http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
+"""
+
+
+def deployment(*arguments, options=(), volume="v"):
+    Path("server.py").write_text(SERVER)
+    return ["deploy", "--name", "web", "--volume", volume + "=v", "--commit-every", "1h", "--ready-limit", "4m", "--health", "none", *options,
+            PYTHON, "server.py", *arguments]
+
+
+def ask(url, path=""):
+    """Returns the build and the number of rows. It never tries again."""
+    with OPENER.open(url + "/" + path, timeout=240) as answer:
+        build, rows = answer.read().decode().split()
+    return build, int(rows)
+
+
+def url_of_app():
+    return listing("app", "list")[0]["url"]
+
+
+def replicas():
+    return [(each["machine"], each["state"]) for each in listing("app", "list")[0]["replicas"]]
+
+
+def writer():
+    """No request fails or is lost in any change of the replica."""
+    start("a", "--label", "kind=gateway")
+    workers = {name: start(name, "--worker", "--label", "kind=worker") for name in "bc"}
+    put("v", {"rows": b""})
+    peerd(*deployment("one", volume="v@latest"))
+    url, counts, is_done = url_of_app(), [], threading.Event()
+
+    def add():
+        while not is_done.wait(0.05):
+            counts.append(ask(url, "add")[1])
+
+    client = threading.Thread(target=add, daemon=True)
+    client.start()
+
+    def change(*command, build, code=0):
+        count = len(counts)
+        until(lambda: len(counts) > count or not client.is_alive())
+        peerd(*command, code=code)
+        assert ask(url)[0] == build and client.is_alive()
+
+    change(*deployment("two"), build="two")
+    change(*deployment("broken"), build="two", code=1)
+    change("app", "rollback", "web", build="one")
+    change(*deployment("three", options=["--where", "node=b"]), build="three")
+    change(*deployment("broken", options=["--where", "node=c"]), build="three", code=1)
+    change(*deployment("four", options=["--where", "kind=worker"]), build="four")
+    [(host, _)] = until(replicas, lambda found: len(found) == 1)
+    workers[host].stop()
+    change(*deployment("five", options=["--idle", "1"]), build="five")
+    is_done.set()
+    client.join()
+    for _ in range(2):
+        until(replicas, lambda found: all(state != "running" for _, state in found), pause=0.02)
+        counts.append(ask(url, "add")[1])
+    assert counts == list(range(1, len(counts) + 1))
+    assert "replaces" not in subprocess.getoutput(f"'{PEERD}' app logs web")
+
+
+def reader():
+    """The old replica serves until the new one is ready, unless it begins to write meanwhile."""
+    start("a")
+    peerd(*deployment("one", options=["--min", "1"]))  # creating a volume is no write
+    url = url_of_app()
+    for old, new, rows in (("one", "two", 0), ("two", "three", 1)):
+        rolling = Process(PEERD, *deployment(new, os.path.abspath(new), options=["--min", "1"]))
+        until(Path(new + "-waits").exists)
+        assert ask(url, "add" * rows) == (old, rows)
+        if rows:
+            until(lambda: subprocess.getoutput(f"'{PEERD}' app logs web"), lambda log: "so this one ends" in log)
+        Path(new).touch()
+        assert rolling.child.wait(240) == 0, rolling.output()
+        assert ask(url) == (new, rows)
+
+
+def cut_off(builds=("one", "two")):
+    """A replica whose daemon was silent commits nothing over its successor, and its files are kept."""
+    start("a", "--no-jobs")
+    workers = {name: start(name, "--worker", lease="5") for name in "bc"}
+    put("v", {"rows": b""})
+    for build in builds:
+        peerd(*deployment(build, options=["--min", "1", "--cpus", "1"]))
+        url = url_of_app()
+        ask(url, "add")
+    [(host, _)] = until(replicas, lambda found: [state for _, state in found] == ["running"])
+    workers[host].child.send_signal(signal.SIGSTOP)
+    [other] = [each for name, each in workers.items() if name != host]
+    before = other.output().count("job app:web")
+    until(lambda: other.output().count("job app:web") > before)
+    workers[host].child.send_signal(signal.SIGCONT)
+    [kept] = until(lambda: listing("volume", "kept"))
+    assert fetch("v")["rows"] == b"x" * (len(builds) - 1)
+    peerd("volume", "kept", kept["id"], "kept")
+    assert Path("kept/rows").read_text() == "x" * len(builds)
+    until(lambda: subprocess.getoutput(f"'{PEERD}' app list"), lambda text: "peerd volume kept " + kept["id"] in text)
+
+
+def cut_off_at_first():
+    """The same before the app's first commit."""
+    cut_off(["one"])
+
+
+if __name__ == "__main__":
+    need_state_directories()
+    run_case(globals()[sys.argv[1]])

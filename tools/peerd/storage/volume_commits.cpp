@@ -1,0 +1,291 @@
+// The part of job_volumes that commits: while a job runs, jointly with other daemons, and at its end.
+#include <peerd/storage/volume_share.hpp>
+
+#include <peerd/common/observer.hpp>
+#include <peerd/hosting/job_freezer.hpp>
+#include <peerd/jobs/job_ranks.hpp>
+#include <peerd/storage/volume_moment.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/call/remote.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/task/timeout.hpp>
+#include <covey/task/when_all.hpp>
+
+namespace peerd {
+
+covey::task<std::string> finish_volumes(covey::context& ctx, std::string job, std::uint64_t token) {
+    return for_daemon<job_volumes>(ctx).finish_workers(std::move(job), token);
+}
+
+covey::task<std::string> step_rank_volumes(covey::context& ctx, std::string job, std::uint64_t token, std::uint64_t boot,
+                                           rank_commit_step step) {
+    return for_daemon<job_volumes>(ctx).take_step(std::move(job), token, boot, step);
+}
+
+namespace {
+
+using namespace std::chrono_literals;
+
+covey::task<void> until_set(covey::event& happened) { co_await happened.wait(); }
+
+}  // namespace
+
+covey::task<std::string> job_volumes::share::take_step(rank_commit_step step) {
+    if (step == rank_commit_step::allow_last) m_may_commit_last = true;
+    if (step != rank_commit_step::stage && step != rank_commit_step::publish) co_return std::string();
+    const bool publishes = step == rank_commit_step::publish;
+    const mounted_volume::steps which = publishes ? mounted_volume::steps::publish : mounted_volume::steps::stage;
+    std::string failure = co_await commit_all(which, false);
+    if (publishes && !m_leads && failure.empty()) note_commit(failure, steady_ms());
+    co_return failure;
+}
+
+covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
+    std::string& first_failure = self->m_result->failure;
+    try {
+        co_await self->commit_while_running();
+        std::string obstacle;
+        if (self->m_commits_jointly && !self->m_may_commit_last) obstacle = co_await self->agree_on_last_commit();
+        if (obstacle.empty()) {
+            first_failure = co_await self->commit_all(mounted_volume::steps::both, true);
+        } else {
+            first_failure = "what the ranks wrote since their last joint commit is discarded: " + obstacle;
+            self->log(first_failure);
+        }
+        const std::string output_failure = co_await self->commit_outputs();
+        if (first_failure.empty()) first_failure = output_failure;
+        if (self->m_leads && !self->m_is_alone && !self->m_commits_jointly) co_await self->finish_other_shares();
+        const auto alone = co_await self->m_committing.lock();
+        const std::function<void()> clean = [&self] {
+            self->m_volumes.clear();
+            self->m_outputs.clear();
+            self->m_placed = placed_volumes();
+            self->m_workspace.reset();
+        };
+        co_await covey::blocking(clean);
+    } catch (const std::exception& e) {
+        first_failure = "cannot commit the volumes: " + words_of(e);
+        self->log(first_failure);
+    }
+    self->m_result->done_at = steady_ms();
+    volume_state& last = self->m_result->last_state = self->state();
+    {
+        const std::lock_guard lock(self->m_state_mutex);
+        if (!self->m_end_cause.empty()) first_failure = self->m_end_cause + (first_failure.empty() ? "" : "; " + first_failure);
+    }
+    last.has_ended = true;
+    last.failure = first_failure;
+    self->m_result->is_done.set();
+}
+
+covey::task<void> job_volumes::share::commit_while_running() {
+    if (m_interval == 0s || (m_commits_jointly && !m_leads)) co_await m_has_ended.wait();
+    while (!m_has_ended.is_set()) {
+        time wait = m_interval;
+        {
+            const std::lock_guard lock(m_state_mutex);
+            wait = std::max(wait, m_rest);
+        }
+        try {
+            co_await covey::timeout(until_set(m_has_ended), wait);
+            co_return;
+        } catch (const covey::error& e) {
+            if (e.code() != covey::errc::timed_out) throw;
+        }
+        const time began = steady_ms();
+        std::string failure;
+        if (m_commits_jointly) {
+            failure = co_await ask_shares(rank_commit_step::stage);
+            if (failure.empty()) failure = co_await ask_shares(rank_commit_step::publish);
+        } else {
+            failure = co_await commit_all(mounted_volume::steps::both, false);
+        }
+        if (!roots().is_ending) note_commit(failure, began);
+        if (m_replica.is_sole) co_await retire_if_outdated();
+    }
+}
+
+/// While commits keep failing, the log tells so less and less often.
+void job_volumes::share::note_commit(const std::string& failure, time began) {
+    std::unique_lock lock(m_state_mutex);
+    const bool has_failed_before = !std::exchange(m_state.failure, failure).empty();
+    const time age = steady_ms() - m_committed_at;
+    if (failure.empty()) m_committed_at = began;
+    if (failure.empty() ? !has_failed_before : has_failed_before && steady_ms() < m_next_warning) return;
+    m_next_warning = steady_ms() + std::clamp<time>(age, 1min, 1h);
+    lock.unlock();
+    log(failure.empty() ? "the volumes are committed again"
+                        : "warning: " + failure + "; the last commit was " + std::to_string(age / 1s) + " s ago");
+}
+
+/// Returns the first failure.
+covey::task<std::string> job_volumes::share::commit_all(mounted_volume::steps which, bool is_last) {
+    const auto alone = co_await m_committing.lock();
+    std::string first_failure;
+    if (!is_last && which != mounted_volume::steps::publish) first_failure = co_await take_all();
+    if (first_failure.empty()) first_failure = co_await check_still_assigned(is_last);
+    if (!first_failure.empty()) co_return first_failure;
+    const bool has_old_daemon = find_daemon_of_first_format(m_owner.m_jobs.records().daemons()).has_value();
+    for (mounted_volume& each : m_volumes) {
+        each.store().prefer_first_format(has_old_daemon);
+        covey::task<std::string> committing = is_last ? commit_last(each) : each.commit(false, which);
+        const std::string failure = co_await std::move(committing);
+        if (first_failure.empty()) first_failure = failure;
+    }
+    co_return first_failure;
+}
+
+/// Takes all volumes at the same moment. Returns why that has failed, or an empty text.
+covey::task<std::string> job_volumes::share::take_all() {
+    // So a job is paused for at most a tenth of its time, and large open files do not keep a processor busy.
+    constexpr int rest_per_pause = 9, rest_per_look = 2;
+    std::string failure;
+    const std::function<void()> take = [&] {
+        std::vector<folder_tracker*> all;
+        for (mounted_volume& each : m_volumes) {
+            each.unstage();
+            if (each.tracker() != nullptr) all.push_back(each.tracker());
+        }
+        const time began = steady_ms();
+        std::chrono::microseconds pause{};
+        try {
+            take_moment(all, [this] { return roots(); }, m_owner.m_host.programs().workspaces(), pause);
+        } catch (const job_in_transition& e) {
+            failure = std::string("cannot commit the volumes: ") + e.what();
+            pause = {};
+        } catch (const std::exception& e) {
+            failure = "cannot commit the volumes: " + words_of(e);
+        }
+        if (std::ranges::any_of(all, &folder_tracker::has_changes)) m_has_written = true;
+        const std::lock_guard lock(m_state_mutex);
+        m_state.pauses += pause != 0us ? 1U : 0U;
+        m_state.paused_us += pause.count();
+        m_rest = std::max(rest_per_pause * std::chrono::ceil<time>(pause), rest_per_look * (steady_ms() - began));
+    };
+    co_await covey::blocking(take);
+    co_return failure;
+}
+
+/// Keeps the files if it fails, unless a later start of the job has gone on from an earlier commit.
+covey::task<std::string> job_volumes::share::commit_last(mounted_volume& volume) {
+    const std::function<void()> free_spare = [this] {
+        const std::optional<disk_space> disk = measure_disk(m_owner.spare_file());
+        if (disk && disk->free < disk->floor_for_logs()) shrink_spare_file(m_owner.spare_file(), UINT64_MAX);
+    };
+    co_await covey::blocking(free_spare);
+    std::string failure = co_await volume.commit(true);
+    const std::function<void()> keep = [&] {
+        const auto fill = [&volume](const std::string& folder) {
+            volume.tracker()->keep_in(folder, volume.tree() != nullptr ? volume.tree()->folder : "");
+        };
+        try {
+            failure +=
+                "; its files are kept, fetch them with: peerd volume kept " + m_owner.m_kept.keep(m_result->job, volume.how().name, fill);
+        } catch (const std::exception& e) {
+            failure += "; its files cannot be kept either: " + words_of(e);
+        }
+    };
+    if (failure.empty()) co_return failure;
+    if (!volume.is_fenced() || is_replica_id(m_result->job)) co_await covey::blocking(keep);
+    log(failure);
+    co_return failure;
+}
+
+/// Returns why that has failed, or an empty text.
+covey::task<std::string> job_volumes::share::commit_outputs() {
+    if (m_outputs.empty()) co_return std::string();
+    for (mounted_volume& each : m_outputs) {
+        const std::string failure = co_await commit_last(each);
+        if (!failure.empty()) co_return failure;
+    }
+    mounted_volume& outputs = m_outputs.back();
+    for (const auto& each : m_output_paths) {
+        if (m_leads && each.first != "." && !outputs.committed().contains(each.first))
+            log("warning: --output " + each.first + " is not in the working directory, outside its volumes");
+    }
+    for (const auto& [path, entry] : outputs.committed()) {
+        if (!entry || entry->kind != volumes::entry_kind::link || entry->target.starts_with('/')) continue;
+        if (!outputs.store().files().contains(volumes::resolve_links(outputs.store().files(), path).value_or("")))
+            log("warning: the output " + path + " is a link to a file that is not kept; name that with --output too");
+    }
+    if (outputs.committed().empty()) co_return std::string();
+    const std::string merged = without_owner(outputs.how().name), own = without_owner(m_outputs.front().how().name);
+    log(own == merged ? "the output is kept; fetch it with: peerd volume get " + own
+                      : "the output is kept, in a folder for each task; fetch it with: peerd volume get " + own);
+    if (own == merged && !m_is_alone && outputs.has_replaced_files())
+        log("warning: this replaces files that another daemon or an earlier start has put in " + merged + "; its history has those");
+    if (own != merged && outputs.has_replaced_files() && !m_outputs.front().has_replaced_files())
+        log("warning: tasks replace each other's files in " + merged + "; only " + own + " has them all");
+    co_return std::string();
+}
+
+/// For ranks that have not succeeded. Returns why they must not commit, or an empty text.
+covey::task<std::string> job_volumes::share::agree_on_last_commit() {
+    std::string obstacle = co_await ask_shares(m_leads ? rank_commit_step::check : rank_commit_step::await_end);
+    if (m_leads && obstacle.empty()) co_await ask_shares(rank_commit_step::allow_last);
+    if (m_may_commit_last) obstacle.clear();
+    co_return obstacle;
+}
+
+/// The host of rank 0 asks all shares that have not finished, itself too, and the others ask it. Returns the first failure.
+covey::task<std::string> job_volumes::share::ask_shares(rank_commit_step step) {
+    std::optional<job_record> job;
+    try {
+        job = co_await m_owner.m_jobs.find(m_result->job);
+    } catch (const std::exception& e) {
+        co_return words_of(e);
+    }
+    if (!job || job->token != m_result->token) co_return "the job has started again";
+    std::string failure;
+    std::vector<covey::task<void>> calls;
+    for (const job_share& each : job->shares) {
+        if ((m_leads || each.first == 0) && find_finished_share(job->spec, each) == nullptr)
+            calls.push_back(ask_share(each, step, failure));
+    }
+    co_await covey::when_all(std::move(calls));
+    co_return failure;
+}
+
+covey::task<void> job_volumes::share::ask_share(const job_share& which, rank_commit_step step, std::string& first_failure) {
+    const record_store& records = m_owner.m_jobs.records();
+    const covey::peer_id peer = peer_of_daemon(records.daemons(), which.daemon);
+    const bool is_quick = step == rank_commit_step::check || step == rank_commit_step::allow_last;
+    const covey::call_options there = covey::on(peer, {.deadline = is_quick ? 10s : 24h});
+    std::string failure = "it does not answer";
+    try {
+        if (which.daemon == records.id()) {
+            failure = co_await take_step(step);
+        } else if (peer) {
+            failure = co_await covey::remote(there, step_rank_volumes, m_result->job, m_result->token, which.boot, step);
+        }
+    } catch (const std::exception&) {
+        // Its host is lost or cut off.
+    }
+    const std::lock_guard lock(m_state_mutex);
+    if (!failure.empty() && first_failure.empty()) first_failure = "daemon " + which.name + ": " + failure;
+}
+
+/// A job ends with its main peer, so that must wait for the commits of the workers on other daemons.
+covey::task<void> job_volumes::share::finish_other_shares() {
+    const record_store& records = m_owner.m_jobs.records();
+    const std::optional<job_record> job = co_await m_owner.m_jobs.find(m_result->job);
+    if (!job || job->token != m_result->token) co_return;
+    for (const job_share& other : job->shares) {
+        if (other.daemon == records.id()) continue;
+        const covey::peer_id peer = peer_of_daemon(records.daemons(), other.daemon);
+        std::optional<std::string> failure;
+        try {
+            if (peer) failure = co_await covey::remote(covey::on(peer, {.deadline = 24h}), finish_volumes, m_result->job, m_result->token);
+        } catch (const covey::error& e) {
+            if (e.code() == covey::errc::unknown_function) failure = "its peerd is too old for --volume";
+        }
+        if (!failure) log("warning: daemon " + other.name + " is lost, with what the workers there wrote since their last commit");
+        if (failure && !failure->empty() && m_result->failure.empty()) m_result->failure = "on " + other.name + ": " + *failure;
+    }
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::finish_volumes>;
+template struct covey::expose<peerd::step_rank_volumes>;

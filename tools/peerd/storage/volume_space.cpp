@@ -1,0 +1,117 @@
+// The part of job_volumes that keeps jobs from filling the daemon's disk.
+#include <peerd/storage/volume_share.hpp>
+
+#include <peerd/common/text.hpp>
+#include <peerd/jobs/job_agent.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/call/remote.hpp>
+#include <covey/sched/blocking.hpp>
+
+#include <filesystem>
+
+namespace peerd {
+
+/// A remote function for daemons. Returns the size of the largest volume that a job could get here now.
+covey::task<std::uint64_t> tell_volume_room(covey::context& ctx) {
+    job_volumes& own = for_daemon<job_volumes>(ctx);
+    if (state_service<job_agent>().runner.report().is_closing) co_return 0;
+    const auto measure = [&own] { return own.room(); };
+    co_return co_await covey::blocking(measure);
+}
+
+covey::task<void> job_volumes::refuse_start(const job_spec& spec, no_room cause) {
+    const record_store& records = m_jobs.records();
+    const std::vector<covey::member> daemons = records.daemons();
+    for (const covey::member& each : daemons) {
+        const auto has_label = [&each](const auto& wanted) { return each.label(wanted.first) == wanted.second; };
+        const daemon_id id = daemon_id_of(each);
+        if (id == records.id() || spec.settings.replica.is_local || spec.settings.progress.refused_at_ms.contains(id) ||
+            !std::ranges::all_of(spec.where, has_label))
+            continue;
+        const covey::call_options there = covey::on(each.id(), {.deadline = std::chrono::seconds(5)});
+        std::uint64_t its_room = UINT64_MAX;
+        try {
+            its_room = co_await covey::remote(there, tell_volume_room);
+        } catch (const std::exception&) {
+            // It may have room.
+        }
+        if (its_room >= cause.bytes) throw host_fault(cause.what());
+    }
+    throw std::runtime_error(cause.what() +
+                             std::string("; no other daemon for this job has room either, so free some, or mount a part with "
+                                         "NAME/FOLDER"));
+}
+
+void job_volumes::share::drop_copies() {
+    if (!m_has_started || !m_committing.try_lock()) return;
+    const covey::async_mutex::guard alone(m_committing, std::adopt_lock);
+    for (mounted_volume& each : m_volumes) {
+        if (each.tracker() != nullptr && !each.is_staged()) each.tracker()->drop_copies();
+    }
+}
+
+job_volumes::share::disk_use job_volumes::share::measure() const {
+    namespace fs = std::filesystem;
+    constexpr std::int64_t recent_ms = 10'000, coarseness_ms = 1000;
+    disk_use used;
+    if (!m_has_started || roots().is_ending) return used;
+    for (const char* const part : {"/work", "/mounts"}) {
+        std::error_code failure;
+        for (fs::recursive_directory_iterator at(m_folder + part, fs::directory_options::skip_permission_denied, failure), end; at != end;
+             at.increment(failure)) {
+            struct stat status{};
+            if (lstat(at->path().c_str(), &status) != 0) continue;
+            // A program can set the other times back.
+            const std::int64_t changed_ms = status.st_ctim.tv_sec * 1000 + status.st_ctim.tv_nsec / 1'000'000;
+            const std::int64_t modified_ms = status.st_mtim.tv_sec * 1000 + status.st_mtim.tv_nsec / 1'000'000;
+            if (changed_ms < m_started_ms && (changed_ms < m_started_ms - coarseness_ms || modified_ms != changed_ms)) continue;
+            used.bytes += static_cast<std::uint64_t>(status.st_blocks) * 512;
+            used.is_writing = used.is_writing || changed_ms > wall_clock_ms() - recent_ms;
+        }
+    }
+    return used;
+}
+
+void job_volumes::share::end_for_space(const std::string& cause) {
+    {
+        const std::lock_guard lock(m_state_mutex);
+        m_end_cause = cause;
+    }
+    log(cause);
+    if (const std::shared_ptr<hosted_job> processes = m_result->processes.lock()) m_owner.m_host.end(*processes, true, true);
+}
+
+/// A job can fill the disk between two calls. Once it has ended, `commit_last` frees the spare file for the records.
+covey::task<void> job_volumes::guard_disk() {
+    const std::vector<std::shared_ptr<share>> all = shares();
+    const std::function<void()> guard = [&] {
+        const auto find_shortage = [this] {
+            const std::optional<disk_space> disk = measure_disk(m_host.programs().directory());
+            return disk && disk->free < disk->floor_for_jobs() ? disk : std::nullopt;
+        };
+        if (!find_shortage()) return;
+        m_cache.trim(true);
+        for (const auto& each : all) {
+            if (find_shortage()) each->drop_copies();
+        }
+        const std::optional<disk_space> disk = find_shortage();
+        if (!disk) return;
+        share* largest = nullptr;
+        std::uint64_t max_bytes = disk->reserve() / 4;
+        for (const auto& each : all) {
+            const share::disk_use used = each->measure();
+            if (!used.is_writing || used.bytes <= max_bytes) continue;
+            largest = each.get();
+            max_bytes = used.bytes;
+        }
+        if (largest == nullptr) return;
+        largest->end_for_space("it was ended because its files, " + bytes_text(max_bytes) + ", have left only " + bytes_text(disk->free) +
+                               " free on the daemon's disk");
+    };
+    if (!all.empty()) co_await covey::blocking(guard);
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::tell_volume_room>;
