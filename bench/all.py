@@ -70,7 +70,7 @@ SHORT_ARGUMENTS = {
     "sched_parallel": ["--threads 2 --repeat 3"],
     "sched_primitives": ["--repeat 5"],
     "spread": ["--mib 128"],
-    "volumes": ["--files 5000 --model-bytes 100000000 --repeat 1"],
+    "volumes": ["--files 5000 --model-bytes 100000000 --repeat 1 --commits 3"],
 }
 NOTHING_TO_MEASURE = 77  # the exit status of a program that needs a GPU or a tool, where there is none
 COMMAND_LIMIT_S = 900

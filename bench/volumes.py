@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""Measures volumes beside `cp -a` and rclone: a cached start, an upload to S3 on loopback, and the disk that replicas use.
+"""Measures volumes beside `cp -a` and rclone: a cached start, an upload to S3 on loopback, the disk that replicas use, and the pauses
+of a job with a busy database.
 
-The build links it as bin/bench_volumes, next to peerd. It needs `tools/deps seaweedfs rclone`. Both sides of each row take turns.
+The build links it as bin/bench_volumes, next to peerd. It needs `tools/deps seaweedfs rclone`, except with --local. Both sides of each row
+take turns.
 """
 
 import argparse
@@ -24,7 +26,7 @@ sys.path += [str(TOP / "tests/peerd"), str(TOP / "tests/peerd/observe")]
 
 from harness import PEERD, peerd, run_case, skip, until
 from jobs import Row, append_rows
-from storage.manage import listing, start, use_s3
+from storage.manage import listing, log_of, start, use_s3
 
 
 def seconds(*argv: str) -> float:
@@ -52,9 +54,9 @@ def make_files(folder: str, count: int, seed: int) -> None:
         Path(folder, str(i // 500), f"{i}.bin").write_bytes(dice.randbytes(dice.randrange(1024, 4096)))
 
 
-def measure_files(count: int, repeat: int) -> list[Row]:
+def measure_files(count: int, repeat: int, is_local: bool) -> list[Row]:
     rclone = [str(TOOLS / "rclone/bin/rclone"), "copy", "--config", os.devnull, "--s3-provider", "SeaweedFS", "--s3-env-auth"]
-    rclone += ["--s3-endpoint", os.environ["AWS_ENDPOINT_URL"], "--transfers", "32", "--no-check-dest", "--s3-no-head", "--s3-no-check-bucket"]
+    rclone += ["--s3-endpoint", os.environ.get("AWS_ENDPOINT_URL", ""), "--transfers", "32", "--no-check-dest", "--s3-no-head", "--s3-no-check-bucket"]
     make_files("many", count, 1)
     make_files("few", count // 10, 2)
 
@@ -71,13 +73,18 @@ def measure_files(count: int, repeat: int) -> list[Row]:
         "cp": lambda turn: seconds("cp", "-a", "many", f"copy{turn}"),
         "rclone": lambda turn: seconds(*rclone, "many", f":s3:bucket/rclone{turn}"),
     }
+    if is_local:
+        steps = {name: steps[name] for name in ("put", "first", "start", "cp")}
     times: dict[str, list[float]] = {name: [] for name in steps}
     for turn in range(repeat):
         for name, step in steps.items():
             times[name].append(step(turn))
     tenth = "a tenth of the files"
+    cached = row(f"cached job, {count:,} files", "s", times["start"], "cp -a", times["cp"], 0.2)
+    if is_local:
+        return [cached]
     return [
-        row(f"cached job, {count:,} files", "s", times["start"], "cp -a", times["cp"], 0.2),
+        cached,
         row(f"upload to S3, {count:,} files", "s", times["put"], "rclone copy", times["rclone"], 0.5),
         *(row(f"growth of the {what}", "s", times[name], tenth, times[name + " few"], 12)
           for what, name in (("upload", "put"), ("first job", "first"), ("cached job", "start"))),
@@ -100,22 +107,56 @@ def measure_replicas(size: int) -> list[Row]:
     return [row("disk of four replicas", "GB", [used], "the model", [size / 1e9], 1.1)]
 
 
+DATABASE_JOB = """import os, random, sqlite3, sys
+db = sqlite3.connect("v/app.db", isolation_level=None)
+db.executescript(f"PRAGMA journal_mode = {sys.argv[1]}; CREATE TABLE t(id INTEGER PRIMARY KEY, data)")
+db.execute("WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100000) INSERT INTO t SELECT i, randomblob(1000) FROM n")
+print("filled", flush=True)
+while True:
+    db.execute("UPDATE t SET data = randomblob(1000) WHERE id = ?", (random.randint(1, 100000),))
+"""
+
+
+def measure_pauses(mode: str, commits: int) -> Row:
+    """The job changes random rows of 100 MB without rest. A pause lasts from before the first signal until after the last."""
+
+    def sample(pauses: int) -> tuple[float, int]:
+        state = until(lambda: listing("ps", mode)[0]["volumes"], lambda state: state["pauses"] >= pauses, pause=1)
+        return state["paused_s"], state["pauses"]
+
+    Path("database.py").write_text(DATABASE_JOB)
+    peerd("submit", "-d", "--id", mode, "--volume", mode + "=v", sys.executable, "database.py", mode)
+    until(lambda: "filled" in peerd("logs", mode))
+    first = sample(1)
+    last = sample(first[1] + commits)
+    peerd("stop", mode)
+    peerd("wait", mode, code=143)
+    assert "warning" not in log_of(mode)
+    peerd("volume", "remove", mode)
+    # A commit's own time would make the interval longer than 5 s, and the share smaller.
+    return row(f"pause of a commit, 100 MB of SQLite, {mode}", "s", [(last[0] - first[0]) / (last[1] - first[1])], "its interval", [5], 0.02)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--files", type=int, default=50_000)
     parser.add_argument("--model-bytes", type=int, default=10**9)
     parser.add_argument("--repeat", type=int, default=3)
+    parser.add_argument("--commits", type=int, default=10)
+    parser.add_argument("--local", action="store_true", help="only the pauses and the cached start, with a directory as the storage")
     parser.add_argument("--csv", type=lambda text: Path(text).absolute())
     options = parser.parse_args()
 
-    if not all((TOOLS / each).exists() for each in ("seaweedfs", "rclone")):
+    if not options.local and not all((TOOLS / each).exists() for each in ("seaweedfs", "rclone")):
         skip("it needs `tools/deps seaweedfs rclone`")
 
     def measure() -> None:
-        daemon = start("a", "--storage", use_s3())
+        daemon = start("a", "--storage", os.path.abspath("storage") if options.local else use_s3())
         with contextlib.ExitStack() as running:
             running.callback(daemon.stop)
-            rows = measure_replicas(options.model_bytes) + measure_files(options.files, options.repeat)
+            rows = [] if options.local else measure_replicas(options.model_bytes)
+            rows += [measure_pauses(mode, options.commits) for mode in ("wal", "delete")]
+            rows += measure_files(options.files, options.repeat, options.local)
         if options.csv:
             append_rows(options.csv, rows)
 
