@@ -5,6 +5,7 @@
 #include <covey/data/decimal.hpp>
 #include <covey/data/error.hpp>
 #include <covey/data/expression.hpp>
+#include <covey/data/ipc.hpp>
 #include <covey/data/options.hpp>
 #include <covey/data/read.hpp>
 #include <covey/data/rows.hpp>

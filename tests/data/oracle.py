@@ -50,7 +50,8 @@ class Driver:
         return answer
 
     def read(self, source, folder, **request):
-        answer = self.write(source, folder / "result.parquet", mode="overwrite", **request)
+        (folder / "result.parquet").unlink(missing_ok=True)  # it would not be replaced if all input is skipped
+        answer = self.write(source, folder / "result.parquet", **request)
         return pyarrow.parquet.ParquetFile(folder / "result.parquet").read(), answer
 
 
@@ -186,6 +187,25 @@ def check_delta(rng, folder, drivers, remote):
     query = deltalake.QueryBuilder().register("t", deltalake.DeltaTable(table, storage_options=options))
     same(rows_of(pyarrow.table(query.execute("SELECT * FROM t").read_all())), expected)
     same(describe(), before)
+
+
+def check_appends(rng, folder, drivers, _):
+    """A repeated append adds only new files, after deltalake has appended, compacted, and replaced the log with a checkpoint."""
+    table, model = folder / "table", []
+    for step in range(4):
+        if step == 0 or rng.random() < 0.5:
+            model.append({"id": step})
+            save(pyarrow.Table.from_pylist(model[-1:]), folder / "in" / f"{rng.random()}.parquet")
+        rng.choice(drivers).write(folder / "in", table, mode="append", resume=True, **{"as": "delta"})
+        model.append({"id": 100 + step})
+        deltalake.write_deltalake(table, pyarrow.Table.from_pylist(model[-1:]), mode="append")
+        if rng.random() < 0.5:
+            deltalake.DeltaTable(table).optimize.compact()
+        if rng.random() < 0.5:
+            deltalake.DeltaTable(table).create_checkpoint()
+            for commit in sorted((table / "_delta_log").glob("*.json"))[:-1]:
+                commit.unlink()
+    same(rows_of(drivers[0].read(table, folder)[0]), rows_of(pyarrow.Table.from_pylist(model)))
 
 
 def check_extensions(rng, folder, drivers, _):

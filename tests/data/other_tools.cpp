@@ -35,6 +35,7 @@ TEST_CASE("other tools agree on everyday functions", "[data][busy]") { run_check
 TEST_CASE("other tools agree on tar shards", "[data][busy]") { run_check("shards"); }
 TEST_CASE("other tools agree on images", "[data][busy]") { run_check("images"); }
 TEST_CASE("other tools agree on local Delta tables", "[data][busy]") { run_check("delta"); }
+TEST_CASE("other tools agree on repeated appends to Delta tables", "[data][busy]") { run_check("appends"); }
 TEST_CASE("other tools agree on extension types in Delta tables", "[data][busy]") { run_check("extensions"); }
 
 TEST_CASE("other tools agree on Delta tables on S3", "[data][busy][timeout=200]") {

@@ -99,6 +99,24 @@ TEST_CASE("a write resumes after its whole job was killed, and a crash names its
     CHECK_THAT(crashing.err(), Contains("signal 11"));
 }
 
+TEST_CASE("a file has the rows of one attempt if a killed peer had skipped others", "[data]") {
+    for (const char* when : {"before", "after"}) {
+        const temporary_directory folder;
+        CHECK(figure(output_of(job({"-n", "3", "--isolate"}, {"skip", folder.path(), "20000", when})), "same") == 1);
+        CHECK(std::filesystem::exists(folder.file("killed")));
+    }
+}
+
+TEST_CASE("a very long JSON value takes a few times its size", "[data]") {
+    if (COVEY_SANITIZED) return skip("a sanitizer changes the use of memory");
+    const temporary_directory folder;
+    const auto peak = [&folder](const std::string& name, std::size_t length) {
+        const std::string file = folder.write(name + ".jsonl", R"({"text":")" + std::string(length, 'x') + "\"}\n");
+        return figure(output_of(job({"-n", "1"}, {"convert", file, "0", folder.file(name)})), "peak");
+    };
+    CHECK(peak("long", 40 << 20) <= peak("short", 1) + 280);
+}
+
 TEST_CASE("sorting ten times the budget stays within one and a half", "[data][long][busy][timeout=400]") {
     if (COVEY_SANITIZED) return skip("a sanitizer changes the use of memory");
     // On one peer, because the resident set of a process includes the blocks that it maps from others.

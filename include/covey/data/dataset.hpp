@@ -28,7 +28,7 @@ class grouped_rows;
 /// such operation runs the plan again. Immutable, cheap to copy and thread-safe; not serializable.
 ///
 /// Functions are lambdas, with the captures that `remote` allows, or `covey::fn<f>`. Further arguments are sent along and passed after
-/// the row. Functions run on any peer, possibly several times for the same input, and must give the same rows each time.
+/// the row. Functions run on any peer, possibly several times for the same input. The result has each input's rows from one of those calls.
 template <row_or_batch T = batch>
 class dataset {
     template <class F, class... Args>
@@ -45,7 +45,9 @@ public:
         requires row<T> && detail::function_of<F, T, const Args&...>
     dataset filter(const F& f, const Args&... args) const {
         using adapter = detail::row_filter<T, bound<F, Args...>>;
-        return then<T>(detail::function_step_of<adapter, T>(bound<F, Args...>::pack(f, args...), true), "filter");
+        return then<T>(
+            detail::function_step_of<adapter, T>(bound<F, Args...>::pack(f, args...), bound<F, Args...>::code_of(f, args...), true),
+            "filter");
     }
 
     /// Replaces each row with `f(row, args...)`.
@@ -54,7 +56,9 @@ public:
     auto map(const F& f, const Args&... args) const {
         using output = detail::result_of<F, T, const Args&...>;
         using adapter = detail::row_mapper<T, output, false, bound<F, Args...>>;
-        return then<output>(detail::function_step_of<adapter, T, output>(bound<F, Args...>::pack(f, args...)), "map");
+        return then<output>(
+            detail::function_step_of<adapter, T, output>(bound<F, Args...>::pack(f, args...), bound<F, Args...>::code_of(f, args...)),
+            "map");
     }
 
     /// Replaces each row with the elements of the range `f(row, args...)`.
@@ -63,7 +67,9 @@ public:
     auto flat_map(const F& f, const Args&... args) const {
         using output = detail::element<detail::result_of<F, T, const Args&...>>;
         using adapter = detail::row_mapper<T, output, true, bound<F, Args...>>;
-        return then<output>(detail::function_step_of<adapter, T, output>(bound<F, Args...>::pack(f, args...)), "flat_map");
+        return then<output>(
+            detail::function_step_of<adapter, T, output>(bound<F, Args...>::pack(f, args...), bound<F, Args...>::code_of(f, args...)),
+            "flat_map");
     }
 
     /// Calls `f(rows, args...)` with a `std::span<const T>`, or a record batch if T is `batch`. It returns a vector or a record batch, of
@@ -75,7 +81,8 @@ public:
         using adapter = detail::batch_mapper<T, output, bound<F, Args...>>;
         detail::check_function_options(options);
         const std::pair<packed, std::int64_t> state(bound<F, Args...>::pack(f, args...), options.batch_size);
-        return then<output>(detail::function_step_of<adapter, T, output>(packed::from(state)), "map_batches");
+        return then<output>(detail::function_step_of<adapter, T, output>(packed::from(state), bound<F, Args...>::code_of(f, args...)),
+                            "map_batches");
     }
     template <class F, class... Args>
         requires detail::function_of<F, detail::batch_input<T>, const Args&...>
@@ -101,7 +108,14 @@ public:
 
     /// Makes the `map`, `flat_map`, `filter` or `map_batches` just before it leave out the rows for which its function throws, and list
     /// them as `bad_input::skip` does. A batch that fails is run again one row at a time.
-    dataset skip_errors() const { return dataset(detail::skipping_errors(m_plan)); }
+    dataset skip_errors() const { return dataset(detail::skipping_errors(m_plan, std::nullopt)); }
+    /// The same, but the run fails once this function has thrown for more than `max_rows` rows, which is at most 100,000.
+    dataset skip_errors(std::int64_t max_rows) const { return dataset(detail::skipping_errors(m_plan, max_rows)); }
+    /// Makes the function or class just before it run again for the row or batch for which it has thrown, up to `retries` times. The pause
+    /// before each retry doubles, up to 30 seconds. Only the last exception fails the run, or goes to `skip_errors`.
+    dataset retry_errors(int retries, time_span first_pause = std::chrono::milliseconds(100)) const {
+        return dataset(detail::retrying_errors(m_plan, retries, duration(first_pause)));
+    }
 
     /// Keeps these columns, in this order. @{
     dataset<> select(std::vector<std::string> columns) const { return then<batch>(detail::select_step{std::move(columns)}); }
@@ -125,6 +139,9 @@ public:
     dataset<> rename(std::string_view from, std::string_view to) const {
         return then<batch>(detail::rename_step{std::string(from), std::string(to)});
     }
+    /// Replaces each row with one for each element of a list, or each entry of a map, which takes that column's place. A null or empty
+    /// list gives no row.
+    dataset<> explode(std::string_view column) const { return then<batch>(detail::explode_step{std::string(column)}); }
     /// Reads the rows as another type, matching columns to fields by name; see `to_rows`.
     template <row_or_batch U>
     dataset<U> as() const {
@@ -187,7 +204,7 @@ public:
         const std::string_view key = "(cross join key)";
         return with_column(key, 0).join(right.with_column(key, 0), key).drop(key);
     }
-    /// Puts all rows in a random order, which is the same for the same seed, input, budget and number of workers.
+    /// Puts all rows in a random order, which follows from the seed and the rows' values alone.
     dataset random_shuffle(std::uint64_t seed) const { return then<T>(detail::permute_step{seed}); }
     /// Divides the rows evenly into this many partitions, in order. A partition is one task, and one file of the output.
     dataset repartition(std::int64_t partitions) const {

@@ -249,7 +249,7 @@ std::vector<expression> conjuncts_of(const expression& condition);
 class aggregation {
 public:
     /// The function.
-    enum class kind : std::uint8_t { count_rows, count, count_distinct, sum, mean, min, max, stddev, variance, quantile };
+    enum class kind : std::uint8_t { count_rows, count, count_distinct, sum, mean, min, max, stddev, variance, quantile, list };
 
     /// Counts rows.
     aggregation() = default;
@@ -298,6 +298,10 @@ inline aggregation variance(std::string_view column) { return {aggregation::kind
 inline aggregation quantile(std::string_view column, double fraction) { return {aggregation::kind::quantile, column, fraction}; }
 /// The quantile 0.5, named like `median_price`.
 inline aggregation median(std::string_view column) { return quantile(column, 0.5).as("median_" + std::string(column)); }
+
+/// A list of the values, in the order of their rows unless a `count_distinct` is computed with it. It is named like `list_price`. One
+/// task holds all values of a group, outside the memory budget.
+inline aggregation collect_list(std::string_view column) { return {aggregation::kind::list, column}; }
 
 /// A column to sort by. A name converts to an ascending key.
 struct sort_key {

@@ -35,6 +35,7 @@ struct run_statistics {
     duration elapsed{};                            ///< from the start of the run to its end
     std::int64_t broadcast_joins = 0;              ///< joins that sent a small side to every task, and did not shuffle the other
     std::vector<bad_record> ignored{};             ///< files and folders below the input's paths that were not read, such as hidden ones
+    std::int64_t restarted_runs = 0;  ///< how often the whole run began again, because a partition gave other rows when it was repeated
 
     /// Returns a table with a line for each operator.
     std::string text() const;
@@ -77,5 +78,11 @@ struct batch_options {
     /// @}
 };
 static_assert(std::is_trivially_destructible_v<batch_options>);
+
+/// The base of a class for `map_batches` that runs code outside this program, as `python::stage` does. It needs a static function
+/// `source_version`, which takes the constructor's arguments and returns a text that changes with that code.
+struct foreign_model {
+    double cores = 0;  ///< those of `batch_options`; set before `on_start`
+};
 
 }  // namespace covey::data

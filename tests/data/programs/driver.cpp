@@ -59,6 +59,7 @@ covey::task<void> writing(const json& request, data::run_statistics* statistics)
     const std::string format = text(request, "as");
     const data::write_options options{
         .overwrite = text(request, "mode") == "overwrite",
+        .resume = request.value("resume", false),
         .run = {.memory_mib = request.value("memory_mib", 0U), .block_kib = request.value("block_kib", 0U), .statistics = statistics},
         .append = text(request, "mode") == "append",
         .partition_by = text(request, "partition_by"),

@@ -53,6 +53,22 @@ covey::task<void> query(std::string name, std::string folder, std::int64_t rows,
     std::cout << "restarted " << statistics.restarted_partitions << "\nresumed " << statistics.resumed_partitions << "\n";
 }
 
+/// A service times out for other rows after the process that calls it was killed, during a write to one file.
+covey::task<void> skip_other_rows(std::string folder, std::int64_t rows, bool fails_before) {
+    const auto look_up = [fails_before](std::int64_t n, const std::string& marker) {
+        return n % 50 == 7 && std::filesystem::exists(marker) != fails_before ? throw std::runtime_error("timed out") : n;
+    };
+    const std::string marker = folder + "/killed";
+    const auto found = data::range(rows).repartition(1).map(look_up, marker).skip_errors().as<data::batch>();
+    data::run_statistics statistics;
+    const data::write_options options{.run = {.block_kib = 16, .statistics = &statistics}};
+    const auto plan = found.map_batches(covey::fn<kill_once>, marker, rows / 2, SIGKILL);
+    co_await plan.write_parquet(folder + "/out.parquet", options);
+    const std::vector<std::int64_t> written = co_await data::read<std::int64_t>(folder + "/out.parquet").collect();
+    const std::vector<std::int64_t> expected = co_await found.as<std::int64_t>().collect(options.run);
+    std::cout << "same " << (written == expected) << "\n";
+}
+
 std::int64_t process_figure(const char* file, std::string_view label) {
     std::ifstream figures(file);
     std::string word;
@@ -157,6 +173,12 @@ covey::task<void> job(covey::peer& self) {
     if (command == "generate") {
         co_await orders(number).repartition(16).write_parquet(args[2] + "/orders");
         co_await customers(number).write_parquet(args[2] + "/customers");
+    } else if (command == "skip") {
+        co_await skip_other_rows(args[2], number, args.at(4) == "before");
+    } else if (command == "convert") {
+        const data::dataset<> rows = data::read(args[2]);
+        co_await rows.write_parquet(args.at(4));
+        std::cout << "peak " << peak_resident_mib() << "\n";
     } else if (command == "one-key") {
         const data::run_options options{.memory_mib = static_cast<std::uint32_t>(number)};
         co_await run_one_key(std::stoul(args[2]), std::stoll(args.at(4)), options);

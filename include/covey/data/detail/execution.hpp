@@ -80,11 +80,17 @@ struct partition_result {
     std::vector<bad_record> skipped{};
 };
 
+/// The rows that a stream's consumer has from all attempts of a partition.
+struct delivered_rows {
+    std::int64_t count = 0;
+    std::uint64_t digest = 0;
+};
+
 /// What all stages of a run share. Thread-safe.
 class execution {
 public:
     /// Derives the limits from the peers that are there now.
-    execution(const task_context& here, physical_plan what, const run_options& options);
+    execution(const task_context& here, physical_plan what, const run_options& options, int earlier_runs);
 
     const physical_plan what;
     const std::vector<member> members;
@@ -99,11 +105,20 @@ public:
     fingerprint_list fingerprints{};      ///< of the plan and all its input, if the result is written or stored
     std::optional<input_parts> parts;
     pool_set pools;
+    bool needs_columns = false;  ///< also of an empty result, because it is written
 
     /// Counts a partition's work. Throws data_error if too much input was skipped.
     void record(environment& env, const partition_result& result);
     /// Warns of what a listing has left out.
     void record(environment& env, const listing& found);
+    /// Counts the rows that were skipped in the finished partitions of a resumed write.
+    void record(const skipped_counts& earlier);
+    /// Returns the error of a function or source for which all rows were skipped, if the result has nothing else.
+    std::optional<bad_record> total_failure();
+    /// Fails the run, because two attempts of a partition do not agree.
+    [[noreturn]] void diverge(std::size_t stage, std::size_t partition);
+    /// Returns true, and warns, if the run has failed in that way and another should begin.
+    bool should_start_again(environment& env);
     void update(function_ref<void(run_statistics&)> change);
     /// Gives the statistics to the caller, once.
     void report();
@@ -113,6 +128,9 @@ private:
     run_statistics m_statistics;
     run_statistics* m_report_to;
     std::size_t m_skipped_count = 0;
+    std::map<std::uint32_t, row_outcomes> m_outcomes;     // by operator
+    std::map<std::uint32_t, std::int64_t> m_skip_limits;  // the same
+    std::string m_divergence;
     std::chrono::steady_clock::time_point m_start = std::chrono::steady_clock::now();
 };
 
@@ -169,6 +187,12 @@ public:
     /// Throws data_error unless they are the same as before.
     void report_schema(const std::string& saved);
 
+    /// Notes the columns of the rows that a pool would get, if there were any.
+    void report_pool_input(const bound_branch* of, std::size_t segment, const std::string& saved);
+    /// If all partitions have run and none has columns, asks a pool for those that it gives for no rows.
+    task<void> find_columns();
+    [[noreturn]] void diverge(std::size_t partition) const { m_run->diverge(m_number, partition); }
+
     /// Frees the blocks of the earlier stages that it reads.
     void release_inputs();
 
@@ -184,6 +208,11 @@ private:
     sink m_output;
     mutable std::mutex m_mutex;
     std::string m_schema;
+    struct pool_input {
+        const bound_branch* of = nullptr;
+        std::size_t segment = 0;
+        std::string schema{};
+    } m_pool_input;  // the last one that is known
 };
 
 /// The stored output of a stage, which recomputes the blocks that are lost. Thread-safe.
@@ -230,7 +259,5 @@ task<void> choose_key_types(execution* run);
 task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run);
 /// Runs a stage whose sink stores its rows.
 task<std::shared_ptr<block_set>> store_stage(std::shared_ptr<stage> from);
-
-[[noreturn]] void throw_not_deterministic();
 
 }  // namespace covey::data::detail

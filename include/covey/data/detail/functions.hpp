@@ -15,6 +15,7 @@
 #include <string_view>
 #include <tuple>
 #include <type_traits>
+#include <typeinfo>
 #include <utility>
 #include <vector>
 
@@ -45,6 +46,13 @@ public:
         closure bytes{};
         if constexpr (!std::is_empty_v<F>) std::memcpy(bytes.data(), std::addressof(f), sizeof f);
         return packed::from(state(bytes, std::tuple<Args...>(args...)));
+    }
+    template <class... Given>
+    static user_code code_of(const F& f, const Given&... args) {
+        user_code code{.is_called = true, .names = fnv1a(typeid(F).name())};
+        code.add_captures(f);
+        (code.add_argument<Args>(Args(args)), ...);
+        return code;
     }
     explicit bound_function(const packed& from) : bound_function(from.unpack<state>()) {}
 
@@ -140,7 +148,7 @@ struct row_mapper final : batch_function {
             reader.load(offset, input);
             bool has_returned = false;
             try {
-                decltype(auto) results = function(input);
+                decltype(auto) results = limits.call(function, input);
                 has_returned = true;
                 if constexpr (Flattens) {
                     for (const auto& each : results) {
@@ -176,7 +184,7 @@ struct row_filter final : batch_function {
             reader.load(offset, input);
             keep.push_back('\0');
             try {
-                if (function(input)) keep.back() = '\1';
+                if (limits.call(function, input)) keep.back() = '\1';
             } catch (...) {
                 limits.tracker->on_error(offset, 1);
             }
@@ -203,7 +211,7 @@ struct batch_mapper final : batch_function {
         }
         const rows_of<T> input = to_rows<T>(some);
         try {
-            return results_to_batch(function(batch_input<T>(input)));
+            return limits.call([this](const batch_input<T>& given) { return results_to_batch(function(given)); }, batch_input<T>(input));
         } catch (...) {
             limits.tracker->on_error(offset - count, count);
         }
@@ -225,9 +233,10 @@ std::unique_ptr<batch_function> make_function(const packed& state) {
 }
 
 template <class Adapter, class T, class Output = T>
-step::operation function_step_of(packed state, bool is_filter = false) {
+step::operation function_step_of(packed state, const user_code& code, bool is_filter = false) {
     function_step made{decltype(function_step::make)::of<&make_function<Adapter>>(), std::move(state), is_filter, type_of<T>()};
     made.output = type_of<Output>();
+    made.code = code;
     return made;
 }
 
@@ -290,7 +299,8 @@ struct model_adapter final : batch_model {
         co_return;
     }
 
-    task<void> start([[maybe_unused]] context* about) override {
+    task<void> start([[maybe_unused]] context* about, [[maybe_unused]] double cores) override {
+        if constexpr (std::derived_from<Class, foreign_model>) object.cores = cores;
         if constexpr (requires(Class& c) { c.on_start(*about); }) {
             return run_hook([this, about] { return object.on_start(*about); });
         } else if constexpr (requires(Class& c) { c.on_start(); }) {
@@ -348,6 +358,9 @@ pool_node pool_node_of(batch_options options, const Args&... args) {
                    .input = type_of<typename shape<M>::input>(),
                    .output = type_of<typename shape<M>::output>()};
     pool.options = options;
+    pool.code = {.is_called = true, .names = fnv1a(typeid(model_adapter<Class, M>).name())};
+    std::apply([&pool](const auto&... each) { (pool.code.add_argument(each), ...); }, values);
+    if constexpr (std::derived_from<Class, foreign_model>) pool.code.sources = fnv1a(Class::source_version(args...));
     return pool;
 }
 

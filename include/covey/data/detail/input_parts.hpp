@@ -5,8 +5,10 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <locale>
 #include <map>
-#include <set>
+#include <optional>
+#include <span>
 #include <sstream>
 #include <string>
 #include <vector>
@@ -28,25 +30,56 @@ inline void add_dependency(part_names& names, std::uint64_t input) {
     for (std::string& each : names) each += " " + std::to_string(input);
 }
 
-/// The consecutive splits that one partition reads. Its text begins the name of that partition.
+struct split_identity {
+    std::uint64_t hash = 0;
+    std::int64_t modified = 0;  ///< of its file
+};
+
+/// The splits that one partition reads. Its text begins the name of that partition.
 struct input_part {
+    /// Tells its splits from those of files that were added between them.
+    struct bounds {
+        std::uint64_t last = 0;  ///< the hash of the last split
+        std::int64_t oldest = 0;
+        std::int64_t newest = 0;
+    };
+
     std::int64_t split_bytes = 0;  ///< at which the files were cut
     std::size_t splits = 0;
-    std::uint64_t first = 0;  ///< the hash of the first split
-    std::uint64_t all = 0;    ///< the hash of all of them
-    std::uint32_t scan = 0;   ///< the id of the scan, of which a plan may have several
+    std::uint64_t first = 0;         ///< the hash of the first split
+    std::uint64_t all = 0;           ///< the hash of all of them
+    std::uint32_t scan = 0;          ///< the id of the scan, of which a plan may have several
+    std::optional<bounds> within{};  ///< without it, the splits are consecutive
+
+    /// Returns true if it is about files. Other partitions have only a number.
+    bool reads_files() const noexcept { return split_bytes > 0; }
 
     std::string text() const {
-        return std::to_string(split_bytes) + " " + std::to_string(splits) + " " + std::to_string(first) + " " + std::to_string(all) + " " +
-               std::to_string(scan);
+        std::ostringstream words;
+        words.imbue(std::locale::classic());
+        words << split_bytes << ' ' << splits << ' ' << first << ' ' << all << ' ' << scan;
+        if (within) words << " to " << within->last << ' ' << within->oldest << ' ' << within->newest - within->oldest;
+        return words.str();
     }
     /// Any other text gives a part without splits.
     static input_part parse(const std::string& text) {
         input_part part;
-        const bool is_valid =
-            (std::istringstream(text) >> part.split_bytes >> part.splits >> part.first >> part.all >> part.scan) && part.split_bytes > 0;
-        return is_valid ? part : input_part{};
+        std::istringstream words(text);
+        if (!(words >> part.split_bytes >> part.splits >> part.first >> part.all >> part.scan) || part.split_bytes <= 0) return {};
+        std::string word;
+        bounds found;
+        std::int64_t span = 0;
+        const bool has_bounds = words >> word >> found.last >> found.oldest >> span && word == "to";
+        if (has_bounds && !__builtin_add_overflow(found.oldest, span, &found.newest)) part.within = found;
+        return part;
     }
+};
+
+/// The partitions of a scan.
+struct arrangement {
+    std::vector<std::size_t> order{};  ///< of the splits
+    std::vector<std::size_t> ends{};   ///< of each partition, in that order
+    part_names names{};
 };
 
 /// For a resumable write.
@@ -60,33 +93,91 @@ struct input_parts {
         return found == earlier.end() ? 0 : found->split_bytes;
     }
 
-    /// Moves the `ends` of a scan's partitions so that each earlier one whose splits are unchanged is a partition again, and names them.
-    /// `context` covers what all splits depend on.
-    part_names arrange(std::uint32_t scan, std::uint64_t context, const std::vector<std::uint64_t>& hashes, std::int64_t split_bytes,
-                       std::vector<std::size_t>& ends) const {
-        const auto part_at = [&](std::size_t begin, std::size_t count) {
-            input_part part{split_bytes, count, count == 0 ? 0 : hashes[begin], context, scan};
-            for (std::size_t i = begin; i < begin + count; ++i) part.all = hash_combine(part.all, hashes[i]);
-            return part;
-        };
-        std::map<std::uint64_t, const input_part*> by_first;
+    /// Changes a scan's partitions, which have these `ends`, so that each earlier one whose splits are unchanged is a partition again.
+    /// Splits that were added within one come after it. `context` covers what all splits depend on.
+    arrangement arrange(std::uint32_t scan, std::uint64_t context, const std::vector<split_identity>& splits, std::int64_t split_bytes,
+                        const std::vector<std::size_t>& ends) const {
+        std::multimap<std::uint64_t, const input_part*> by_first;
         for (const input_part& each : earlier) {
-            if (each.scan == scan) by_first.emplace(each.first, &each);
+            if (each.scan == scan && each.splits != 0) by_first.emplace(each.first, &each);
         }
-        std::set<std::size_t> borders(ends.begin(), ends.end());
-        for (std::size_t begin = 0; begin < hashes.size(); ++begin) {
-            const auto found = by_first.find(hashes[begin]);
-            const std::size_t count = found == by_first.end() ? 0 : found->second->splits;
-            if (count == 0 || count > hashes.size() - begin || part_at(begin, count).all != found->second->all) continue;
-            borders.erase(borders.upper_bound(begin), borders.lower_bound(begin + count));
-            borders.insert({begin == 0 ? count : begin, begin + count});
-            begin += count - 1;
+        split_finder finder(splits, {split_bytes, 0, 0, context, scan});
+        arrangement made;
+        std::vector<std::size_t> pending;
+        const auto add = [&](const std::vector<std::size_t>& members, const input_part& part) {
+            made.order.insert(made.order.end(), members.begin(), members.end());
+            made.ends.push_back(made.order.size());
+            made.names.push_back(part.text());
+        };
+        const auto add_pending = [&] {
+            if (!pending.empty()) add(pending, finder.part_of(pending));
+            pending.clear();
+        };
+        for (std::size_t i = 0; i < splits.size(); ++i) {
+            const auto [begin, end] = by_first.equal_range(splits[i].hash);
+            if (begin != end) add_pending();  // even if that part has changed, the name shows that its first split is read again
+            for (auto each = begin; each != end && !finder.is_taken(i); ++each) {
+                const std::vector<std::size_t> members = finder.take(*each->second, i);
+                if (!members.empty()) add(members, *each->second);
+            }
+            if (!finder.is_taken(i)) pending.push_back(i);
+            if (std::ranges::binary_search(ends, i + 1)) add_pending();
         }
-        ends.assign(borders.begin(), borders.end());
-        part_names names;
-        for (std::size_t i = 0, begin = 0; i < ends.size(); begin = ends[i++]) names.push_back(part_at(begin, ends[i] - begin).text());
-        return names;
+        add_pending();
+        if (splits.empty()) add({}, finder.part_of({}));
+        return made;
     }
+
+private:
+    class split_finder {
+    public:
+        /// `empty` is the part without splits.
+        split_finder(std::span<const split_identity> splits, const input_part& empty)
+            : m_splits(splits), m_empty(empty), m_is_taken(splits.size()) {
+            for (std::size_t i = 0; i < splits.size(); ++i) m_places.emplace_back(splits[i].hash, i);
+            std::ranges::sort(m_places);
+        }
+
+        bool is_taken(std::size_t index) const { return m_is_taken[index]; }
+
+        input_part part_of(const std::vector<std::size_t>& members) const {
+            input_part part = m_empty;
+            input_part::bounds within{0, INT64_MAX, INT64_MIN};
+            for (const std::size_t index : members) {
+                const split_identity& each = m_splits[index];
+                if (part.splits++ == 0) part.first = each.hash;
+                part.all = hash_combine(part.all, each.hash);
+                within = {each.hash, std::min(within.oldest, each.modified), std::max(within.newest, each.modified)};
+            }
+            if (part.splits > 1) part.within = within;
+            return part;
+        }
+
+        /// Returns the splits of a part that begins here, or nothing if they have changed.
+        std::vector<std::size_t> take(const input_part& part, std::size_t begin) {
+            std::size_t end = begin + std::min(part.splits, m_splits.size() - begin);
+            if (part.within) {
+                const auto last = std::ranges::lower_bound(m_places, std::pair(part.within->last, end - 1));
+                if (last == m_places.end() || last->first != part.within->last) return {};
+                end = last->second + 1;
+            }
+            std::vector<std::size_t> members;
+            for (std::size_t i = begin; i < end; ++i) {
+                const std::int64_t modified = m_splits[i].modified;
+                if (!m_is_taken[i] && (!part.within || (modified >= part.within->oldest && modified <= part.within->newest)))
+                    members.push_back(i);
+            }
+            if (members.size() != part.splits || part_of(members).all != part.all) return {};
+            for (const std::size_t index : members) m_is_taken[index] = true;
+            return members;
+        }
+
+    private:
+        std::span<const split_identity> m_splits;
+        input_part m_empty;
+        std::vector<bool> m_is_taken;
+        std::vector<std::pair<std::uint64_t, std::size_t>> m_places;  // of each hash
+    };
 };
 
 }  // namespace covey::data::detail

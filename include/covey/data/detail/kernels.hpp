@@ -59,6 +59,22 @@ array_ptr canonical_key(const array_ptr& column);
     throw data_error("a column of type " + type.ToString() + " cannot be the key of a group or join");
 }
 
+/// Returns a hash of each row's values, whatever their types, which does not depend on how they are laid out in buffers.
+std::vector<std::uint64_t> hash_rows(const arrow::RecordBatch& rows, std::uint64_t seed);
+std::uint64_t hash_bytes(std::string_view bytes) noexcept;
+
+/// Calls `visit` with the lists as their own class. Returns false for an array of any other type.
+template <class Visit>
+bool visit_lists(const arrow::Array& lists, Visit visit) {
+    switch (lists.type_id()) {
+        case arrow::Type::LIST:
+        case arrow::Type::MAP: visit(static_cast<const arrow::ListArray&>(lists)); return true;
+        case arrow::Type::LARGE_LIST: visit(static_cast<const arrow::LargeListArray&>(lists)); return true;
+        case arrow::Type::FIXED_SIZE_LIST: visit(static_cast<const arrow::FixedSizeListArray&>(lists)); return true;
+        default: return false;
+    }
+}
+
 /// Returns the stable order of the rows, as 64-bit indices.
 array_ptr sort_indices(const batch& rows, const std::vector<sort_key>& keys);
 
@@ -68,5 +84,7 @@ std::unique_ptr<batch_operator> make_sorter(const sort_step& how, size_limits si
 std::unique_ptr<batch_operator> make_top_keeper(const top_step& how, size_limits sizes);
 std::unique_ptr<batch_operator> make_group_splitter(const group_step& how);
 std::unique_ptr<batch_operator> make_permuter(const permute_step& how, size_limits sizes);
+std::unique_ptr<batch_operator> make_clusterer(const cluster_step& how, size_limits sizes);
+std::unique_ptr<batch_operator> make_exploder(const explode_step& how, size_limits sizes);
 
 }  // namespace covey::data::detail

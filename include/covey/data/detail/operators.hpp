@@ -29,6 +29,15 @@ public:
     virtual void list_skipped(bad_record record) = 0;
 };
 
+/// The input rows of a function or a scan.
+struct row_outcomes {
+    std::int64_t passed = 0;
+    std::int64_t skipped = 0;
+
+    bool has_only_failures() const noexcept { return passed == 0 && skipped != 0; }
+    void add(const row_outcomes& more) noexcept { *this = {passed + more.passed, skipped + more.skipped}; }
+};
+
 /// The caller pushes a batch and pulls until it gets null, any number of times. Then it calls `finish` and pulls the rest.
 /// Batches without rows carry the columns through a pipeline that has no data.
 class batch_operator {
@@ -41,6 +50,8 @@ public:
     /// Returns which row of the batch pushed last gave a row of the batch pulled last. Returns -1 if any of them may have, and nothing if
     /// it may come from other input.
     virtual std::optional<std::int64_t> origin_of(std::int64_t /*row*/) { return std::nullopt; }
+    /// Returns how many rows a user's function has completed since the last call, and for how many it has thrown.
+    virtual row_outcomes take_outcomes() { return {}; }
     /// They must outlive the operator.
     virtual void use_origins(input_origins* /*origins*/) {}
 };

@@ -50,6 +50,21 @@ public:
 std::unique_ptr<batch_writer> open_writer(const output_format& how, const std::string& path, const schema_ptr& schema,
                                           std::int64_t buffer_bytes);
 
+/// The functions of a plan, as texts that are equal for the same. All are empty if it has none, or an earlier release wrote it.
+struct code_identity {
+    std::string program{};
+    std::string functions{};  ///< comparable only within one program
+    std::string arguments{};
+};
+
+/// The rows that were skipped, by the id of their operator.
+using skipped_counts = std::map<std::uint32_t, std::int64_t>;
+
+struct partition_errors {
+    skipped_counts skipped{};
+    bool is_total = false;  ///< an operator has skipped all its rows, so a resumed write tries them again
+};
+
 /// What to write, and where.
 struct output_request {
     std::string path{};  ///< one file if it ends in the format's extension, otherwise a folder
@@ -63,6 +78,8 @@ struct output_request {
     bool keeps_partitioning = true;        ///< of a Delta table that is overwritten
     std::optional<expression> replaces{};  ///< an append to a Delta table removes the partitions that meet this condition
     std::string appended_columns{};        ///< saved; of the output that an append adds to
+    code_identity code{};
+    bool has_hidden_arguments = false;  ///< that `code` does not cover
 };
 
 /// The caller's side of a write. Tasks write to staged paths, and readers see nothing until `commit`. Thread-safe.
@@ -80,13 +97,23 @@ public:
     virtual std::optional<std::string> inputs() const = 0;
     /// Discards the work and the layout of the earlier runs of a write that is not committed.
     virtual void start_over() = 0;
+    /// Takes the fingerprint of the input files by each engine. Afterwards `is_committed` tells whether any earlier run has written that
+    /// input. If the committed output has other input, the write goes on to extend or replace it, or this throws.
+    virtual void compare_inputs(const std::vector<std::string>& fingerprints) = 0;
     /// Records the fingerprint of the input files. Throws if an earlier run had another.
     virtual void set_inputs(const std::string& fingerprint) = 0;
     /// Returns what each finished partition has read, or nothing if the write is not resumable or one of them does not tell.
     virtual std::optional<std::vector<std::string>> finished_parts() const = 0;
     /// Replaces the fingerprint of the input files, and records what each partition reads. A finished partition gets the number of the
-    /// one that reads the same, and is discarded if there is none.
-    virtual void set_parts(const std::string& fingerprint, std::vector<std::string> parts) = 0;
+    /// one that reads the same, and is discarded if there is none. Throws if that one is committed and may not be replaced.
+    /// `staged_suffix` covers what matters only to files that are not committed yet.
+    virtual void set_parts(const std::string& fingerprint, std::vector<std::string> parts, const std::string& staged_suffix = {}) = 0;
+    /// Returns what the finished partitions that are not committed have skipped.
+    virtual skipped_counts skipped_earlier() const = 0;
+    /// Returns what the user should know about the work of earlier runs, once.
+    virtual std::vector<std::string> take_warnings() = 0;
+    /// Returns true if the commit would remove rows.
+    virtual bool replaces_output() const = 0;
     /// Returns the row count of each partition that an earlier run has finished.
     virtual std::map<std::size_t, std::int64_t> finished() const = 0;
     /// Returns a new absolute path for one attempt to write a partition.
@@ -94,7 +121,7 @@ public:
     /// Records the saved schema of the rows. Throws if they cannot be appended to the output.
     virtual void set_columns(const std::string& schema) = 0;
     /// Durably accepts the files of an attempt as those of the partition.
-    virtual void accept_files(std::size_t partition, const std::vector<written_file>& staged) = 0;
+    virtual void accept_files(std::size_t partition, const std::vector<written_file>& staged, const partition_errors& errors = {}) = 0;
     /// The same for one file, or for none if `staged` is empty.
     void accept(std::size_t partition, const std::string& staged, std::int64_t rows) {
         accept_files(partition, std::vector<written_file>(staged.empty() ? 0 : 1, {staged, rows}));

@@ -9,6 +9,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <variant>
@@ -22,7 +23,7 @@ class block_set;
 class batch_model {
 public:
     virtual ~batch_model() = default;
-    virtual task<void> start(context* about) = 0;
+    virtual task<void> start(context* about, double cores) = 0;
     virtual task<void> stop() = 0;
     virtual task<batch> apply(batch rows, context* about) = 0;
 };
@@ -36,7 +37,8 @@ struct pool_node {
     std::string where{};
     column_type input{};   ///< without children for record batches
     column_type output{};  ///< the same
-    bool skips_errors = false;
+    error_policy on_error{};
+    user_code code{};
 };
 
 struct range_node {
@@ -49,6 +51,7 @@ struct memory_node {
 
 struct stored_node {
     std::shared_ptr<block_set> blocks{};
+    user_code code{};  ///< of the plan that made them
 };
 
 struct repartition_node {
@@ -81,7 +84,9 @@ struct node {
 /// Validates the operation and appends it. Throws data_error.
 plan make_plan(node::operation what, std::vector<plan> inputs = {}, std::string name = {});
 /// Returns the plan with a last step that skips the rows for which it throws. Throws data_error unless that step is a user's.
-plan skipping_errors(const plan& what);
+plan skipping_errors(const plan& what, std::optional<std::int64_t> rows_max);
+/// The same for a last step that is retried.
+plan retrying_errors(const plan& what, int retries, duration first_pause);
 /// Throws data_error for options that only a class can have.
 void check_function_options(const batch_options& options);
 /// `row_type` is null for record batches.

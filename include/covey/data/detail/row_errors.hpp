@@ -34,6 +34,27 @@ inline std::string cause_of_row_error() {
     }
 }
 
+/// Returns true if calling the function again may cure the exception being handled.
+inline bool is_worth_retrying() {
+    try {
+        throw;
+    } catch (const stopped&) {
+        return false;
+    } catch (const std::bad_alloc&) {
+        return false;
+    } catch (const error& thrown) {
+        return thrown.code() != errc::shut_down;
+    } catch (...) {
+        return true;
+    }
+}
+
+/// `last` is one of the rows.
+[[noreturn]] inline void throw_too_many_errors(bad_record last, std::int64_t rows_max) {
+    last.cause += "; the function has thrown for more rows than the " + std::to_string(rows_max) + " that skip_errors allows";
+    throw data_error(std::move(last));
+}
+
 /// Returns the place that a row states itself, in the column `path`, or in the columns `shard` and `key`.
 inline bad_record stated_place(const arrow::RecordBatch& rows, std::int64_t row) {
     const auto text = [&](const char* name) {
@@ -45,12 +66,16 @@ inline bad_record stated_place(const arrow::RecordBatch& rows, std::int64_t row)
     return {.file = text("path")};
 }
 
+/// `place` is that of the first of `count` rows.
+inline std::string describe_place(const bad_record& place, std::int64_t count) {
+    std::string text = count == 1 ? "in " : "in a batch of " + std::to_string(count) + " rows that starts with ";
+    return text.append(place.file).append(place.position.empty() ? "" : ", ").append(place.position);
+}
+
 /// Throws the exception being handled, as a located_error if the place of the first of its `count` rows is known.
 [[noreturn]] inline void rethrow_at(const bad_record& place, std::int64_t count) {
     if (place.file.empty()) throw;
-    std::string text = count == 1 ? "in " : "in a batch of " + std::to_string(count) + " rows that starts with ";
-    text.append(place.file).append(place.position.empty() ? "" : ", ").append(place.position);
-    throw located_error{std::current_exception(), std::move(text)};
+    throw located_error{std::current_exception(), describe_place(place, count)};
 }
 
 }  // namespace covey::data::detail

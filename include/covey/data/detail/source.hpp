@@ -64,6 +64,7 @@ struct listing {
     std::vector<bad_record> skipped{};            ///< bad input
     /// Saved: the Hive keys whose type is stored in the files or inferred, each as int64 or text instead. Empty if there are none.
     std::string plain_keys{};
+    std::string empty_schema{};  ///< saved; that a folder without rows was written with
 };
 
 /// A part of one file that can be read independently.
@@ -142,6 +143,10 @@ std::string merge_json_chunks(const std::vector<std::string>& schemas);
 /// Makes a split use the result of that.
 void set_json_columns(split& part, const std::string& schema);
 /// @}
+
+/// Throws if a CSV file seems to lack the header that another has. Returns that doubt instead if the user has said that all have one.
+std::optional<bad_record> check_headers(const source& from, const listing& files,
+                                        const std::vector<std::pair<std::string, std::string>>& schemas);
 
 /// Returns the plain schema of the source: that of the row type, or else the union of the files' columns, the partition columns and the
 /// path column. `schemas` is the concatenation of all inspections' `schemas`.

@@ -61,12 +61,14 @@ struct stage_plan {
 
 /// Raise this when a plan gets other stages, partitions or values, and keep the optimizer able to describe the earlier stages. A write
 /// that an earlier engine began is then still recognized, and starts over.
-constexpr int engine_version = 7;
+constexpr int engine_version = 8;
 
 struct physical_plan {
     std::vector<stage_plan> stages{};              ///< each reads only earlier ones, and the last gives the result
     std::vector<operator_statistics> operators{};  ///< by id, with their names and stages
     std::vector<std::string> explanations{};       ///< of a result that is written or stored: `explain` by each engine, the first one first
+    user_code code{};                              ///< also that which made the stored inputs
+    bool is_clustered = false;                     ///< each task of a write sorts by itself, where earlier engines had a shuffle
 };
 
 physical_plan optimize(const plan& what, const sink& output, const std::string& output_name);

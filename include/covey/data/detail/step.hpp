@@ -3,6 +3,7 @@
 
 #include <covey/call/portable_function.hpp>
 #include <covey/data/detail/columns.hpp>
+#include <covey/data/detail/user_code.hpp>
 #include <covey/data/expression.hpp>
 #include <covey/object/packed.hpp>
 #include <covey/task/stop.hpp>
@@ -20,6 +21,8 @@ namespace covey::data::detail {
 class row_tracker {
 public:
     virtual ~row_tracker() = default;
+    /// Is called while an exception is being handled. Returns true, after a pause, if the function is to be called again.
+    virtual bool tries_again(std::int32_t earlier_retries) = 0;
     /// Is called while the exception for these rows of the input is being handled. Throws unless errors are skipped. One row is then
     /// listed as skipped, and several must be tried one at a time.
     virtual void on_error(std::int64_t row, std::int64_t count) = 0;
@@ -39,6 +42,17 @@ struct apply_limits {
     void throw_if_stopped() const {
         if (stop.stop_requested()) throw stopped{};
     }
+    /// Returns what the user's function does, and retries it as the tracker decides.
+    template <class Function, class Input>
+    decltype(auto) call(const Function& function, const Input& input) const {
+        for (std::int32_t retries = 0;; ++retries) {
+            try {
+                return function(input);
+            } catch (...) {
+                if (!tracker->tries_again(retries)) throw;
+            }
+        }
+    }
 };
 
 /// A user's function without its type.
@@ -55,8 +69,9 @@ struct function_step {
     packed state{};
     bool is_filter = false;
     column_type input{};  ///< without children if the function takes record batches
-    bool skips_errors = false;
+    error_policy on_error{};
     column_type output{};  ///< without children if it returns record batches
+    user_code code{};
 };
 
 struct filter_step {
@@ -118,8 +133,24 @@ struct group_step {
     std::vector<std::string> keys{};
 };
 
+/// A random order follows from the seed and the rows' values, so it does not depend on how the input is divided.
 struct permute_step {
+    /// `assign` appends a column with a hash of each row. `spread` gives equal rows different hashes, and needs them in one task.
+    /// `order` sorts by that column, and drops it.
+    enum class phase : std::uint8_t { assign, spread, order };
+
     std::uint64_t seed = 0;
+    phase part = phase::order;
+};
+
+/// Sorts as many rows at a time as a task may hold, so that a write with `partition_by` needs no shuffle.
+struct cluster_step {
+    std::vector<sort_key> keys{};
+};
+
+/// Yields a row for each element of a list.
+struct explode_step {
+    std::string column{};
 };
 
 /// The first `build_rows` rows of the input are one side, and the rest is the other.
@@ -153,7 +184,7 @@ constexpr std::uint32_t not_counted = ~std::uint32_t{0};
 
 struct step {
     using operation = std::variant<function_step, filter_step, column_step, select_step, conform_step, aggregate_step, sort_step,
-                                   permute_step, join_step, drop_step, rename_step, top_step, group_step>;
+                                   permute_step, join_step, drop_step, rename_step, top_step, group_step, cluster_step, explode_step>;
 
     operation what{};
     std::uint32_t id = 0;  ///< its index in run_statistics::operators

@@ -56,6 +56,7 @@ struct sink {
     std::int64_t resident_max = 0;
     output_format format{};
     std::string path{};
+    bool has_digests = false;  ///< its blocks may be compared with those of another attempt
 };
 
 /// Fused steps, with their input and output. The input is the scan, the range, and then whatever is fed to the task.
@@ -81,6 +82,7 @@ struct operator_counts {
     std::int64_t rows = 0;
     std::int64_t bytes = 0;
     duration busy{};
+    row_outcomes outcomes{};
 };
 
 /// Work could not go on because a peer was lost or is leaving.
@@ -166,22 +168,40 @@ struct started_task {
 /// `near` is only there to place the call close to its input.
 task<started_task> start_task(task_spec spec, task_feed feed, std::vector<byte_object> near);
 
-/// The actor around an instance of a user's class.
+/// The actor around an instance of a user's class. It constructs another instance when one has lost a process that it uses.
 class model_instance {
 public:
-    model_instance(const model_factory& make, const packed& arguments) : m_model(make(arguments)) {}
+    model_instance(model_factory make, packed arguments, std::uint32_t batch_size, double cores)
+        : m_make(std::move(make)),
+          m_arguments(std::move(arguments)),
+          m_batch_size(batch_size),
+          m_cores(cores),
+          m_model(m_make(m_arguments)) {}
 
-    task<void> on_start(context& about) { return m_model->start(&about); }
-    task<void> on_stop() { return m_model->stop(); }
-    /// Runs the model on the rows, `batch_size` at a time, and returns at most one block.
-    task<task_output> run(context& about, slice_group input, std::int64_t batch_size, size_limits sizes, bool skips_errors) {
-        return on_workers(run_batches(&about, std::move(input), batch_size, sizes, skips_errors));
+    task<void> on_start(context& about) { return m_model->start(&about, m_cores); }
+    task<void> on_stop();
+    /// Runs the model on the rows, `batch_size` at a time, and returns at most one block. Without a slice, it returns the columns that
+    /// the model gives for no rows, if it accepts those.
+    task<task_output> run(context& about, slice_group input, size_limits sizes, error_policy on_error) {
+        return on_workers(input.slices.empty() ? find_columns(&about, std::move(input.schema))
+                                               : run_batches(&about, std::move(input), sizes, on_error));
     }
 
 private:
-    task<task_output> run_batches(context* about, slice_group input, std::int64_t batch_size, size_limits sizes, bool skips_errors);
+    task<task_output> run_batches(context* about, slice_group input, size_limits sizes, error_policy on_error);
+    task<task_output> find_columns(context* about, std::string schema);
+    task<batch> call_model(context* about, batch rows, error_policy on_error, std::exception_ptr* thrown);
+    task<void> replace_model(context* about);
 
-    std::unique_ptr<batch_model> m_model;
+    model_factory m_make;
+    packed m_arguments;
+    std::int64_t m_batch_size;
+    double m_cores;
+    std::unique_ptr<batch_model> m_model;  // null while it cannot be replaced
+    bool m_is_broken = false;
 };
+
+/// Returns the output of a task whose function has thrown. The exception keeps its type, and its message gains the place.
+task_output failed_output(const std::exception_ptr& thrown, const std::string& place, const task_context& here);
 
 }  // namespace covey::data::detail

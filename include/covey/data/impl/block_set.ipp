@@ -26,7 +26,7 @@ COVEY_INLINE block_set::block_set(std::shared_ptr<stage> from, std::string schem
     : m_from(std::move(from)), m_schema(std::move(schema)), m_recomputing(partitions.size()) {
     for (std::vector<block>& blocks : partitions) {
         for (block& each : blocks) {
-            m_layout.push_back({.pages = outline(each.pages), .index = std::exchange(each.index, {})});
+            m_layout.push_back({.pages = outline(each.pages), .index = std::exchange(each.index, {}), .digest = each.digest});
             m_current.push_back(std::move(each));
         }
         m_ends.push_back(m_layout.size());
@@ -78,11 +78,12 @@ COVEY_INLINE task<void> block_set::recompute(std::size_t number, byte_object sta
     m_from->run().update([](run_statistics& all) { ++all.restarted_partitions; });
     partition_result again = co_await m_from->run_partition(partition, nullptr);
     const std::size_t first = partition == 0 ? 0 : m_ends[partition - 1];
-    if (again.blocks.size() != m_ends[partition] - first) throw_not_deterministic();
+    if (again.blocks.size() != m_ends[partition] - first) m_from->diverge(partition);
     for (std::size_t i = 0; i < again.blocks.size(); ++i) {
         const block& before = m_layout[first + i];
         const block_index index = std::exchange(again.blocks[i].index, {});
-        if (again.blocks[i].rows() != before.rows() || index != before.index) throw_not_deterministic();
+        if (again.blocks[i].rows() != before.rows() || index != before.index || again.blocks[i].digest != before.digest)
+            m_from->diverge(partition);
     }
     const std::lock_guard lock(m_mutex);
     std::swap_ranges(again.blocks.begin(), again.blocks.end(), m_current.begin() + static_cast<std::ptrdiff_t>(first));
@@ -113,6 +114,7 @@ COVEY_INLINE task<std::shared_ptr<block_set>> store_stage(std::shared_ptr<stage>
         const std::size_t end = rows_max < 0 ? partitions.size() : std::min(2 * done + 1, partitions.size());
         co_await from->for_partitions(std::exchange(done, end), end, store);
     }
+    co_await from->find_columns();
     from->release_inputs();
     co_return std::make_shared<block_set>(from, from->schema(), std::move(partitions));
 }

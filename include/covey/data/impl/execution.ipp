@@ -2,6 +2,7 @@
 
 #include <covey/core/simulated_system.hpp>
 #include <covey/data/detail/execution.hpp>
+#include <covey/data/detail/row_errors.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/sched/machine.hpp>
 
@@ -23,12 +24,12 @@ COVEY_INLINE std::vector<member> members_of_program(const task_context& here) {
     return all;
 }
 
-COVEY_INLINE execution::execution(const task_context& here, physical_plan planned, const run_options& options)
+COVEY_INLINE execution::execution(const task_context& here, physical_plan planned, const run_options& options, int earlier_runs)
     : what(std::move(planned)),
       members(members_of_program(here)),
       shows_progress(options.show_progress),
       pools(what, members),
-      m_statistics{.operators = what.operators},
+      m_statistics{.operators = what.operators, .restarted_runs = earlier_runs},
       m_report_to(options.statistics) {
     refuse_if_simulated("run a dataset, which uses real files and Arrow's threads");
     constexpr std::int64_t mib = 1 << 20;
@@ -44,12 +45,28 @@ COVEY_INLINE execution::execution(const task_context& here, physical_plan planne
     if (budget == 0) budget = machine_memory_mib() * mib / 2 / std::ssize(members);  // embedded peers need not state their memory
     const std::int64_t derived = std::clamp(budget / (16 * threads_max), mib / 16, 32 * mib);
     layout = {workers, {options.block_kib != 0 ? std::min(std::int64_t{options.block_kib} << 10, 512 * mib) : derived}};
+    for (const stage_plan& each_stage : what.stages) {
+        for (const branch& each : each_stage.branches) {
+            for (const segment& part : each.segments) {
+                if (part.pool) m_skip_limits[part.pool_id] = part.pool->on_error.skipped_max;
+                for (const step& one : part.steps) {
+                    if (const auto* const function = std::get_if<function_step>(&one.what))
+                        m_skip_limits[one.id] = function->on_error.skipped_max;
+                }
+            }
+        }
+    }
 }
 
 COVEY_INLINE void execution::record(environment& env, const partition_result& result) {
     const std::lock_guard lock(m_mutex);
     for (const operator_counts& each : result.counts) {
         if (each.id >= m_statistics.operators.size()) continue;
+        row_outcomes& outcomes = m_outcomes[each.id];
+        outcomes.add(each.outcomes);
+        if (const auto limit = m_skip_limits.find(each.id); limit != m_skip_limits.end() && each.outcomes.skipped != 0) {
+            if (limit->second >= 0 && outcomes.skipped > limit->second) throw_too_many_errors(result.skipped.back(), limit->second);
+        }
         operator_statistics& total = m_statistics.operators[each.id];
         ++total.partitions;
         total.rows += each.rows;
@@ -74,6 +91,53 @@ COVEY_INLINE void execution::record(environment& env, const listing& found) {
         m_statistics.ignored.push_back(each);
         if (m_report_to == nullptr || m_statistics.ignored.size() <= warnings_max) env.log(log_level::warning, "ignored " + each.text());
     }
+}
+
+COVEY_INLINE void execution::record(const skipped_counts& earlier) {
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [id, rows] : earlier) m_outcomes[id].skipped += rows;
+}
+
+COVEY_INLINE std::optional<bad_record> execution::total_failure() {
+    const std::lock_guard lock(m_mutex);
+    if (m_statistics.skipped.empty()) return std::nullopt;
+    std::size_t sources = 0;
+    bool has_read = false;
+    for (const stage_plan& each_stage : what.stages) {
+        for (const branch& each : each_stage.branches) {
+            if (std::holds_alternative<exchange>(each.input)) continue;
+            ++sources;
+            has_read = has_read || m_outcomes[each.input_id].passed != 0;
+        }
+    }
+    // The last stage of a resumed write has also given the rows that were kept.
+    const auto has_failed = [&](const auto& each) {
+        return each.second.has_only_failures() &&
+               (m_statistics.resumed_partitions == 0 || what.operators[each.first].stage < what.stages.size());
+    };
+    const bool has_nothing_else =
+        sources == 1 || (m_statistics.resumed_partitions == 0 && m_statistics.operators[what.stages.back().output.id].rows == 0);
+    const bool is_total =
+        (!has_read && m_statistics.resumed_partitions == 0) || (has_nothing_else && std::ranges::any_of(m_outcomes, has_failed));
+    return is_total ? std::optional(m_statistics.skipped.back()) : std::nullopt;
+}
+
+COVEY_INLINE void execution::diverge(std::size_t stage, std::size_t partition) {
+    const std::string cause = "partition " + std::to_string(partition) + " of stage " + std::to_string(stage + 1) +
+                              " gave other rows when it ran again after a failure, and its earlier rows were in use";
+    {
+        const std::lock_guard lock(m_mutex);
+        m_divergence = cause;
+    }
+    throw data_error(cause + "; make the dataset's functions deterministic, or write their results to a folder first");
+}
+
+COVEY_INLINE bool execution::should_start_again(environment& env) {
+    constexpr std::int64_t restarts_max = 3;
+    const std::lock_guard lock(m_mutex);
+    if (m_divergence.empty() || m_statistics.restarted_runs == restarts_max) return false;
+    env.log(log_level::warning, "a dataset's run starts again, because " + m_divergence);
+    return true;
 }
 
 COVEY_INLINE void execution::update(function_ref<void(run_statistics&)> change) {

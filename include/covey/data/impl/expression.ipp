@@ -103,7 +103,7 @@ COVEY_INLINE aggregation::aggregation(kind what, std::string_view input) : aggre
 
 COVEY_INLINE aggregation::aggregation(kind what, std::string_view input, double quantile)
     : m_function(what), m_column(input), m_fraction(quantile) {
-    constexpr std::array names{"count", "count", "count_distinct", "sum", "mean", "min", "max", "stddev", "variance", "quantile"};
+    constexpr std::array names{"count", "count", "count_distinct", "sum", "mean", "min", "max", "stddev", "variance", "quantile", "list"};
     if (!(quantile >= 0 && quantile <= 1)) throw data_error("quantile needs a fraction from 0 to 1");
     const std::string which = what == kind::quantile ? "_" + detail::text_of(quantile) : "";
     if (what != kind::count_rows) m_name = names.at(static_cast<std::size_t>(what)) + which + "_" + m_column;

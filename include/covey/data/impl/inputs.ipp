@@ -32,6 +32,9 @@ inline std::uint64_t hash_file(const input_file& file) {
     return hash_combine(hash, fnv1a(file.deleted->path + file.deleted->inline_bytes + std::to_string(file.deleted->offset)));
 }
 
+/// As in the engines before the eighth.
+inline bool has_shuffle(const physical_plan& what) noexcept { return what.stages.size() > 1 || what.is_clustered; }
+
 /// Returns true if the partitions or their values depend on how expressions are typed, keys are hashed or blocks are encoded.
 inline bool depends_on_engine(const physical_plan& what) {
     const auto computes = [](const step& each) {
@@ -43,7 +46,7 @@ inline bool depends_on_engine(const physical_plan& what) {
             if (std::ranges::any_of(part.steps, computes)) return true;
         }
     }
-    return what.stages.size() > 1;
+    return has_shuffle(what);
 }
 
 inline bool uses_pool(const physical_plan& what) {
@@ -70,7 +73,7 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
             // in the blocks of its shuffles.
             if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], std::min<std::size_t>(i + 1, 5));
             if (i >= 5 && uses_pool(run->what)) hashes[i] = hash_combine(hashes[i], 6);
-            if (i >= 6 && run->what.stages.size() > 1) hashes[i] = hash_combine(hashes[i], 7);
+            if (i >= 6 && has_shuffle(run->what)) hashes[i] = hash_combine(hashes[i], 7);
         }
         const auto add = [&hashes](auto value) {
             for (std::uint64_t& hash : hashes) hash = hash_combine(hash, static_cast<std::uint64_t>(value));
@@ -93,7 +96,9 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
                 } else if (const auto* const stored = std::get_if<stored_node>(&each.input)) {
                     std::ranges::transform(hashes, stored->blocks->fingerprints(), hashes.begin(),
                                            [](std::uint64_t a, std::uint64_t b) { return hash_combine(a, b); });
+                    const std::uint64_t for_any_layout = hashes[7];
                     for (const row_ranges& ranges : stored->blocks->partitions()) add(total_rows(ranges));
+                    hashes[7] = for_any_layout;
                 }
             }
         }
@@ -261,15 +266,15 @@ inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* 
            scan.from.on_bad_input == bad_input::fail;
 }
 
-inline std::vector<std::uint64_t> hash_splits(const std::vector<split>& splits) {
-    std::vector<std::uint64_t> hashes;
-    hashes.reserve(splits.size());
+inline std::vector<split_identity> identify_splits(const std::vector<split>& splits) {
+    std::vector<split_identity> all;
+    all.reserve(splits.size());
     for (const split& each : splits) {
         byte_buffer bytes;
         wire::encode(bytes, hash_file(each.file), each.file.partition_values, each.begin, each.end, each.details);
-        hashes.push_back(fnv1a(as_text(bytes.view())));
+        all.push_back({fnv1a(as_text(bytes.view())), each.file.modified});
     }
-    return hashes;
+    return all;
 }
 
 inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_hints* hints) {
@@ -285,7 +290,10 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     if (all.format == file_format::json_lines && !is_schema_known) co_await infer_whole_json(run, &shared.from, &all, &found);
 
     bool prunes_again = false;
+    environment& env = service_host::of(co_await get_context()).calls().env();
     auto unify = [&] {
+        if (const std::optional<bad_record> doubt = check_headers(scan->from, all, found.schemas))
+            env.log(log_level::warning, doubt->text());
         schema_ptr unified = source_schema(scan->from, all, found.schemas);
         filter = with_conditions(scan->filter, early, *unified);
         prunes_again = all.format == file_format::parquet && !is_schema_known && filter && can_prune(*filter, unified);
@@ -315,7 +323,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     }
     std::vector<split> splits = std::move(found.splits);
     const partition_result skipped_files{.skipped = std::move(found.skipped)};
-    run->record(service_host::of(co_await get_context()).calls().env(), skipped_files);
+    run->record(env, skipped_files);
 
     arrow::FieldVector fields;
     for (const int index : shared.columns) fields.push_back(schema->field(index));
@@ -338,7 +346,11 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
                                                              : plan_tasks(sizes, run->layout.workers, size_max);
     if (run->parts) {
         const std::uint64_t context = hash_combine(hash_options(shared.from), fnv1a(shared.schema));
-        bound.parts = run->parts->arrange(scan->id, context, hash_splits(splits), split_bytes_for(*run, scan), ends);
+        arrangement arranged = run->parts->arrange(scan->id, context, identify_splits(splits), split_bytes_for(*run, scan), ends);
+        std::vector<split> listed = std::exchange(splits, {});
+        for (const std::size_t index : arranged.order) splits.push_back(std::move(listed[index]));
+        ends = std::move(arranged.ends);
+        bound.parts = std::move(arranged.names);
     }
     bound.partitions = ends.size();
     bound.input_of = [shared = std::move(shared), splits = std::move(splits), ends = std::move(ends)](std::size_t index) {
@@ -419,11 +431,8 @@ inline bound_branch bind_buckets(const run_layout& layout, const std::shared_ptr
     std::int64_t target = partition_target(layout, total_bytes(set->blocks()));
     if (std::holds_alternative<aggregate_step>(reducer)) target = std::min(target, layout.sizes.block);  // it holds its keys several times
     const std::vector<std::size_t> ends = plan_buckets(set->blocks(), target);
-    return {.partitions = ends.size(), .input_of = [set, ends, &reducer](std::size_t i) {
-                partition_input input{.stored = {{set, bucket_rows(set->blocks(), i == 0 ? 0 : ends[i - 1], ends[i])}}};
-                if (const auto* const permute = std::get_if<permute_step>(&reducer))
-                    input.first_step = permute_step{hash_combine(permute->seed, i)};
-                return input;
+    return {.partitions = ends.size(), .input_of = [set, ends](std::size_t i) {
+                return partition_input{.stored = {{set, bucket_rows(set->blocks(), i == 0 ? 0 : ends[i - 1], ends[i])}}};
             }};
 }
 

@@ -117,6 +117,7 @@ inline task<std::string> fill_queue(std::shared_ptr<execution> run, ordered_queu
         queue->end_partition(index);
     };
     co_await last->for_partitions(0, last->partitions(), produce);
+    co_await last->find_columns();
     co_await run->pools.stop();
     co_return last->schema();
 }
@@ -135,9 +136,13 @@ inline task<void> produce_rows(std::shared_ptr<execution> run, std::shared_ptr<o
     }
 }
 
-COVEY_INLINE stream<batch> stream_rows(plan what, run_options options) {
+inline std::shared_ptr<execution> plan_stream(const task_context& here, const plan& what, const run_options& options, int earlier_runs) {
+    return std::make_shared<execution>(here, optimize(what, {}, "deliver in order"), options, earlier_runs);
+}
+
+/// Yields the rows in order, or one empty batch with their columns.
+inline stream<batch> stream_run(std::shared_ptr<execution> run) {
     const task_context& here = co_await get_context();
-    const auto run = std::make_shared<execution>(here, optimize(what, {}, "deliver in order"), options);
     const auto queue = std::make_shared<ordered_queue>(run, std::min(run->budget / 8, 4 * run->workers * run->layout.sizes.block));
     const std::shared_ptr<void> at_end(nullptr, [run, queue](void*) {
         run->report();
@@ -155,6 +160,25 @@ COVEY_INLINE stream<batch> stream_rows(plan what, run_options options) {
     if (has_rows) co_return;
     const schema_ptr schema = queue->schema().empty() ? arrow::schema(arrow::FieldVector()) : load_schema(queue->schema());
     co_yield empty_batch(schema);
+}
+
+/// It can start again only until it has yielded a row.
+COVEY_INLINE stream<batch> stream_rows(plan what, run_options options) {
+    const task_context& here = co_await get_context();
+    bool has_yielded = false;
+    for (int earlier_runs = 0;; ++earlier_runs) {
+        const std::shared_ptr<execution> run = plan_stream(here, what, options, earlier_runs);
+        try {
+            stream<batch> from = stream_run(run);
+            while (std::optional<batch> rows = co_await from.next()) {
+                has_yielded = true;
+                co_yield std::move(*rows);
+            }
+            co_return;
+        } catch (const data_error&) {
+            if (has_yielded || !run->should_start_again(service_host::of(here).calls().env())) throw;
+        }
+    }
 }
 
 COVEY_INLINE stream<batch> rebatch(stream<batch> from, std::size_t size) {
@@ -177,10 +201,18 @@ COVEY_INLINE stream<batch> rebatch(stream<batch> from, std::size_t size) {
 }
 
 COVEY_INLINE task<batch> collect_rows(plan what, run_options options) {
-    std::vector<batch> all;
-    stream<batch> from = stream_rows(std::move(what), options);
-    while (const std::optional<batch> rows = co_await from.next()) all.push_back(*rows);
-    co_return concatenate(all);
+    const task_context& here = co_await get_context();
+    for (int earlier_runs = 0;; ++earlier_runs) {
+        const std::shared_ptr<execution> run = plan_stream(here, what, options, earlier_runs);
+        try {
+            std::vector<batch> all;
+            stream<batch> from = stream_run(run);
+            while (const std::optional<batch> rows = co_await from.next()) all.push_back(*rows);
+            co_return concatenate(all);
+        } catch (const data_error&) {
+            if (!run->should_start_again(service_host::of(here).calls().env())) throw;
+        }
+    }
 }
 
 }  // namespace covey::data::detail

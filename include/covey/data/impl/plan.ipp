@@ -1,8 +1,10 @@
+// The optimizer.
 #pragma once
 
 #include <covey/data/detail/stages.hpp>
 #include <covey/data/detail/text_uses.hpp>
 #include <covey/data/impl/implied_conditions.ipp>
+#include <covey/data/impl/logical_plan.ipp>
 
 #include <arrow/util/string.h>
 
@@ -11,103 +13,6 @@
 #include <utility>
 
 namespace covey::data::detail {
-
-// ---- building the logical plan
-
-inline void require(bool is_valid, const char* otherwise) {
-    if (!is_valid) throw data_error(otherwise);
-}
-
-inline void require_distinct(const std::vector<std::string>& names) {
-    std::set<std::string_view> seen;
-    for (const std::string& name : names) {
-        if (!seen.insert(name).second) throw data_error("the result would have two columns named \"" + name + "\"; rename or remove one");
-    }
-}
-
-inline void validate(const step::operation& what) {
-    if (const auto* const select = std::get_if<select_step>(&what)) require_distinct(select->columns);
-    if (const auto* const sort = std::get_if<sort_step>(&what)) require(!sort->keys.empty(), "sort needs at least one column");
-    if (const auto* const join = std::get_if<join_step>(&what)) require(!join->left_keys.empty(), "join needs at least one key");
-    if (const auto* const aggregate = std::get_if<aggregate_step>(&what)) {
-        std::vector<std::string> names = aggregate->keys;
-        for (const aggregation& each : aggregate->results) names.push_back(each.name());
-        require(!names.empty() || aggregate->is_distinct, "aggregate needs at least one key or result");
-        require_distinct(names);
-    }
-}
-
-inline void validate(const batch_options& options) { require(options.batch_size > 0, "map_batches needs a batch_size of at least 1"); }
-
-COVEY_INLINE void check_function_options(const batch_options& options) {
-    validate(options);
-    require(options.gpus == 0 && options.cores == 0 && options.memory_mib == 0 && options.resources.empty() && options.where.empty() &&
-                options.min_instances == 1 && options.max_instances == 0,
-            "map_batches takes instances, resources and labels only with a class; put the function in a struct's call operator");
-}
-
-COVEY_INLINE plan make_plan(node::operation what, std::vector<plan> inputs, std::string name) {
-    constexpr std::int64_t partitions_max = 1'000'000;
-    if (const auto* const each = std::get_if<step::operation>(&what)) validate(*each);
-    if (const auto* const range = std::get_if<range_node>(&what)) require(range->rows >= 0, "range needs an end of at least 0");
-    if (const auto* const limit = std::get_if<limit_node>(&what)) require(limit->rows >= 0, "limit needs a number of at least 0");
-    if (const auto* const offset = std::get_if<offset_node>(&what)) require(offset->rows >= 0, "offset needs a number of at least 0");
-    if (const auto* const even = std::get_if<repartition_node>(&what)) {
-        require(even->partitions > 0 && even->partitions <= partitions_max, "repartition needs a number from 1 to 1,000,000");
-    }
-    if (const auto* const memory = std::get_if<memory_node>(&what)) {
-        const std::vector<batch>& all = memory->batches;
-        require(!all.empty() && std::find(all.begin(), all.end(), nullptr) == all.end(),
-                "from_batches needs at least one batch, and no null");
-    }
-    if (const auto* const pool = std::get_if<pool_node>(&what)) {
-        validate(pool->options);
-        require(pool->options.min_instances > 0 &&
-                    (pool->options.max_instances == 0 || pool->options.max_instances >= pool->options.min_instances),
-                "map_batches needs 1 <= min_instances <= max_instances");
-    }
-    return std::make_shared<const node>(node{std::move(what), std::move(name), std::move(inputs)});
-}
-
-COVEY_INLINE plan skipping_errors(const plan& what) {
-    node last = *what;
-    auto* const function = std::get_if<function_step>(std::get_if<step::operation>(&last.what));
-    auto* const pool = std::get_if<pool_node>(&last.what);
-    const bool follows_function =
-        pool != nullptr || (function != nullptr && std::get_if<group_step>(std::get_if<step::operation>(&last.inputs[0]->what)) == nullptr);
-    require(follows_function, "skip_errors must directly follow map, flat_map, map_batches or a filter with a function");
-    (pool != nullptr ? pool->skips_errors : function->skips_errors) = true;
-    return std::make_shared<const node>(std::move(last));
-}
-
-inline column_demand columns_of(const column_type& type) {
-    if (type.children.empty() || type.is_scalar_row) return {};
-    column_demand demand{.wants_all = false};
-    for (const column_type& each : type.children) {
-        demand.wanted.push_back(each.name);
-        if (!each.is_nullable) demand.required.push_back(each.name);
-    }
-    return demand;
-}
-
-COVEY_INLINE plan read_plan(file_format format, std::vector<std::string> paths, const read_options& options, const column_type* row_type) {
-    require(!paths.empty(), "read needs at least one path");
-    const bool is_scalar = row_type != nullptr && row_type->is_scalar_row;
-    if (row_type != nullptr && !options.path_column.empty()) {
-        require(mentions(columns_of(*row_type).wanted, options.path_column), "path_column needs a field of that name in the row type");
-    }
-    plan files = make_plan(source{.format = format,
-                                  .paths = std::move(paths),
-                                  .on_bad_input = options.on_bad_input,
-                                  .column_types = std::string(options.column_types),
-                                  .path_column = std::string(options.path_column),
-                                  .hive_partitions = options.hive_partitions && !is_scalar,
-                                  .csv = options.csv,
-                                  .row_schema = row_type != nullptr && !is_scalar ? saved_schema(*row_type, true) : std::string()});
-    return is_scalar ? make_plan(step::operation(conform_step{*row_type}), {files}) : files;
-}
-
-// ---- the optimizer
 
 COVEY_INLINE bool mentions(const std::vector<std::string>& names, std::string_view name) {
     return std::any_of(names.begin(), names.end(),
@@ -277,6 +182,10 @@ private:
         return append(lower(asked.at->inputs[0], also(asked.columns, {how.from}), asked.pruning), how,
                       "rename " + how.from + " to " + how.to);
     }
+    branches lower(const explode_step& how, request asked) {
+        forget(asked, how.column);
+        return append(lower(asked.at->inputs[0], also(asked.columns, {how.column}), asked.pruning), how, "explode " + how.column);
+    }
     branches lower(const conform_step& how, const request& asked) {
         return append(lower(asked.at->inputs[0], columns_of(how.type), {}), how, "convert to the row type");
     }
@@ -346,7 +255,8 @@ private:
         const std::string shuffle = how.keys.empty() ? "gather" : "shuffle by " + listed(how.keys);
         return append(read_stages({store(std::move(all), hash_order(how.keys), shuffle)}), how, name);
     }
-    branches lower(const sort_step& how, const request& asked) {
+    /// With `may_cluster`, the tasks that call users' code also write, so that a resumed write keeps those calls.
+    branches lower(const sort_step& how, const request& asked, bool may_cluster = false) {
         std::vector<std::string> keys;
         std::vector<std::string> shown;
         for (const sort_key& key : how.keys) {
@@ -354,12 +264,23 @@ private:
             shown.push_back(key.column + (key.is_descending ? " descending" : ""));
         }
         branches all = narrow(asked.at->inputs[0], also(asked.columns, keys), asked.pruning);
+        if (may_cluster && std::ranges::any_of(all, [](const branch& each) { return calls_user(each); })) {
+            m_plan.is_clustered = true;
+            return append(std::move(all), cluster_step{how.keys}, "sort within each task by " + listed(shown));
+        }
         return append(read_stages({store(std::move(all), {ordering::kind::sort, how.keys}, "sort blocks")}), how,
                       "sort by " + listed(shown));
     }
+    branches lower(const cluster_step& how, const request& asked) { return lower(sort_step{how.keys}, asked, m_engine >= 8); }
     branches lower(const permute_step& how, const request& asked) {
-        // The order depends on the size of the rows, so it must not depend on which columns are read later.
-        const std::size_t stage = store(lower(asked.at->inputs[0], {}, {}), {ordering::kind::random, {}, how.seed}, "shuffle at random");
+        // The order depends on all values of the rows, so it must not depend on which columns are read later.
+        branches all = lower(asked.at->inputs[0], {}, {});
+        if (m_engine >= 8) {
+            all = append(std::move(all), permute_step{how.seed, permute_step::phase::assign}, "hash the rows");
+            all = read_stages({store(std::move(all), {ordering::kind::random}, "shuffle at random")});
+            all = append(std::move(all), permute_step{how.seed, permute_step::phase::spread}, "spread equal rows, if there are many");
+        }
+        const std::size_t stage = store(std::move(all), {ordering::kind::random}, "shuffle at random");
         return append(read_stages({stage}), how, "permute with seed " + std::to_string(how.seed));
     }
     /// Lowers one side of a join. Which side has a condition's columns is known only when the plan runs.
@@ -447,6 +368,7 @@ private:
 
 COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const std::string& output_name) {
     physical_plan current = optimizer(engine_version).run(what, output, output_name);
+    current.code = code_of(*what);
     if (output.what != sink::kind::file && output.what != sink::kind::store) return current;
     for (int engine = 1; engine < engine_version; ++engine)
         current.explanations.push_back(explain(optimizer(engine).run(what, output, output_name)));

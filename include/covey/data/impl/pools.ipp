@@ -147,7 +147,8 @@ COVEY_INLINE task<std::shared_ptr<running_pool>> pool_set::get(std::uint32_t id)
                                      .resources = what.resources,
                                      .where = what.where};
     auto running = std::make_shared<running_pool>();
-    running->instances = co_await spawn_pool<model_instance>(options, what.make, what.arguments);
+    running->instances =
+        co_await spawn_pool<model_instance>(options, what.make, what.arguments, what.options.batch_size, what.options.cores);
     running->max_instances = pool.max_instances;
     pool.running = running;
     co_return running;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/impl/join_survey.ipp>
+#include <covey/data/impl/logical_plan.ipp>
 #include <covey/data/impl/text_keys.ipp>
 
 namespace covey::data::detail {
@@ -34,10 +35,7 @@ inline const top_step* top_of_input(const branch& what) {
 
 /// Returns true if a user's code may make some tasks much slower than others.
 inline bool calls_user(const physical_plan& what) {
-    const auto is_function = [](const step& each) { return std::holds_alternative<function_step>(each.what); };
-    const auto calls = [&](const branch& each) {
-        return each.segments.size() > 1 || std::ranges::any_of(each.segments[0].steps, is_function);
-    };
+    const auto calls = [](const branch& each) { return calls_user(each); };
     return std::ranges::any_of(what.stages, [&calls](const stage_plan& each) { return std::ranges::any_of(each.branches, calls); });
 }
 
@@ -91,11 +89,14 @@ inline bool suits_broadcast(const block_set& side, const bound_branches& probe, 
     return uses_all_workers && bytes <= std::max(input_bytes(probe), layout.sizes.block / 64) / tasks;
 }
 
-/// Covers the columns of stored rows and the sizes of their blocks, from which the partitions of the next stage follow.
+/// Covers the columns of stored rows and the sizes of their blocks, from which the partitions of the next stage follow. Where users' code
+/// has run, it also covers their values.
 inline std::uint64_t hash_layout(const block_set& set) {
     std::uint64_t hash = fnv1a(set.schema());
-    for (const block* each : set.blocks())
+    for (const block* each : set.blocks()) {
         hash = hash_combine(hash_combine(hash, static_cast<std::uint64_t>(each->rows())), static_cast<std::uint64_t>(each->bytes()));
+        if (each->digest != 0) hash = hash_combine(hash, each->digest);
+    }
     for (const row_ranges& each : set.partitions()) hash = hash_combine(hash, each.size());
     return hash;
 }
@@ -163,6 +164,19 @@ private:
         m_columns[number] = load_schema(stored->schema());
         if (m_run->parts) m_hashes[number] = hash_combine(m_hashes[number], hash_layout(*stored));
         co_return stored;
+    }
+
+    /// Returns the input of a stage that spreads equal rows, if it has too few of those. That stage then does not run.
+    task<set_ptr> bypass(std::size_t number, const bound_branches* branches) {
+        const bound_branch& first = branches->front();
+        const std::vector<step>& steps = first.segments[0].steps;
+        const auto* const permute = steps.empty() ? nullptr : std::get_if<permute_step>(&steps.back().what);
+        if (permute == nullptr || permute->part != permute_step::phase::spread) co_return nullptr;
+        auto sample = [&first] { return has_many_equal_rows(first.shuffled[0]->blocks()); };
+        const bool is_needed = co_await blocking(sample);
+        if (is_needed) co_return nullptr;
+        m_hashes[number] = hash_input(m_run->what.stages[number].branches[0]);
+        co_return first.shuffled[0];
     }
 
     /// Covers the input of a branch that reads no files itself. The stages that it reads have run.
@@ -262,7 +276,8 @@ private:
         }
         const std::size_t number = std::get<exchange>(what->input).stages[0];
         bound_branches earlier = co_await bind_stage(number);
-        const set_ptr set = co_await store(number, &earlier);
+        set_ptr set = co_await bypass(number, &earlier);
+        if (set == nullptr) set = co_await store(number, &earlier);
         auto divide = [&] { return reading(bind_exchange(*m_run, *what, set, *output), *set); };
         bound_branch bound = co_await blocking(divide);
         bound.shuffled.push_back(set);
@@ -361,7 +376,6 @@ COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<exe
     bound_branches branches = co_await preparer.bind_stage(last);
     if (run->parts) {
         for (const bound_branch& each : branches) std::ranges::copy(each.parts, std::back_inserter(run->parts->current));
-        add_dependency(run->parts->current, fnv1a(run->what.stages[last].output.format.table_schema));
     }
     co_return preparer.make_stage(last, std::move(branches));
 }

@@ -7,6 +7,7 @@
 #include <covey/data/detail/execution.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_all.hpp>
+#include <covey/util/assert.hpp>
 
 #include <algorithm>
 #include <atomic>
@@ -14,11 +15,6 @@
 #include <utility>
 
 namespace covey::data::detail {
-
-COVEY_INLINE void throw_not_deterministic() {
-    throw data_error(
-        "a partition gave other rows when it ran again after a failure; its input files and the dataset's functions must be deterministic");
-}
 
 inline task<void> run_lane(std::atomic<std::size_t>* next, std::size_t end, function_ref<task<void>(std::size_t)> work) {
     for (std::size_t index = next->fetch_add(1); index < end; index = next->fetch_add(1)) co_await work(index);
@@ -48,8 +44,7 @@ struct interrupted : std::runtime_error {
 /// One attempt to run a partition: a task for each segment, and the pools between them.
 class partition_attempt {
 public:
-    /// `delivered` counts the rows that the consumer has from this and earlier attempts.
-    partition_attempt(stage* of, const bound_branch* bound, std::size_t index, partition_consumer* to, std::int64_t* delivered)
+    partition_attempt(stage* of, const bound_branch* bound, std::size_t index, partition_consumer* to, delivered_rows* delivered)
         : m_stage(*of), m_branch(*bound), m_index(index), m_consumer(to), m_delivered(*delivered), m_links(m_branch.segments.size()) {}
 
     /// Tasks run on the `candidates`, or anywhere if there are none. The last groups are those of the broadcast joins.
@@ -67,8 +62,30 @@ public:
             if (!type.children.empty()) last.groups.push_back({saved_schema(type, false)});
             co_await pump(i, &last);
         }
-        if (m_stage.output().what == sink::kind::stream && m_result.rows < m_delivered) throw_not_deterministic();
+        if (m_result.rows < m_delivered.count) m_stage.diverge(m_index);
         co_return std::move(m_result);
+    }
+
+    /// Passes no rows with these columns through a pool and all that follows it, and reports the columns of the result.
+    task<void> find_columns(std::size_t first, std::string schema) {
+        for (std::size_t i = first; i < m_links.size() && !schema.empty(); ++i) {
+            const segment& part = m_branch.segments[i];
+            const size_limits sizes = m_stage.run().layout.sizes;
+            const std::shared_ptr<running_pool> pool = co_await m_stage.run().pools.get(part.pool_id);
+            const slice_group no_rows{schema};
+            task<task_output> asking =
+                pool->instances.call_with<&model_instance::run>({.idempotent = true}, no_rows, sizes, part.pool->on_error);
+            const task_output returned = co_await std::move(asking);
+            task_spec spec{
+                .input_id = not_counted, .steps = part.steps, .output = {.what = sink::kind::count, .id = not_counted}, .sizes = sizes};
+            task_feed feed{{slice_group{returned.schema}}, true};
+            std::vector<byte_object> near;
+            task<started_task> following = remote({.idempotent = true}, fn<start_task>, moved(spec), moved(feed), std::move(near));
+            const started_task started = co_await std::move(following);
+            // An aggregate without keys has a row even then, which the next stage makes itself only for input without columns.
+            schema = started.output.rows == 0 ? started.output.schema : std::string();
+        }
+        m_stage.report_schema(schema);
     }
 
 private:
@@ -122,6 +139,7 @@ private:
                 m_is_done = state == task_output::state::done;
                 co_await deliver(&output);
             } else {
+                m_stage.report_pool_input(&m_branch, i + 1, output.schema);
                 for (const block& each : output.blocks) co_await run_pool(i + 1, &output.schema, &each);
             }
         }
@@ -138,7 +156,8 @@ private:
             auto at =
                 std::find_if(m_result.counts.begin(), m_result.counts.end(), [&each](const auto& known) { return known.id == each.id; });
             if (at == m_result.counts.end()) at = m_result.counts.insert(at, operator_counts{each.id});
-            *at = {each.id, at->rows + each.rows, at->bytes + each.bytes, at->busy + each.busy};
+            *at = {each.id, at->rows + each.rows, at->bytes + each.bytes, at->busy + each.busy, at->outcomes};
+            at->outcomes.add(each.outcomes);
         }
     }
 
@@ -150,15 +169,34 @@ private:
             m_result.blocks.insert(m_result.blocks.end(), output->blocks.begin(), output->blocks.end());
             co_return;
         }
+        const schema_ptr schema = load_schema(output->schema);
         for (const block& each : output->blocks) {
-            const std::int64_t known = m_delivered - m_result.rows;
+            const std::int64_t known = std::min(m_delivered.count - m_result.rows, each.rows());
+            COVEY_ASSERT(known >= 0);
+            if (known != 0) co_await compare_delivered(&each, known, schema);
             m_result.rows += each.rows();
-            if (known >= each.rows()) continue;
-            task<std::vector<batch>> fetching = fetch_slice(each.slice_of(known, each.rows()), load_schema(output->schema), true);
+            m_digest += each.digest;
+            if (known == each.rows()) continue;
+            task<std::vector<batch>> fetching = fetch_slice(each.slice_of(known, each.rows()), schema, true);
             std::vector<batch> rows = co_await std::move(fetching);
-            m_delivered = m_result.rows;
+            m_delivered = {m_result.rows, m_digest};
             co_await m_consumer->take(m_index, std::move(rows), each.bytes());
         }
+    }
+
+    /// This attempt may go on where an earlier one has ended only if it has given the same rows up to there. `known` of those are in the
+    /// next block.
+    task<void> compare_delivered(const block* next, std::int64_t known, schema_ptr schema) {
+        if (m_result.rows + known < m_delivered.count || !m_stage.output().has_digests) co_return;
+        std::uint64_t digest = m_digest + next->digest;
+        if (known < next->rows()) {
+            task<std::vector<batch>> fetching = fetch_slice(next->slice_of(0, known), schema, true);
+            const std::vector<batch> repeated = co_await std::move(fetching);
+            digest = m_digest;
+            std::int64_t position = m_result.rows;
+            for (const batch& rows : repeated) digest += digest_rows(*rows, std::exchange(position, position + rows->num_rows()));
+        }
+        if (digest != m_delivered.digest) m_stage.diverge(m_index);
     }
 
     /// Runs a block through the pool in rounds. Their size depends only on the data, so that another attempt makes the same batches.
@@ -177,8 +215,7 @@ private:
             std::vector<task<task_output>> requests;
             for (; at < input->rows() && std::ssize(requests) < requests_max; at += step) {
                 const slice_group rows{*schema, {input->slice_of(at, std::min(at + step, input->rows()))}};
-                requests.push_back(
-                    state.pool->instances.call_with<&model_instance::run>({}, rows, batch_size, sizes, part.pool->skips_errors));
+                requests.push_back(state.pool->instances.call_with<&model_instance::run>({}, rows, sizes, part.pool->on_error));
             }
             std::vector<task_output> outputs = co_await when_all(std::move(requests));
 
@@ -204,7 +241,8 @@ private:
     const bound_branch& m_branch;
     std::size_t m_index;
     partition_consumer* m_consumer;
-    std::int64_t& m_delivered;
+    delivered_rows& m_delivered;
+    std::uint64_t m_digest = 0;  // of the rows that this attempt has streamed
     const partition_input* m_input = nullptr;
     std::vector<peer_id> m_candidates;
     std::vector<link> m_links;
@@ -215,6 +253,7 @@ private:
 COVEY_INLINE stage::stage(std::shared_ptr<execution> run, std::size_t number, std::vector<bound_branch> branches, std::uint64_t set_id)
     : m_run(std::move(run)), m_number(number), m_branches(std::move(branches)), m_output(m_run->what.stages[number].output) {
     m_output.set = set_id;
+    m_output.has_digests = m_run->what.code.is_called && (m_output.what == sink::kind::stream || m_output.what == sink::kind::store);
     m_output.resident_max = m_run->budget / 6;  // a join has two inputs and an output, and the tasks need the other half
 }
 
@@ -235,6 +274,18 @@ COVEY_INLINE void stage::report_schema(const std::string& saved) {
     if (!saved.empty() && saved != m_schema) check_same_columns(*load_schema(m_schema), *load_schema(saved));
 }
 
+COVEY_INLINE void stage::report_pool_input(const bound_branch* of, std::size_t segment, const std::string& saved) {
+    const std::lock_guard lock(m_mutex);
+    if (!saved.empty() && segment > m_pool_input.segment) m_pool_input = {of, segment, saved};
+}
+
+COVEY_INLINE task<void> stage::find_columns() {
+    if (!m_run->needs_columns || !schema().empty() || m_pool_input.of == nullptr) co_return;
+    delivered_rows none;
+    partition_attempt attempt(this, m_pool_input.of, 0, nullptr, &none);
+    co_await attempt.find_columns(m_pool_input.segment, m_pool_input.schema);
+}
+
 COVEY_INLINE void stage::release_inputs() {
     for (const bound_branch& each : m_branches) {
         for (const std::shared_ptr<block_set>& set : each.shuffled) set->release();
@@ -251,7 +302,7 @@ COVEY_INLINE task<partition_result> stage::run_partition(std::size_t index, part
     for (const std::shared_ptr<block_set>& set : bound->broadcast) input.stored.push_back({set, all_rows(set->blocks())});
 
     std::vector<slice_group> groups(input.stored.size());
-    std::int64_t delivered = 0;
+    delivered_rows delivered;
     peer_id lost_owner;
     bool may_crash = false;
     std::set<peer_id> lost_owners;

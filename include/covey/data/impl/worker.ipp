@@ -77,16 +77,15 @@ inline batch counted(batch rows, operator_counts& counts) {
     return rows;
 }
 
-/// The exception keeps its type, and its message gains the place.
-inline task_output failed_output(const located_error& failure, const task_context& here) {
+COVEY_INLINE task_output failed_output(const std::exception_ptr& thrown, const std::string& place, const task_context& here) {
     task_output output;
     try {
-        std::rethrow_exception(failure.thrown);
+        std::rethrow_exception(thrown);
     } catch (...) {
         output.failure = captured_error::current(service_host::of(here).calls().self());
     }
     std::string& record = output.failure->record;
-    record.insert(std::min(record.find('\0'), record.size()), " (" + failure.place + ")");
+    record.insert(std::min(record.find('\0'), record.size()), " (" + place + ")");
     return output;
 }
 
@@ -229,7 +228,7 @@ public:
             if (!broadcast.empty()) co_await fill_joins(&broadcast);
             output.then = co_await fill(service.get(), &output);
         } catch (const located_error& failure) {
-            co_return failed_output(failure, here);
+            co_return failed_output(failure.thrown, failure.place, here);
         } catch (const error& e) {
             if (e.code() == errc::out_of_memory) throw data_error(e.what());
             if (!is_transient(e)) throw;
@@ -241,6 +240,8 @@ public:
         output.rows = m_counts.back().rows;
         output.skipped = std::exchange(m_input.skipped, {});
         m_counts.front().rows += std::exchange(m_input.tests.failed_rows, 0);
+        m_counts.front().outcomes = {m_counts.front().rows, std::ssize(output.skipped) - std::exchange(m_skipped_by_steps, 0)};
+        for (std::size_t i = 0; i < m_operators.size(); ++i) m_counts[i + 1].outcomes = m_operators[i]->take_outcomes();
         for (operator_counts& each : m_counts) output.counts.push_back(std::exchange(each, {each.id}));
         co_return output;
     }
@@ -259,7 +260,9 @@ private:
             return runner->m_input.place_of(row);
         }
         void list_skipped(bad_record record) override {
-            if (runner->m_input.skipped.size() <= skipped_max) runner->m_input.skipped.push_back(std::move(record));  // more fail the run
+            if (runner->m_input.skipped.size() > skipped_max) return;  // that many fail the run
+            runner->m_input.skipped.push_back(std::move(record));
+            ++runner->m_skipped_by_steps;
         }
 
         task_runner* runner;
@@ -355,6 +358,7 @@ private:
         if (to.rows_max >= 0) rows = slice_rows(rows, 0, to.rows_max - m_rows);
         if (rows->num_rows() == 0) return;
         const std::int64_t bytes = bytes_of(*rows);
+        if (to.has_digests) m_buffered_digest += digest_rows(*rows, m_rows);
         m_rows += rows->num_rows();
         m_counts.back().rows += rows->num_rows();
         m_counts.back().bytes += bytes;
@@ -377,12 +381,13 @@ private:
             std::max(m_spec.sizes.partition() / std::int64_t{2 * bucket_count}, std::int64_t{m_schema->num_fields()} * 640);
         const std::int64_t page_bytes =
             to.order.what == ordering::kind::none ? std::min(m_spec.sizes.batch_bytes(), m_buffered_bytes) : shuffle_page_bytes;
-        const std::uint64_t seed = hash_combine(hash_combine(to.order.seed, m_spec.partition), static_cast<std::uint64_t>(m_rows));
+        const std::uint64_t seed = hash_combine(hash_combine(0, m_spec.partition), static_cast<std::uint64_t>(m_rows));
         std::vector<batch> batches = std::exchange(m_buffered, {});
         m_buffered_bytes = 0;
         if (m_has_spilled || m_input.has_read_disk) release_unused_memory();
         task<block> storing = store_block(std::move(batches), to.order, seed, page_bytes);
         block stored = co_await std::move(storing);
+        stored.digest = std::exchange(m_buffered_digest, 0);
         if (to.what == sink::kind::store && !service->admit(to.set, stored.bytes(), to.resident_max)) {
             m_has_spilled = true;
             release_unused_memory();
@@ -397,12 +402,14 @@ private:
     std::vector<std::unique_ptr<batch_operator>> m_operators;
     std::size_t m_finished = 0;             // operators whose input has ended
     std::vector<operator_counts> m_counts;  // of the input, the operators and the sink, since the last output
+    std::int64_t m_skipped_by_steps = 0;    // of the records that the input lists
     stop_token m_stop;
 
     schema_ptr m_schema;
     std::int64_t m_rows = 0;
     std::vector<batch> m_buffered;
     std::int64_t m_buffered_bytes = 0;
+    std::uint64_t m_buffered_digest = 0;
     bool m_has_spilled = false;
     std::unique_ptr<batch_writer> m_writer;
 };
@@ -424,61 +431,6 @@ COVEY_INLINE task<started_task> start_task(task_spec spec, task_feed feed, std::
         started.output.interrupted = {e.what()};
     }
     co_return started;
-}
-
-COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice_group input, std::int64_t batch_size, size_limits sizes,
-                                                           bool skips_errors) {
-    const task_context& here = co_await get_context();
-    task_output output;
-    const schema_ptr schema = load_schema(input.schema);
-    std::vector<batch> parts;
-    try {
-        parts = co_await fetch_slice(input.slices.at(0), schema, false);
-    } catch (const error& e) {
-        if (!is_transient(e)) throw;
-        output.interrupted = {e.what()};
-        co_return output;
-    }
-    const batch rows = concatenate(parts);
-    operator_counts counts;
-    std::vector<batch> results;
-    std::int64_t singly_until = 0;  // the end of a batch that has failed
-    for (std::int64_t at = 0; at < rows->num_rows();) {
-        if (about->stop_token().stop_requested()) throw stopped{};
-        const stopwatch timing(counts);
-        const batch some = slice_rows(rows, at, at < singly_until ? 1 : batch_size);
-        batch returned;
-        try {
-            task<batch> applying = m_model->apply(some, about);  // throws if the rows do not fit the method
-            try {
-                returned = co_await std::move(applying);
-            } catch (...) {
-                std::string cause = cause_of_row_error();
-                bad_record place = stated_place(*some, 0);
-                if (!skips_errors) rethrow_at(place, some->num_rows());
-                if (some->num_rows() > 1) {
-                    singly_until = at + some->num_rows();
-                    continue;
-                }
-                place.cause = std::move(cause);
-                output.skipped.push_back(std::move(place));
-            }
-        } catch (const located_error& failure) {
-            co_return failed_output(failure, here);
-        }
-        at += some->num_rows();
-        if (returned == nullptr) continue;
-        check(returned->Validate(), "a class has returned an invalid batch");
-        results.push_back(counted(plain_batch(returned), counts));
-        check_same_columns(*results.front()->schema(), *results.back()->schema());
-    }
-    if (!results.empty()) output.schema = save_schema(results.front()->schema());
-    output.counts.push_back(counts);
-    if (counts.rows == 0) co_return output;
-    const ordering unordered;
-    block stored = co_await store_block(std::move(results), unordered, 0, sizes.batch_bytes());
-    output.blocks.push_back(std::move(stored));
-    co_return output;
 }
 
 }  // namespace covey::data::detail

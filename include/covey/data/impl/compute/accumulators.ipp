@@ -10,7 +10,10 @@
 #include <arrow/compute/kernel.h>
 #include <arrow/compute/registry.h>
 
+#include <array>
 #include <cmath>
+#include <functional>
+#include <limits>
 #include <utility>
 
 namespace covey::data::detail {
@@ -228,6 +231,16 @@ struct moments {
         mean += step;
         count += other.count;
     }
+
+    using bytes = std::array<std::uint8_t, 3 * sizeof(long double)>;
+    /// Has zeros for the padding of x86, so that two attempts give the same bytes.
+    bytes stored() const noexcept {
+        constexpr std::size_t used = std::numeric_limits<long double>::digits == 64 ? 10 : sizeof(long double);
+        bytes all{};
+        std::size_t at = 0;
+        for (const long double each : {count, mean, squares}) std::memcpy(&all[sizeof each * at++], &each, used);
+        return all;
+    }
 };
 
 /// The variance or the standard deviation of a sample.
@@ -254,7 +267,7 @@ public:
     }
 
     array_ptr finalize() override {
-        if (!m_merges) return results<moments>(arrow::fixed_size_binary(sizeof(moments)), std::identity());
+        if (!m_merges) return results<moments::bytes>(arrow::fixed_size_binary(sizeof(moments)), std::mem_fn(&moments::stored));
         discard_if([](const moments& state) { return state.count < 2; });
         return results<double>(arrow::float64(), [this](const moments& state) {
             const long double variance = state.squares / (state.count - 1);

@@ -2,6 +2,7 @@
 
 #include <covey/data/impl/compute/accumulators.ipp>
 #include <covey/data/impl/compute/key_table.ipp>
+#include <covey/data/impl/compute/lists.ipp>
 #include <covey/data/impl/compute/quantiles.ipp>
 
 #include <arrow/array/util.h>
@@ -195,6 +196,7 @@ private:
             case kind::stddev:
             case kind::variance: return m_accumulators.push_back(std::make_unique<spread>(*type, result, m_how.part));
             case kind::quantile: return m_accumulators.push_back(std::make_unique<quantile_accumulator>(*type, result, m_how.part));
+            case kind::list: return m_accumulators.push_back(std::make_unique<list_accumulator>(type, m_how.part));
             case kind::min:
             case kind::max: return m_accumulators.push_back(make_extreme(type, result));
             case kind::sum: return m_accumulators.push_back(make_sum(type, result, m_how.part));

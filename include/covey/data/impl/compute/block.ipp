@@ -1,10 +1,10 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
-#include <covey/core/random.hpp>
 #include <covey/data/detail/block.hpp>
 #include <covey/data/detail/kernels.hpp>
 #include <covey/data/detail/types.hpp>
+#include <covey/data/ipc.hpp>
 
 #include <arrow/array/array_binary.h>
 #include <arrow/array/concatenate.h>
@@ -48,7 +48,7 @@ COVEY_INLINE array_ptr canonical_key(const array_ptr& column) {
     return column->type_id() == arrow::Type::FLOAT ? canonical_floats<float>(*compact) : canonical_floats<double>(*compact);
 }
 
-inline std::uint64_t hash_bytes(std::string_view bytes) noexcept {
+COVEY_INLINE std::uint64_t hash_bytes(std::string_view bytes) noexcept {
     std::uint64_t hash = bytes.size();
     for (std::size_t i = 0; i < bytes.size(); i += sizeof hash) {
         std::uint64_t word = 0;
@@ -129,8 +129,9 @@ COVEY_INLINE std::uint64_t hash_contents(const batch& rows) {
 inline array_ptr order_by_bucket(const arrow::RecordBatch& rows, const ordering& order, std::uint64_t seed, block_index& index) {
     std::vector<std::uint64_t> hashes(static_cast<std::size_t>(rows.num_rows()));
     if (order.what == ordering::kind::random) {
-        random_source random(seed);
-        for (std::uint64_t& each : hashes) each = random.next();
+        std::copy_n(rows.column_data().back()->GetValues<std::uint64_t>(1), hashes.size(), hashes.begin());
+        index.lowest_hashes.resize(std::min(hashes.size(), sampled_hashes_max));
+        std::ranges::partial_sort_copy(hashes, index.lowest_hashes);
     }
     for (const sort_key& key : order.keys) hash_column(*canonical_key(rows.column(column_index(*rows.schema(), key.column))), hashes);
     for (int i = 0; order.hashes_all && i < rows.num_columns(); ++i) hash_column(*canonical_key(rows.column(i)), hashes);
@@ -298,3 +299,30 @@ COVEY_INLINE std::vector<batch> decode_slice(const slice& part, const schema_ptr
 }
 
 }  // namespace covey::data::detail
+
+namespace covey::data {
+
+COVEY_INLINE buffer<std::uint8_t> to_ipc(const batch& rows) {
+    auto options = arrow::ipc::IpcWriteOptions::Defaults();
+    options.use_threads = false;
+    arrow::io::MockOutputStream measured;
+    detail::check(arrow::ipc::WriteRecordBatchStream({rows}, options, &measured));
+    const std::int64_t size = measured.GetExtentBytesWritten();
+    buffer<std::uint8_t> memory = allocate<std::uint8_t>(static_cast<std::size_t>(size));
+    arrow::io::FixedSizeBufferWriter output(std::make_shared<arrow::MutableBuffer>(memory.data(), size));
+    detail::check(arrow::ipc::WriteRecordBatchStream({rows}, options, &output));
+    return memory;
+}
+
+COVEY_INLINE batch from_ipc(std::span<const std::uint8_t> bytes, std::shared_ptr<const void> owner) {
+    constexpr std::string_view doing = "cannot read an Arrow IPC stream";
+    auto options = arrow::ipc::IpcReadOptions::Defaults();
+    options.use_threads = false;
+    const auto input = std::make_shared<arrow::io::BufferReader>(std::make_shared<detail::kept_buffer>(bytes, std::move(owner)));
+    const auto reader = detail::value_of(arrow::ipc::RecordBatchStreamReader::Open(input, options), doing);
+    const std::vector<batch> parts = detail::value_of(reader->ToRecordBatches(), doing);
+    for (const batch& each : parts) detail::check(each->ValidateFull(), doing);
+    return parts.empty() ? detail::empty_batch(reader->schema()) : detail::concatenate(parts);
+}
+
+}  // namespace covey::data

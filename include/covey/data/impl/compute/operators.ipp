@@ -9,6 +9,7 @@
 
 #include <algorithm>
 #include <set>
+#include <thread>
 #include <utility>
 
 namespace covey::data::detail {
@@ -202,7 +203,7 @@ private:
 class function_runner final : public batch_operator, row_tracker {
 public:
     function_runner(const function_step& how, size_limits sizes, const stop_token* stop)
-        : m_function(how.make(how.state)), m_limits{1, sizes.batch_bytes(), {}, this}, m_stop(stop), m_skips_errors(how.skips_errors) {}
+        : m_function(how.make(how.state)), m_limits{1, sizes.batch_bytes(), {}, this}, m_stop(stop), m_policy(how.on_error) {}
 
     void push(batch rows) override {
         batch& to = rows->num_rows() == 0 ? m_empty : m_input;
@@ -216,7 +217,9 @@ public:
     batch pull() override {
         for (m_limits.stop = *m_stop; m_input != nullptr; m_limits.throw_if_stopped()) {
             origins.clear();
+            const std::int64_t good_before = m_offset - m_outcomes.skipped;
             const batch output = m_function->apply(m_input, m_offset, m_limits);
+            m_outcomes.passed += m_offset - m_outcomes.skipped - good_before;
             m_limits.rows_max = std::min(4 * m_limits.rows_max, batch_rows_max);
             if (m_offset >= m_input->num_rows()) m_input = nullptr;
             if (output == nullptr) continue;
@@ -231,23 +234,39 @@ public:
         return origins.empty() ? -1 : origins.at(static_cast<std::size_t>(row));
     }
     void use_origins(input_origins* of_input) override { m_origins = of_input; }
+    row_outcomes take_outcomes() override { return std::exchange(m_outcomes, {}); }
 
 private:
+    /// The pause holds the worker, as the function itself does.
+    bool tries_again(std::int32_t earlier_retries) override {
+        constexpr duration step = std::chrono::milliseconds(20);
+        if (earlier_retries >= m_policy.retries || !is_worth_retrying()) return false;
+        for (duration left = m_policy.pause_before(earlier_retries); left > duration::zero(); left -= step) {
+            std::this_thread::sleep_for(std::min(left, step));
+            m_limits.throw_if_stopped();
+        }
+        return true;
+    }
+
     void on_error(std::int64_t row, std::int64_t count) override {
         std::string cause = cause_of_row_error();
         if (count == 0 || m_origins == nullptr) throw;
-        if (m_skips_errors && count > 1) return;
+        if (m_policy.skips && count > 1) return;
         bad_record place = m_origins->place_of(row);
         if (place.file.empty()) place = stated_place(*m_input, row);
-        if (!m_skips_errors) rethrow_at(place, count);
+        if (!m_policy.skips) rethrow_at(place, count);
         place.cause = std::move(cause);
+        ++m_outcomes.skipped;
+        if (m_skipped_rows++ == m_policy.skipped_max) throw_too_many_errors(std::move(place), m_policy.skipped_max);
         m_origins->list_skipped(std::move(place));
     }
 
     std::unique_ptr<batch_function> m_function;
     apply_limits m_limits;
     const stop_token* m_stop;
-    bool m_skips_errors;
+    error_policy m_policy;
+    row_outcomes m_outcomes;
+    std::int64_t m_skipped_rows = 0;
     input_origins* m_origins = nullptr;
     batch m_input;
     std::int64_t m_offset = 0;
@@ -278,6 +297,8 @@ struct operator_factory {
     result operator()(const aggregate_step& how) const { return make_aggregator(how, sizes); }
     result operator()(const sort_step& how) const { return make_sorter(how, sizes); }
     result operator()(const permute_step& how) const { return make_permuter(how, sizes); }
+    result operator()(const cluster_step& how) const { return make_clusterer(how, sizes); }
+    result operator()(const explode_step& how) const { return make_exploder(how, sizes); }
     result operator()(const join_step& how) const { return make_joiner(how, sizes); }
 
     size_limits sizes;

@@ -1,6 +1,5 @@
 #pragma once
 
-#include <covey/core/random.hpp>
 #include <covey/data/detail/block.hpp>
 #include <covey/data/detail/kernels.hpp>
 
@@ -29,7 +28,7 @@ COVEY_INLINE array_ptr sort_indices(const batch& rows, const std::vector<sort_ke
     return value_of(arrow::compute::SortIndices(arrow::Datum(sorted_by), arrow::compute::SortOptions(std::move(order))), "cannot sort");
 }
 
-/// Collects all input, and yields the rows at the indices that `Order` returns for it.
+/// Collects all input, and yields the rows at the indices that `Order` returns for it. `Order` may drop columns.
 template <class Order>
 class reorderer final : public batch_operator {
 public:
@@ -228,14 +227,34 @@ private:
 
 COVEY_INLINE std::unique_ptr<batch_operator> make_group_splitter(const group_step& how) { return std::make_unique<group_splitter>(how); }
 
-COVEY_INLINE std::unique_ptr<batch_operator> make_permuter(const permute_step& how, size_limits sizes) {
-    auto order = [how](const batch& rows) {
-        std::vector<std::uint32_t> positions(static_cast<std::size_t>(rows->num_rows()));
-        std::iota(positions.begin(), positions.end(), 0U);
-        random_source(how.seed).shuffle(std::span(positions));
-        return make_indices(std::move(positions));
-    };
-    return std::make_unique<reorderer<decltype(order)>>(order, sizes);
+class clusterer final : public batch_operator {
+public:
+    clusterer(cluster_step how, size_limits sizes) : m_how(std::move(how)), m_sizes(sizes) {}
+
+    void push(batch rows) override {
+        if (m_filling == nullptr) m_filling = make_sorter({m_how.keys}, m_sizes);
+        m_bytes += std::max(bytes_of(*rows), rows->num_rows() * row_bytes_min);
+        m_filling->push(std::move(rows));
+        if (m_bytes >= m_sizes.partition()) finish();
+    }
+    void finish() override {
+        if (m_filling == nullptr) return;
+        m_filling->finish();
+        m_sorted = std::move(m_filling);
+        m_bytes = 0;
+    }
+    batch pull() override { return m_sorted != nullptr ? m_sorted->pull() : nullptr; }
+
+private:
+    cluster_step m_how;
+    size_limits m_sizes;
+    std::unique_ptr<batch_operator> m_filling;
+    std::int64_t m_bytes = 0;
+    std::unique_ptr<batch_operator> m_sorted;
+};
+
+COVEY_INLINE std::unique_ptr<batch_operator> make_clusterer(const cluster_step& how, size_limits sizes) {
+    return std::make_unique<clusterer>(how, sizes);
 }
 
 }  // namespace covey::data::detail

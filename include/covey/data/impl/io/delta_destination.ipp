@@ -75,9 +75,22 @@ public:
             return;
         }
         const std::optional<write_record> shared = find_record<write_record>(record_file());  // of an earlier release
-        if (!shared || std::ranges::count(request.earlier_fingerprints, shared->write.fingerprint) == 0) {
-            add_to_staging_name("-plan-" + util::to_hex(fnv1a(request.fingerprint)));
-        }
+        if (shared && std::ranges::count(request.earlier_fingerprints, shared->write.fingerprint) != 0) return;
+        const auto suffix_of = [](const std::string& fingerprint) { return "-plan-" + util::to_hex(fnv1a(fingerprint)); };
+        const auto has_staging = [&](const std::string& fingerprint) {
+            return fingerprint != request.fingerprint &&
+                   (staging().with_path(staging().path + suffix_of(fingerprint)) / write_record_name).exists();
+        };
+        const auto earlier = std::ranges::find_if(request.earlier_fingerprints, has_staging);
+        add_to_staging_name(suffix_of(earlier == request.earlier_fingerprints.end() ? request.fingerprint : *earlier));
+    }
+
+    bool copies_files() const override { return false; }
+
+    std::vector<std::string> receipts() const override {
+        const writable_table table(target());
+        if (!table.snapshot) return {};
+        return {table.snapshot->receipts().begin(), table.snapshot->receipts().end()};
     }
 
     /// Finds covey's last commit. Those of other writers may follow it.
@@ -123,7 +136,11 @@ public:
                 std::chrono::duration_cast<std::chrono::milliseconds>(std::chrono::system_clock::now().time_since_epoch()).count();
             check_table(table);
             check_columns(table, written);
-            const std::string actions = begin_commit(table, record.write, now);
+            std::string actions = begin_commit(table, record.write, now);
+            for (const std::string& receipt : record.receipts) {
+                if (table.snapshot && table.snapshot->receipts().contains(receipt)) fail_changed();  // by another run of this write
+                actions += line("txn", {{"appId", receipt}, {"version", table.version + 1}});
+            }
             if (attempt == 0) {
                 create_folder(target() / delta_log_name);
                 additions = add_files(record.write.id, staged, now);
@@ -203,7 +220,8 @@ private:
     void check_columns(const writable_table& table, const schema_ptr& written) const {
         if (!table.snapshot || written == nullptr) return;
         const schema_ptr current = table.snapshot->columns(true);
-        const schema_ptr first = format().table_schema.empty() ? arrow::schema(arrow::FieldVector{}) : load_schema(format().table_schema);
+        const bool is_converted = !format().table_schema.empty() && !(extends() && format().change == column_change::replace);
+        const schema_ptr first = is_converted ? load_schema(format().table_schema) : arrow::schema(arrow::FieldVector{});
         if (current->Equals(*first)) return;
         if (overwrites()) fail_changed();
         for (const auto& field : current->fields()) {

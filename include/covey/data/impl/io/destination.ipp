@@ -80,12 +80,22 @@ public:
     const location& target() const { return m_target; }
     const location& staging() const { return m_staging; }
     location record_file() const { return m_staging / write_record_name; }
-    bool overwrites() const { return m_overwrite; }
-    bool appends() const { return m_append; }
+    bool overwrites() const { return m_extends && !m_append ? copies_files() : m_overwrite; }
+    bool appends() const { return m_append || (m_extends && !copies_files()); }
+    bool extends() const { return m_extends; }
+    /// Lets a write add to the output of its own earlier run, whatever its options.
+    void set_extends(bool is_extension) { m_extends = is_extension; }
+    /// Returns true if an extension publishes the files that it keeps again, so that all are in the order of their rows.
+    virtual bool copies_files() const { return !m_append; }
     const output_format& format() const { return m_how; }
 
     /// Returns the last write that was committed.
     virtual std::optional<manifest> committed() const { return m_single_file ? std::nullopt : find_manifest(m_target); }
+
+    virtual std::vector<std::string> receipts() const { return committed().value_or(manifest{}).receipts; }
+
+    /// Returns true if there is output, whoever wrote it.
+    bool has_output() const { return m_single_file ? m_target.exists() : !entries(false).empty(); }
 
     /// Returns the write with this id, if it was committed.
     virtual std::optional<manifest> published(const std::string& id) const {
@@ -121,7 +131,10 @@ public:
     virtual void publish(write_record& record, std::vector<partition_file> staged) const {
         std::vector<std::string> replaced = existing_files();
         if (m_single_file) return publish_file(staged.front());
-        manifest result{record.write, m_append ? committed().value_or(manifest{}).files : std::vector<partition_file>()};
+        manifest result = m_append ? committed().value_or(manifest{}) : manifest{};
+        const std::string old_schema = std::exchange(result.write, record.write).schema;
+        if (result.write.schema.empty()) result.write.schema = old_schema;
+        result.receipts.insert(result.receipts.end(), record.receipts.begin(), record.receipts.end());
         // A file without rows only keeps the columns of an empty dataset.
         const auto is_empty = [](const partition_file& file) { return file.rows == 0; };
         if (!std::ranges::all_of(staged, is_empty)) std::erase_if(result.files, is_empty);
@@ -139,7 +152,7 @@ public:
             origins.emplace_back(m_target / result.files[i].name, i);
         const std::size_t count = result.files.size() + staged.size();
         for (partition_file& file : staged) {
-            origins.emplace_back(m_staging / file.name, result.files.size());
+            origins.emplace_back((file.is_published ? m_target : m_staging) / file.name, result.files.size());
             file.name = hive_folders(std::exchange(file.values, {}));
             file.name.append(part_name(result.files.size(), count)).append(suffix).append(record.write.extension);
             if (m_target.is_remote()) record.publishing.push_back(file.name);
@@ -218,7 +231,7 @@ private:
             fail(m_target.path, m_single_file ? "the output is one file, but this is not a regular file; choose another path"
                                               : "the output is a folder, but this is a file; choose another path");
         }
-        if (!m_overwrite && !m_append && (m_single_file || !entries(false).empty())) fail_exists();
+        if (!overwrites() && !m_append && (m_single_file || !entries(false).empty())) fail_exists();
         if (m_single_file) return {};
         const std::optional<manifest> old = committed();
         if (m_append && old) check_appendable(old->write);
@@ -286,7 +299,7 @@ private:
     }
 
     void publish_folder(const location& folder) const {
-        if ((!m_overwrite && !m_append) || !m_target.exists()) {
+        if ((!overwrites() && !m_append) || !m_target.exists()) {
             rename_path(folder, m_target);  // fails if the target has any entry
         } else if (!rename_with(folder, m_target, RENAME_EXCHANGE)) {
             remove_path(set_aside());
@@ -301,6 +314,7 @@ private:
     bool m_single_file;
     bool m_overwrite;
     bool m_append;
+    bool m_extends = false;
     output_format m_how;
 };
 

@@ -92,6 +92,12 @@ public:
         return false;
     }
 
+    /// Returns the write that has made a folder, if its manifest was seen and has no rows.
+    const write_identity* empty_output(const location& folder) const {
+        const auto found = m_empty.find(folder.path);
+        return found == m_empty.end() ? nullptr : &found->second;
+    }
+
     /// Returns the files by path that were added since the last call.
     std::map<std::string, input_file> take_files() { return std::exchange(m_files, {}); }
 
@@ -200,6 +206,8 @@ private:
     void add_manifest(const location& folder, const manifest& committed) {
         const schema_ptr columns = load_schema(committed.write.schema);
         m_committed.try_emplace(folder.path);
+        if (std::ranges::all_of(committed.files, [](const partition_file& file) { return file.rows == 0; }))
+            m_empty.emplace(folder.path, committed.write);
         for (const partition_file& file : committed.files) {
             location at = folder;
             for (const std::string_view name : arrow::internal::SplitString(file.name, '/')) {
@@ -217,6 +225,7 @@ private:
     std::map<std::string, entry_map> m_folders;
     std::set<std::string> m_checked;
     std::map<std::string, committed_folder> m_committed;
+    std::map<std::string, write_identity> m_empty;
     std::map<std::string, input_file> m_files;
 };
 

@@ -93,7 +93,8 @@ private:
 class column_union {
 public:
     /// The types of the columns in `fixed` do not depend on the files.
-    column_union(file_format format, std::vector<schema_ptr> fixed) : m_is_csv(format == file_format::csv), m_fixed(std::move(fixed)) {}
+    column_union(file_format format, std::vector<schema_ptr> fixed)
+        : m_is_csv(format == file_format::csv), m_is_json(format == file_format::json_lines), m_fixed(std::move(fixed)) {}
 
     void add(const std::string& file, const arrow::Schema& own) {
         const arrow::Schema earlier(m_fields);
@@ -122,7 +123,7 @@ public:
 private:
     void merge(std::size_t index, const std::string& file, const type_ptr& type) {
         std::shared_ptr<arrow::Field>& field = m_fields[index];
-        type_ptr common = merged_type(field->type(), type);
+        type_ptr common = m_is_json ? merged_json_type(field->type(), type) : merged_type(field->type(), type);
         if (common == nullptr && m_is_csv) common = arrow::utf8();  // as if the files were one
         if (common == nullptr) {
             fail(file, "column " + in_quotes(field->name()) + " has the type " + type->ToString() + " here and " +
@@ -135,6 +136,7 @@ private:
     }
 
     bool m_is_csv;
+    bool m_is_json;
     std::vector<schema_ptr> m_fixed;
     arrow::FieldVector m_fields;
     std::vector<std::pair<std::string, type_ptr>> m_origins;  // the file that last changed each column's type
@@ -173,6 +175,35 @@ COVEY_INLINE inspection inspect_files(const source& from, const listing& files, 
     return result;
 }
 
+COVEY_INLINE std::optional<bad_record> check_headers(const source& from, const listing& files,
+                                                     const std::vector<std::pair<std::string, std::string>>& schemas) {
+    if (files.format != file_format::csv || from.csv.header == csv_header::absent) return std::nullopt;
+    std::set<std::string> names;
+    std::map<int, const std::string*> by_width;  // the first file with so many columns
+    for (const auto& [file, saved] : schemas) {
+        const schema_ptr own = load_schema(saved);
+        bool shares_name = false;
+        std::set<std::string> added;
+        for (const auto& field : own->fields()) added.insert(arrow::internal::AsciiToLower(field->name()));
+        for (const std::string& name : added) shares_name = !names.insert(name).second || shares_name;
+        const auto [like, is_new_width] = by_width.emplace(own->num_fields(), &file);
+        if (shares_name || is_new_width || added.empty()) continue;
+        bad_record doubt{file, "",
+                         "its first line has none of the column names of " + *like->second + ", so one of them may lack its header"};
+        if (from.csv.header == csv_header::present) return doubt;
+        doubt.cause += "; add the header, or set csv.header to absent if no file has one, or to present if all do";
+        throw data_error(std::move(doubt));
+    }
+    const schema_ptr row = load_schema(from.row_schema);
+    for (const auto& [file, saved] : schemas) {
+        const schema_ptr own = load_schema(saved);
+        const auto is_there = [&own](const auto& field) { return find_column(*own, field->name()) >= 0; };
+        if (row == nullptr || own->num_fields() != row->num_fields() || std::ranges::any_of(row->fields(), is_there)) continue;
+        return bad_record{file, "", "its first line names no field of the row type; set csv.header to absent if it is not a header"};
+    }
+    return std::nullopt;
+}
+
 COVEY_INLINE schema_ptr source_schema(const source& from, const listing& files,
                                       const std::vector<std::pair<std::string, std::string>>& schemas) {
     if (!from.row_schema.empty()) return plain_schema(*load_schema(from.row_schema));
@@ -183,6 +214,7 @@ COVEY_INLINE schema_ptr source_schema(const source& from, const listing& files,
         columns.add({}, *load_schema(files.schema));
     } else {
         for (const auto& [file, saved] : schemas) columns.add(file, *load_schema(saved));
+        if (columns.fields().empty() && !files.empty_schema.empty()) columns.add({}, *load_schema(files.empty_schema));
     }
     arrow::FieldVector fields = columns.fields();
     const arrow::Schema in_files(fields);

@@ -40,6 +40,43 @@ inline void correct_null_lists(arrow::ArrayData& values) {
     for (const auto& child : values.child_data) correct_null_lists(*child);
 }
 
+/// Returns true if one of the doubles, at any depth, is so large that it may be a rounded integer.
+inline bool has_large_doubles(const arrow::ArrayData& values) {
+    if (values.type->id() != arrow::Type::DOUBLE)
+        return std::ranges::any_of(values.child_data, [](const auto& each) { return has_large_doubles(*each); });
+    const auto* const first = values.GetValues<double>(1);
+    return std::any_of(first, first + values.length, [](double each) { return std::abs(each) >= 0x1p53; });
+}
+
+/// Returns true for an integer that no double holds. JavaScript writes large doubles like integers, with 17 digits and then zeros.
+inline bool is_rounded_as_double(std::string_view number) {
+    if (number.starts_with('-')) number.remove_prefix(1);
+    if (number.size() < 16 || number.find_first_not_of("0123456789") != std::string_view::npos) return false;
+    if (number.size() > 20 && number.find_last_not_of('0') < 17) return false;
+    double nearest = 0;
+    std::from_chars(std::to_address(number.begin()), std::to_address(number.end()), nearest);
+    std::array<char, 320> digits{};
+    return number !=
+           std::string_view(digits.data(),
+                            std::to_chars(digits.data(), digits.data() + digits.size(), nearest, std::chars_format::fixed, 0).ptr);
+}
+
+/// Returns such an integer among values that Arrow has parsed but not converted to `type`, or an empty string.
+inline std::string rounded_integer(const std::shared_ptr<arrow::ArrayData>& parsed, const arrow::DataType& type) {
+    if (type.id() == arrow::Type::DOUBLE && parsed->type->id() == arrow::Type::DICTIONARY) {
+        const arrow::DictionaryArray numbers(parsed);
+        const auto& texts = static_cast<const arrow::StringArray&>(*numbers.dictionary());
+        for (std::int64_t i = 0; i < numbers.length(); ++i) {
+            if (numbers.IsValid(i) && is_rounded_as_double(texts.GetView(numbers.GetValueIndex(i))))
+                return texts.GetString(numbers.GetValueIndex(i));
+        }
+    }
+    for (std::size_t i = 0; i < std::min(parsed->child_data.size(), type.fields().size()); ++i) {
+        if (std::string found = rounded_integer(parsed->child_data[i], *type.fields()[i]->type()); !found.empty()) return found;
+    }
+    return {};
+}
+
 class json_reader final : public line_format_reader {
 public:
     /// Without a row type, every column of the source is parsed, so that a field that is not among them is noticed.
@@ -52,7 +89,9 @@ public:
             const int index = find_column(*sampled, field->name());
             const auto own = index < 0 ? field : sampled->field(index);
             const bool is_taken = own->name() != field->name() && all_columns.GetFieldIndex(own->name()) >= 0;
-            if (!is_taken) fields.push_back(arrow::field(own->name(), json_parse_type(field->type(), index < 0 ? nullptr : own->type())));
+            if (is_taken) continue;
+            fields.push_back(arrow::field(own->name(), json_parse_type(field->type(), index < 0 ? nullptr : own->type())));
+            m_wanted.push_back(field->WithName(own->name()));
         }
         m_options.explicit_schema = arrow::schema(std::move(fields));
         m_options.unexpected_field_behavior =
@@ -63,6 +102,8 @@ private:
     batch decode(const std::vector<text_line>& lines) override {
         std::vector<text_line> records = json_records(lines);
         m_quoter.apply(records);
+        json_map_rewriter rewriter;
+        rewriter.apply(m_wanted, records);
         arrow::RecordBatchVector parsed;
         auto run = records.begin();
         for (auto record = run; record != records.end(); ++record) {
@@ -77,18 +118,55 @@ private:
         return parsed.size() == 1 ? parsed.front() : value_of(arrow::ConcatenateRecordBatches(parsed));
     }
 
+    /// The status is a TypeError if its message is complete.
+    arrow::Result<batch> convert(std::span<const text_line> records) const {
+        const arrow::Result<batch> rows = arrow::json::ParseOne(m_options, json_text(records));
+        if (!rows.ok()) return rows.status().IsTypeError() ? arrow::Status::Invalid(rows.status().message()) : rows.status();
+        arrow::ArrayDataVector columns = (*rows)->column_data();
+        for (const auto& column : columns) correct_null_lists(*column);
+        if (const arrow::Status status = (*rows)->ValidateFull(); !status.ok()) return status;
+        if (std::ranges::any_of(columns, [](const auto& each) { return has_large_doubles(*each); })) {
+            if (const arrow::Status status = check_integers(records); !status.ok()) return status;
+        }
+        arrow::FieldVector fields = (*rows)->schema()->fields();
+        for (std::size_t i = 0; i < columns.size(); ++i) {
+            columns[i] = with_maps(columns[i], *m_wanted.at(i)->type());
+            if (columns[i] == nullptr)
+                return arrow::Status::TypeError("an entry of ", in_quotes(fields[i]->name()), " has no key; give it one");
+            fields[i] = fields[i]->WithType(columns[i]->type);
+        }
+        return arrow::RecordBatch::Make(arrow::schema(std::move(fields)), (*rows)->num_rows(), std::move(columns));
+    }
+
+    arrow::Status check_integers(std::span<const text_line> records) const {
+        std::unique_ptr<arrow::json::BlockParser> parser;
+        array_ptr parsed;
+        check(arrow::json::BlockParser::Make(m_options, &parser));
+        check(parser->Parse(json_text(records)));
+        check(parser->Finish(&parsed));
+        for (std::size_t i = 0; i < m_wanted.size(); ++i) {
+            const arrow::Field& field = *m_options.explicit_schema->fields()[i];
+            const std::string number = rounded_integer(parsed->data()->child_data.at(i), *field.type());
+            if (number.empty()) continue;
+            return arrow::Status::TypeError("column ", in_quotes(field.name()), " has the type ", field.type()->ToString(),
+                                            ", which would round the integer ", number.substr(0, 100), "; declare another type, as in ",
+                                            in_quotes(field.name() + (field.type()->num_fields() == 0 ? "=int64" : "=string")),
+                                            ", in column_types or the row type");
+        }
+        return arrow::Status::OK();
+    }
+
     /// Finds bad records by bisection.
     void parse(std::span<const text_line> records, arrow::RecordBatchVector& parsed) {
         if (records.empty()) return;
-        const arrow::Result<batch> rows = arrow::json::ParseOne(m_options, json_text(records));
-        for (int i = 0; rows.ok() && i < (*rows)->num_columns(); ++i) correct_null_lists(*(*rows)->column_data(i));
-        const arrow::Status status = rows.ok() ? (*rows)->ValidateFull() : rows.status();
+        const arrow::Result<batch> rows = convert(records);
+        const arrow::Status& status = rows.status();
         if (status.IsOutOfMemory()) check(status);
         if (status.ok()) {
             parsed.push_back(*rows);
             for (const text_line& record : records) keep(record);
         } else if (records.size() == 1) {
-            reject(records.front(), explain(records, status));
+            reject(records.front(), status.IsTypeError() ? status.message() : explain(records, status));
         } else {
             parse(records.first(records.size() / 2), parsed);
             parse(records.subspan(records.size() / 2), parsed);
@@ -165,6 +243,7 @@ private:
     }
 
     json_quoter m_quoter;
+    arrow::FieldVector m_wanted;  // the parsed columns, with their final types
     arrow::json::ParseOptions m_options;
 };
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/types.hpp>
+#include <covey/data/impl/io/json_maps.ipp>
 #include <covey/data/impl/io/text_reader.ipp>
 
 #include <arrow/json/parser.h>
@@ -38,7 +39,7 @@ inline bool is_one_object(std::string_view line) {
     for (std::size_t i = 0; i < line.size(); ++i) {
         const char c = line[i];
         if (c == '"') {
-            for (++i; i < line.size() && line[i] != '"'; ++i) i += line[i] == '\\' ? 1U : 0U;
+            i = json_string_end(line, i);
         } else if (c == '{' || c == '[') {
             if (++depth > depth_max) return false;
         } else if ((c == '}' || c == ']') && --depth == 0) {
@@ -48,8 +49,9 @@ inline bool is_one_object(std::string_view line) {
     return false;
 }
 
-/// Returns the records as one text for Arrow's parser.
+/// Returns the records as one text for Arrow's parser. It may refer to them.
 inline std::shared_ptr<arrow::Buffer> json_text(std::span<const text_line> records) {
+    if (records.size() == 1) return std::make_shared<arrow::Buffer>(records[0].text);
     std::string text;
     std::size_t bytes = 0;
     for (const text_line& record : records) bytes += record.text.size() + 1;
@@ -78,7 +80,7 @@ inline type_ptr json_number_type(const arrow::DictionaryArray& numbers) {
 
 /// Returns the type of values that Arrow has parsed but not converted. Arrow's own inference would turn strings into timestamps and
 /// round large integers.
-inline type_ptr json_type(const arrow::Field& field, const arrow::Array& parsed) {
+inline type_ptr json_type(const arrow::Field& field, const arrow::Array& parsed, bool is_row = false) {
     switch (parsed.type_id()) {
         case arrow::Type::DICTIONARY:
             if (arrow::json::Kind::FromTag(field.metadata()) == arrow::json::Kind::kString) return arrow::utf8();
@@ -92,7 +94,7 @@ inline type_ptr json_type(const arrow::Field& field, const arrow::Array& parsed)
                 fields.push_back(arrow::field(
                     member.name(), json_type(member, *arrow::MakeArray(parsed.data()->child_data[static_cast<std::size_t>(i)]))));
             }
-            return arrow::struct_(fields);
+            return fields.size() > struct_keys_max && !is_row ? json_map_of(fields, true) : arrow::struct_(fields);
         }
         default: return parsed.type();
     }
@@ -105,7 +107,7 @@ inline schema_ptr json_columns(std::span<const text_line> records) {
     check(arrow::json::BlockParser::Make(arrow::json::ParseOptions::Defaults(), &parser));
     array_ptr parsed;
     if (!parser->Parse(json_text(records)).ok() || !parser->Finish(&parsed).ok()) return nullptr;
-    return arrow::schema(json_type(arrow::Field("", parsed->type()), *parsed)->fields());
+    return arrow::schema(json_type(arrow::Field("", parsed->type()), *parsed, true)->fields());
 }
 
 /// Adds columns to `columns`. A type that disagrees with an earlier one is left to the reader.
@@ -115,7 +117,7 @@ inline void merge_json_columns(const arrow::Schema& found, schema_ptr& columns) 
         const int index = columns->GetFieldIndex(field->name());
         if (index < 0) {
             fields.push_back(field);
-        } else if (const type_ptr merged = merged_type(columns->field(index)->type(), field->type())) {
+        } else if (const type_ptr merged = merged_json_type(columns->field(index)->type(), field->type())) {
             fields[static_cast<std::size_t>(index)] = field->WithType(merged);
         }
     }
@@ -130,6 +132,46 @@ inline void infer_json(std::span<const text_line> records, schema_ptr& columns) 
         infer_json(records.first(records.size() / 2), columns);
         infer_json(records.subspan(records.size() / 2), columns);
     }
+}
+
+/// As infer_json, in time that is proportional to the text however many keys it has. `declared` is null, or has the only columns in use.
+inline void infer_json_with_maps(std::span<text_line> records, const schema_ptr& declared, schema_ptr& columns) {
+    constexpr int sparse_columns_max = 5000;
+    json_map_rewriter rewriter;
+    for (std::size_t pieces = 0; !records.empty();) {
+        rewriter.apply(columns->fields(), records);
+        if (!has_sparse_keys(records)) return infer_json(records, columns);
+        // Small pieces show which objects keep gaining keys.
+        const int maps = count_maps(columns->fields());
+        for (bool has_new_map = false; !records.empty() && !has_new_map; has_new_map = count_maps(columns->fields()) > maps) {
+            const std::size_t count = std::min(1 + pieces++ / 64, records.size());
+            schema_ptr found = arrow::schema(arrow::FieldVector{});
+            infer_json(records.first(count), found);
+            records = records.subspan(count);
+            arrow::FieldVector fields = found->fields();
+            if (declared != nullptr) std::erase_if(fields, [&](const auto& each) { return find_column(*declared, each->name()) < 0; });
+            merge_json_columns(arrow::Schema(fields), columns);
+            if (columns->num_fields() > std::max(sparse_columns_max, 16 * found->num_fields()) && declared == nullptr) {
+                throw data_error("the records keep having new fields, such as " + in_quotes(columns->fields().back()->name()) +
+                                 ", so their names are data and not columns; put each record in a field, as `jq -c '{record: .}'` "
+                                 "does, or read with a row type");
+            }
+        }
+    }
+}
+
+/// Returns a record with its long strings emptied, which has the same types.
+inline std::string without_long_strings(std::string_view line) {
+    constexpr std::size_t length_max = 256;
+    std::string text;
+    std::size_t copied = 0;
+    for (std::size_t i = line.find('"'); i < line.size(); i = line.find('"', i + 1)) {
+        const std::size_t first = std::exchange(i, json_string_end(line, i)) + 1;
+        if (i - first <= length_max || is_json_key(line, i)) continue;
+        text.append(line, copied, first - copied);
+        copied = i;
+    }
+    return text.append(line, copied);
 }
 
 /// Turns the values of the columns that the user has declared as text into JSON strings, whatever they are.
@@ -200,14 +242,19 @@ private:
 inline schema_ptr infer_json_split(const source& from, const split& part, std::int64_t bytes) {
     line_reader reader(part);
     json_quoter quoter(from);
+    const schema_ptr declared = from.row_schema.empty() ? nullptr : declared_types(from);
     schema_ptr columns = arrow::schema(arrow::FieldVector{});
     while (bytes > 0) {
         const std::vector<text_line> lines = reader.next(std::min(bytes, json_sample_bytes));
         if (lines.empty()) break;
         std::vector<text_line> records = json_records(lines);
         std::erase_if(records, [](const text_line& line) { return !is_one_object(line.text) || !arrow::util::ValidateUTF8(line.text); });
+        std::deque<std::string> shortened;
+        for (text_line& record : records) {
+            if (std::ssize(record.text) > json_sample_bytes) record.text = shortened.emplace_back(without_long_strings(record.text));
+        }
         quoter.apply(records);
-        infer_json(records, columns);
+        infer_json_with_maps(records, declared, columns);
         if (columns->num_fields() > 0) bytes -= lines.back().text.end() - lines.front().text.begin() + 1;
     }
     return columns;

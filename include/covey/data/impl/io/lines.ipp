@@ -139,6 +139,13 @@ public:
         return lines;
     }
 
+    /// Frees the memory of a very long line. The lines that were returned are no longer valid.
+    void shrink() {
+        if (m_used < 4 * read_bytes_max) return;
+        m_text.erase(0, std::exchange(m_used, 0));
+        m_text.shrink_to_fit();
+    }
+
     /// Returns "line N", counted from the start of the file. The first call reads all that is before the split.
     std::string position(std::int64_t index) const {
         if (!m_lines_before) {
@@ -208,7 +215,9 @@ public:
             }
             if (lines.empty()) return nullptr;
             m_row_lines.clear();
-            if (batch rows = decode(lines); rows != nullptr && rows->num_rows() > 0) return rows;
+            batch rows = decode(lines);
+            m_lines.shrink();
+            if (rows != nullptr && rows->num_rows() > 0) return rows;
         }
     }
 

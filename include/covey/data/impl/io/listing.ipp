@@ -25,7 +25,7 @@ struct found_files {
     std::map<std::string, input_file> files{};
 };
 
-inline found_files find_files(file_finder& finder, const std::string& text, const listing& result) {
+inline found_files find_files(file_finder& finder, const std::string& text, listing& result) {
     const location where = locate(text);
     const arrow::fs::FileInfo info = where.info();
     const std::size_t ignored = result.ignored.size();
@@ -51,7 +51,9 @@ inline found_files find_files(file_finder& finder, const std::string& text, cons
         fail(where.path, "a pipe or device cannot be read in parallel; save its contents in a file");
     }
     found.files = finder.take_files();
-    if (!found.files.empty()) return found;
+    const write_identity* const empty = finder.empty_output(where);
+    if (empty != nullptr && result.empty_schema.empty()) result.empty_schema = empty->schema;
+    if (!found.files.empty() || empty != nullptr) return found;
     if (result.skipped.size() > skipped) fail(where.path, nothing + ", apart from " + result.skipped.back().text());
     if (result.ignored.size() > ignored) fail(where.path, nothing + ", apart from " + result.ignored.back().text());
     fail(where.path, nothing + "; check the path");
@@ -99,7 +101,9 @@ inline void drop_outer_keys(const source& from, file_format format, found_files&
 }
 
 inline file_format detect_format(const std::vector<found_files>& all) {
-    const std::string& first = all.front().files.begin()->first;
+    const auto filled = std::ranges::find_if(all, [](const found_files& each) { return !each.files.empty(); });
+    if (filled == all.end()) return file_format::parquet;
+    const std::string& first = filled->files.begin()->first;
     const file_format format = format_of(first);
     const auto check_format = [&](const input_file& file) {
         const file_format own = format_of(file.path);

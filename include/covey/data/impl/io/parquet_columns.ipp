@@ -3,6 +3,7 @@
 #pragma once
 
 #include <covey/data/detail/types.hpp>
+#include <covey/data/impl/io/snappy_pages.ipp>
 
 #include <arrow/buffer_builder.h>
 #include <parquet/arrow/schema.h>
@@ -16,6 +17,12 @@
 #include <vector>
 
 namespace covey::data::detail::io {
+
+/// The bytes of a Parquet file, and how to read them.
+struct parquet_input {
+    std::shared_ptr<arrow::io::RandomAccessFile> file;
+    parquet::ReaderProperties properties;
+};
 
 /// Reads a column that is not nested, from a row group on.
 class flat_column {
@@ -36,9 +43,9 @@ public:
         }
     }
 
-    /// The file must outlive it.
-    flat_column(parquet::ParquetFileReader& file, const parquet::arrow::SchemaField& column, int first_group)
-        : m_file(&file), m_type(column.field->type()), m_leaf(column.column_index), m_next_group(first_group) {}
+    /// The file and its input must outlive it.
+    flat_column(parquet::ParquetFileReader& file, const parquet_input& input, const parquet::arrow::SchemaField& column, int first_group)
+        : m_file(&file), m_input(&input), m_type(column.field->type()), m_leaf(column.column_index), m_next_group(first_group) {}
 
     /// Returns the next rows, or only those of them at the ascending positions `selected`. Throws if the data is damaged, or ends early.
     array_ptr read(std::int64_t count, const std::vector<std::uint32_t>* selected) {
@@ -82,7 +89,11 @@ private:
         for (std::int64_t done = 0, taken = 0; done < rows.read;) {
             while (m_rows_left <= 0) {
                 m_group = m_file->RowGroup(m_next_group++);
-                m_reader = m_group->Column(m_leaf);
+                const parquet::FileMetaData& footer = *m_file->metadata();
+                auto pages =
+                    snappy_pages::open(m_input->file, m_input->properties, footer, *m_group->metadata()->ColumnChunk(m_leaf), m_leaf);
+                m_reader = pages != nullptr ? parquet::ColumnReader::Make(footer.schema()->Column(m_leaf), std::move(pages))
+                                            : m_group->Column(m_leaf);
                 m_rows_left = m_group->metadata()->num_rows();
             }
             std::int64_t present = 0;
@@ -143,6 +154,7 @@ private:
     }
 
     parquet::ParquetFileReader* m_file;
+    const parquet_input* m_input;
     type_ptr m_type;
     int m_leaf;
     int m_next_group;

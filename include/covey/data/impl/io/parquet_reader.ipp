@@ -8,6 +8,8 @@
 #include <covey/data/impl/io/parquet_selection.ipp>
 #include <covey/data/impl/io/pruning.ipp>
 
+#include <arrow/util/base64.h>
+#include <arrow/util/key_value_metadata.h>
 #include <parquet/arrow/reader.h>
 #include <parquet/exception.h>
 #include <parquet/size_statistics.h>
@@ -47,24 +49,65 @@ private:
     std::deque<std::pair<input_file, std::shared_ptr<parquet::FileMetaData>>> m_entries;
 };
 
-/// Opens a file that reads `buffer_bytes` of a column at a time. Parses the footer unless it is given.
-inline std::unique_ptr<parquet::arrow::FileReader> open_parquet_file(const input_file& file, std::int64_t buffer_bytes = 64 << 10,
-                                                                     std::shared_ptr<parquet::FileMetaData> footer = nullptr) {
-    parquet::ReaderProperties properties;
-    properties.enable_buffered_stream();
-    properties.set_buffer_size(buffer_bytes);
-    properties.set_page_checksum_verification(true);
+/// Reads `buffer_bytes` of a column at a time.
+inline parquet_input open_parquet_input(const input_file& file, std::int64_t buffer_bytes = 64 << 10) {
+    parquet_input input{open_file(file), parquet::ReaderProperties()};
+    input.properties.enable_buffered_stream();
+    input.properties.set_buffer_size(buffer_bytes);
+    input.properties.set_page_checksum_verification(true);
+    return input;
+}
+
+/// Parses the footer unless it is given.
+inline std::unique_ptr<parquet::arrow::FileReader> open_parquet_file(const input_file& file, const parquet_input& input,
+                                                                     std::shared_ptr<parquet::FileMetaData> footer) {
     parquet::ArrowReaderProperties arrow_properties(false);
     arrow_properties.set_pre_buffer(false);
     arrow_properties.set_arrow_extensions_enabled(true);  // for UUID
     // Nanoseconds would overflow silently for dates such as 9999-12-31.
     arrow_properties.set_coerce_int96_timestamp_unit(arrow::TimeUnit::MICRO);
     parquet::arrow::FileReaderBuilder builder;
-    const arrow::Status opened = builder.Open(open_file(file), properties, std::move(footer));
+    const arrow::Status opened = builder.Open(input.file, input.properties, std::move(footer));
     if (!opened.ok()) {
         fail(file.path, "cannot read the file as Parquet (" + opened.message() + "); replace it, or select the files with a glob");
     }
     return value_of(builder.properties(arrow_properties)->Build(), "cannot read the Parquet schema");
+}
+
+inline std::unique_ptr<parquet::arrow::FileReader> open_parquet_file(const input_file& file, std::int64_t buffer_bytes = 64 << 10) {
+    return open_parquet_file(file, open_parquet_input(file, buffer_bytes), nullptr);
+}
+
+/// Returns the type with ordinary lists in place of those of a fixed size.
+inline type_ptr without_fixed_lists(const type_ptr& type) {
+    if (type->id() == arrow::Type::EXTENSION) {
+        const type_ptr& stored = static_cast<const arrow::ExtensionType&>(*type).storage_type();
+        const type_ptr changed = without_fixed_lists(stored);
+        return changed->Equals(*stored) ? type : changed;
+    }
+    arrow::FieldVector fields = type->fields();
+    for (auto& field : fields) field = field->WithType(without_fixed_lists(field->type()));
+    switch (type->id()) {
+        case arrow::Type::LIST:
+        case arrow::Type::FIXED_SIZE_LIST: return arrow::list(fields[0]);
+        case arrow::Type::LARGE_LIST: return arrow::large_list(fields[0]);
+        case arrow::Type::MAP: return value_of(arrow::MapType::Make(fields[0], static_cast<const arrow::MapType&>(*type).keys_sorted()));
+        case arrow::Type::STRUCT: return arrow::struct_(fields);
+        default: return type;
+    }
+}
+
+/// Arrow cannot read a null in a list of a fixed size. This returns a footer of its own that calls such columns ordinary lists, which the
+/// caller casts back, or null if the file has none.
+inline std::shared_ptr<parquet::FileMetaData> footer_without_fixed_lists(const input_file& file, const parquet::arrow::FileReader& opened) {
+    const auto has_one = [](const auto& column) { return !without_fixed_lists(column.field->type())->Equals(*column.field->type()); };
+    if (opened.manifest().origin_schema == nullptr || std::ranges::none_of(opened.manifest().schema_fields, has_one)) return nullptr;
+    std::shared_ptr<parquet::FileMetaData> footer = open_parquet_file(file)->parquet_reader()->metadata();
+    const type_ptr columns = without_fixed_lists(arrow::struct_(opened.manifest().origin_schema->fields()));
+    // NOLINTNEXTLINE(cppcoreguidelines-pro-type-const-cast): Parquet has no other way to change it, and nobody shares this footer
+    auto& entries = const_cast<arrow::KeyValueMetadata&>(*footer->key_value_metadata());
+    check(entries.Set("ARROW:schema", arrow::util::base64_encode(save_schema(arrow::schema(columns->fields())))));
+    return footer;
 }
 
 /// Estimates the size in memory of a column of a row group.
@@ -132,9 +175,12 @@ public:
         const bool is_remote = location_of(part.file).is_remote();
         const std::int64_t buffer = is_remote ? std::clamp<std::int64_t>(m_request.batch_bytes / columns, 256 << 10, 8 << 20) : 64 << 10;
         const std::shared_ptr<parquet::FileMetaData> cached = footer_cache::instance().find(part.file);
-        m_file = open_parquet_file(part.file, buffer, cached);
+        m_input = open_parquet_input(part.file, buffer);
+        m_file = open_parquet_file(part.file, m_input, cached);
         m_footer = m_file->parquet_reader()->metadata();
         if (cached == nullptr) footer_cache::instance().add(part.file, m_footer);
+        if (const auto changed = part.details.empty() ? footer_without_fixed_lists(part.file, *m_file) : nullptr)
+            m_file = open_parquet_file(part.file, m_input, changed);
         arrow::FieldVector fields;
         for (const parquet::arrow::SchemaField& column : m_file->manifest().schema_fields) fields.push_back(column.field);
         const arrow::Schema own(part.details.empty() ? fields : load_schema(part.details)->fields());
@@ -253,7 +299,7 @@ private:
         constexpr double flat_bytes_max = 1 << 30;  // only Arrow's reader divides a batch whose text exceeds 32-bit offsets
         const auto is_flat = [this](const auto* column) { return flat_column::suits(*column, *m_footer->schema()); };
         if (row_bytes * static_cast<double>(m_run_end - m_next_row) < flat_bytes_max && std::ranges::all_of(m_columns, is_flat)) {
-            for (const auto* column : m_columns) m_flat.emplace_back(*m_file->parquet_reader(), *column, groups.front());
+            for (const auto* column : m_columns) m_flat.emplace_back(*m_file->parquet_reader(), m_input, *column, groups.front());
         } else {
             m_batches = value_of(m_file->GetRecordBatchReader(groups, m_leaves));
         }
@@ -270,6 +316,7 @@ private:
 
     split m_part;
     file_request m_request;
+    parquet_input m_input;
     std::unique_ptr<parquet::arrow::FileReader> m_file;
     std::shared_ptr<parquet::FileMetaData> m_footer;
     std::unique_ptr<arrow::RecordBatchReader> m_batches;

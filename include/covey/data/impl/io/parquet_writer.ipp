@@ -29,6 +29,13 @@ inline bool suits_dictionary(const array_ptr& values) {
     return distinct.ok() && (*distinct)->length() * (is_text ? 2 : 4) <= sample->length();
 }
 
+/// Statistics and dictionaries would hold several copies of such a value, and are not stored for it.
+inline bool has_long_values(const array_ptr& values) {
+    constexpr std::int64_t bytes_min = 1 << 20;
+    const batch column = arrow::RecordBatch::Make(arrow::schema({arrow::field("", values->type())}), values->length(), {values});
+    return arrow::is_base_binary_like(values->type_id()) && bytes_of(*column) >= bytes_min * values->length();
+}
+
 /// Parquet has no struct without fields, which is what JSON's `{}` is. It is stored as an empty map.
 inline std::shared_ptr<arrow::ArrayData> without_empty_structs(const std::shared_ptr<arrow::ArrayData>& values) {
     const arrow::Type::type id = values->type->id();
@@ -103,7 +110,12 @@ private:
         parquet::WriterProperties::Builder properties;
         properties.compression(m_codec)->disable_dictionary()->enable_page_checksum()->max_row_group_length(group_rows_max);
         for (std::size_t i = 0; i < first.size(); ++i) {
-            if (suits_dictionary(first[i])) properties.enable_dictionary(m_schema->fields()[i]->name());
+            const std::string& name = m_schema->fields()[i]->name();
+            if (has_long_values(first[i])) {
+                properties.disable_statistics(name);
+            } else if (suits_dictionary(first[i])) {
+                properties.enable_dictionary(name);
+            }
         }
         const auto arrow_properties = parquet::ArrowWriterProperties::Builder().store_schema()->set_use_threads(false)->build();
         m_writer =

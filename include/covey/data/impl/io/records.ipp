@@ -11,8 +11,9 @@
 
 namespace covey::data::detail::io {
 
-/// A record has the lowest version that can hold it: 2 with partition columns, and 3 with the input of a partition.
-inline constexpr int record_version = 3;
+/// A record has the lowest version that can hold it: 2 with partition columns, 3 with the input of a partition, and 4 for an
+/// unfinished write that compares its functions when it is resumed. Keys that a reader may ignore do not count.
+inline constexpr int record_version = 4;
 inline constexpr std::string_view manifest_name = "_covey_manifest.json";
 inline constexpr std::string_view staging_name = "_covey_staging";
 inline constexpr std::string_view write_record_name = "_write.json";
@@ -26,6 +27,8 @@ struct write_identity {
     std::optional<std::string> inputs{};
     std::string schema{};  ///< saved; empty if unknown
     std::vector<std::string> partition_by{};
+    code_identity code{};
+    std::string origin{};  ///< shared by the writes that extend each other
 };
 
 /// A file of one partition.
@@ -34,19 +37,22 @@ struct partition_file {
     std::string name{};  ///< below the folder; empty if the partition has no file
     std::int64_t rows = 0;
     std::int64_t bytes = 0;
-    partition_list values{};  ///< of a staged file; a committed one has them in its name
+    partition_list values{};    ///< of a staged file; a committed one has them in its name
+    bool is_published = false;  ///< it is in the output, and not in the staging folder; not stored
 };
 
 /// The files of a partition that is finished. There is at least one entry.
 struct accepted_files {
     std::vector<partition_file> files{};
     std::string input{};  ///< what the partition has read, if that identifies it
+    skipped_counts skipped{};
 };
 
 /// The files of a committed folder.
 struct manifest {
     write_identity write{};
     std::vector<partition_file> files{};
+    std::vector<std::string> receipts{};  ///< see receipts.ipp
 };
 
 /// The state of a write that is not committed, or not cleaned up.
@@ -55,6 +61,8 @@ struct write_record {
     std::string run{};                      ///< the run that owns the staging folder
     std::vector<std::string> publishing{};  ///< on S3: files to remove if the manifest was not written
     std::vector<std::string> replaced{};    ///< on S3: files to remove if it was
+    bool is_resumable = false;
+    std::vector<std::string> receipts{};  ///< that the commit adds; not stored
 };
 
 // The caller's texts are percent-encoded, because JSON cannot hold arbitrary bytes.
@@ -66,6 +74,10 @@ inline nlohmann::json encode(const write_identity& write) {
     if (write.inputs) json["inputs"] = arrow::util::UriEscape(*write.inputs);
     if (!write.schema.empty()) json["schema"] = arrow::util::base64_encode(write.schema);
     for (const std::string& name : write.partition_by) json["partition_by"].push_back(arrow::util::UriEscape(name));
+    if (!write.code.program.empty()) {
+        json["code"] = {{"program", write.code.program}, {"functions", write.code.functions}, {"arguments", write.code.arguments}};
+    }
+    if (!write.origin.empty()) json["origin"] = write.origin;
     return json;
 }
 
@@ -79,6 +91,7 @@ inline nlohmann::json encode(const accepted_files& accepted) {
     if (accepted.files.at(0).values.empty() && accepted.input.empty()) return encode(accepted.files[0]);
     nlohmann::json json;
     if (!accepted.input.empty()) json["input"] = accepted.input;
+    if (!accepted.skipped.empty()) json["skipped"] = accepted.skipped;
     for (const partition_file& file : accepted.files) json["parts"].push_back(encode(file));
     return json;
 }
@@ -87,6 +100,7 @@ inline nlohmann::json encode(const manifest& committed) {
     nlohmann::json json = encode(committed.write);
     json["files"] = nlohmann::json::array();
     for (const partition_file& file : committed.files) json["files"].push_back(encode(file));
+    if (!committed.receipts.empty()) json["receipts"] = committed.receipts;
     return json;
 }
 
@@ -95,6 +109,7 @@ inline nlohmann::json encode(const write_record& record) {
     json["run"] = record.run;
     json["publishing"] = record.publishing;
     json["replaced"] = record.replaced;
+    if (record.is_resumable) json["resumable"] = true;
     return json;
 }
 
@@ -123,6 +138,11 @@ inline void decode(const nlohmann::json& json, write_identity& write) {
     for (const nlohmann::json& name : json.value("partition_by", nlohmann::json::array())) {
         write.partition_by.push_back(arrow::util::UriUnescape(name.get<std::string>()));
     }
+    if (const auto code = json.find("code"); code != json.end()) {
+        write.code = {code->at("program").get<std::string>(), code->at("functions").get<std::string>(),
+                      code->at("arguments").get<std::string>()};
+    }
+    write.origin = json.value("origin", "");
 }
 
 inline void decode(const nlohmann::json& json, partition_file& file) {
@@ -135,12 +155,16 @@ inline void decode(const nlohmann::json& json, accepted_files& accepted) {
     if (!json.contains("parts")) return decode(json, accepted.files.emplace_back());
     for (const nlohmann::json& file : json.at("parts")) decode(file, accepted.files.emplace_back());
     accepted.input = json.value("input", "");
+    accepted.skipped = json.value("skipped", skipped_counts());
+    const auto is_count = [](const auto& each) { return each.second >= 0 && each.second <= INT32_MAX; };
+    if (!std::ranges::all_of(accepted.skipped, is_count)) throw std::invalid_argument("a number of skipped rows is invalid");
     if (accepted.files.empty()) throw std::invalid_argument("it names no file");
 }
 
 inline void decode(const nlohmann::json& json, manifest& committed) {
     decode(json, committed.write);
     for (const nlohmann::json& file : json.at("files")) decode(file, committed.files.emplace_back());
+    committed.receipts = json.value("receipts", std::vector<std::string>());
 }
 
 inline void decode(const nlohmann::json& json, write_record& record) {
@@ -153,7 +177,10 @@ inline void decode(const nlohmann::json& json, write_record& record) {
 template <class Record>
 std::string record_text(const Record& record) {
     nlohmann::json json = encode(record);
-    json["version"] = json.contains("input") ? 3 : json.contains("partition_by") || json.contains("parts") ? 2 : 1;
+    json["version"] = json.contains("resumable")                                ? 4
+                      : json.contains("input")                                  ? 3
+                      : json.contains("partition_by") || json.contains("parts") ? 2
+                                                                                : 1;
     return json.dump(1, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 

@@ -1,10 +1,13 @@
 // Reading tar archives in the WebDataset layout, with libarchive. A split is a range of bytes that starts with a sample.
 #pragma once
 
+#include <covey/core/hash.hpp>
 #include <covey/data/impl/io/bad_input.ipp>
 
 #include <arrow/array/builder_binary.h>
 #include <arrow/array/builder_nested.h>
+
+#include <unordered_set>
 
 #ifdef COVEY_DATA_TAR
 #include <archive.h>
@@ -125,15 +128,43 @@ private:
     std::unique_ptr<archive, int (*)(archive*)> m_archive;
 };
 
+/// Notices a key that comes again with other files only. With the same files it is another sample, as in concatenated archives.
+class sample_order {
+public:
+    /// Takes each member, and then nothing. Returns the fault once the later part of a sample has ended.
+    std::optional<std::string> follow(const std::optional<tar_members::member>& next) {
+        std::optional<std::string> fault;
+        if (!next || next->key != m_key) {
+            if (m_is_split) {
+                fault = "the files of the sample " + in_quotes(m_key.value_or("")) +
+                        " are not adjacent; pack the archive again in the order of their names, as with `tar --sort=name`";
+            }
+            m_key = next ? std::optional(next->key) : std::nullopt;
+            m_is_split = next && !m_seen.insert(fnv1a(next->key)).second;
+        }
+        if (next && !m_seen.insert(hash_combine(fnv1a(next->key), fnv1a(next->extension))).second) m_is_split = false;
+        return fault;
+    }
+
+private:
+    std::unordered_set<std::uint64_t> m_seen;  // keys, and keys with an extension
+    std::optional<std::string> m_key;
+    bool m_is_split = false;
+};
+
 /// Cuts a local archive by its headers. On S3 each header would cost a request.
 inline file_layout inspect_tar(const input_file& file, std::int64_t split_bytes) {
     file_layout layout{tar_schema(), {{.file = file, .end = file.size, .bytes = file.size}}};
     if (is_compressed(file) || location_of(file).is_remote()) return layout;
     layout.splits[0].rows = 0;
+    sample_order order;
+    std::optional<std::string> fault;
     try {
         tar_members members(layout.splits[0], 2048);
         std::optional<std::string> key;
         while (const std::optional<tar_members::member> each = members.next()) {
+            fault = order.follow(each);
+            if (fault) break;
             if (std::exchange(key, each->key) == each->key) continue;
             if (split& last = layout.splits.back(); last.rows != 0 && each->offset - last.begin >= split_bytes) {
                 last.end = each->offset;
@@ -146,6 +177,8 @@ inline file_layout inspect_tar(const input_file& file, std::int64_t split_bytes)
     } catch (const data_error&) {
         return layout;  // the reader of the last split reports it, after the samples before the damage
     }
+    if (!fault) fault = order.follow(std::nullopt);
+    if (fault) fail(file.path, *fault);
     return layout;
 }
 
@@ -156,7 +189,9 @@ public:
           m_request(request),
           m_wants_bytes(find_column(*request.columns, "files") >= 0),
           m_members(part, location_of(part.file).is_remote() ? 2 << 20 : 256 << 10),
-          m_next(m_members.next()) {}
+          m_next(m_members.next()) {
+        m_order.follow(m_next);
+    }
 
     batch next() override {
         if (m_failure != nullptr) std::rethrow_exception(m_failure);
@@ -204,12 +239,14 @@ private:
         constexpr std::int64_t sample_bytes_max = std::int64_t{1} << 30;
         sample files;
         std::string fault;
-        for (std::int64_t bytes = 0; m_next && m_next->key == key; m_next = m_members.next()) {
+        for (std::int64_t bytes = 0; m_next && m_next->key == key;) {
             bytes += std::min(m_next->size, sample_bytes_max) + 512;
             if (!m_next->is_file) fault = "it has a link or a device; pack the archive with --dereference --hard-dereference";
             if (!is_utf8(key) || !is_utf8(m_next->extension)) fault = "the name is not valid UTF-8; rename it";
             if (bytes > sample_bytes_max) fault = "a sample of 1 GiB or more does not fit in a row; split it";
             if (fault.empty()) files.emplace_back(m_next->extension, m_wants_bytes ? m_members.contents(m_next->size) : "");
+            m_next = m_members.next();
+            fault = m_order.follow(m_next).value_or(fault);
         }
         if (fault.empty()) return files;
         report(m_request.skipped, {m_path, "sample " + key, fault});
@@ -221,6 +258,7 @@ private:
     bool m_wants_bytes;
     schema_ptr m_schema = tar_schema();
     tar_members m_members;
+    sample_order m_order;  // for the archives that inspection has not read
     std::optional<tar_members::member> m_next;
     std::vector<std::string> m_keys;  // of the last batch
     std::exception_ptr m_failure;     // follows that batch
