@@ -1,5 +1,5 @@
 # They need the Python package when they run, so they are built only on request.
-foreach(name pipeline gymnasium)
+foreach(name pipeline gymnasium embed_dataset)
   covey_included_libraries(libraries missing ${name}.cpp)
   if(missing)
     continue()

@@ -1,6 +1,7 @@
-"""A pretrained sentence encoder, for pipeline.cpp and embed_parquet.py. Needs: pip install onnxruntime tokenizers huggingface_hub"""
+"""A pretrained sentence encoder, for the examples here. Needs: pip install onnxruntime 'tokenizers<1' huggingface_hub"""
 
 import os
+from typing import Any
 
 import numpy as np
 import onnxruntime
@@ -26,3 +27,8 @@ class Encoder:
         sums = (states * mask[:, :, None]).sum(axis=1)
         vectors: NDArray[np.float32] = (sums / np.linalg.norm(sums, axis=1, keepdims=True)).astype(np.float32)
         return vectors
+
+    def add_embedding(self, rows: Any) -> dict[str, Any]:
+        """Takes a pyarrow.RecordBatch with the column "text"."""
+        columns = {name: rows[name] for name in rows.column_names}
+        return columns | {"embedding": self.embed(rows["text"].to_pylist())}

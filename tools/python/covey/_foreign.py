@@ -27,7 +27,7 @@ def _parameters(function: Any, is_bound: bool) -> tuple[inspect.Signature, dict[
     return signature, _convert.hints_of(function.__init__ if is_plain_class else function)
 
 
-def _convert_arguments(function: Any, name: str, args: list[Any]) -> list[Any]:
+def convert_arguments(function: Any, name: str, args: list[Any]) -> list[Any]:
     is_bound = inspect.ismethod(function)
     plain: Any = function.__func__ if is_bound else function
     known = _parameters(plain, is_bound) if isinstance(plain, Hashable) else None
@@ -48,7 +48,7 @@ def _convert_arguments(function: Any, name: str, args: list[Any]) -> list[Any]:
     return converted
 
 
-def _import(name: str) -> Any:
+def resolve(name: str) -> Any:
     found = pkgutil.resolve_name(name)
     return found.__wrapped__ if isinstance(found, Wrapper) else found
 
@@ -90,12 +90,12 @@ def answer(payload: Payload) -> Payload | Coroutine[Any, Any, Payload]:
             _instances.pop(instance, None)
             return _reply(CPP_RETURNED)
         try:
-            function = getattr(_instances[instance], name) if action == CPP_CALL_METHOD else _import(name)
+            function = getattr(_instances[instance], name) if action == CPP_CALL_METHOD else resolve(name)
         except (ImportError, AttributeError) as error:
             if action == CPP_CALL_METHOD:
                 raise
             return _reply(CPP_REFUSED, text=f"{type(error).__name__}: {error}")
-        result = function(*_convert_arguments(function, name, arguments))
+        result = function(*convert_arguments(function, name, arguments))
         if inspect.iscoroutine(result):
             return _returned_later(result, action, instance, name, function)
         return _returned(result, action, instance, name, function)

@@ -1,0 +1,65 @@
+#include <covey/python/detail/own_process.hpp>
+#include <covey/python/impl/companions.hpp>
+
+#include <algorithm>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <sstream>
+
+namespace covey::python::detail {
+
+task<void> own_process::start(request create, double cores) {
+    const std::shared_ptr<companions> all = service_host::of(co_await get_context()).get<companions>();
+    const program python;
+    try {
+        m_process = co_await all->start(python, cores);
+    } catch (const unavailable& e) {
+        throw error(errc::unknown_function, std::string("this host cannot run Python: ") + e.what());
+    }
+    task<reply> creating = call(std::move(create));
+    const reply answer = co_await std::move(creating);
+    check(answer);
+}
+
+task<reply> own_process::call(request what) const {
+    for (attempts tries(0);;) {
+        reply answer = co_await m_process->call(what);
+        const bool is_settled = co_await tries.settle(&what, &answer);
+        if (is_settled) co_return answer;
+    }
+}
+
+task<void> own_process::stop() {
+    const companion_ptr process = std::exchange(m_process, nullptr);
+    request drop;
+    drop.what = action::drop;
+    try {
+        if (process != nullptr) co_await call_serve(on(process->id, {.deadline = std::chrono::seconds(5)}), drop);
+    } catch (const error&) {
+        // The process ends anyway.
+    }
+}
+
+std::string source_of(std::string_view type) {
+    const char* const variable = std::getenv("PYTHONPATH");
+    std::istringstream folders(std::string(".:") + (variable != nullptr ? variable : ""));
+    std::string path(type);
+    std::ranges::replace(path, ':', '/');
+    std::ranges::replace(path, '.', '/');
+    for (std::string folder; std::getline(folders, folder, ':');) {
+        for (std::filesystem::path module = std::filesystem::path(path).relative_path().parent_path(); !module.empty();
+             module = module.parent_path()) {
+            for (const char* ending : {".py", "/__init__.py"}) {
+                const std::ifstream file((folder / module).string() + ending);
+                if (!file) continue;
+                std::ostringstream text;
+                text << file.rdbuf();
+                return text.str();
+            }
+        }
+    }
+    return {};
+}
+
+}  // namespace covey::python::detail
