@@ -17,8 +17,9 @@ void require_attachment_support(observer& looking) {
 
 held_job::held_job(observer& looking, job_record submitted)
     : m_looking(looking), m_job(std::move(submitted)), m_holder(find_state_daemon(looking)), m_calls(looking.self().root_context()) {
-    const auto following = std::make_shared<std::packaged_task<job_record()>>(
-        [this, mesh = looking.options()] { return wait_for_job(m_looking, mesh, id(), log_options{.gives_up = &m_is_released}); });
+    const auto following = std::make_shared<std::packaged_task<job_record()>>([this, mesh = looking.options()] {
+        return wait_for_job(m_looking, mesh, id(), log_options{.tail = {}, .gives_up = &m_is_released});
+    });
     m_ended = following->get_future();
     m_follower = start_without_signals([following] { (*following)(); });
     m_calls.spawn(hold());

@@ -69,10 +69,8 @@ job_part hosted_job::describe() const {
 }
 
 std::vector<running_process> hosted_job::processes() const {
-    std::vector<running_process> all;
     const std::lock_guard lock(m_mutex);
-    for (const auto& each : m_joinable) all.push_back(each.second);
-    return all;
+    return m_published;
 }
 
 std::optional<happening> hosted_job::next() {
@@ -143,6 +141,26 @@ void hosted_job::cut_log() {
             if (end != std::string::npos) break;
         }
     }
+}
+
+job_roots hosted_job::roots() const {
+    const std::lock_guard lock(m_mutex);
+    job_roots now{.is_changing = m_is_starting};
+    for (const running_process& each : m_published) {
+        now.leaders.push_back(each.group.leader);
+        if (each.group.cgroup) now.cgroups.push_back(each.group.cgroup->folder());
+    }
+    now.is_ending = m_wish != wish::go_on || m_has_ended;
+    now.is_suspended = !now.is_ending && m_state == job_state::suspended;
+    return now;
+}
+
+void hosted_job::publish_processes() {
+    std::vector<running_process> now;
+    for (const auto& [number, lifecycle] : m_processes->running()) now.push_back({m_plan, number, lifecycle->process().membership()});
+    const std::lock_guard lock(m_mutex);
+    m_published.swap(now);
+    m_is_starting = false;
 }
 
 bool hosted_job::is_full() const {
@@ -306,12 +324,13 @@ void job_host::supervise(hosted_job& job) {
         job.add({happening::what::ended, 0, W_EXITCODE(0, SIGHUP), "the command that has submitted it has not attached"});
         return finish(job);
     }
-    if (!job.m_processes) job.m_processes.emplace(job.m_plan);
+    if (!job.m_processes) job.m_processes.emplace(job.m_plan, &job.m_is_starting);
     job_processes& processes = *job.m_processes;
     heed_wish(job);
     apply_state(job);
     const bool has_room = !job.is_full();
     std::vector<happening> events = processes.update(has_room, has_room);
+    job.publish_processes();
     job.m_has_succeeded = processes.has_succeeded();
     job.m_has_main_lacked_memory = processes.has_main_lacked_memory();
     if (const std::size_t killed = processes.take_timeouts()) count_killed(killed);
@@ -341,10 +360,6 @@ void job_host::take(hosted_job& job, happening event) {
     if (event.kind == what::started) {
         job.m_monitor->record(event);
         if (is_main) job.m_main_pid = event.status;
-        const std::lock_guard lock(job.m_mutex);
-        for (const auto& [each, lifecycle] : job.m_processes->running()) {
-            if (each == number) job.m_joinable[number] = {job.m_plan, number, lifecycle->process().membership()};
-        }
         return;
     }
     if (event.kind == what::exited) return;
@@ -363,7 +378,6 @@ void job_host::take(hosted_job& job, happening event) {
     const what kind = event.kind;
     job.add(std::move(event));
     const std::lock_guard lock(job.m_mutex);
-    if (kind == what::ended || kind == what::crashed) job.m_joinable.erase(number);
     if (kind == what::ended) std::erase(job.m_running, number);
 }
 
@@ -383,7 +397,6 @@ void job_host::finish(hosted_job& job) {
     {
         const std::lock_guard lock(job.m_mutex);
         job.m_running.clear();
-        job.m_joinable.clear();
         job.m_has_ended = true;
     }
     job.m_changed.set();

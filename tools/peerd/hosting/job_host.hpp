@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/hosting/deploy.hpp>
+#include <peerd/hosting/job_roots.hpp>
 #include <peerd/hosting/launch_options.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/launch/job_processes.hpp>
@@ -13,7 +14,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
-#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -74,6 +74,7 @@ public:
     job_part describe() const;
     /// Returns 0 until the main peer has been started here.
     int main_pid() const noexcept { return m_main_pid; }
+    job_roots roots() const;
     /// Returns true if all processes have exited with 0 before they were asked to end.
     bool has_succeeded() const noexcept { return m_has_succeeded; }
 
@@ -105,6 +106,8 @@ private:
     void add(happening what);
     void add_filtered(happening what);
     void cut_log();
+    /// For the host's thread.
+    void publish_processes();
     bool is_full() const;
 
     const job_part m_part;
@@ -116,6 +119,7 @@ private:
     covey::event m_changed;
     std::atomic<int> m_main_pid{0};
     std::atomic<bool> m_has_succeeded{false}, m_has_host_fault{false}, m_has_main_lacked_memory{false}, m_is_abandoned{false};
+    std::atomic<bool> m_is_starting{true};  // a process may be missing from m_published
 
     mutable std::mutex m_mutex;  // guards what follows
     std::deque<happening> m_unread;
@@ -125,7 +129,7 @@ private:
     std::size_t m_log_bytes = 0;
     std::uint64_t m_log_first = 0;  // its number
     std::vector<std::uint32_t> m_running;
-    std::map<std::uint32_t, running_process> m_joinable;
+    std::vector<running_process> m_published;
     bool m_has_ended = false;
     wish m_wish = wish::go_on;
     std::set<int> m_signals;  // to be passed on

@@ -20,7 +20,8 @@ std::string loader_message(std::string_view output) {
 
 }  // namespace
 
-job_processes::job_processes(std::shared_ptr<const process_plan> plan) : m_plan(std::move(plan)) {
+job_processes::job_processes(std::shared_ptr<const process_plan> plan, std::atomic<bool>* is_starting)
+    : m_plan(std::move(plan)), m_is_starting(is_starting) {
     start_until(m_plan->has_main() ? 1 : m_plan->order.count);
 }
 
@@ -62,6 +63,7 @@ void job_processes::start_until(std::uint32_t count) {
 void job_processes::start(supervisor& lifecycle, std::uint32_t number) {
     program what = describe_process(*m_plan, number, m_meeting_point);
     if (m_plan->cgroups != nullptr) what.cgroup = m_plan->cgroups->add(m_plan->order.job, number, what.limits);
+    if (m_is_starting != nullptr) *m_is_starting = true;
     lifecycle.start(std::move(what));
     add(happening::what::started, number, lifecycle.process().pid());
 }

@@ -5,6 +5,7 @@
 #include <peerd/launch/process_plan.hpp>
 #include <peerd/launch/ranks.hpp>
 
+#include <atomic>
 #include <exception>
 #include <list>
 
@@ -20,7 +21,8 @@ public:
     using clock = process_group::clock;
 
     /// Starts the first processes. One that cannot be started has `failed`, and then no further ones start.
-    explicit job_processes(std::shared_ptr<const process_plan> plan);
+    /// `is_starting`, if there is one, is set before each start, for other threads.
+    explicit job_processes(std::shared_ptr<const process_plan> plan, std::atomic<bool>* is_starting = nullptr);
 
     /// As process_group::watch.
     clock::time_point watch(std::vector<pollfd>& fds, bool with_output, bool with_errors) const;
@@ -72,6 +74,7 @@ private:
     void restart(process& each);
 
     const std::shared_ptr<const process_plan> m_plan;
+    std::atomic<bool>* const m_is_starting;
     std::list<process> m_processes;
     std::optional<attached_main> m_attached;
     std::optional<rendezvous_port> m_rendezvous;
