@@ -26,8 +26,8 @@ class Terminal:
         self.resize(30, 100)
         self.settings = termios.tcgetattr(self.slave)
         os.set_blocking(self.master, False)
-        streams = dict.fromkeys(("stdin", "stdout", "stderr"), self.slave)
-        self.child = subprocess.Popen(["setsid", "--ctty", *person.prefix, "TERM=vt220", PEERD, *arguments], **streams)
+        command = ["setsid", "--ctty", *person.prefix, "TERM=vt220", PEERD, *arguments]
+        self.child = subprocess.Popen(command, stdin=self.slave, stdout=self.slave, stderr=self.slave)
         cleanup.callback(self.child.kill)
         self.unread = ""
 

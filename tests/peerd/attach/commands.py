@@ -130,7 +130,12 @@ def echo(address, size):
     """Reads while it writes, and closes its own direction first."""
     data = random.Random(size).randbytes(size)
     with socket.create_connection(address, 240) as link:
-        writer = threading.Thread(target=lambda: (link.sendall(data), link.shutdown(socket.SHUT_WR)))
+
+        def write():
+            link.sendall(data)
+            link.shutdown(socket.SHUT_WR)
+
+        writer = threading.Thread(target=write)
         writer.start()
         received = link.makefile("rb").read()
         writer.join()

@@ -45,7 +45,7 @@ def main():
     job = alice.start(*run, "--id", "busy", "-n", "3", "--cpus", "2", "--working-dir", "files", "sh", "-c", script)
     job.expect(r"(\[2\] worker of alice in /covey/work with 2)")
     job.expect(r"(\[2\] batch 0)")
-    assert sorted(sum(alice.job("busy")["machines"].values(), [])) == [1, 2]
+    assert sorted(peer for peers in alice.job("busy")["machines"].values() for peer in peers) == [1, 2]
     assert word in alice.job("busy")["arguments"][1]
     assert "COVEY_ROLE" in alice("ps")
     assert "COVEY_ROLE" not in cluster.admin("ps") + cluster.admin("ps", "--json")
@@ -230,7 +230,8 @@ def laptop():
     """Of all that the hosts send, only TCP from port 7400 reaches the laptop."""
     ip("link add switch type bridge; link set switch up")
     hosts = {name: make_host(number, name) for number, name in enumerate(("one", "two", "three", "laptop"), 1)}
-    alice, daemons = hosts.pop("laptop"), {}
+    alice = hosts.pop("laptop")
+    daemons: dict = {}
     for name, host in hosts.items():
         rules = "rule add pref 1 to 10.77.0.4 ipproto tcp sport 7400 lookup main\nrule add pref 2 to 10.77.0.4 blackhole\n"
         if subprocess.run([*host.prefix, "ip", "-batch", "-"], input=rules, text=True, check=False).returncode != 0:

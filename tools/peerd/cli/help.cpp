@@ -14,12 +14,20 @@ namespace {
 constexpr std::size_t help_indent = 30;
 constexpr std::size_t help_width = 100;
 
-/// Formats a name and its description as two columns. A note is never split between lines.
+/// Formats a name and its description as two columns. A note is split only if it is longer than a line.
 std::string help_entry(const std::string& name, const std::string& description, const std::vector<std::string>& notes) {
     std::vector<std::string> pieces;
-    std::istringstream words(description);
-    for (std::string word; words >> word;) pieces.push_back(word);
-    for (const std::string& note : notes) pieces.push_back("[" + note + "]");
+    const auto add_words = [&pieces](const std::string& text) {
+        std::istringstream words(text);
+        for (std::string word; words >> word;) pieces.push_back(word);
+    };
+    add_words(description);
+    for (const std::string& note : notes) {
+        if (help_indent + note.size() + 2 > help_width)
+            add_words("[" + note + "]");
+        else
+            pieces.push_back("[" + note + "]");
+    }
 
     std::string text;
     std::string line = "  " + name;
