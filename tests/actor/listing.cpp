@@ -16,7 +16,7 @@ struct empty {};
 TEST_CASE("an actor can be listed while others are being made", "[actor]") {
     constexpr std::size_t count = 20'000;
     covey_test_call::group peers(1);
-    const std::shared_ptr<covey::detail::actors> home = covey::detail::actors_of(peers[0].calls());
+    const std::shared_ptr<covey::detail::actors> home = covey::detail::actors_of(covey::detail::calls_of(peers[0].root_context()));
     const auto first = covey::detail::make_actor_cell<empty>(home, 1);
 
     // TSan reports a race here if an actor is in the list before a shared_ptr owns it.

@@ -44,17 +44,17 @@ bool channel_finder::search(std::uint32_t process, std::string& excuse) {
 void channel_finder::find() {
     using namespace std::chrono_literals;
     const std::string name = (m_is_app ? "app " : "job ") + printable(m_job);
+    std::string excuse;
+    const auto missing = [&excuse](const std::string& what) { return std::runtime_error(what + excuse); };
     for (const std::chrono::milliseconds give_up = steady_ms() + 60s;; std::this_thread::sleep_for(100ms)) {
-        std::string excuse;
+        excuse.clear();
         if (search(m_wanted.value_or(0), excuse)) return;
-        if (m_is_app) throw std::runtime_error("no gateway of an " + name + " is up; for a job, name the port too" + excuse);
+        if (m_is_app) throw missing("no gateway of an " + name + " is up; for a job, name the port too");
         // Jobs of `peerd run` need no majority.
         const bool may_be_direct = m_job.size() == 8 && m_job.find_first_not_of("0123456789abcdef") == std::string::npos;
         if (may_be_direct && !m_wanted && search(channel_request::any_process, excuse)) return;
         const std::optional<job_record> job = find_submitted(m_looking, m_job);
-        if (!job)
-            throw std::runtime_error("no " + name + " is running" + (m_wanted ? " that process" : "") + "; `peerd ps` lists the jobs" +
-                                     excuse);
+        if (!job) throw missing("no " + name + " is running" + (m_wanted ? " that process" : "") + "; `peerd ps` lists the jobs");
         if (is_array(job->spec))
             throw std::runtime_error(name + " is an array, whose tasks have no lasting process; submit one task as a job");
         if (job->has_ended()) throw std::runtime_error(name + " has ended");
@@ -66,7 +66,7 @@ void channel_finder::find() {
         };
         if (m_wanted && std::ranges::none_of(job->shares, has_it))
             throw std::runtime_error(name + " has no process " + std::to_string(*m_wanted) + " on a daemon; see `peerd ps`");
-        if (!excuse.empty() || steady_ms() >= give_up) throw std::runtime_error(name + " has no such process that runs" + excuse);
+        if (!excuse.empty() || steady_ms() >= give_up) throw missing(name + " has no such process that runs");
     }
 }
 

@@ -26,6 +26,7 @@ void grant_resources(launch_options& launch, const job_resources& needs, const j
     launch.variables.push_back("COVEY_GPUS=" + std::to_string(needs.gpus));
     if (needs.memory_mib != 0) launch.variables.push_back("COVEY_MEMORY_MIB=" + std::to_string(needs.memory_mib));
     std::vector<std::string> custom;
+    custom.reserve(needs.custom.size());
     for (const auto& [name, count] : needs.custom) custom.push_back(name + "=" + std::to_string(count));
     if (!custom.empty()) launch.variables.push_back("COVEY_RESOURCES=" + join_with_commas(custom));
 }

@@ -160,6 +160,7 @@ std::string job_scheduler::explain_wait(const job_record& job, const job_record*
     }
     if (has_no_place) {
         std::vector<host_capacity> whole;
+        whole.reserve(round.idle.size());
         for (const host_capacity& each : round.idle) whole.push_back({each.host, each.host->capacity, each.host->gpus, 0});
         if (!place_job(whole, job).empty()) return describe_wait(job.spec, types) + ", which jobs of `peerd run` hold";
         return job.spec.settings.history.storage ? "waits for daemons with the --storage that it started with; see peerd state"

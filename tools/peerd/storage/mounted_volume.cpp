@@ -60,7 +60,7 @@ covey::task<void> mounted_volume::fetch_version(tree_cache* cache, std::string o
     volumes::file_set files = co_await m_store.files_at(m_how.version.value_or(m_store.version()));
     if (m_how.version) m_store.latest().add_own_writes(files, owner, m_how.own_writes_since);
     m_top_mode = m_store.latest().top_mode();
-    if (!m_how.folder.empty()) files = select_folder(std::move(files));
+    if (!m_how.folder.empty()) files = select_folder(files);
     m_tree.reset();
     if (files.empty()) co_return;
     const std::string prefix = m_how.path.starts_with('/') || m_how.is_read_only ? "" : m_how.path;
@@ -69,7 +69,7 @@ covey::task<void> mounted_volume::fetch_version(tree_cache* cache, std::string o
     m_tree = co_await std::move(getting);
 }
 
-volumes::file_set mounted_volume::select_folder(volumes::file_set files) {
+volumes::file_set mounted_volume::select_folder(const volumes::file_set& files) {
     const std::string name = m_how.folder + " of the volume " + m_how.name;
     m_folder = volumes::resolve_links(files, m_how.folder).value_or("");
     bool is_folder = !m_folder.empty();

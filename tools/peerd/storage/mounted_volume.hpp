@@ -67,7 +67,7 @@ private:
     };
 
     covey::task<void> fetch_version(tree_cache* cache, std::string owner);
-    volumes::file_set select_folder(volumes::file_set files);
+    volumes::file_set select_folder(const volumes::file_set& files);
     /// These take a path in the volume. @{
     std::string local_path_of(const std::string& path) const;
     const volumes::file_entry* base_of(const std::string& path) const;
