@@ -5,7 +5,10 @@ import json
 import os
 import subprocess
 import sys
+import zipfile
 
+import cloudpickle
+import covey
 import pytest
 from support import PEERD, TOP, run, script, started, until, write
 
@@ -199,3 +202,17 @@ def test_an_invited_user_has_workers_on_the_cluster(monkeypatch, tmp_path):
         run(PEERD, "login", json.loads(run(PEERD, "invite", "--json", "alice").stdout)["invitation"])
         text = f"import os, covey\nprint(covey.Executor(2, address={there!r}).submit(os.getenv, 'USER').result())"
         assert script(text).stdout == "alice\n"
+
+
+@pytest.mark.parametrize("queue", ["", ", cpus=1"])
+def test_an_executor_with_packages_of_its_own(address, queue):
+    """The wheel only names the folders of this process's packages, so that no package index is needed."""
+    folders = {os.path.dirname(os.path.dirname(each.__file__)) for each in (covey, cloudpickle)}
+    with zipfile.ZipFile("extra-1-py3-none-any.whl", "w") as wheel:
+        wheel.writestr("extra.pth", "\n".join(folders))
+        wheel.writestr("extra-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: extra\nVersion: 1\n")
+        wheel.writestr("extra-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n")
+        wheel.writestr("extra-1.dist-info/RECORD", "")
+    write("requirements.txt", os.path.abspath("extra-1-py3-none-any.whl") + "\n")
+    path = f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}" if sys.prefix != sys.base_prefix else "/usr/bin:/bin"
+    assert " /covey-env" in script(SCRIPT.format(f"2, address={address!r}, pip='requirements.txt'{queue}"), PATH=path).stdout

@@ -5,6 +5,7 @@
 #include <array>
 #include <cerrno>
 #include <cstdlib>
+#include <set>
 
 namespace peerd {
 
@@ -20,9 +21,11 @@ pid_t attached_main::introduce(program what) {
     what.environment.push_back(covey::detail::launcher_socket::variable + ("=" + std::to_string(other_end.get())));
     std::string text;
     std::vector<int> files;
+    std::set<std::string> names;  // the first of two settings counts, as for getenv
     for (const std::string& each : covey::detail::changed_environment(what.environment)) {
         if (!each.starts_with("COVEY_")) continue;
         const std::string name = each.substr(0, each.find('=')), value = each.substr(name.size() + 1);
+        if (!names.insert(name).second) continue;
         if (name.ends_with("_FD") || value.starts_with(own_files)) files.push_back(std::atoi(value.c_str() + (value.rfind('/') + 1)));
         text.append(text.empty() ? 0 : 1, '\0').append(each);
     }

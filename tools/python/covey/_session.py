@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 VERSION = f"{sys.implementation.cache_tag} covey-{_native.version} cloudpickle-{cloudpickle.__version__.partition('.')[0]}"
 Path = str | os.PathLike[str]
 Settings = Mapping[str, Any]  # the keyword arguments of `init` that are not None
+_NO_WORKER = "none has joined with this process's COVEY_BUILD_TAG; if their output says that covey is missing, send it with the option pip"
 _JOIN_TIMEOUT_S = 30
 _ACTOR_END_TIMEOUT_S = 10
 
@@ -99,7 +100,7 @@ class Session:
             time.sleep(0.002)
         others = "; ".join(f"{name} has {version}" for name, version, _ in members if version != VERSION)
         if self.expected_peers > 1 and not any(is_worker for _, _, is_worker in members):
-            reason = f"this process has {VERSION}, and {others}" if others else "none has joined with this process's COVEY_BUILD_TAG"
+            reason = f"this process has {VERSION}, and {others}" if others else _NO_WORKER
             raise error(f"no worker can be used: {reason}", "build_mismatch" if others else "no_such_resources")
         if others:
             warnings.warn(f"some workers are not used: this process has {VERSION}, and {others}", stacklevel=2)
