@@ -165,7 +165,7 @@ def case_queued(cluster):
     assert peerd("logs", "wide").count("on node-type=regular,zone=a") == 1
     job = cluster.job("wide")
     assert abs(job["cost"] - job["node_seconds"]) < 1e-6 and job["requeues"] == 0, job
-    assert re.search(r"MACHINES +STATE +NODE-SECONDS +COST\n(.*\n)*wide .* succeeded +\d+ +\d+\.\d+", peerd("ps", "--all"))
+    assert re.search(r"MACHINES +STATE +NODE-SECONDS +COST +ARGUMENTS\n(.*\n)*wide .* succeeded +\d+ +\d+\.\d+", peerd("ps", "--all"))
 
     peerd("submit", "--id", "resumed", "sh", "-c", "sleep 0.1; exit 7", code=7)
     used = cluster.job("resumed")["node_seconds"]
