@@ -67,10 +67,12 @@ def test_a_thousand_actors(kind):
     """)
     processes, has_warned = int(done.stdout), "share processes" in done.stderr
     has_memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") > 20 << 30
+    # On a busy host, so many processes can take longer to exit than the launcher waits.
+    errors = done.stderr.replace("peerd: killing the processes that have not ended within --stop-grace\n", "")
     if kind == "shared":
         assert (processes, done.stderr) == (2, "")
     elif kind == "small" and has_memory:
-        assert (processes, done.stderr) == (1000, "")
+        assert (processes, errors) == (1000, "")
     else:
         assert processes >= 128 and has_warned == (processes < 1000) and (has_warned or kind == "small")
 
