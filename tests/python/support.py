@@ -34,6 +34,12 @@ def until(read):
     return value
 
 
+def errors_so_far(capfd):
+    """A warning is queued before the result of its call, but another thread prints it."""
+    covey._session.kept().print_output()
+    return capfd.readouterr().err
+
+
 def is_running(pid):
     with contextlib.suppress(OSError):
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"

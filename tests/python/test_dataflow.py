@@ -13,7 +13,7 @@ from pathlib import Path
 import covey
 import numpy as np
 import pytest
-from support import IS_SANITIZED, first_time, is_running, kill_worker, script, until, wait_for_file
+from support import IS_SANITIZED, errors_so_far, first_time, is_running, kill_worker, script, until, wait_for_file
 
 pytestmark = pytest.mark.usefixtures("two_workers")
 LARGE = 1 << 17  # of 8 bytes each
@@ -152,7 +152,7 @@ def test_lost_results_are_computed_again_for_every_kind_of_reader(capfd):
 
     assert asyncio.run(read())[0] == 2
     assert [runs(name) for name in names] == [2] * len(names) and runs("source") > 1
-    assert "runs again, because a result was lost" in capfd.readouterr().err
+    assert "runs again, because a result was lost" in errors_so_far(capfd)
 
 
 def test_a_result_that_must_not_be_computed_again_is_kept():

@@ -12,7 +12,7 @@ import time
 
 import covey
 import pytest
-from support import first_time, is_running, kill_worker, until, wait_for_file
+from support import errors_so_far, first_time, is_running, kill_worker, until, wait_for_file
 
 pytestmark = pytest.mark.usefixtures("two_workers")
 
@@ -59,7 +59,7 @@ def test_a_pool_grows_with_its_load_and_runs_threads():
 def test_a_pool_replaces_lost_instances(capfd):
     with covey.Pool(Model, 2, args=[1]) as pool:
         assert pool.run.remote(lambda: die() if first_time("died") else covey.context().attempt).result() == 1
-        assert "runs again" in capfd.readouterr().err
+        assert "runs again" in errors_so_far(capfd)
         assert isinstance(pool.run.options(retries=0).remote(die).exception(), covey.WorkerLostError)
         pids = pool.run.map([meet] * 2, ["first"] * 2, [2] * 2)
         for each in pids:
