@@ -94,7 +94,7 @@ public:
 
     virtual std::vector<std::string> receipts() const { return committed().value_or(manifest{}).receipts; }
 
-    /// Returns true if there is output, whoever wrote it.
+    /// Returns true if there is output from any writer.
     bool has_output() const { return m_single_file ? m_target.exists() : !entries(false).empty(); }
 
     /// Returns the write with this id, if it was committed.

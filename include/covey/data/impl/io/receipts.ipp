@@ -1,5 +1,5 @@
 // Receipts: what resumable writes have committed. They stay with the output, in a folder's manifest or as the transaction ids of a Delta
-// table, which its checkpoints keep. A later run of the same write finds them whoever has written since.
+// table, which its checkpoints keep. A later run of the same write finds them even after other writes.
 //   covey PLAN by PROGRAM FUNCTIONS ORIGIN    a program that has appended with this plan and these arguments
 //   covey WRITE inputs FINGERPRINT            all input of one run; WRITE covers PLAN and ORIGIN
 //   covey WRITE layout TEXT
