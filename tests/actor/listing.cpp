@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <thread>
+#include <vector>
 
 namespace actor_listing {
 
@@ -14,22 +15,29 @@ using namespace covey;
 struct empty {};
 
 TEST_CASE("an actor can be listed while others are being made", "[actor]") {
-    constexpr std::size_t count = 20'000;
+    constexpr std::size_t rounds = 3'000;
+    constexpr std::size_t lasting = 40;  // more than the first attempt at a list has room for
     covey_test_call::group peers(1);
     const std::shared_ptr<covey::detail::actors> home = covey::detail::actors_of(covey::detail::calls_of(peers[0].root_context()));
-    const auto first = covey::detail::make_actor_cell<empty>(home, 1);
+    std::vector<std::shared_ptr<covey::detail::actor_state>> kept(lasting);
+    for (auto& each : kept) each = covey::detail::make_actor_cell<empty>(home, 1);
 
-    // TSan reports a race here if an actor is in the list before a shared_ptr owns it.
-    std::atomic<bool> is_done{false};
+    // TSan reports a race if an actor is in the list before a shared_ptr owns it. The list may also hold an actor's last reference.
+    // Neither thread loops until the other has finished: the lock is not fair, so that could take any time.
+    std::atomic<bool> has_started{false};
     std::thread maker([&] {
-        for (std::size_t i = 0; i < count; ++i) static_cast<void>(covey::detail::make_actor_cell<empty>(home, 1));
-        is_done = true;
+        has_started = true;
+        for (std::size_t i = 0; i < 10 * rounds; ++i) static_cast<void>(covey::detail::make_actor_cell<empty>(home, 1));
     });
-    bool has_missed_first = false;
-    while (!is_done) has_missed_first = home->all().back() != first || has_missed_first;
+    while (!has_started) std::this_thread::yield();
+    std::size_t incomplete = 0;
+    for (std::size_t i = 0; i < rounds; ++i) {
+        const auto listed = home->all();
+        if (listed.size() < lasting || listed.back() != kept.front()) ++incomplete;
+    }
     maker.join();
-    CHECK_FALSE(has_missed_first);
-    CHECK(home->all().size() == 1);
+    CHECK(incomplete == 0);
+    CHECK(home->all().size() == lasting);
 }
 
 }  // namespace actor_listing

@@ -66,9 +66,9 @@ COVEY_INLINE void actors::remove(actor_state& a) noexcept {
 COVEY_INLINE std::vector<std::shared_ptr<actor_state>> actors::all() const {
     std::vector<std::shared_ptr<actor_state>> found;
     for (std::size_t n = 0;; n = 2 * n + 16) {
+        found.clear();  // may destroy an actor, which takes the lock
         found.reserve(n);
         const std::lock_guard lock(m_lock);  // without allocations
-        found.clear();
         const actor_state* each = m_first;
         for (; each != nullptr && found.size() < found.capacity(); each = each->m_link.next) {
             if (auto alive = std::const_pointer_cast<actor_state>(each->weak_from_this().lock())) found.push_back(std::move(alive));
