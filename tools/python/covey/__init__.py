@@ -7,7 +7,7 @@ _bootstrap.become_worker_if_asked()
 from . import _session, collective, tune
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
 from ._context import Context, context
-from ._errors import (
+from ._exceptions import (
     ActorLostError,
     ActorNotFoundError,
     CodeMismatchError,

@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 from . import _channel, _native, _pickling, _session
 from ._calls import dump_call, futures_of
 from ._code import Wrapper
-from ._errors import ActorNotFoundError, NameTakenError, error
+from ._errors import error
+from ._exceptions import ActorNotFoundError, NameTakenError
 from ._future import Future, Outcome, finish
 from ._options import FOR_ACTORS, FOR_METHODS, Options
 from ._pickling import is_importable, look_up

@@ -1,4 +1,4 @@
-"""covey's exceptions, and how those of tasks reach their callers."""
+"""The exceptions for the runtime's errors, and how those of tasks reach their callers."""
 
 import linecache
 import re
@@ -6,6 +6,21 @@ import traceback
 from typing import Any
 
 from . import _native, _pickling
+from ._exceptions import (
+    ActorLostError,
+    CodeMismatchError,
+    DeadlockError,
+    Error,
+    GroupBrokenError,
+    NameTakenError,
+    ObjectLostError,
+    Parts,
+    RemoteTraceback,
+    ResourceError,
+    ShutdownError,
+    TimedOutError,
+    WorkerLostError,
+)
 from ._protocol import Payload
 
 # In the order of covey::errc.
@@ -14,85 +29,6 @@ _CODES = """failed timed_out peer_lost link_lost unreachable unknown_peer unknow
     gpu_failed gpu_context_lost group_broken out_of_memory object_lost actor_lost deadlock_suspected name_taken
     no_such_resources""".split()  # noqa: SIM905
 SHUT_DOWN = _CODES.index("shut_down")
-
-
-class Error(RuntimeError):
-    """An operation of covey has failed. Each common cause has a subclass. A task's own exceptions keep their types.
-
-    Args:
-        message: What has failed, and why.
-        code: The name of a `covey::errc`, such as "timed_out" or "actor_lost". It becomes the attribute `code`.
-
-    Example:
-        >>> future = covey.remote(abs).options(gpus=64).remote(-1)
-        >>> isinstance(future.exception(), covey.Error), future.exception().code
-        (True, 'no_such_resources')
-    """
-
-    def __init__(self, message: str, code: str = "failed") -> None:
-        super().__init__(message)
-        self.code = code
-
-
-class TimedOutError(Error):
-    """A call has exceeded its `timeout` or `time_limit`. A wait that ends before the call does raises the built-in TimeoutError."""
-
-
-class WorkerLostError(Error):
-    """The process or host that ran a call has ended, and the call is not repeated."""
-
-
-class ActorLostError(Error):
-    """The actor was stopped or killed, or has crashed without a restart left."""
-
-
-class ActorNotFoundError(Error, LookupError):
-    """No actor has the name."""
-
-
-class NameTakenError(Error):
-    """Another actor has the name."""
-
-
-class ObjectLostError(Error):
-    """All copies of an object were on hosts that have gone."""
-
-
-class ResourceError(Error):
-    """No worker has the resources or labels, or a limit has been reached."""
-
-
-class CodeMismatchError(Error):
-    """The workers lack a module, or have other code than the caller."""
-
-
-class DeadlockError(Error):
-    """Calls wait for each other in a cycle."""
-
-
-class GroupBrokenError(Error):
-    """A collective has failed, because a rank has ended, or has called another one."""
-
-
-class ShutdownError(Error):
-    """The workers have shut down."""
-
-
-class CppError(Error):
-    """A C++ function has thrown an exception of the class `type_name`."""
-
-    def __init__(self, message: str, type_name: str = "") -> None:
-        super().__init__(message)
-        self.type_name = type_name
-
-
-class RemoteTraceback(Exception):
-    """The `__cause__` of a task's exception, which is never raised. Its text is the traceback in the worker."""
-
-
-for _kind in (Error, *Error.__subclasses__(), RemoteTraceback):
-    _kind.__module__ = "covey"
-
 _CLASSES: dict[str, type[Error]] = {
     "timed_out": TimedOutError,
     **dict.fromkeys(("peer_lost", "link_lost", "unreachable", "unknown_peer"), WorkerLostError),
@@ -146,27 +82,10 @@ def format_traceback(exception: BaseException) -> str:
     return "".join(traceback.format_exception(type(exception), exception, frames)).rstrip()
 
 
-def _rebuild(kind: type[BaseException], args: tuple[Any, ...], attributes: dict[str, Any]) -> BaseException:
-    exception = kind.__new__(kind)
-    exception.args = args
-    exception.__dict__.update(attributes)
-    return exception
-
-
-class _Parts:
-    """Pickles an exception without calling its constructor, which often takes other arguments than it stores."""
-
-    def __init__(self, exception: BaseException, is_complete: bool) -> None:
-        self._parts = (type(exception), exception.args, vars(exception)) if is_complete else (type(exception), (str(exception),), {})
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return _rebuild, self._parts
-
-
 def _pickle_faithfully(exception: BaseException) -> Payload:
     """Returns the first form that arrives with the same type and text, or else the first that arrives at all."""
     arriving: list[Payload] = []
-    for form in (lambda: exception, lambda: _Parts(exception, True), lambda: _Parts(exception, False)):
+    for form in (lambda: exception, lambda: Parts(exception, True), lambda: Parts(exception, False)):
         try:
             payload = _pickling.dump_value(form())  # type: ignore[no-untyped-call]
             copy = _pickling.load(payload)

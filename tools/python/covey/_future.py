@@ -8,7 +8,8 @@ from collections.abc import Callable, Generator, Iterable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _native, _pickling, _stalls
-from ._errors import SHUT_DOWN, ShutdownError, error_of, load_exception
+from ._errors import SHUT_DOWN, error_of, load_exception
+from ._exceptions import ShutdownError
 from ._protocol import CANCELLED, ENDED, FAILED, RAISED, RAISED_RETRYABLE, RETURNED
 
 if TYPE_CHECKING:

@@ -23,7 +23,8 @@ from . import _channel, _classes, _context, _globals, _loading, _modules, _nativ
 from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
-from ._errors import Raises, RemoteTraceback, dump_exception, error
+from ._errors import Raises, dump_exception, error
+from ._exceptions import RemoteTraceback
 from ._pickling import dump_value
 from ._protocol import (
     CALL,

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Mapping, Sequence
 
 from ._bootstrap import WORKER
-from ._errors import Error
+from ._exceptions import Error
 
 _PACKAGE = os.path.dirname(os.path.abspath(__file__))
 _OWN_FILES = "/proc/self/fd/"

@@ -7,7 +7,8 @@ from typing import Any
 from . import _classes, _globals, _modules, _pickling, _proxy, _settings
 from ._channel import HAS_LINKS, IS_FROM_SCRIPT, Job
 from ._code import REUSABLE
-from ._errors import Error, error
+from ._errors import error
+from ._exceptions import Error
 from ._protocol import Payload
 
 _MAX_CACHED = 256

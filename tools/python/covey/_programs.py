@@ -4,7 +4,7 @@ import os
 from typing import Any
 
 from . import _native, _session
-from ._errors import CppError
+from ._exceptions import CppError
 from ._future import Future
 from ._options import FOR_CPP, Options
 from ._protocol import CPP_CALL_EXPORT, CPP_RETURNED

@@ -16,7 +16,8 @@ import cloudpickle
 
 from . import _native, _settings
 from ._code import Publisher
-from ._errors import Error, error
+from ._errors import error
+from ._exceptions import Error
 from ._reports import Reporter
 
 if TYPE_CHECKING:

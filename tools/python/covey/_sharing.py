@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _layout, _native, _pickling, _session
-from ._errors import ResourceError
+from ._exceptions import ResourceError
 from ._future import finish
 from ._objects import store
 from ._protocol import ATOMS, Payload

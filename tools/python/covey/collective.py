@@ -9,7 +9,7 @@ from typing import Any, Literal, TypeVar, get_args
 
 from . import _objects, _session
 from ._context import Rank
-from ._errors import Error
+from ._exceptions import Error
 from ._future import finish
 
 __all__ = ["all_gather", "all_reduce", "barrier", "broadcast", "reduce_scatter"]

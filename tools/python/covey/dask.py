@@ -13,7 +13,7 @@ from dask.core import flatten
 from dask.order import order
 
 from . import _calls, _session
-from ._errors import Error
+from ._exceptions import Error
 from ._future import Future
 from ._options import FOR_FUNCTIONS, Options
 from ._waiting import all_results

@@ -16,7 +16,7 @@ from typing import IO, Any
 
 import cloudpickle
 
-from ._errors import Error
+from ._exceptions import Error
 
 __all__ = [
     "Pruned",
