@@ -49,18 +49,19 @@ public:
 
     /// Runs the function and returns its result. Throws http::status_error if it failed, errc::unknown_function, errc::build_mismatch
     /// for other types, errc::unreachable if it did not run, and errc::link_lost if it may have.
-    task<R> call(const Args&... args) const { return detail::decode<R>(detail::call(m_app, m_options, encode(args...))); }
+    task<R> call(const Args&... args) const { return detail::decode<R>(detail::call(serving_app(), m_options, encode(args...))); }
     /// Returns once the app has stored the call. It then runs at least once, and has one outcome.
     task<spawned_call<R>> spawn(const Args&... args) const {
-        return as_call(detail::spawn(m_app, m_options, {}, encode(args...)), m_options);
+        return as_call(detail::spawn(serving_app(), m_options, {}, encode(args...)), m_options);
     }
     /// The same, but returns the earlier call if this function was spawned with this key. Throws errc::name_taken if that had other
     /// arguments.
     task<spawned_call<R>> spawn_once(std::string_view key, const Args&... args) const {
-        return as_call(detail::spawn(m_app, m_options, (m_name + '/').append(key), encode(args...)), m_options);
+        return as_call(detail::spawn(serving_app(), m_options, (m_name + '/').append(key), encode(args...)), m_options);
     }
 
 private:
+    std::string serving_app() const { return detail::serving_app(m_app, m_name, m_options); }
     std::string encode(const Args&... args) const {
         detail::json all = detail::json::array();
         (all.push_back(wire::to_json(args)), ...);

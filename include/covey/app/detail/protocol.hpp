@@ -37,6 +37,9 @@ std::string types_of() {
 /// Throws errc::bad_argument unless the name of an app or function can be a segment of a path.
 void check_name(std::string_view name);
 
+/// Returns APP.FUNCTION if COVEY_APPS_FILE has addresses only for that, because each function or class in Python is an app. Otherwise APP.
+std::string serving_app(const std::string& app, const std::string& function, const client_options& options);
+
 task<json> call(std::string app, client_options options, std::string body);
 /// Returns the call's id. An empty key stands for a random one.
 task<std::string> spawn(std::string app, client_options options, std::string key, std::string body);

@@ -193,6 +193,13 @@ std::string encode(const invocation& what) {
     }
 }
 
+std::string serving_app(const std::string& app, const std::string& function, const client_options& options) {
+    // The request reports a file that cannot be read.
+    if (!options.addresses.empty() || ::access(variable("COVEY_APPS_FILE").c_str(), R_OK) != 0) return app;
+    const std::string own = app + "." + function.substr(0, function.find('.'));
+    return listed_addresses(app).empty() && !listed_addresses(own).empty() ? own : app;
+}
+
 task<json> call(std::string app, client_options options, std::string body) {
     app_request request(std::move(app), options, options.idempotent ? "PUT" : "POST", "/call", std::move(body));
     const std::string answer = co_await request.send();
@@ -213,7 +220,8 @@ task<json> fetch(std::string id, client_options options, std::string result_type
         const std::string answer = co_await request.send();
         auto ended = parse_reply<std::optional<outcome>>(answer);
         if (!ended) continue;  // the app has waited before this answer
-        if (ended->status == 200 && ended->result_type != result_type)
+        // The result of a Python function has no type, so only its fields are checked.
+        if (ended->status == 200 && !ended->result_type.empty() && ended->result_type != result_type)
             throw error(errc::build_mismatch, "call " + id + " has a result of another type; use the type that it was spawned with");
         co_return value_of(*ended);
     }
