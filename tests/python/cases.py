@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 HERE = Path(__file__).resolve().parent
-NEED_CONDA = ["test_libraries.py", "test_models.py", "test_stage.py", "test_tensors.py"]
+NEED_CONDA = ["test_apps_images.py", "test_libraries.py", "test_models.py", "test_stage.py", "test_tensors.py"]
 SKIP_CODE = 77
 
 

@@ -15,13 +15,19 @@ def ip(*commands, enter=()):
     subprocess.run([*enter, "ip", "-batch", "-"], input="\n".join(commands) + "\n", text=True, check=True)
 
 
-def start_host(number):
-    """Returns the command that enters a new host, and its daemon."""
+def make_host(number):
+    """Returns the command that enters a new host."""
     keeper = running.enter_context(started("unshare", "--net", "sh", "-c", "echo ready; exec sleep 1200"))
     keeper.stdout.readline()
     enter = ["nsenter", "--net", "--target", str(keeper.pid)]
     ip(f"link add port{number} type veth peer name eth0 netns {keeper.pid}", f"link set port{number} master bridge0 up")
     ip("link set lo up", "link set eth0 up", f"address add 10.77.0.{number}/24 dev eth0", enter=enter)
+    return enter
+
+
+def start_host(number):
+    """Returns the command that enters a new host, and its daemon."""
+    enter = make_host(number)
     join = ["--join", "10.77.0.1"] if number != 1 else []
     daemon = running.enter_context(started(*enter, PEERD, "up", "--json", "--deploy", "--bind", f"10.77.0.{number}:7400", *join))
     next(each for each in map(json.loads, daemon.stdout) if each["event"] == "up")

@@ -5,6 +5,8 @@ from collections.abc import Iterator
 import covey
 import pytest
 
+pytestmark = pytest.mark.usefixtures("two_workers")
+
 
 @covey.remote
 def repeat(text: str, count: int = 2) -> str:
@@ -21,7 +23,6 @@ def letters(text: str) -> Iterator[str]:
     yield from text
 
 
-@pytest.mark.usefixtures("two_workers")
 def test_calls_have_the_types_of_their_functions() -> None:
     text: covey.Future[str] = repeat.options(timeout=600).remote("a", count=3)
     size: covey.Future[int] = length.remote(repeat.remote(text, covey.put(2)))

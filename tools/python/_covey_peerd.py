@@ -8,6 +8,8 @@ import sys
 def main(name: str = "peerd") -> None:
     for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, which a program would inherit
         signal.signal(number, signal.SIG_DFL)
+    if sys.argv[1:2] == ["deploy"]:  # it hands `peerd deploy app.py` back to the interpreter that has this package
+        os.environ.setdefault("COVEY_PYTHON", sys.executable)
     program = os.path.join(os.path.dirname(os.path.abspath(__file__)), "covey", "bin", name)
     os.execv(program, [program, *sys.argv[1:]])
 

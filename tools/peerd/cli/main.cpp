@@ -2,6 +2,7 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/help.hpp>
 #include <peerd/cli/logins.hpp>
+#include <peerd/cli/python_deploy.hpp>
 #include <peerd/launch/process.hpp>
 
 #include <covey/core/config.hpp>
@@ -31,6 +32,7 @@ constexpr const char* footer = R"(examples:
   export COVEY_ADDRESS=10.0.0.1:7400 COVEY_KEY_FILE=cluster.key
                                          then the commands that query a mesh need no options:
   peerd submit --id nightly ./app        a job that outlives this command; needs peerd up --state-dir
+  peerd deploy app.py                    keep the functions of a covey.App under their names
   peerd autoscale cluster.toml           start and stop nodes as jobs need them
   peerd top                              members, load and calls, live
   peerd members                          list the members; --json for scripts
@@ -118,6 +120,7 @@ int run(int argc, char** argv) {
         arguments = with_remembered_options({argv + 2, argv + argc});
         arguments.insert(arguments.begin(), "up");
     }
+    deploy_python_app_if_asked(arguments);
     std::reverse(arguments.begin(), arguments.end());  // as CLI11 takes them
     try {
         line.app.parse(arguments);

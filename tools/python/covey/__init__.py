@@ -4,6 +4,8 @@ from . import _bootstrap
 
 _bootstrap.become_worker_if_asked()
 
+from typing import TYPE_CHECKING
+
 from . import _session, collective, tune
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
 from ._context import Context, context
@@ -13,6 +15,7 @@ from ._exceptions import (
     CodeMismatchError,
     CppError,
     DeadlockError,
+    DeploymentError,
     Error,
     GroupBrokenError,
     NameTakenError,
@@ -36,20 +39,41 @@ from ._session import gpus, init, shutdown, workers
 from ._streams import Stream
 from ._waiting import wait
 
+if TYPE_CHECKING:
+    from ._apps import App, Function, Image, Job, Secret, SpawnedCall, Volume, batched, lookup, method, run_sandboxed, submit
+else:
+
+    def __getattr__(name: str) -> object:
+        """Imports the names for apps at their first use, so that workers do not wait for them."""
+        if name not in __all__:
+            raise AttributeError(f"module 'covey' has no attribute {name!r}")
+        from . import _apps
+
+        return getattr(_apps, name)
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})
+
+
 __all__ = [
     "ActorClass",
     "ActorHandle",
     "ActorLostError",
     "ActorNotFoundError",
+    "App",
     "CodeMismatchError",
     "Context",
     "CppError",
     "DeadlockError",
+    "DeploymentError",
     "Error",
     "Executor",
+    "Function",
     "Future",
     "Gang",
     "GroupBrokenError",
+    "Image",
+    "Job",
     "NameTakenError",
     "ObjectLostError",
     "Pool",
@@ -61,11 +85,15 @@ __all__ = [
     "RemoteTraceback",
     "Reservation",
     "ResourceError",
+    "Secret",
     "ShutdownError",
+    "SpawnedCall",
     "Stream",
     "TimedOutError",
+    "Volume",
     "WorkerLostError",
     "__version__",
+    "batched",
     "cancel",
     "collective",
     "context",
@@ -75,10 +103,14 @@ __all__ = [
     "gpus",
     "init",
     "kill",
+    "lookup",
+    "method",
     "put",
     "remote",
+    "run_sandboxed",
     "shutdown",
     "stop",
+    "submit",
     "tune",
     "wait",
     "workers",

@@ -1,0 +1,266 @@
+"""`peerd deploy app.py`, and the callers of what it deploys."""
+
+import base64
+import json
+import os
+import pickle
+import threading
+from concurrent.futures import CancelledError, ThreadPoolExecutor
+from pathlib import Path
+
+import covey
+import pytest
+from app_support import apps, cluster, deploy, home, request  # noqa: F401
+from support import BIN, PEERD, program, run, script, until, write
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
+
+
+def test_a_deployment_replaces_all_functions_or_none():
+    def app(version, options="", body="pass"):
+        text = f"""
+            import covey
+            app = covey.App("pair")
+
+            @app.function()
+            def first():
+                return {version}
+
+            @app.cls({options})
+            class Second:
+                def __init__(self):
+                    {body}
+
+                @covey.method
+                def version(self):
+                    return {version}
+
+            with app.run():
+                raise SystemExit("loading has not ended")
+        """
+        return write("app.py", text)
+
+    assert "app pair.first serves build 1 at http://127.0.0.1:" in deploy(app(1)).stdout
+    for options, cause in [
+        ("secrets=['MISSING']", "there is no secret MISSING"),
+        ("schedule_typo=1", "there is no option"),
+        ("listen='nowhere'", "--listen: bad address"),
+        ("listen='0.0.0.0:8000'", "other machines can reach"),
+        ("files=['missing']", "files: there is no"),
+        ("image=covey.Image('./missing.tar')", "missing.tar"),
+    ]:
+        last = deploy(app(2, options), code=1).stderr.splitlines()[-1]
+        assert "app.py:9: " in last and cause in last
+    assert [each["build"] for each in apps().values()] == [1, 1]
+    errors = deploy(app(2, body="1 / 0"), code=1).stderr
+    assert "peerd: app.py:9: Second: " in errors and 'File "app.py", line 12, in __init__' in errors
+    assert covey.lookup("pair", "first").call() == covey.lookup("pair", "Second.version").call() == 1
+    with pytest.raises(covey.CodeMismatchError, match="no function third, only Second, first"):
+        covey.lookup("pair", "third")
+    with pytest.raises(covey.CodeMismatchError, match="the app has: version"):
+        covey.lookup("pair", "Second.other").call()
+    assert "has no covey.App" in deploy(write("empty.py", ""), code=1).stderr
+    assert "--name is required" in run(PEERD, "deploy", "--max", "2", "app.py", code=2).stderr
+
+
+class Touches:
+    def __reduce__(self):
+        return open, (os.path.abspath("touched"), "w")
+
+
+def test_pickles_need_the_login_or_the_token():
+    text = """
+        import covey
+        app = covey.App("guarded")
+
+        @app.function()
+        def open_one(value):
+            return type(value).__name__
+
+        @app.function(secrets=["COVEY_HTTP_TOKEN"])
+        def with_token(value):
+            return type(value).__name__
+    """
+    token = "0123456789abcdef0123"
+    covey.Secret("COVEY_HTTP_TOKEN").set(token)
+    deploy(write("app.py", text))
+    urls = {name: each["url"] for name, each in apps().items()}
+    body = {"function": "open_one", "pickle": base64.b64encode(pickle.dumps(((Touches(),), {}))).decode()}
+    url = urls["guarded.open_one"] + "/covey/guarded.open_one/call"
+    assert request(url, body)[0] == request(url, body | {"signature": "0" * 64}, Authorization="Bearer ")[0] == 403
+    assert not Path("touched").exists()
+    assert covey.lookup("guarded", "open_one").call({1}) == "set"
+    with pytest.raises(covey.Error, match="set COVEY_HTTP_TOKEN"):
+        covey.lookup("guarded", "with_token").call(1)
+
+    Path("apps.txt").write_text("\ufeff" + "".join(f"{name} {url}\r\n" for name, url in urls.items()))
+    outside = {"XDG_CONFIG_HOME": os.path.abspath("nobody"), "COVEY_APPS_FILE": "apps.txt"}
+    call = "import covey; print(covey.lookup('guarded', {!r}).call((1, 2)))"
+    assert script(call.format("open_one"), **outside).stdout == "list\n"
+    assert script(call.format("with_token"), **outside, COVEY_HTTP_TOKEN=token).stdout == "tuple\n"
+    assert "accepted only with" in script(call.format("open_one"), code=1, **outside, COVEY_FUNCTIONS_KEY="wrong").stderr
+
+
+def test_calls_outlive_their_caller_and_replica_and_can_be_cancelled(tmp_path):
+    text = f"""
+        import os, time
+        import covey
+        app = covey.App("later")
+
+        @app.function()
+        def work(name, crashes=0):
+            with open("{tmp_path}/" + name, "a") as file:
+                print(os.getpid(), file=file)
+            if len(open("{tmp_path}/" + name).readlines()) <= crashes:
+                print("about to crash")
+                os._exit(1)
+            while name == "endless" or (name == "rolled" and not os.path.exists("{tmp_path}/go")):
+                time.sleep(0.02)
+            return name
+    """
+    deploy(write("app.py", text))
+    work = covey.lookup("later", "work")
+    endless = work.spawn("endless")
+    until(Path("endless").exists)
+    with pytest.raises(TimeoutError):
+        endless.result(0.01)
+    endless.cancel()
+    with pytest.raises(CancelledError):
+        endless.result()
+    assert work.call("next") == "next" and Path("next").read_text() == Path("endless").read_text()  # in the same process
+    with pytest.raises(covey.ObjectLostError):
+        covey.SpawnedCall(endless.id[:-32] + "0" * 32).done()
+
+    id = script("import covey; print(covey.lookup('later', 'work').spawn('rolled').id)").stdout.strip()
+    until(Path("rolled").exists)
+    deploy("app.py")
+    until(lambda: len(Path("rolled").read_text().split()) == 2)
+    Path("go").touch()
+    assert covey.SpawnedCall(id).result() == "rolled"
+
+    with pytest.raises(covey.WorkerLostError):
+        work.call("once", crashes=1)
+    assert covey.lookup("later", "work", retries=1).call("twice", crashes=1) == "twice"
+    assert [len(Path(name).read_text().split()) for name in ("once", "twice")] == [1, 2]
+
+
+def test_a_batched_endpoint_rolls_without_losing_a_request():
+    def app(version):
+        text = f"""
+            import dataclasses, itertools
+            import covey
+            app = covey.App("web")
+
+            @dataclasses.dataclass
+            class Size:
+                width: float
+                tags: list[str]
+
+            @app.cls(listen=0)
+            class Model:
+                def __init__(self):
+                    self.batches = itertools.count()
+
+                @covey.batched(max_size=4, max_wait=60)
+                def square(self, numbers: list[int]) -> list[tuple[int, int]]:
+                    if 13 in numbers:
+                        raise ValueError("unlucky")
+                    return [(each * each, len(numbers)) for each in numbers]
+
+                @covey.batched(max_wait=0)
+                async def short(self, numbers):
+                    return []
+
+                @covey.method
+                def describe(self, name: str, count: int = 1, size: Size | None = None):
+                    return [{version}, name * count, size and 1 / size.width]
+        """
+        return write("app.py", text)
+
+    deploy(app(1))
+    url = apps()["web.Model"]["url"]
+    square = covey.lookup("web", "Model.square")
+    assert square.map(range(8)) == [(each * each, 4) for each in range(8)]
+    assert request(square.url, "text") == (400, {"error": 'square: numbers must be int, not "text"'})
+    with ThreadPoolExecutor(4) as pool:
+        answers = list(pool.map(lambda each: request(url + "/square", each), [2, 13, 3, 4]))
+    assert answers == [(200, [4, 1]), (400, {"error": "unlucky"}), (200, [9, 1]), (200, [16, 1])]
+    with pytest.raises(RuntimeError, match="0 results for a batch of 1"):
+        covey.lookup("web", "Model.short").call(1)
+    assert request(url + "/describe?name=7&count=2") == (200, [1, "77", None])
+    assert request(url + "/describe", {"name": "é", "size": {"width": 2, "tags": []}}) == (200, [1, "é", 0.5])
+    failed = request(url + "/describe", {"name": "", "size": {"width": 0, "tags": []}})
+    assert failed == (500, {"error": "describe failed; see `peerd app logs`"})
+    for body in (b"{", b"\xff", b"[]", b'{"name": NaN}', b"[" * 100_000, {}, {"name": "", "count": True}, {"name": "", "size": {"x": 1}}):
+        assert request(url + "/describe", body)[0] == 400
+    assert (request(url + "/other")[0], request(url + "/square")[0]) == (404, 405)
+
+    seen, has_rolled = [], threading.Event()
+
+    def load():
+        while not has_rolled.wait(0.01):
+            seen.append(request(url + "/describe", {"name": ""}))
+
+    with ThreadPoolExecutor(3) as pool:
+        clients = [pool.submit(load) for _ in range(3)]
+        try:
+            until(lambda: seen)
+            deploy(app(2))
+            until(lambda: seen[-1][1][0] == 2)
+        finally:
+            has_rolled.set()
+    assert [each.result() for each in clients] and {(status, body[0]) for status, body in seen} == {(200, 1), (200, 2)}
+
+
+def test_cpp_and_python_call_each_other_and_share_the_records_of_spawned_calls():
+    text = """
+        import covey
+        app = covey.App("texts")
+
+        @app.function()
+        def summarize(text: str):
+            return {"lines": text.count("\\n"), "bytes": len(text)}
+    """
+    if not (BIN / "app_calls").exists():
+        pytest.skip("it needs the example app_calls")
+    name, caller = "texts.summarize", program("app_calls")
+    deploy(write("app.py", text))
+    write("apps.txt", f"{name} {apps()[name]['url']}")
+    by_python = run(caller, "call", "hello", COVEY_APPS_FILE="apps.txt").stdout.removeprefix("5 bytes; spawned ").strip()
+    assert run(caller, "fetch", by_python, COVEY_APPS_FILE="apps.txt").stdout == "5 bytes\n"
+
+    run(PEERD, "deploy", "--name", name, caller, "serve", "{port}")  # so C++ reads what Python has stored
+    summarize = covey.lookup(name, "summarize")
+    assert summarize.map(["a\n", "bc"]) == [{"lines": 1, "bytes": 2}, {"lines": 0, "bytes": 2}]
+    assert covey.SpawnedCall(by_python).result() == {"lines": 0, "bytes": 5}
+    with pytest.raises(covey.CodeMismatchError):
+        summarize.call(1)
+    by_cpp = summarize.spawn("x" * 1000)
+    assert by_cpp.result()["bytes"] == 1000
+    run(PEERD, "app", "rollback", name)
+    assert by_cpp.result()["bytes"] == 1000
+
+
+def test_a_schedule_runs_its_function_as_a_job():
+    def app(options):
+        text = f"""
+            import os
+            import covey
+            app = covey.App("timed")
+
+            @app.function({options})
+            def nightly():
+                print("has", repr(os.environ["CUDA_VISIBLE_DEVICES"]), device.call())
+
+            @app.function(gpus=1)
+            def device():
+                return os.environ["CUDA_VISIBLE_DEVICES"]
+        """
+        return write("app.py", text)
+
+    assert "app.py:6: nightly: --cron: invalid" in deploy(app("schedule='often'"), code=1).stderr
+    assert "app.py:6: nightly: " in deploy(app("schedule='@yearly', zone='Nowhere/City'"), code=1).stderr and not apps()
+    deploy(app("schedule='@yearly'"))
+    assert "has '' 0\n" in run(PEERD, "schedule", "run", "timed.nightly").stdout
+    deploy(app(""))
+    assert json.loads(run(PEERD, "schedule", "list", "--json").stdout) == []

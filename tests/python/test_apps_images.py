@@ -1,0 +1,132 @@
+"""Functions with images, some of whose packages come from PyPI, and the tutorials."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+import covey
+import pytest
+from app_support import cluster, deploy, home, make_wheel, request  # noqa: F401
+from support import PEERD, run, script, write
+
+
+@pytest.fixture(autouse=True)
+def shared_cache(home, monkeypatch, tmp_path_factory):  # noqa: F811
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path_factory.getbasetemp() / "cache"))
+
+
+def test_functions_with_conflicting_packages_call_each_other():
+    text = f"""
+        import importlib.util, sys
+        import covey
+
+        app = covey.App("conflict")
+
+        @app.function(image=covey.Image().pip_install({make_wheel("shared", "1.0")!r}), concurrency=2)
+        def old(depth):
+            import shared
+            assert not importlib.util.find_spec("cloudpickle") and not hasattr(covey, "remote")
+            return [shared.VERSION, *(new.call(depth - 1) if depth else [])]
+
+        @app.function(image=covey.Image().pip_install(requirements={write("my requirements.txt", make_wheel("shared", "2.0"))!r}))
+        def new(depth):
+            import shared
+            return [shared.VERSION, *old.call(depth - 1)]
+
+        with app.run():
+            print(old.call(2))
+    """
+    done = script(text)
+    assert done.stdout == "['1.0', '2.0', '1.0']\n" and "installing with pip" in done.stderr
+    assert "installing with pip" not in script(text).stderr
+    last = script(text.replace("shared-1.0", "missing-1.0"), code=1).stderr.partition("covey.DeploymentError: ")[2]
+    assert last.startswith("script.py:7: old: ") and "missing-1.0" in last
+
+
+@pytest.mark.usefixtures("cluster")
+def test_an_asgi_app_calls_a_function():
+    text = """
+        import covey
+
+        app = covey.App("site")
+
+        @app.function()
+        def double(number):
+            return 2 * number
+
+        @app.function(image=covey.Image().pip_install("starlette", "uvicorn"), listen=0, asgi=True, concurrency=8)
+        def web():
+            from starlette.applications import Starlette
+            from starlette.responses import JSONResponse
+            from starlette.routing import Route
+
+            async def answer(request):
+                return JSONResponse(await double.call_async(request.path_params["number"]))
+
+            return Starlette(routes=[Route("/double/{number:int}", answer)])
+    """
+    deploy(write("site_app.py", text))
+    assert request(covey.lookup("site", "web").url + "double/21") == (200, 42)
+
+
+@pytest.fixture
+def root():
+    """A root folder with a shell, cat and this Python."""
+    python, library = os.path.realpath(sys.executable), sysconfig.get_path("stdlib")
+    shutil.copytree(library, f"root{library}", ignore=shutil.ignore_patterns("*-packages", "test", "config-*", "sitecustomize.py"))
+    programs = ["/bin/sh", "/bin/cat", python]
+    needed = run("ldd", *programs, *Path(library).glob("lib-dynload/*.so")).stdout
+    for path in {*programs, *re.findall(r"(/\S+) \(0x", needed)}:
+        os.makedirs(os.path.dirname(f"root{path}"), exist_ok=True)
+        shutil.copy(path, f"root{path}")
+    os.symlink(python, "root/bin/python3")
+    return "./root"
+
+
+def test_a_function_in_an_image_with_a_base(root):
+    text = f"""
+        import os
+        import covey
+
+        app = covey.App("based")
+
+        @app.function(image=covey.Image({root!r}), volumes={{"/cache": "models"}})
+        def look():
+            open("/cache/file", "w").close()
+            return os.path.exists("/bin/ls")
+
+        with app.run():
+            print(look.call(), look.spawn().result())
+        print(covey.Volume("models").list())
+    """
+    assert script(text).stdout == "False False\n['file']\n"
+
+
+def test_a_sandbox(root, monkeypatch):
+    image, text = covey.Image(root), 'cat - given; echo "$A$SECRET" > result; echo "peerd: no" >&2; exit 1'
+    monkeypatch.setenv("SECRET", "seen")
+    done = covey.run_sandboxed("sh", "-c", text, image=image, input=b"\0", files=[write("given", "x")], outputs=["result"], env={"A": "a"})
+    assert (done.returncode, done.stdout, done.stderr, Path("result").read_text()) == (1, b"\0x", b"peerd: no\n", "a\n")
+    assert covey.run_sandboxed("python3", "-c", "import time; time.sleep(600)", image=image, time_limit=3).returncode == 124
+    assert covey.run_sandboxed("missing", image=image).returncode == 127
+    with pytest.raises(covey.ResourceError, match="64 MiB"):
+        covey.run_sandboxed("cat", "/dev/zero", image=image)
+    with pytest.raises(covey.Error, match="cannot start the sandbox: .*missing"):
+        covey.run_sandboxed("cat", image=image, files=["missing"])
+
+
+@pytest.mark.parametrize("hosts", ["one", "three"])
+def test_the_tutorials(hosts):
+    from huggingface_hub import snapshot_download
+
+    if os.geteuid() != 0:
+        pytest.skip("it needs root, for network namespaces in which daemons isolate an invited user")
+    model = snapshot_download("Xenova/all-MiniLM-L6-v2", allow_patterns=["tokenizer.json", "onnx/model.onnx"])
+    image = covey.Image().pip_install("onnxruntime", "tokenizers<1", "huggingface_hub")
+    run(PEERD, "run", "-n", "1", *image._flags(), "python3", "-c", "", PATH=f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}")
+    driver = Path(__file__).with_name("app_tutorials.py")
+    subprocess.run(["unshare", "--net", sys.executable, driver, hosts, model], timeout=1000, check=True)

@@ -1,0 +1,119 @@
+"""Checks the options of functions and jobs, and turns them into those of peerd."""
+
+import dataclasses
+import math
+import os
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from .image import Image
+from .storage import Secret, Volume
+
+TOKEN_SECRET = "COVEY_HTTP_TOKEN"
+_YEAR_S = 31_536_000
+
+
+def check_name(name: object, what: str) -> str:
+    if not isinstance(name, str) or not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_-]*", name):
+        raise ValueError(f"the name of {what} has letters, digits, '_' and '-', unlike {name!r}")
+    return name
+
+
+def check_count(name: str, value: object, minimum: int, maximum: int) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not minimum <= value <= maximum:
+        raise ValueError(f"{name} must be an integer from {minimum} to {maximum}, not {value!r}")
+    return value
+
+
+def check_seconds(name: str, value: object, maximum: int = _YEAR_S) -> int:
+    """Returns whole seconds, rounded up."""
+    if isinstance(value, bool) or not isinstance(value, (int, float)) or not 0 < value <= maximum:
+        raise ValueError(f"{name} must be a number of seconds above 0 and up to {maximum}, not {value!r}")
+    return math.ceil(value)
+
+
+def check_list(name: str, value: object, kinds: tuple[type, ...]) -> list[Any]:
+    if isinstance(value, str) or not isinstance(value, Sequence) or not all(isinstance(each, kinds) for each in value):
+        raise TypeError(f"{name} must be a list of strings, not {value!r}")
+    return list(value)
+
+
+def check_mapping(name: str, value: Any, kinds: tuple[type, ...]) -> dict[str, Any]:
+    if value is not None and not isinstance(value, Mapping):
+        raise TypeError(f"{name} must be a dict, not {type(value).__name__}")
+    for key, each in (value or {}).items():
+        if not isinstance(key, str) or not key or "=" in key or not isinstance(each, kinds) or isinstance(each, bool):
+            raise TypeError(f"{name} maps names without '=' to {kinds[0].__name__}, but has {key!r} with a {type(each).__name__}")
+    return dict(value or {})
+
+
+class Needs:
+    """What each process of a function or job gets. Raises TypeError or ValueError."""
+
+    def __init__(self, given: Mapping[str, Any]) -> None:
+        self.image: Image = Image() if given["image"] is None else given["image"]
+        if not isinstance(self.image, Image):
+            raise TypeError(f"image must be a covey.Image, not {self.image!r}")
+        limits = {"cpus": 1024, "gpus": 1024, "memory_mib": 1 << 30}
+        self.counts = {name: check_count(name, given[name], 0, limit) for name, limit in limits.items()}
+        self.secrets = [each if isinstance(each, str) else each.name for each in check_list("secrets", given["secrets"], (str, Secret))]
+        self.files = [os.fspath(each) for each in check_list("files", given["files"], (str, os.PathLike))]
+        volumes = check_mapping("volumes", given["volumes"], (str, Volume))
+        self.volumes = {path: each if isinstance(each, str) else each.name for path, each in volumes.items()}
+        for path, name in self.volumes.items():
+            if name.startswith(("/", "~/", ".")) or ":" in name:
+                example = '{"/cache": "models", "/data:ro": "photos"}'
+                raise ValueError(f"volumes maps folders to names, as in {example}, not {path!r} to {name!r}")
+        self._pairs = {
+            "--resource": check_mapping("resources", given["resources"], (int,)),
+            "--where": check_mapping("where", given["where"], (str,)),
+            "--env": check_mapping("env", given["env"], (str,)),
+        }
+
+    def flags(self, is_app: bool) -> list[str]:
+        """Returns all but those for the image and the files."""
+        flags = [f"--{name.replace('_', '-')}={count}" for name, count in self.counts.items() if count]
+        flags += [f"{flag}={name}={value}" for flag, pairs in self._pairs.items() for name, value in pairs.items()]
+        flags += [f"--secret={name}" for name in self.secrets]
+        for path, source in self.volumes.items():
+            name, slash, folder = source.partition("/")
+            # Functions pass files to each other, so a replica starts from the latest version, as a job does.
+            flags.append(f"--volume={name}{'@latest' if is_app and '@' not in name else ''}{slash}{folder}={path}")
+        return flags
+
+
+@dataclasses.dataclass
+class Serving:
+    """The other options of `App.function`. Raises TypeError or ValueError."""
+
+    min_replicas: int
+    max_replicas: int | None
+    concurrency: int
+    idle_timeout: float
+    start_timeout: float
+    retries: int
+    listen: int | str | None
+    allow_unauthenticated: bool
+    asgi: bool
+    schedule: str | None
+    zone: str | None
+
+    def __post_init__(self) -> None:
+        minimum = max(check_count("min_replicas", self.min_replicas, 0, 256), 1)
+        self.replicas = minimum if self.max_replicas is None else check_count("max_replicas", self.max_replicas, minimum, 256)
+        check_count("concurrency", self.concurrency, 1, 1000)
+        check_count("retries", self.retries, 0, 1000)
+        self.idle_timeout = check_seconds("idle_timeout", self.idle_timeout)
+        self.start_timeout = check_seconds("start_timeout", self.start_timeout, 3600)
+        if isinstance(self.listen, bool) or not isinstance(self.listen, int | str | None):
+            raise TypeError(f'listen must be a port or "IP:PORT", not {self.listen!r}')
+        for name, kind in (("allow_unauthenticated", bool), ("asgi", bool), ("schedule", str), ("zone", str)):
+            if (value := getattr(self, name)) is not None and not isinstance(value, kind):
+                raise TypeError(f"{name} must be a {kind.__name__}, not {value!r}")
+        if self.listen is None and (self.asgi or self.allow_unauthenticated):
+            raise ValueError(f"{'asgi' if self.asgi else 'allow_unauthenticated'} needs listen, where 0 is any free port")
+        if self.schedule is None and self.zone is not None:
+            raise ValueError("zone needs schedule")
+        if self.schedule is not None and self.asgi:
+            raise ValueError("an ASGI app cannot have a schedule")

@@ -1,0 +1,107 @@
+"""The daemon of a user who has no cluster. It runs while a script uses it, and its volumes and secrets stay.
+
+Each script holds a shared lock on `users.lock`. A keeper starts the daemon, and stops it once it gets that lock exclusively.
+"""
+
+import fcntl
+import glob
+import json
+import os
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+from .._exceptions import Error
+from .cluster import Cluster, cause_in, user_folder
+
+_START_TIMEOUT_S = 120
+_KEEPER = """\
+import fcntl, os, subprocess, sys, threading
+users, running = open("users.lock"), int(sys.argv[1])
+daemon = subprocess.Popen(sys.argv[2:], pass_fds=[running])
+os.close(running)
+threading.Thread(target=lambda: (fcntl.flock(users, fcntl.LOCK_EX), daemon.terminate()), daemon=True).start()
+daemon.wait()
+"""
+# Scripts share the daemon, so its replicas must not see the variables of whichever has started it.
+_KEPT = ("PATH", "HOME", "USER", "LANG", "TMPDIR", "LD_LIBRARY_PATH", "CUDA_VISIBLE_DEVICES", "COVEY_MEMBERSHIP")
+_KEPT_PREFIXES = ("LC_", "XDG_", "SSL_CERT_", "HF_HUB_", "HF_HOME", "HF_ENDPOINT")
+_KEPT_SUFFIXES = ("_PROXY", "_CA_BUNDLE")
+
+_mutex = threading.Lock()
+_users: dict[Path, int] = {}
+
+
+def count_gpus() -> int:
+    if (given := os.environ.get("COVEY_GPUS", "")).isdigit():
+        return int(given)
+    present = len(glob.glob("/dev/nvidia[0-9]*"))
+    visible = os.environ.get("CUDA_VISIBLE_DEVICES")
+    return present if visible is None else min(present, len([each for each in visible.split(",") if each not in ("", "-1")]))
+
+
+def _is_running(folder: Path) -> bool:
+    with open(folder / "running.lock", "a") as running:
+        try:
+            fcntl.flock(running, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
+
+
+def _start(folder: Path) -> None:
+    tool = Cluster({})
+    for name in ("cluster.key", "secrets.key"):
+        if not (folder / name).exists():
+            tool.run("keygen", str(folder / name))
+    command = [tool.program, "up", "--json", "--name=local", "--bind=127.0.0.1:0", f"--gpus={count_gpus()}"]
+    command += [f"--state-dir={folder}/state", f"--key-file={folder}/cluster.key", f"--secrets-key={folder}/secrets.key"]
+    variables = {
+        name: value
+        for name, value in os.environ.items()
+        if name in _KEPT or name.startswith(_KEPT_PREFIXES) or name.upper().endswith(_KEPT_SUFFIXES)
+    }
+    with open(folder / "running.lock", "a") as running, open(folder / "events", "w") as events, open(folder / "log", "w") as log:
+        fcntl.flock(running, fcntl.LOCK_EX)
+        keeper = subprocess.Popen(
+            [sys.executable, "-I", "-S", "-c", _KEEPER, str(running.fileno()), *command],
+            stdin=subprocess.DEVNULL,
+            stdout=events,
+            stderr=log,
+            cwd=folder,
+            env=variables,
+            pass_fds=[running.fileno()],
+            start_new_session=True,
+        )
+    threading.Thread(target=keeper.wait, daemon=True).start()
+
+
+def _wait_for_address(folder: Path) -> str:
+    deadline = time.monotonic() + _START_TIMEOUT_S
+    while _is_running(folder) and time.monotonic() < deadline:
+        for event in map(json.loads, (folder / "events").read_text().split("\n")[:-1]):
+            if event["event"] == "up":
+                return str(event["address"])
+        time.sleep(0.01)
+    cause = cause_in((folder / "log").read_text(errors="replace")) or "it does not answer"
+    raise Error(f"cannot start a daemon in {folder}: {cause}", "unreachable")
+
+
+def own_daemon() -> Cluster:
+    """Starts the daemon unless it runs. It stays until this process ends."""
+    folder = user_folder("XDG_STATE_HOME", ".local/state") / "local"
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with _mutex, open(folder / "start.lock", "a") as starting:
+        fcntl.flock(starting, fcntl.LOCK_EX)
+        if folder not in _users:
+            _users[folder] = os.open(folder / "users.lock", os.O_RDWR | os.O_CREAT, 0o600)
+        fcntl.flock(_users[folder], fcntl.LOCK_SH)  # waits for a daemon that is stopping
+        is_new = not _is_running(folder)
+        if is_new:
+            _start(folder)
+        cluster = Cluster({"COVEY_ADDRESS": _wait_for_address(folder), "COVEY_KEY_FILE": f"{folder}/cluster.key"}, _users[folder])
+        for left in cluster.listing("app") if is_new else ():  # by a script that has ended with its machine
+            cluster.run("app", "remove", left["name"])
+    return cluster

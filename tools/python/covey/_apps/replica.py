@@ -1,0 +1,84 @@
+"""The program of a replica, or of a schedule's job: it loads the user's file, and serves or runs one definition."""
+
+import inspect
+import os
+import sys
+import threading
+from pathlib import Path
+from typing import Any
+
+from .app import Definition, replica_definitions, replica_prefixes
+from .calls import Calls
+from .loading import describe, load_module
+from .output import Output
+from .server import Server, Service
+from .spawned import Runner, open_records
+from .workers import Handler, Workers
+
+
+def _result_of(definition: Definition) -> Any:
+    value = definition.value()
+    if not inspect.iscoroutine(value):
+        return value
+    import asyncio
+
+    return asyncio.run(value)
+
+
+def _serve_asgi(definition: Definition) -> None:
+    try:
+        import uvicorn
+    except ImportError:
+        sys.exit('an ASGI app needs uvicorn; add pip_install("uvicorn") to its image')
+    application = _result_of(definition)
+    if not callable(application):
+        sys.exit(f"{definition.name} must return an ASGI app, not {application!r:.80}")
+    # A client's own X-Forwarded-Proto reaches the replica, so uvicorn must not trust it.
+    uvicorn.run(application, host="127.0.0.1", port=int(os.environ["PORT"]), log_level="warning", proxy_headers=False)
+
+
+def _serve(definition: Definition, app: str, output: Output | None) -> None:
+    if definition.is_class:
+        instance = definition.value()
+        handlers = [Handler(name, getattr(instance, name), each.max_size, each.max_wait) for name, each in definition.methods.items()]
+    else:
+        handlers = [Handler(definition.name, definition.value)]
+    serving = definition.serving
+    calls, workers, records = Calls(handlers), Workers(serving.concurrency), open_records(app)
+    runner = None if records is None else Runner(app, records, calls, workers, definition.slots)
+    paths = {name: definition.web_path(name) for name in calls.handlers if serving.listen is not None}
+    service = Service(app, calls, workers, runner, output, paths, definition.capacity(), serving.replicas > 1)
+    threading.Thread(target=Server(int(os.environ["PORT"]), service).serve_forever, args=(3600,), daemon=True).start()
+    if runner is not None:
+        runner.start()
+    workers.serve()
+    if runner is not None:
+        runner.stop()
+
+
+def main() -> None:
+    """The mode is "serve", "run" for `app.run()`, or "once" for a schedule."""
+    mode, module, file, app, name, prefix, gpus = sys.argv[1:]
+    if gpus == "0":
+        os.environ["CUDA_VISIBLE_DEVICES"] = ""  # a local app would see all of its gateway's
+    folder = os.getcwd()
+    sys.argv = [file]
+    sys.path.insert(1, folder)
+    replica_prefixes[app] = prefix
+    output = Output() if mode == "run" else None
+    try:
+        load_module(module, Path(folder, file))
+        definition = replica_definitions.get((app, name))
+        if definition is None:
+            sys.exit(f'importing {file} does not define {name}; move it out of `if __name__ == "__main__"`, and above app.run()')
+        if mode == "once":
+            _result_of(definition)
+        elif definition.serving.asgi:
+            _serve_asgi(definition)
+        else:
+            _serve(definition, f"{prefix}.{name}", output)
+    except Exception as error:  # noqa: BLE001
+        sys.exit(describe(error, folder))
+    finally:
+        if output is not None:
+            output.close()

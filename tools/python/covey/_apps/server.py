@@ -1,0 +1,237 @@
+"""A replica's routes: those of docs/app-calls.md, and its web endpoints."""
+
+import contextlib
+import dataclasses
+import http.server
+import json
+import os
+import socket
+import socketserver
+import sys
+import time
+import urllib.parse
+from typing import Any
+
+from .calls import Calls, Refusal
+from .output import Output
+from .records import DamagedRecord
+from .routes import is_readable, own_token
+from .spawned import Runner
+from .storage import KEY_SECRET
+from .values import MAX_BODY_BYTES, convert, from_text, is_same_secret, sign
+from .workers import Work, Workers
+
+_POLL_S = 0.05
+_HOLD_S = 1
+
+
+@dataclasses.dataclass
+class Service:
+    """What a replica serves. `paths` has the path of each function that is a web endpoint."""
+
+    app: str
+    calls: Calls
+    workers: Workers
+    runner: Runner | None
+    output: Output | None
+    paths: dict[str, str]
+    capacity: int
+    has_siblings: bool
+    key: str = dataclasses.field(default_factory=lambda: os.environ[KEY_SECRET])
+    token: str = dataclasses.field(default_factory=own_token)
+
+
+def _refuse_constant(name: str) -> None:
+    raise ValueError(f"{name} is not a number")
+
+
+class _Request(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    server: "Server"
+
+    def log_message(self, format: str, *args: Any) -> None:
+        pass
+
+    def _send(self, status: int, value: Any) -> None:
+        body = json.dumps(value).encode()
+        self.close_connection |= status != 200  # the request's body may be unread
+        head = f"HTTP/1.1 {status} {self.responses[status][0]}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+        head += "Connection: close\r\n\r\n" if self.close_connection else "\r\n"
+        self.wfile.write(head.encode() + body)
+
+    def _has_left(self) -> bool:
+        try:
+            return is_readable(self.connection) and not self.connection.recv(1, socket.MSG_PEEK)
+        except OSError:
+            return True
+
+    def _read_json(self) -> Any:
+        if "Transfer-Encoding" in self.headers:
+            raise Refusal(411, "the request needs a Content-Length")
+        length = self.headers.get("Content-Length", "0")
+        if not (length.isascii() and length.isdigit()) or len(length) > 18 or int(length) > MAX_BODY_BYTES:
+            raise Refusal(413, "the request must not exceed 64 MiB; pass large data through a volume")
+        try:
+            return json.loads(self.rfile.read(int(length)) or b"{}", parse_constant=_refuse_constant)
+        except (ValueError, RecursionError) as error:
+            raise Refusal(400, f"the body is not JSON: {error}") from None
+
+    def _answer(self) -> None:
+        service = self.server.service
+        path, _, query = self.path.partition("?")
+        try:
+            body = self._read_json()
+            if path.startswith((f"/covey/{service.app}/", f"/covey/{service.app.partition('.')[0]}/")):
+                self._answer_caller(path.split("/")[3:], query, body)
+            elif path == "/v2/health/ready":
+                self._send(200, {"ready": True})
+            else:
+                self._answer_web(path, query, body)
+        except Refusal as refusal:
+            self._send(refusal.status, {"error": str(refusal)})
+
+    do_GET = do_POST = do_PUT = do_DELETE = _answer
+
+    def _answer_caller(self, parts: list[str], query: str, body: Any) -> None:
+        service = self.server.service
+        match self.command, parts:
+            case (("POST" | "PUT"), ["call"]):
+                self._run_call(service.calls.prepare(self._checked(body)), "pickle" in body)
+            case "GET", ["about"]:
+                self._send(200, {"capacity": service.capacity, "paths": service.paths})
+            case "GET", ["hold"]:
+                time.sleep(_HOLD_S if query == "load=true" else 0)
+                self._send(200, None)
+            case "GET", ["drain"]:
+                if "X-Forwarded-For" in self.headers:
+                    raise Refusal(403, "only the replica's daemon may drain it")
+                if service.runner is not None and not service.runner.drain():
+                    raise Refusal(423, "spawned calls are running")
+                self._send(200, None)
+            case _, [("spawn" | "calls"), *_]:
+                try:
+                    value = self._use_records(parts, body)
+                except (OSError, DamagedRecord) as error:
+                    print(f"covey: warning: the storage of spawned calls has failed: {error}", file=sys.stderr, flush=True)
+                    status = 503 if isinstance(error, OSError) else 410
+                    raise Refusal(status, "the app's storage has failed; see `peerd app logs`") from None
+                self._send(200, value)
+            case _:
+                raise Refusal(404, "there is no such route")
+
+    def _use_records(self, parts: list[str], body: Any) -> Any:
+        service = self.server.service
+        if service.runner is None:
+            raise Refusal(501, "the spawned calls of a Python function need a directory as the `--storage` of all daemons")
+        match self.command, parts:
+            case "PUT", ["spawn", key]:
+                call = self._checked(body)
+                if "pickle" in call:
+                    service.calls.find(call["function"])
+                else:
+                    service.calls.prepare(call)
+                return service.runner.add(key, call)
+            case "GET", ["calls", handle]:
+                outcome = service.runner.wait(handle)
+                return outcome and self._signed(outcome)
+            case "GET", ["calls", handle, "done"]:
+                return service.runner.is_done(handle)
+            case "DELETE", ["calls", handle]:
+                service.runner.cancel(handle)
+                return None
+        raise Refusal(404, "there is no such route")
+
+    def _checked(self, body: Any) -> dict[str, Any]:
+        """Returns the call in a body. Loading a pickle runs code, so it needs the owner's signature or the app's token."""
+        service = self.server.service
+        if not isinstance(body, dict):
+            raise Refusal(400, 'the body must be an object with "function" and "arguments"')
+        if "pickle" not in body:
+            return {"function": body.get("function"), "types": None, "arguments": body.get("arguments")}
+        call = {name: str(body.get(name, "")) for name in ("function", "main", "pickle")}
+        has_token = service.token and is_same_secret(self.headers["Authorization"], f"Bearer {service.token}")
+        if not has_token and not is_same_secret(body.get("signature"), sign(service.key, "call", service.app, *call.values())):
+            raise Refusal(403, "pickles are accepted only with the owner's login or the app's token; others send JSON")
+        return call
+
+    def _signed(self, outcome: dict[str, Any]) -> dict[str, Any]:
+        return outcome | {"signature": sign(self.server.service.key, "outcome", outcome["pickle"])} if "pickle" in outcome else outcome
+
+    def _run_call(self, work: Work, is_pickled: bool) -> None:
+        """Under `app.run()`, the replica's output precedes the outcome, as lines of JSON."""
+        service = self.server.service
+        output = service.output if is_pickled else None
+        is_streaming = False
+
+        def send_chunk(data: bytes, end: bytes = b"") -> None:
+            nonlocal is_streaming
+            head = b"" if is_streaming else b"HTTP/1.1 200 OK\r\nContent-Type: application/x-ndjson\r\nTransfer-Encoding: chunked\r\n\r\n"
+            is_streaming = True
+            self.wfile.write(b"%b%x\r\n%b\r\n%b" % (head, len(data), data, end))
+
+        if not work.ended.is_set():
+            service.workers.add(work)
+        try:
+            while not work.ended.wait(_POLL_S):
+                if self._has_left():
+                    raise ConnectionAbortedError
+                # The gateway may have a free replica by now. Waiting here first lets the call count as load.
+                is_late = time.monotonic() - work.arrived > _HOLD_S + work.handler.max_wait
+                if is_late and service.has_siblings and service.workers.withdraw(work):
+                    raise Refusal(429, "the replica is busy; repeat the call")
+                if output is not None and work.is_started and (text := output.take()):
+                    send_chunk(text)
+        except OSError:
+            service.workers.cancel(work)
+            raise
+        outcome = self._signed(_outcome_of(work))
+        text = output.take() if output is not None and not self._has_left() else b""
+        if is_streaming or text:
+            send_chunk(text + json.dumps(outcome).encode() + b"\n", b"0\r\n\r\n")
+        else:
+            self._send(200, outcome)
+
+    def _answer_web(self, path: str, query: str, body: Any) -> None:
+        service = self.server.service
+        name = next((name for name, each in service.paths.items() if each == path), None)
+        if name is None:
+            raise Refusal(404, f"there is no such route; the app has: {' '.join(service.paths.values()) or 'none for the web'}")
+        handler = service.calls.find(name)
+        if self.command != "POST" and (self.command != "GET" or handler.max_size):
+            raise Refusal(405, "use POST" if handler.max_size else "use GET or POST")
+        if handler.max_size:
+            work = service.calls.prepare_json(handler, [body], {}, convert, 400)
+        elif isinstance(body, dict):
+            given = {key: (from_text, text) for key, text in urllib.parse.parse_qsl(query, keep_blank_values=True)}
+            given |= {key: (convert, value) for key, value in body.items()}
+            work = service.calls.prepare_json(handler, [], given, lambda pair, hint, where: pair[0](pair[1], hint, where), 400)
+        else:
+            raise Refusal(400, "the body must be a JSON object with the arguments by name")
+        service.workers.add(work)
+        while not work.ended.wait(_POLL_S):
+            if self._has_left() and service.workers.withdraw(work):
+                raise ConnectionAbortedError
+        outcome = _outcome_of(work)
+        self._send(outcome["status"], outcome["value"] if outcome["status"] == 200 else {"error": outcome["value"]})
+
+
+def _outcome_of(work: Work) -> dict[str, Any]:
+    if work.outcome is None:  # the replica is stopping
+        raise ConnectionAbortedError
+    return work.outcome
+
+
+class Server(socketserver.ThreadingTCPServer):
+    """Has a thread for each connection, whose number the gateways bound."""
+
+    allow_reuse_address = daemon_threads = True
+    request_queue_size = 4096
+
+    def __init__(self, port: int, service: Service) -> None:
+        super().__init__(("127.0.0.1", port), _Request)
+        self.service = service
+
+    def finish_request(self, request: Any, client_address: Any) -> None:
+        with contextlib.suppress(ConnectionError):
+            super().finish_request(request, client_address)

@@ -1,0 +1,138 @@
+"""Volumes and secrets, and the key with which callers sign pickles."""
+
+import builtins
+import os
+import tempfile
+from pathlib import Path
+
+from .._exceptions import Error
+from .cluster import Cluster, any_cluster
+
+KEY_SECRET = "COVEY_FUNCTIONS_KEY"
+KEY_VOLUME = "covey-functions"
+
+
+def _check_name(name: str, kind: str) -> str:
+    if not isinstance(name, str) or not name:
+        raise TypeError(f"a {kind} needs a name, not {name!r}")
+    return name
+
+
+def _write(cluster: Cluster, volume: str, path: str, data: bytes) -> None:
+    with tempfile.TemporaryDirectory(prefix="covey-") as folder:
+        source = Path(folder, os.path.basename(path))
+        source.write_bytes(data)
+        cluster.run("volume", "put", "--", volume, str(source), path)
+
+
+class Volume:
+    """A named set of files in the login's cluster, or on this machine if there is none. Its methods raise `covey.Error` with the cause.
+
+    A function or job gets it as a folder through its option `volumes`.
+
+    Args:
+        name: `NAME`, or `NAME@VERSION` to read an earlier version. The first write creates the volume.
+    """
+
+    def __init__(self, name: str) -> None:
+        self.name = _check_name(name, "volume")
+
+    def __repr__(self) -> str:
+        return f"covey.Volume({self.name!r})"
+
+    def _cluster(self) -> Cluster:
+        return any_cluster(f"use the volume {self.name}")
+
+    def put(self, source: str | os.PathLike[str], path: str = "") -> None:
+        """Stores a local file, or the contents of a folder, in one commit. `path` is its place in the volume, by default the top."""
+        self._cluster().run("volume", "put", "--", self.name, os.fspath(source), *([path] if path else []))
+
+    def get(self, path: str, target: str | os.PathLike[str], *, force: bool = False) -> None:
+        """Fetches a file or folder. The path "/" is the whole volume. Local files are replaced only with `force`."""
+        self._cluster().run("volume", "get", *(["--force"] if force else []), "--", self.name, path, os.path.abspath(target))
+
+    def write(self, path: str, data: bytes) -> None:
+        """Stores one file."""
+        if os.path.basename(path) in ("", ".", ".."):
+            raise ValueError(f"{path!r} does not name a file")
+        _write(self._cluster(), self.name, path, data)
+
+    def read(self, path: str) -> bytes:
+        """Returns the contents of one file."""
+        return self._cluster().run("volume", "get", "--", self.name, path, "-")
+
+    def list(self, path: str = "") -> builtins.list[str]:
+        """Returns the paths of all files, links and empty folders, or of those below `path`."""
+        return [each["path"] for each in self._cluster().listing("volume", "--", self.name, *([path] if path else []))]
+
+    def remove(self, path: str) -> None:
+        """Deletes a file or folder."""
+        if not path.strip("/."):
+            raise ValueError("remove needs the path of a file or folder; delete() deletes the whole volume")
+        self._cluster().run("volume", "remove", "--", self.name, path)
+
+    def delete(self) -> None:
+        """Deletes the volume with all its versions, unless a job, schedule or app uses it."""
+        self._cluster().run("volume", "remove", "--", self.name)
+
+
+def set_secret(cluster: Cluster, name: str, value: str) -> None:
+    cluster.run("secret", "set", "--", name, data=f"\ufeff{value}\r\n".encode())  # peerd drops these, and so nothing of the value
+
+
+class Secret:
+    """An encrypted text in the login's cluster, or on this machine if there is none. Its methods raise `covey.Error` with the cause.
+
+    Only a function or job that has it in its option `secrets` can read it, as an environment variable.
+
+    Args:
+        name: The name of the secret and of its variable.
+    """
+
+    def __init__(self, name: str) -> None:
+        self.name = _check_name(name, "secret")
+
+    def __repr__(self) -> str:
+        return f"covey.Secret({self.name!r})"
+
+    def _cluster(self) -> Cluster:
+        return any_cluster(f"use the secret {self.name}")
+
+    def set(self, value: str) -> None:
+        """Stores or replaces it. Processes that are running keep the old value."""
+        if not isinstance(value, str):
+            raise TypeError(f"a secret is a str, not {type(value).__name__}")
+        set_secret(self._cluster(), self.name, value)
+
+    def exists(self) -> bool:
+        """Returns whether it has a value."""
+        return self.name in self._cluster().listing("secret")
+
+    def delete(self) -> None:
+        """Deletes it. Whatever names it can then start no process."""
+        self._cluster().run("secret", "remove", "--", self.name)
+
+
+def read_key(cluster: Cluster) -> str | None:
+    """No command reads a secret, so the owner's key is also in a volume, which takes the same login. Returns None if there is none."""
+    try:
+        return cluster.run("volume", "get", KEY_VOLUME, "key", "-").decode()
+    except Error:
+        if any(each["volume"] == KEY_VOLUME and each["files"] != 0 for each in cluster.listing("volume")):
+            return cluster.run("volume", "get", KEY_VOLUME, "key", "-").decode()
+    return None
+
+
+def provide_key(cluster: Cluster) -> str:
+    """Returns the owner's key, which it creates if need be, and stores it as the secret that replicas get."""
+    key = read_key(cluster)
+    if key is None:
+        own = os.urandom(32).hex()
+        _write(cluster, KEY_VOLUME, "key", own.encode())
+        # Of several first deployments at once, the earliest wins.
+        versions = (cluster.attempt("volume", "get", f"{KEY_VOLUME}@{number}", "key", "-") for number in (1, 2))
+        key = next((output.decode() for code, output, _ in versions if code == 0), own)
+        if key != own:
+            _write(cluster, KEY_VOLUME, "key", key.encode())
+    set_secret(cluster, KEY_SECRET, key)
+    return key
