@@ -8,6 +8,7 @@
 
 covey::task<void> embed(covey::peer& self) {
     const std::vector<std::string> args(self.args().begin(), self.args().end());
+    if (args.size() != 4) throw std::invalid_argument("usage: python_embed_dataset INPUT OUTPUT MODEL");
     const auto embedded =
         covey::data::read(args.at(1))
             .map_batches<covey::python::stage>({.batch_size = 32, .cores = 1}, "encoder.Encoder.add_embedding", args.at(3))

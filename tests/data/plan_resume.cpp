@@ -6,6 +6,10 @@
 #include <support/skip.hpp>
 #include <support/stderr.hpp>
 
+#include <arrow/io/file.h>
+#include <arrow/table.h>
+#include <parquet/arrow/writer.h>
+
 #include <atomic>
 #include <cstring>
 
@@ -265,6 +269,26 @@ TEST_CASE_METHOD(fixture, "a resumed write with partition_by keeps the calls of 
     for (std::int64_t n = 1; n < 2000; n += 3) expected.push_back(n);
     CHECK(stored(out + "/key=1") == expected);
     CHECK(sorted(stored(out)) == first_numbers(2000));
+}
+
+TEST_CASE_METHOD(fixture, "a small file is cut before a model, so that a resumed write keeps most of its calls", "[data]") {
+    constexpr std::int64_t count = 20'000;
+    const data::batch all = io::ids(first_numbers(count));
+    const auto groups = data::detail::value_of(arrow::io::FileOutputStream::Open(folder.file("in.parquet")));
+    const auto table = data::detail::value_of(arrow::Table::FromRecordBatches({all}));
+    REQUIRE(parquet::arrow::WriteTable(*table, arrow::default_memory_pool(), groups, 500).ok());
+    REQUIRE(groups->Close().ok());
+    const strings files{folder.file("in.parquet"), io::write_file(folder.file("in.csv"), all),
+                        io::write_file(folder.file("in.jsonl"), all)};
+    for (const std::string& file : files) {
+        CAPTURE(file);
+        const auto plan = data::read(file).as<std::int64_t>().map_batches<scaling_model>({.batch_size = 20}, std::int64_t{1});
+        failing_row = count - 1;
+        CHECK_THROWS_WITH(cost(plan.write_parquet(file + "-out", {.resume = true})), Contains("interrupted"));
+        failing_row = -1;
+        CHECK(cost(plan.write_parquet(file + "-out", {.resume = true})) < count / 2);
+        CHECK((stored(file + "-out") == first_numbers(count)));
+    }
 }
 
 std::atomic<std::int64_t> draws{0};

@@ -130,18 +130,20 @@ inline std::int64_t pool_partitions(const run_layout& layout, std::int64_t rows,
 
 // ---- files
 
-inline std::int64_t split_bytes_for(const execution& run, const scan_plan* scan) {
+/// `feeds_pool`: small files are cut too, so that they can give the partitions of `pool_partitions`.
+inline std::int64_t split_bytes_for(const execution& run, const scan_plan* scan, bool feeds_pool) {
     if (const std::int64_t earlier = run.parts ? run.parts->split_bytes_of(scan->id) : 0; earlier != 0) return earlier;
     const run_layout& layout = run.layout;
     std::int64_t bytes = 0;
     for (const input_file& file : run.listings.at(scan).files) bytes += file.size;
-    return std::clamp(bytes / (8 * layout.workers), layout.sizes.block / 128, layout.sizes.block / 2);
+    const std::int64_t size_min = layout.sizes.block / 128;
+    if (!feeds_pool) return std::clamp(bytes / (8 * layout.workers), size_min, layout.sizes.block / 2);
+    return std::clamp(bytes / (64 * layout.workers), std::min<std::int64_t>(size_min, 4 << 10), layout.sizes.block / 2);
 }
 
-inline task<inspection> inspect_listing(execution* run, const scan_plan* scan, const source* from, const listing* all,
+inline task<inspection> inspect_listing(execution* run, std::int64_t split_bytes, const source* from, const listing* all,
                                         const std::optional<expression>* filter, const std::optional<ranking>* order) {
     constexpr std::int64_t files_per_call_max = 256;
-    const std::int64_t split_bytes = split_bytes_for(*run, scan);
     const std::int64_t files = std::ssize(all->files);
     std::vector<inspection> found(even_partitions(run->layout, files, divide_up(files, files_per_call_max)));
 
@@ -286,7 +288,8 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     const bool is_schema_known = !all.schema.empty() || !scan->from.row_schema.empty();
     const schema_ptr known = known_columns(scan->from, all);
     std::optional<expression> filter = with_conditions(scan->filter, early, *known);
-    inspection found = co_await inspect_listing(run, scan, &shared.from, &all, &filter, &order);
+    const std::int64_t split_bytes = split_bytes_for(*run, scan, hints->batch_size != 0);
+    inspection found = co_await inspect_listing(run, split_bytes, &shared.from, &all, &filter, &order);
     if (all.format == file_format::json_lines && !is_schema_known) co_await infer_whole_json(run, &shared.from, &all, &found);
 
     bool prunes_again = false;
@@ -315,7 +318,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
         const listing remaining = remaining_files(all, found.splits, is_schema_known ? all.schema : shared.schema);
         source plain = shared.from;
         if (!is_schema_known) plain.path_column.clear();  // the schema has it already
-        inspection pruned = co_await inspect_listing(run, scan, &plain, &remaining, &filter, &order);
+        inspection pruned = co_await inspect_listing(run, split_bytes, &plain, &remaining, &filter, &order);
         if (order) keep_best_splits(pruned.splits, hints->top->rows);
         // A split for each row group costs more than it saves, unless many are left out.
         if (!order || 4 * total_rows(pruned.splits) <= 3 * total_rows(found.splits)) found.splits = std::move(pruned.splits);
@@ -346,7 +349,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
                                                              : plan_tasks(sizes, run->layout.workers, size_max);
     if (run->parts) {
         const std::uint64_t context = hash_combine(hash_options(shared.from), fnv1a(shared.schema));
-        arrangement arranged = run->parts->arrange(scan->id, context, identify_splits(splits), split_bytes_for(*run, scan), ends);
+        arrangement arranged = run->parts->arrange(scan->id, context, identify_splits(splits), split_bytes, ends);
         std::vector<split> listed = std::exchange(splits, {});
         for (const std::size_t index : arranged.order) splits.push_back(std::move(listed[index]));
         ends = std::move(arranged.ends);

@@ -108,7 +108,7 @@ private:
         from.on_bad_input = bad_input::skip;
         const std::optional<expression> no_filter;
         const std::optional<ranking> no_order;
-        inspection found = co_await inspect_listing(&m_run, scan, &from, &some, &no_filter, &no_order);
+        inspection found = co_await inspect_listing(&m_run, split_bytes_for(m_run, scan, false), &from, &some, &no_filter, &no_order);
         if (all.format == file_format::json_lines && files_max == SIZE_MAX) co_await infer_whole_json(&m_run, &from, &some, &found);
         m_schemas[scan] = std::move(found.schemas);
     }
