@@ -190,6 +190,25 @@ def test_an_executor_that_reserves_cpus_is_a_job_in_the_queue(address):
     assert run(PEERD, "volume", "get", "--address", address, "results", "file", "-").stdout == "kept"
 
 
+@pytest.mark.parametrize(
+    ("ending", "code", "state"),
+    [("os.kill(os.getpid(), 9)", -9, "failed"), ("os._exit(3)", 3, "failed"), ("os.wait() if os.fork() else sys.exit()", 0, "succeeded")],
+)
+def test_the_job_of_a_script_that_vanishes_has_failed(address, ending, code, state):
+    text = f"""
+        import os, sys, covey
+
+        executor = covey.Executor(1, address={address!r}, cpus=1)
+        print(executor.submit(os.getenv, "COVEY_JOB_ID").result(), flush=True)
+        {ending}
+        assert executor.submit(abs, -1).result() == 1
+    """
+    job = script(text, code=code).stdout.strip()
+    run(PEERD, "wait", "--address", address, job, code=0 if state == "succeeded" else 129)
+    (listed,) = json.loads(run(PEERD, "ps", "--all", "--json", "--address", address).stdout)
+    assert (listed["job"], listed["state"]) == (job, state)
+
+
 def test_an_invited_user_has_workers_on_the_cluster(monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "logins"))
     folders = {sys.prefix, sys.base_prefix, os.path.dirname(os.path.realpath(sys.executable)), str(TOP), *filter(os.path.isdir, sys.path[1:])}

@@ -4,6 +4,7 @@
 
 #include <array>
 #include <cerrno>
+#include <csignal>
 #include <cstdlib>
 #include <set>
 
@@ -51,7 +52,7 @@ std::optional<happening> attached_main::update() {
     const ssize_t size = recv(m_socket, bytes.data(), bytes.size(), MSG_DONTWAIT);
     // ECONNRESET is reported once, before the last messages.
     if (size < 0 && (errno == EAGAIN || errno == EINTR || errno == ECONNRESET)) return std::nullopt;
-    if (size <= 0) return happening{what::ended, 0, 0, describe_status(0)};
+    if (size <= 0) return happening{what::ended, 0, W_EXITCODE(0, SIGHUP), "its main process has gone without ending the job"};
     const std::string message(bytes.data(), static_cast<std::size_t>(size)), rest = message.substr(message.find(' ') + 1);
     if (message.starts_with("listening ")) return happening{what::listening, 0, 0, rest};
     if (message.starts_with("ended ")) return happening{what::ended, 0, std::atoi(rest.c_str()), rest.substr(rest.find(' ') + 1)};

@@ -1,4 +1,5 @@
-// A job's main process that runs already, such as a script or a notebook. It holds the job through a socket, and ends it by closing that.
+// A job's main process that runs already, such as a script or a notebook. It holds the job through a socket, and ends it with an
+// end message. If the socket closes without one, the job fails.
 //
 // On the launcher's host, it gets one message: its COVEY_ variables, separated by zero bytes, with a descriptor for each that names one.
 // A daemon that stands for a main process elsewhere gets none, and sends the messages below.

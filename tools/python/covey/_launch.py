@@ -4,6 +4,7 @@ The launcher starts, replaces and ends the workers. It sends the main process's 
 when that closes. So the job ends with this process, however that ends.
 """
 
+import contextlib
 import os
 import socket
 import subprocess
@@ -17,6 +18,7 @@ _PACKAGE = os.path.dirname(os.path.abspath(__file__))
 _OWN_FILES = "/proc/self/fd/"
 _MAX_DESCRIPTORS = 16
 _END_TIMEOUT_S = 10
+_ORDERLY_END = b"ended 0 exit code 0"  # without it, the job counts as failed
 
 _PROGRAM = "import os, sys\n" + WORKER
 
@@ -42,6 +44,7 @@ class Launcher:
     def __init__(self, workers: int | None, remote_options: Sequence[str], variables: Mapping[str, str]) -> None:
         """Without `remote_options`, the workers run on this host, where one peer stands for them all."""
         self.workers = workers
+        self._owner = os.getpid()
         peers = workers if remote_options else 1
         arguments = ["--attach", "--isolate"] + (["-n", str(peers + 1)] if peers is not None else [])
         if remote_options:
@@ -86,6 +89,9 @@ class Launcher:
         return self._process.poll() is not None
 
     def close(self, waits: bool) -> None:
+        if os.getpid() == self._owner:  # a forked child only gives up its copy of the socket
+            with contextlib.suppress(OSError):
+                self._socket.send(_ORDERLY_END, socket.MSG_NOSIGNAL)
         self._socket.close()
         while self._key_files:
             os.close(self._key_files.pop())
