@@ -79,6 +79,7 @@ public:
         if (m_wanted.confined) confine();
         const bool is_bare = m_wanted.inherits == inheritance::nothing;
         if (is_bare) variables().clear();
+        if (!is_bare && !m_wanted.directory.empty()) name_directory();
         apply_changes(variables(), m_wanted.environment);
         if (m_wanted.gpus) variables()["CUDA_VISIBLE_DEVICES"] = *m_wanted.gpus;
         if (image != nullptr && !is_bare && !m_wanted.sandbox) extend_search_paths(*image);
@@ -92,6 +93,14 @@ private:
 
     bool is_mounted(const std::string& path) const {
         return std::ranges::any_of(m_wanted.mounts, [&path](const auto& each) { return is_within(path, each.first); });
+    }
+
+    /// Programs such as make take PWD on trust.
+    void name_directory() {
+        std::string path = m_wanted.directory;
+        if (!path.starts_with('/')) path.insert(0, value_in(m_host.variables, "PWD").value_or(".") + "/");
+        while (path.size() > 1 && (path.ends_with('/') || path.ends_with("/."))) path.pop_back();
+        apply_changes(variables(), {path.starts_with('/') ? "PWD=" + path : "PWD"});
     }
 
     /// Puts folders first and last in a list such as PATH.

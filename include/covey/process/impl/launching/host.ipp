@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <cstdlib>
 #include <deque>
+#include <filesystem>
 #include <random>
 #include <system_error>
 
@@ -34,6 +35,15 @@ host_facts look_up_user() {
     found.user_name = entry.pw_name;
     found.home = entry.pw_dir;
     return found;
+}
+
+/// Only shells keep PWD right, and a service has none.
+void correct_working_directory(words& variables) {
+    const std::string given = value_in(variables, "PWD").value_or("");
+    std::error_code unknown;
+    if (given.starts_with('/') && std::filesystem::equivalent(given, ".", unknown)) return;
+    std::erase_if(variables, [](const std::string& each) { return each.starts_with("PWD="); });
+    if (const std::string path = std::filesystem::current_path(unknown); !path.empty()) variables.push_back("PWD=" + path);
 }
 
 bool is_writable_folder(const std::string& path) {
@@ -71,6 +81,7 @@ host_facts inspect_host() {
     static const host_facts* const user = new host_facts(look_up_user());  // a directory service may be slow; commands outlast main
     host_facts found = *user;
     found.variables = own_variables();
+    correct_working_directory(found.variables);
     if (const std::string home = value_in(found.variables, "HOME").value_or(""); !home.empty()) found.home = home;
     found.is_home_writable = !found.home.empty() && images::type_of_target(found.home) == S_IFDIR && access(found.home.c_str(), W_OK) == 0;
     return found;
