@@ -32,8 +32,9 @@ program describe_image_probe(const std::string& scratch) {
     files["shell"] = probe.argv[0];
     if (std::string loader = read_elf(probe.argv[0]).interpreter; !loader.empty()) files["loader"] = std::move(loader);
     for (const auto& [name, path] : files) probe.mounts[path].source = path;
-    images::make_directories(scratch + "/root" + launching::folder_in_image);
-    probe.image = launching::inspect_image(scratch + "/root", true, {});
+    const std::string root = scratch + "/images/root";  // as in a cache
+    images::make_directories(root + launching::folder_in_image);
+    probe.image = launching::inspect_image(root, true, {});
     probe.folder = scratch + "/job";
     probe.temporary = probe.folder + "/tmp";
     probe.directory = "/";
@@ -75,7 +76,8 @@ host_check check_images() {
         covey::util::tool(how.argv, {.variables = launching::assignments_of(how.variables), .timeout = std::chrono::seconds(30)})
             .finish("a program does not start in an image");
         if (probe.image->is_writable) return {"a program has run in an image"};
-        return {"a program has run in an image, whose / is read-only", "a writable one needs bubblewrap 0.11 and Linux 5.11"};
+        return {"a program has run in an image, whose / is read-only",
+                "a writable one needs bubblewrap 0.11, and Linux 6.6, or 5.11 with the cache on a file system such as ext4"};
     } catch (const std::runtime_error& failure) {
         return {failure.what(), impact};
     }

@@ -5,13 +5,56 @@
 
 #include <algorithm>
 #include <atomic>
+#include <cerrno>
+#include <cstdlib>
 #include <filesystem>
 #include <mutex>
 #include <stdexcept>
+#include <system_error>
 
 namespace covey::detail::launching {
 
 namespace {
+
+/// Where the writes to an image go. Removing one of its folders needs user attributes there, which tmpfs has only from Linux 6.6 on.
+enum class layer_place : std::uint8_t { nowhere, memory, disk };
+
+/// Returns bubblewrap's options for a layer at `mount_point`: in a new part of `folder`, or in memory if that is empty.
+words layer_options(const std::string& root, const std::string& mount_point, const std::string& folder) {
+    if (folder.empty()) return {"--overlay-src", root, "--tmp-overlay", mount_point};
+    images::make_directories(folder);
+    std::string layer = folder + "/.layer-XXXXXX";
+    if (mkdtemp(layer.data()) == nullptr) throw std::system_error(errno, std::generic_category(), "cannot create " + layer);
+    for (const char* const each : {"/upper", "/work"}) images::make_directories(layer + each);
+    return {"--overlay-src", root, "--overlay", layer + "/upper", layer + "/work", mount_point};
+}
+
+/// The layer hides the host's /proc, not its root. Every unpacked image has the folder that it replaces.
+bool does_layer_work(const std::string& root, const std::string& folder) {
+    words probe{"bwrap", "--ro-bind", "/", "/"};
+    for (std::string& each : layer_options(root, "/proc", folder)) probe.push_back(std::move(each));
+    probe.insert(probe.end(), {"/bin/sh", "-c", R"(PATH=$PATH:/usr/bin:/bin; rm -rf "/proc$0" && mkdir "/proc$0")", folder_in_image});
+    util::tool running(probe);
+    while (running.step()) continue;
+    return running.failure().empty();
+}
+
+/// The answer depends on bubblewrap's version, the kernel and the file system of the cache, which also has the programs' private folders.
+layer_place place_of_layer(const std::string& root) {
+    static std::mutex mutex;
+    static auto* const known = new std::map<std::string, layer_place>;
+    const std::lock_guard lock(mutex);
+    const std::string key = images::parent_of(root) + ":" + util::find_in_path("bwrap");
+    if (const auto found = known->find(key); found != known->end()) return found->second;
+    if (images::type_of_target(root) != S_IFDIR) return layer_place::nowhere;
+    try {
+        if (does_layer_work(root, "")) return (*known)[key] = layer_place::memory;
+        const images::scratch_directory scratch(images::parent_of(images::parent_of(root)) + "/workspaces");
+        return (*known)[key] = does_layer_work(root, scratch.path()) ? layer_place::disk : layer_place::nowhere;
+    } catch (const std::system_error&) {
+        return layer_place::nowhere;  // it may work later
+    }
+}
 
 class command_builder {
 public:
@@ -37,7 +80,10 @@ public:
         if (m_view.confined) confine(*m_view.confined);
         const bool is_rebuilt = m_view.sandbox || is_confined_to_host() || (!m_missing.empty() && !m_has_layer);
         if (m_has_layer) {
-            add({"--overlay-src", m_view.root, "--tmp-overlay", "/"});
+            const auto own = m_view.mounts.find(folder_in_image);
+            const bool is_on_disk = own != m_view.mounts.end() && place_of_layer(m_view.root) == layer_place::disk;
+            for (std::string& each : layer_options(m_view.root, "/", is_on_disk ? own->second.source : ""))
+                m_argv.push_back(std::move(each));
         } else {
             is_rebuilt ? bind_entries("") : bind("/");
         }
@@ -201,23 +247,6 @@ std::string bubblewrap_obstacle() {
     return {};
 }
 
-/// The answer depends on bubblewrap's version, the kernel and the file system. The probe's layer hides the host's /proc, not its root.
-bool can_add_layer(const std::string& root) {
-    static std::mutex mutex;
-    static auto* const known = new std::map<std::string, bool>;
-    const std::lock_guard lock(mutex);
-    const std::string key = images::parent_of(root) + ":" + util::find_in_path("bwrap");
-    if (const auto found = known->find(key); found != known->end()) return found->second;
-    try {
-        util::tool(
-            {"bwrap", "--ro-bind", "/", "/", "--overlay-src", root, "--tmp-overlay", "/proc", "/bin/sh", "-c", ": > /proc/.covey-probe"})
-            .finish("");
-        return (*known)[key] = true;
-    } catch (const std::system_error&) {
-        return false;  // it may work later
-    } catch (const std::runtime_error&) {
-        return (*known)[key] = false;
-    }
-}
+bool can_add_layer(const std::string& root) { return place_of_layer(root) != layer_place::nowhere; }
 
 }  // namespace covey::detail::launching
