@@ -21,6 +21,7 @@ struct layered_image {
     std::string directory;      ///< to start in; may be empty
     bool has_base = true;
     std::vector<std::shared_ptr<const void>> holds;  ///< keep the layers in the cache
+    words entry_point{}, default_arguments{};        ///< ENTRYPOINT and CMD
 
     words hashes() const;
     /// Returns the hash of the layers and settings.
@@ -46,8 +47,10 @@ enum class tool_output : bool { returned, shown };
 class build_context {
 public:
     /// Creates the cache.
-    explicit build_context(prepare_options options);
+    explicit build_context(prepare_options options, bool needs_entry_point = false);
 
+    /// Returns true if cached results from before entry points were stored must be made again.
+    bool needs_entry_point() const noexcept { return m_needs_entry_point; }
     const prepare_options& options() const noexcept { return m_options; }
     const std::string& cache() const noexcept { return m_options.cache_directory; }
     /// Returns the parent of scratch directories.
@@ -63,6 +66,7 @@ public:
 private:
     prepare_options m_options;
     std::chrono::steady_clock::time_point m_deadline;
+    bool m_needs_entry_point;
 };
 
 /// Returns the path of a program in this host's PATH. Throws image_error that begins with `failure` and says what to install.
@@ -114,6 +118,8 @@ words buildah_command();
 /// `base` is what image::base returns.
 layered_image build_base(const build_context& context, const std::string& base);
 void add_conda(const build_context& context, layered_image& to, const words& arguments);
+/// Returns true for a pyproject.toml, a uv.lock and a script, which add_pip takes in place of a requirements file.
+bool is_python_project(const std::string& file);
 void add_pip(const build_context& context, layered_image& to, const words& arguments);
 /// Adds the layers of a step's result, and keeps them in the cache.
 void add_layers(layered_image& to, const layered_image& added);

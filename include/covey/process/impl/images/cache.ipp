@@ -56,17 +56,23 @@ void evict_folders(const build_context& context, const std::string& parent) {
     }
 }
 
+/// A description without this field does not tell the entry point.
+constexpr std::string_view entry_point_mark = "has=entry";
+
 /// Fields that each end with a null character.
 std::string describe_build(const layered_image& what) {
     std::string text;
     for (const layer& each : what.layers) text.append("layer=").append(each.hash).push_back('\0');
     for (const std::string& each : what.environment) text.append("variable=").append(each).push_back('\0');
     text.append("directory=").append(what.directory).push_back('\0');
+    text.append(entry_point_mark).push_back('\0');
+    for (const std::string& each : what.entry_point) text.append("entry=").append(each).push_back('\0');
+    for (const std::string& each : what.default_arguments) text.append("argument=").append(each).push_back('\0');
     return text;
 }
 
 /// Returns nothing if a file has been removed.
-std::optional<layered_image> read_build(const held_folder& folder) {
+std::optional<layered_image> read_build(const held_folder& folder, bool needs_entry_point = false) {
     if (type_of(folder.path + "/description") == 0) return std::nullopt;
     layered_image what;
     for (const std::string& field : split(read_text(folder.path + "/description", std::size_t{16} << 20), {"\0", 1})) {
@@ -74,7 +80,11 @@ std::optional<layered_image> read_build(const held_folder& folder) {
         if (field.starts_with("layer=")) what.layers.push_back({value, folder.path + "/blobs/sha256/" + value});
         if (field.starts_with("variable=")) what.environment.push_back(value);
         if (field.starts_with("directory=")) what.directory = value;
+        if (field.starts_with("entry=")) what.entry_point.push_back(value);
+        if (field.starts_with("argument=")) what.default_arguments.push_back(value);
+        if (field == entry_point_mark) needs_entry_point = false;
     }
+    if (needs_entry_point) return std::nullopt;
     for (const layer& each : what.layers) {
         if (type_of(each.path) == 0) return std::nullopt;
     }
@@ -147,7 +157,7 @@ held_folder publish_folder(const build_context& context, const std::string& from
 std::optional<layered_image> find_build(const build_context& context, const std::string& key) {
     const std::string target = link_target(context.cache() + "/names-v1/" + key);
     const std::optional<held_folder> folder = target.starts_with("../") ? hold_folder(context.cache() + target.substr(2)) : std::nullopt;
-    return folder ? read_build(*folder) : std::nullopt;
+    return folder ? read_build(*folder, context.needs_entry_point()) : std::nullopt;
 }
 
 layered_image cached_build(const build_context& context, const std::string& key, bool again, const layer_maker& make,

@@ -68,7 +68,12 @@ void read_config(const json& config, layered_image& to) {
     std::erase_if(to.environment, [](const std::string& each) { return each.starts_with('=') || each.find('=') == std::string::npos; });
     to.directory = text_in(settings, "WorkingDir");
     if (!to.directory.empty() && !to.directory.starts_with('/')) to.directory.insert(0, "/");
-    for (const std::string& each : to.environment) {
+    for (const auto& [key, list] : {std::pair("Entrypoint", &to.entry_point), std::pair("Cmd", &to.default_arguments)}) {
+        if (settings.contains(key) && settings[key].is_array()) settings[key].get_to(*list);
+    }
+    words all = to.environment;
+    for (const words& list : {to.entry_point, to.default_arguments}) all.insert(all.end(), list.begin(), list.end());
+    for (const std::string& each : all) {
         if ((each + to.directory).find('\0') != std::string::npos) throw image_error("the image has a setting with a null character");
     }
 }

@@ -2,10 +2,13 @@
 #include <covey/process/detail/image_builder.hpp>
 #include <covey/process/detail/image_inputs.hpp>
 #include <covey/process/impl/images/local_inputs.hpp>
+#include <covey/process/impl/images/python_project.hpp>
 
 #include <algorithm>
 #include <cstdlib>
+#include <filesystem>
 #include <set>
+#include <utility>
 
 #include <unistd.h>
 
@@ -37,27 +40,6 @@ listed = subprocess.run(["ldd", program, *glob.glob(f"{stdlib}/lib-dynload/*.so"
 for library, path in dict(re.findall(r"^\t([^/\s]+) => (/.*) \(0x", listed, re.M)).items():
     if not re.match(r"ld-|lib(c|m|mvec|dl|rt|pthread|resolv|util|anl)\.", library):
         shutil.copy2(path, f"{libraries}/{library}")
-)py";
-
-/// Creates a virtual environment that also sees the packages of the running interpreter, and runs pip in it.
-constexpr const char* pip_script = R"py(import sys
-del sys.path[0]
-import importlib.util, os, site, venv
-to, has_pip = sys.argv[1], importlib.util.find_spec("pip")
-if not has_pip and not importlib.util.find_spec("ensurepip"):
-    sys.exit("this Python has no pip; install it (Debian: python3-pip)")
-venv.create(to, symlinks=True, with_pip=not has_pip)
-os.symlink("lib/python%d.%d/site-packages" % sys.version_info[:2], f"{to}/site")
-with open(f"{to}/site/covey-inherited.pth", "w") as file:
-    file.writelines(f"import site; site.addsitedir({each!a})\n" for each in site.getsitepackages() if os.path.isdir(each))
-os.environ["PYTHONPATH"] = ":".join(filter(None, [f"{to}/site", os.environ.get("PYTHONPATH")]))
-python = f"{to}/bin/python"
-for name in ("pip", "pip3", "pip%d.%d" % sys.version_info[:2]):
-    with open(f"{to}/bin/{name}", "w") as file:
-        file.write(f"#!{python}\nimport runpy\nrunpy.run_module('pip', run_name='__main__', alter_sys=True)\n")
-    os.chmod(file.name, 0o755)
-nowhere_else = ["--no-user", "--target=", "--root=/", "--prefix", to]  # whatever the user's settings say
-os.execv(python, [python, "-u", "-m", "pip", "install", "--no-input", "--disable-pip-version-check", *nowhere_else, *sys.argv[2:]])
 )py";
 
 using launching::mount_kind;
@@ -104,7 +86,9 @@ void share_pip_settings(installation& inside, const std::set<std::string>& also)
     std::string settings;
     for (const std::string& each : host_variables()) {
         const std::string name = name_of_variable(each);
-        const bool is_setting = name.starts_with("PIP_") || name.ends_with("_CA_BUNDLE") || name == "SSL_CERT_FILE" || name == "NETRC";
+        const bool is_setting = name.starts_with("PIP_") || name.starts_with("UV_INDEX") || name == "UV_DEFAULT_INDEX" ||
+                                name == "UV_NATIVE_TLS" || name == "UV_SYSTEM_CERTS" || name.ends_with("_CA_BUNDLE") ||
+                                name == "SSL_CERT_FILE" || name == "NETRC";
         if (is_setting) settings.append(each).append("\n");
         const bool is_kept = is_setting || name.ends_with("_PROXY") || name.ends_with("_proxy") || also.contains(name);
         if (is_kept && !launching::value_in(inside.image->variables, name)) inside.environment.push_back(each);
@@ -122,15 +106,15 @@ void share_pip_settings(installation& inside, const std::set<std::string>& also)
 }
 
 /// Without a base, the hosts may have another Python or none, so the image gets this machine's.
-void add_host_python(const build_context& context, layered_image& to) {
+void add_host_python(const build_context& context, layered_image& to, const std::string& python) {
     const std::string prefix = std::string(prepared_image::packages_path) + "/python";
     const std::string failure = "cannot copy this machine's Python for pip";
-    const std::string identity = context.run({"python3", "-ISc", "import os, sys; print(os.__file__, sys.version)"}, failure);
+    const std::string identity = context.run({python, "-ISc", "import os, sys; print(os.__file__, sys.version)"}, failure);
     const layer_maker copy = [&](const std::string& folder) {
         context.report("copying this machine's Python");
         make_directories(folder + ".tree" + prefix);
         const std::string libraries = launching::private_library_folder();
-        context.run({"python3", "-c", copy_python_script, folder + ".tree" + prefix, libraries}, failure, tool_output::shown);
+        context.run({python, "-c", copy_python_script, folder + ".tree" + prefix, libraries}, failure, tool_output::shown);
         layered_image result = installation(prefix, folder).pack(context);
         result.set_variable("LD_LIBRARY_PATH", "$ORIGIN/../" + libraries);
         return result;
@@ -146,6 +130,29 @@ std::string joined(const words& all) {
     std::string text;
     for (const std::string& each : all) text.append(text.empty() ? "" : " ").append(each);
     return text;
+}
+
+/// Any other arguments than the list of a project are those of pip. `may_choose_python`: the image has none yet.
+python_project read_project(const build_context& context, const words& arguments, bool may_choose_python) {
+    python_project project;
+    project.arguments = arguments;
+    if (arguments.size() != 2 || (arguments[0] != "-r" && arguments[0] != "--requirement") || !is_python_project(arguments[1]))
+        return project;
+    words command{"python3", "-c", read_project_script, absolute_path(arguments[1])};
+    if (may_choose_python) command.emplace_back("choose");
+    const std::string failure = "cannot find the packages of " + arguments[1];
+    const words fields = split(context.run(command, failure), {"\0", 1});
+    constexpr std::size_t first_argument = 5;
+    if (fields.size() < first_argument) throw image_error(failure + ": python3 has not printed them");
+    return {fields[0] == "uv", fields[1], fields[2], fields[3], fields[4], {fields.begin() + first_argument, fields.end()}};
+}
+
+/// Returns the arguments with which pip would read the same local files.
+words local_packages_of(const python_project& project) {
+    if (!project.needs_uv) return project.arguments;
+    words found;
+    for (const package_input& each : scan_package_list(project.exported)) found.push_back(std::filesystem::path(project.top) / each.path);
+    return found;
 }
 
 /// Returns what activation sets, apart from the state of the shell and what the installer's own launch has set.
@@ -193,24 +200,36 @@ void add_conda(const build_context& context, layered_image& to, const words& arg
     to.set_variable("CONDA_PREFIX", prefix);
 }
 
+bool is_python_project(const std::string& file) {
+    const std::string name = file.substr(file.rfind('/') + 1);
+    if (type_of_target(file) != S_IFREG) return false;
+    if (name == "uv.lock" || name.ends_with(".py") || (name.ends_with(".toml") && !name.starts_with("pylock."))) return true;
+    const std::string start = read_text(file, 1 << 16);
+    return start.starts_with("#!") && start.find("\n# /// script") != std::string::npos;
+}
+
 void add_pip(const build_context& context, layered_image& to, const words& arguments) {
-    const std::string failure = "cannot install with pip (" + joined(arguments) + ")";
     held_folder root = unpack(context, to);
     const auto find_python = [&] {
         const std::string found = find_program(to, root.path, "python3");
         return found.empty() ? find_program(to, root.path, "python") : found;
     };
-    if (find_python().empty() && !to.has_base) {
-        add_host_python(context, to);
+    const bool needs_python = find_python().empty() && !to.has_base;
+    const python_project project = read_project(context, arguments, needs_python);
+    const std::string installer = project.needs_uv ? "uv" : "pip";
+    const std::string failure = "cannot install with " + installer + " (" + joined(arguments) + ")";
+    if (needs_python) {
+        add_host_python(context, to, project.python);
         root = unpack(context, to);
     }
     const std::string python = find_python();
     if (python.empty()) throw image_error(failure + ": the image has no python3 in its PATH; add one, for example with conda");
     to.set_variable("PYTHONNOUSERSITE", "1");
     const std::string prefix = std::string(prepared_image::packages_path) + "/pip-" + std::to_string(to.layers.size());
-    local_inputs inputs(arguments, to.has_base ? root.path : "", pip_settings());
+    local_inputs inputs(local_packages_of(project), to.has_base ? root.path : "", pip_settings());
     const layer_maker install = [&](const std::string& folder) {
-        context.report("installing with pip: " + joined(arguments));
+        context.report("installing with " + installer + ": " + joined(arguments));
+        std::string uv = project.needs_uv ? require_tool("uv", failure) : "";
         installation inside(prefix, folder);
         inside.image = launching::inspect_image(root.path, to.has_base, to.environment);
         inside.inherits = launching::inheritance::image;
@@ -218,6 +237,10 @@ void add_pip(const build_context& context, layered_image& to, const words& argum
             inside.temporary = folder + ".tmp";
             share_pip_settings(inside, inputs.variables());
             for (const std::string& each : inputs.paths()) inside.share(each, mount_kind::writable);
+            if (project.needs_uv) {
+                inside.share(project.top, mount_kind::writable);
+                inside.mounts["/tmp/.uv"].source = std::exchange(uv, "/tmp/.uv");
+            }
             inside.directory = !inputs.paths().empty() ? absolute_path(".") : to.directory.empty() ? "/" : to.directory;
             if (type_of(root.path + resolve_in(root.path, inside.directory)) == 0)
                 inside.mounts.emplace(inside.directory, launching::mount{mount_kind::in_memory});
@@ -229,12 +252,13 @@ void add_pip(const build_context& context, layered_image& to, const words& argum
                 inside.mounts[packages + each].source = root.path + packages += each;
             inside.environment = {"PYTHONPATH", "PYTHONHOME", "LD_PRELOAD"};
         }
-        words command{python, "-c", pip_script, prefix};
-        command.insert(command.end(), arguments.begin(), arguments.end());
+        words command{python, "-c", install_packages_script, prefix, project.settings, uv};
+        command.insert(command.end(), project.arguments.begin(), project.arguments.end());
         inside.run(context, command, failure, tool_output::shown);
         return inside.pack(context);
     };
-    const std::string key = hash_of_fields({"pip", to.digest(), inputs.finish_key(), pip_script});
+    const std::string key =
+        hash_of_fields({installer, to.digest(), inputs.finish_key(), project.settings, project.exported, install_packages_script});
     add_layers(to, cached_build(context, key, context.options().rebuilds, install));
     // The scripts of lower layers, such as torchrun, name their own interpreter.
     if (to.has_base || !to.variable("CONDA_PREFIX").empty()) to.prepend("PYTHONPATH", prefix + "/site");

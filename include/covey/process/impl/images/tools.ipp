@@ -24,14 +24,16 @@ void write_progress(int fd, const std::string& text) {
 }  // namespace
 
 std::string require_tool(const std::string& name, const std::string& failure) {
+    if (name.starts_with('/') && type_of_target(name) == S_IFREG) return name;
     if (const std::string found = util::find_in_path(name); !found.empty()) return absolute_path(found);
     const std::string package = name == "micromamba" ? "conda-forge: " + name : "Debian: " + (name == "bwrap" ? "bubblewrap" : name);
     throw image_error(failure + ": " + name + " is not in PATH; install it (" + package + ")");
 }
 
-build_context::build_context(prepare_options options)
+build_context::build_context(prepare_options options, bool needs_entry_point)
     : m_options(std::move(options)),
-      m_deadline(std::chrono::steady_clock::now() + std::clamp<std::chrono::milliseconds>(m_options.timeout, {}, std::chrono::years(100))) {
+      m_deadline(std::chrono::steady_clock::now() + std::clamp<std::chrono::milliseconds>(m_options.timeout, {}, std::chrono::years(100))),
+      m_needs_entry_point(needs_entry_point) {
     std::string& folder = m_options.cache_directory;
     if (folder.empty() && user_cache_directory().empty()) throw image_error("images need a cache: set HOME or XDG_CACHE_HOME");
     folder = absolute_path(folder.empty() ? user_cache_directory() + "/images" : folder);
