@@ -23,7 +23,7 @@ TEST_CASE("a version 1 bundle opens, and none may leave the job's folder") {
     CHECK(manifest.blobs().size() == 4);
     CHECK(manifest.files.at(1).offset == 3);
     CHECK(manifest.encode() == stored);
-    CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "\"version\":1", "\"version\":3")), Contains("upgrade"));
+    CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "\"version\":1", "\"version\":4")), Contains("upgrade"));
     for (const char* const path : {"../x", "/etc/x", "a/../../x", "", ".", "a//b", "a\\u0000b"}) {
         for (const char* const field : {"data/run.sh", "libw.so", "app"})
             CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, field, path)), Contains("invalid bundle"));
@@ -39,6 +39,20 @@ TEST_CASE("a version 2 bundle opens") {
     CHECK_FALSE(manifest.has_base);
     CHECK(manifest.encode() == stored);
     CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "/srv", "srv")), Contains("not absolute"));
+}
+
+TEST_CASE("a version 3 bundle opens") {
+    const std::string stored = sample("bundle-v3");
+    const auto manifest = peerd::bundle_manifest::decode(stored);
+    CHECK(manifest.has_bare_links);
+    CHECK((manifest.files.at(0).mode == 0640U && manifest.files.at(0).modified_ns == 1'700'000'000'123'456'789));
+    CHECK(manifest.files.at(1).link == "/mnt/data");
+    CHECK(manifest.named.at(0).path == "../app.js");
+    CHECK((manifest.place.path == "/usr/bin/node" && manifest.place.is_any_version && manifest.place.environment == "/env/bin"));
+    CHECK(manifest.blobs().size() == 3);
+    CHECK(manifest.encode() == stored);
+    for (const auto& [from, to] : {std::pair("416", "2541"), std::pair("/usr/bin/node", "../node"), std::pair("../app.js", "../..")})
+        CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, from, to)), Contains("invalid bundle"));
 }
 
 TEST_CASE("version 1 schedules and apps open") {

@@ -112,6 +112,38 @@ TEST_CASE("each job gets its own copy of the shipped files") {
     CHECK_THROWS_WITH(peerd::collect_bundle("/bin/sh", options), Contains("the link does not lead"));
 }
 
+TEST_CASE("a daemon that makes no links gets copies, and no link leads a write out of the job's folder") {
+    bundle_host host;
+    host.files.write("project/real/a", "text");
+    fs::create_symlink("a", host.files.file("project/real/b"));
+    fs::create_symlink("real", host.files.file("project/folder"));
+    peerd::bundle_options options;
+    options.working_directory = host.files.file("project");
+    const peerd::bundle all = peerd::collect_bundle("/bin/sh", options);
+    CHECK(all.version == 1);
+    host.add(all);
+    auto manifest = peerd::bundle_manifest::decode(all.blobs.back().data);
+    const auto open = [&] {
+        const std::string file = host.files.write("manifest", manifest.encode());
+        peerd::bundle changed;
+        changed.blobs = {{changed.hash = peerd::hash_of_file(file), fs::file_size(file), file, {}}};
+        return std::make_unique<peerd::workspace>(host.store, host.add(changed));
+    };
+
+    fs::create_directory(host.files.file("outside"));
+    manifest.files.at(0).link = host.files.file("outside");
+    CHECK(fs::is_empty(open()->path() + "/work/folder"));
+    CHECK(fs::is_empty(host.files.file("outside")));
+
+    for (auto& each : manifest.files) each = {each.path, each.blob, each.offset, each.bytes, each.is_executable};
+    const auto copies = open();
+    for (const char* const name : {"real/a", "real/b", "folder/a", "folder/b"})
+        CHECK(read_file(copies->path() + "/work/" + name) == "text");
+
+    fs::create_symlink("missing", host.files.file("project/dangling"));
+    CHECK(peerd::collect_bundle("/bin/sh", options).version == 3);
+}
+
 TEST_CASE("the cache keeps pinned files, and notices changes to verified ones") {
     bundle_host host;
     peerd::program_store small(host.files.file("small"), 1000);

@@ -10,7 +10,17 @@ import subprocess
 import sys
 from pathlib import Path
 
-from bundles.environments import make_context, make_root, make_wheel, need, need_pip, refused, start, submit, write
+from bundles.environments import (
+    make_context,
+    make_root,
+    make_wheel,
+    need,
+    need_pip,
+    refused,
+    start,
+    submit,
+    write,
+)
 from harness import PEERD, Process, peerd, run_case, skip, until
 
 
@@ -76,7 +86,7 @@ def working_directory():
         write(".gitignore", rules)
         assert files()[0] == expected
     Path("p/loop").symlink_to(".")
-    assert "forms a cycle; remove it, or leave it out with --exclude '/loop'" in refused("--working-dir", "p", "true")
+    assert run("submit", "--working-dir", "p", "readlink", "loop")[0] == ".\n"
     Path("p/loop").unlink()
 
     Path("p/it's [a]=1 link").symlink_to("../shared")
@@ -97,11 +107,13 @@ def scripts():
     os.environ.update(VIRTUAL_ENV=venv, PATH=f"{venv}/bin:{os.environ['PATH']}")
     write("job.py", "#!/usr/bin/env python3\nimport os, sys\nprint(sys.prefix, os.getcwd())\n", 0o755)
     write("job.sh", "#!/bin/sh\npython3 job.py\n", 0o755)
-    for command in (["python3", "job.py"], ["job.py"], ["./job.py"], ["./job.sh"], ["bash", "job.sh"], ["sh", "-c", "python job.py"]):
+    for command in (["python3", "job.py"], ["job.py"], ["./job.py"], ["./job.sh"], ["bash", "job.sh"], ["sh", "-c", "python job.py"],
+                    ["env", "python3", "job.py"]):
         output, errors = run("submit", *command)
         assert output == f"{venv} {os.getcwd()}\n" and "warning" not in errors, (command, output, errors)
     assert "--env PYTHONPATH" in run("submit", "job.py", PYTHONPATH="/somewhere")[1]
-    assert "--env PATH" in run("submit", "env", "python3", "job.py")[1]
+    shutil.copy("/usr/bin/env", "wrapper")
+    assert "--env PATH" in run("submit", "./wrapper", "python3", "job.py")[1]
 
     write("project/src/own.py", "VALUE = 'sent'\n")
     write("project/main.py", "import own\nprint(own.VALUE)\n")
@@ -258,4 +270,5 @@ def sandbox():
     until(lambda: subprocess.run(["pgrep", "-f", f"sleep {marked}"], capture_output=True, check=False).returncode)
 
 
-run_case({each.__name__: each for each in (ignored, working_directory, scripts, libraries, drivers, builds, hosts, sandbox)}[sys.argv[1]])
+if __name__ == "__main__":
+    run_case({each.__name__: each for each in (ignored, working_directory, scripts, libraries, drivers, builds, hosts, sandbox)}[sys.argv[1]])

@@ -1,14 +1,18 @@
 #include <peerd/bundles/bundle.hpp>
 
 #include <peerd/bundles/image.hpp>
+#include <peerd/bundles/installed_tools.hpp>
 #include <peerd/bundles/job_sources.hpp>
 #include <peerd/bundles/libraries.hpp>
+#include <peerd/bundles/named_files.hpp>
 
 #include <algorithm>
+#include <cerrno>
 #include <filesystem>
 #include <fstream>
 #include <map>
 #include <stdexcept>
+#include <system_error>
 
 namespace peerd {
 
@@ -32,17 +36,19 @@ public:
     }
 
     bundle collect(const bundle_options& options) {
-        const std::map<std::string, std::string> sources = choose_job_sources(options);
+        const job_sources sources = choose_job_sources(options);
         if (!options.script.source.empty() && options.script.destination.empty())
             m_manifest.libraries.push_back({fs::path(options.script.source).filename(), add_blob(options.script.source), false});
         bundle all;
         if (options.has_image()) all.image = build_image(options);
         if (all.image) add_image(*all.image);
-        add_files(sources);
+        add_files(sources, options);
+        add_copies_of_links(sources);
+        m_manifest.place = find_among_files(sources, options).value_or(options.installed);
         all.program = all.hash = m_manifest.program;
         all.has_files = !m_manifest.files.empty() || !m_manifest.layers.empty();
         all.version = m_manifest.version();
-        if (all.has_files || !m_manifest.libraries.empty()) {
+        if (all.has_files || !m_manifest.libraries.empty() || !m_manifest.named.empty() || !m_manifest.place.path.empty()) {
             const std::string encoded = m_manifest.encode();
             bundle_manifest::decode(encoded);  // the daemons would refuse it for the same reasons
             all.hash = add_data(encoded);
@@ -79,36 +85,105 @@ private:
         return hash;
     }
 
-    void add_files(const std::map<std::string, std::string>& sources) {
-        for (const auto& [name, source] : sources) {
-            bundle_manifest::file& file = m_manifest.files.emplace_back();
-            file.path = name;
-            if (fs::is_directory(source)) continue;
-            file.bytes = fs::file_size(source);
-            file.is_executable = (fs::status(source).permissions() & fs::perms::owner_exec) != fs::perms::none;
-            if (file.bytes > max_packed_file_bytes) {
-                file.blob = add_blob(source);
-                continue;
-            }
-            file.offset = m_pack.size();
-            m_pack.resize(m_pack.size() + file.bytes);
-            if (!std::ifstream(source, std::ios::binary).read(m_pack.data() + file.offset, static_cast<std::streamsize>(file.bytes)))
-                throw std::runtime_error("cannot read " + source);
-            m_packed.push_back(m_manifest.files.size() - 1);
-            if (m_pack.size() >= pack_bytes) finish_pack();
+    void add_files(const job_sources& sources, const bundle_options& options) {
+        for (const auto& [name, source] : sources) add_file(m_manifest.files, name, source);
+        named_file_budget budget;
+        for (const std::string& word : options.named) {
+            if (!sources.empty() && !path_in_working_directory(word).empty()) continue;
+            if (const std::string source = source_of_argument(word, options); budget.admits(word, source))
+                add_file(m_manifest.named, word, {source});
         }
+        budget.report();
         if (!m_packed.empty()) finish_pack();
+    }
+
+    void add_file(std::vector<bundle_manifest::file>& to, const std::string& name, const job_source& source) {
+        constexpr std::int64_t max_seconds = 9'000'000'000;
+        struct stat info{};
+        if ((source.link.empty() ? stat : lstat)(source.path.c_str(), &info) != 0)
+            throw std::system_error(errno, std::generic_category(), "cannot read " + source.path);
+        bundle_manifest::file& file = to.emplace_back();
+        file.path = name;
+        file.link = source.link;
+        file.modified_ns = std::clamp<std::int64_t>(info.st_mtim.tv_sec, -max_seconds, max_seconds) * 1'000'000'000 + info.st_mtim.tv_nsec;
+        if (!file.link.empty()) return;
+        file.mode = info.st_mode & (S_ISDIR(info.st_mode) ? 03777U : 0777U);
+        if (S_ISDIR(info.st_mode)) return;
+        file.bytes = static_cast<std::uint64_t>(info.st_size);
+        file.is_executable = (info.st_mode & S_IXUSR) != 0;
+        if (file.bytes > max_packed_file_bytes) {
+            file.blob = add_blob(source.path);
+            return;
+        }
+        file.offset = m_pack.size();
+        m_pack.resize(m_pack.size() + file.bytes);
+        if (!std::ifstream(source.path, std::ios::binary).read(m_pack.data() + file.offset, static_cast<std::streamsize>(file.bytes)))
+            throw std::runtime_error("cannot read " + source.path);
+        m_packed.emplace_back(&to, to.size() - 1);
+        if (m_pack.size() >= pack_bytes) finish_pack();
     }
 
     void finish_pack() {
         const std::string hash = add_data(std::exchange(m_pack, {}));
-        for (const std::size_t index : std::exchange(m_packed, {})) m_manifest.files[index].blob = hash;
+        for (const auto& [list, index] : std::exchange(m_packed, {})) (*list)[index].blob = hash;
+    }
+
+    /// Earlier daemons make no links. For them each link also describes a copy of its target, which adds no bytes to send.
+    void add_copies_of_links(const job_sources& sources) {
+        std::vector<bundle_manifest::file>& files = m_manifest.files;
+        const std::size_t count = files.size();
+        for (std::size_t i = 0; i < count && !m_manifest.has_bare_links; ++i) {
+            if (!files[i].link.empty()) m_manifest.has_bare_links = !copy_target(sources, i, files[i].path, 0);
+        }
+        if (m_manifest.has_bare_links) files.resize(count);
+    }
+
+    /// Makes entry number `at` a copy of what `name` leads to. Returns false for a dangling link, a cycle, or too many copies.
+    bool copy_target(const job_sources& sources, std::size_t at, const std::string& name, int depth) {
+        constexpr std::size_t max_entries = 100'000;
+        constexpr int max_depth = 4;
+        std::vector<bundle_manifest::file>& files = m_manifest.files;
+        const auto first_from = [&](const std::string& path) {
+            const auto end = files.begin() + std::ssize(sources);
+            return static_cast<std::size_t>(std::ranges::lower_bound(files.begin(), end, path, {}, &bundle_manifest::file::path) -
+                                            files.begin());
+        };
+        const std::string target = resolve_destination(sources, name).value_or("");
+        if (!sources.contains(target) || depth > max_depth) return false;
+        const bundle_manifest::file original = files[first_from(target)];
+        files[at].blob = original.blob;
+        files[at].offset = original.offset;
+        files[at].bytes = original.bytes;
+        files[at].is_executable = original.is_executable;
+        for (std::size_t i = first_from(target + "/"); i < sources.size() && files[i].path.starts_with(target + "/"); ++i) {
+            const bundle_manifest::file each = files[i];
+            files.push_back({files[at].path + each.path.substr(target.size()), each.blob, each.offset, each.bytes, each.is_executable});
+            if (files.size() > max_entries || !is_contained_path(files.back().path)) return false;
+            if (!each.link.empty() && !copy_target(sources, files.size() - 1, each.path, depth + 1)) return false;
+        }
+        return true;
+    }
+
+    /// A program such as ./gradlew finds its neighbours only there. A compiled one must also find the shipped libraries.
+    static std::optional<program_place> find_among_files(const job_sources& sources, const bundle_options& options) {
+        constexpr std::ptrdiff_t max_depth = 3;
+        if (options.executable.empty() || sources.empty()) return std::nullopt;
+        const fs::path file = options.executable;
+        const fs::path top = fs::canonical(options.working_directory.empty() ? "." : options.working_directory);
+        const std::string name = (fs::canonical(fs::absolute(file).parent_path()) / file.filename()).lexically_relative(top);
+        const std::string real = resolve_destination(sources, name).value_or("");
+        if (!sources.contains(real) || !fs::equivalent(sources.at(real).path, file)) return std::nullopt;
+        const elf_summary binary = read_elf(file);
+        if (!binary.interpreter.empty() && (binary.absolute_rpath_tag != 0 || std::ranges::count(real, '/') > max_depth))
+            return std::nullopt;
+        if (is_peer_program(file)) return std::nullopt;
+        return program_place{name, covey::detail::images::remembered_hash(file), false, options.installed.environment};
     }
 
     bundle_manifest m_manifest;
     std::map<std::string, bundle::blob> m_blobs;
     std::string m_pack;
-    std::vector<std::size_t> m_packed;  // indexes of the files in m_pack
+    std::vector<std::pair<std::vector<bundle_manifest::file>*, std::size_t>> m_packed;  // the files in m_pack, by list and index
 };
 
 }  // namespace

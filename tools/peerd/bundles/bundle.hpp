@@ -18,6 +18,17 @@ namespace peerd {
 
 using covey::detail::images::layered_image;
 
+/// As the first word of a command line, it stands for the image's entry point.
+inline constexpr const char* entry_point_word = "(entry point)";
+
+/// Where a host may have the command's program among the files that it needs, so that it runs there in place of the copy.
+struct program_place {
+    std::string path{};           ///< absolute on the host, or relative to the job's files; empty: nowhere
+    std::string hash{};           ///< of the program. Unless it is also the bundle's `program`, that is a starter_script
+    bool is_any_version = false;  ///< the host's program of that name is preferred even if it differs
+    std::string environment{};    ///< the active virtual or conda environment's folder of programs
+};
+
 struct bundle_options {
     std::vector<std::string> files;      ///< "SOURCE" or "SOURCE=DESTINATION"
     std::string working_directory;       ///< its contents become the job's working directory
@@ -25,7 +36,7 @@ struct bundle_options {
     std::string image;                   ///< as for covey::image::from
     bool no_libraries = false;
     std::string conda;  ///< an environment file
-    std::string pip;    ///< a requirements file
+    std::string pip;    ///< a requirements file, pyproject.toml, uv.lock or script
     bool rebuilds = false;
     std::shared_ptr<const layered_image> built;  ///< what those describe, if it has been built already
     std::vector<std::string> excluded;           ///< from `working_directory`, as lines of .gitignore
@@ -34,13 +45,16 @@ struct bundle_options {
         std::string source;
         std::string destination;  ///< other files with that name are preferred; empty: it goes among the libraries
     } script;
+    std::vector<std::string> named;  ///< the arguments that name files of this machine or of `working_directory`
+    std::string executable;          ///< the path of the program that the command line names
+    program_place installed;         ///< of that; it does not count if the job's files have it
 
     bool has_image() const { return !image.empty() || !conda.empty() || !pip.empty(); }
 };
 
 /// The stored description of a bundle. It is a blob itself, whose hash identifies the bundle.
 struct bundle_manifest {
-    static constexpr unsigned max_version = 2;
+    static constexpr unsigned max_version = 3;
     static constexpr std::string_view magic{"\0covey-bundle\n", 14};
     static constexpr std::size_t max_bytes = std::size_t{32} << 20;
 
@@ -56,6 +70,10 @@ struct bundle_manifest {
         std::uint64_t offset = 0;
         std::uint64_t bytes = 0;
         bool is_executable = false;
+        // Earlier daemons ignore these, in any version.
+        std::optional<std::uint32_t> mode{};
+        std::optional<std::int64_t> modified_ns{};
+        std::string link{};  ///< its target. The first fields, and the entries below it, describe a copy for those daemons
     };
 
     std::string name;     ///< of the program's file
@@ -68,9 +86,14 @@ struct bundle_manifest {
     std::string command;    ///< the path of a program of the image
     std::string directory;  ///< of the image, in which that starts if the job has no files
     bool has_base = true;   ///< false: the layers only add packages to the host's system
+    // Version 3:
+    bool has_bare_links = false;  ///< some links have no copy
+    // Earlier daemons ignore these, in any version:
+    std::vector<file> named;  ///< for a host that lacks a file that an argument names; `path` is that argument
+    program_place place;
 
     /// Returns the oldest format that can express it.
-    unsigned version() const { return command.empty() && has_base ? 1 : 2; }
+    unsigned version() const { return has_bare_links ? 3 : command.empty() && has_base ? 1 : 2; }
     std::string encode() const;
     /// Throws std::runtime_error for a damaged or newer manifest, and for a path that leaves the job's folder.
     static bundle_manifest decode(std::string_view bytes);

@@ -27,7 +27,39 @@ void check_manifest(const bundle_manifest& manifest) {
         require_in_manifest(each.find('=') != std::string::npos, "a variable has no value");
     for (const std::string& each : {manifest.command, manifest.directory})
         require_in_manifest(each.empty() || each.starts_with('/'), "a path in the image is not absolute");
-    require_in_manifest(manifest.version() == 1 || !manifest.layers.empty(), "the image has no layers");
+    require_in_manifest((manifest.command.empty() && manifest.has_base) || !manifest.layers.empty(), "the image has no layers");
+    for (const auto& each : manifest.named) {
+        require_in_manifest(is_file_name(each.path.substr(each.path.rfind('/') + 1)) && !each.blob.empty(), "an argument names no file");
+    }
+    const program_place& place = manifest.place;
+    if (place.path.empty()) return;
+    require_in_manifest(is_contained_path(place.path.substr(place.path.starts_with('/') ? 1 : 0)) && is_hash(place.hash),
+                        "the program's place is not a path with a hash");
+}
+
+nlohmann::json encode_file(const bundle_manifest::file& file) {
+    nlohmann::json all = {
+        {"path", file.path}, {"blob", file.blob}, {"offset", file.offset}, {"bytes", file.bytes}, {"executable", file.is_executable}};
+    if (file.mode) all["mode"] = *file.mode;
+    if (file.modified_ns) all["time"] = *file.modified_ns;
+    if (!file.link.empty()) all["link"] = file.link;
+    return all;
+}
+
+bundle_manifest::file decode_file(const nlohmann::json& all) {
+    require_in_manifest(all.at("offset").is_number_unsigned() && all.at("bytes").is_number_unsigned(), "a size is not a count");
+    bundle_manifest::file file{all.at("path"), all.at("blob"), all.at("offset"), all.at("bytes"), all.at("executable")};
+    if (all.contains("mode")) {
+        require_in_manifest(all["mode"].is_number_unsigned() && all["mode"].get<std::uint64_t>() <= 03777, "a mode is out of range");
+        file.mode = all["mode"].get<std::uint32_t>();
+    }
+    if (all.contains("time")) {
+        require_in_manifest(all["time"].is_number_integer(), "a time is not a whole number");
+        file.modified_ns = all["time"].get<std::int64_t>();
+    }
+    if (all.contains("link")) all["link"].get_to(file.link);
+    require_in_manifest((file.path + file.link).find('\0') == std::string::npos, "a path has a null character");
+    return file;
 }
 
 }  // namespace
@@ -53,10 +85,10 @@ std::string bundle_manifest::encode() const {
     }
     for (const library& each : libraries)
         all["libraries"].push_back({{"name", each.name}, {"blob", each.blob}, {"fallback", each.is_fallback}});
-    for (const file& each : files) {
-        all["files"].push_back(
-            {{"path", each.path}, {"blob", each.blob}, {"offset", each.offset}, {"bytes", each.bytes}, {"executable", each.is_executable}});
-    }
+    for (const file& each : files) all["files"].push_back(encode_file(each));
+    for (const file& each : named) all["named"].push_back(encode_file(each));
+    if (!place.path.empty())
+        all["place"] = {{"path", place.path}, {"hash", place.hash}, {"any", place.is_any_version}, {"environment", place.environment}};
     try {
         return std::string(magic) + all.dump();
     } catch (const json::exception&) {
@@ -84,10 +116,13 @@ bundle_manifest bundle_manifest::decode(std::string_view bytes) {
         all.at("layers").get_to(manifest.layers);
         all.at("environment").get_to(manifest.environment);
         for (const json& each : all.at("libraries")) manifest.libraries.push_back({each.at("name"), each.at("blob"), each.at("fallback")});
-        for (const json& each : all.at("files")) {
-            require_in_manifest(each.at("offset").is_number_unsigned() && each.at("bytes").is_number_unsigned(), "a size is not a count");
-            manifest.files.push_back({each.at("path"), each.at("blob"), each.at("offset"), each.at("bytes"), each.at("executable")});
+        for (const json& each : all.at("files")) manifest.files.push_back(decode_file(each));
+        manifest.has_bare_links = stored >= 3;
+        if (all.contains("named")) {
+            for (const json& each : all["named"]) manifest.named.push_back(decode_file(each));
         }
+        if (const auto found = all.find("place"); found != all.end())
+            manifest.place = {found->at("path"), found->at("hash"), found->at("any"), found->at("environment")};
     } catch (const json::exception& e) {
         require_in_manifest(false, e.what());
     }
@@ -102,6 +137,7 @@ std::vector<std::string> bundle_manifest::blobs() const {
     for (const file& each : files) {
         if (!each.blob.empty()) all.insert(each.blob);
     }
+    for (const file& each : named) all.insert(each.blob);
     return {all.begin(), all.end()};
 }
 

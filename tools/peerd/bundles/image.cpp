@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <array>
+#include <filesystem>
 #include <fstream>
 #include <stdexcept>
 
@@ -18,8 +19,16 @@ namespace {
 
 namespace images = covey::detail::images;
 
-images::build_context context_of_user(bool rebuilds) {
-    return images::build_context({.progress_fd = STDERR_FILENO, .checks_registry = true, .rebuilds = rebuilds});
+images::build_context context_of_user(bool rebuilds, bool needs_entry_point = false) {
+    return images::build_context({.progress_fd = STDERR_FILENO, .checks_registry = true, .rebuilds = rebuilds}, needs_entry_point);
+}
+
+/// Returns the folder of the file of --pip, relative to the job's working directory.
+std::string folder_of_project(const bundle_options& options) {
+    namespace fs = std::filesystem;
+    const fs::path top = fs::canonical(options.working_directory.empty() ? "." : options.working_directory);
+    const std::string inside = fs::canonical(fs::absolute(options.pip).parent_path()).lexically_relative(top);
+    return is_contained_path(inside) ? inside : ".";
 }
 
 /// A program inherits the signals that its wrapper ignores, and an image may have nothing that resets them. So the host's env does that,
@@ -88,13 +97,15 @@ std::string require_blob(program_store& store, const std::string& hash) {
     return std::move(*path);
 }
 
-std::shared_ptr<const layered_image> build_image(const bundle_options& options) {
+std::shared_ptr<const layered_image> build_image(const bundle_options& options, bool needs_entry_point) {
     if (options.built) return options.built;
     covey::image wanted;
     if (!options.image.empty()) wanted = covey::image::from(options.image == "scratch" ? "./scratch" : options.image);
     if (!options.conda.empty()) wanted = wanted.conda({"--file", images::absolute_path(options.conda)});
     if (!options.pip.empty()) wanted = wanted.pip({"--requirement", images::absolute_path(options.pip)});
-    return std::make_shared<const layered_image>(images::builder::build(context_of_user(options.rebuilds), wanted));
+    layered_image built = images::builder::build(context_of_user(options.rebuilds, needs_entry_point), wanted);
+    if (!options.pip.empty() && images::is_python_project(options.pip)) built.set_variable(project_variable, folder_of_project(options));
+    return std::make_shared<const layered_image>(std::move(built));
 }
 
 held_folder unpack_image(const layered_image& what) { return images::unpack(context_of_user(false), what); }

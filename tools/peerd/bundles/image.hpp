@@ -10,8 +10,11 @@ namespace peerd {
 
 using covey::detail::images::held_folder;
 
+/// Tells the packages of a Python project where its code is. In an image's variables the path is relative to the job's files.
+inline constexpr const char* project_variable = "COVEY_PYTHON_PROJECT";
+
 /// Builds what --image, --conda and --pip describe, unless `options.built` has it. Shows progress. Blocks. Throws std::runtime_error.
-std::shared_ptr<const layered_image> build_image(const bundle_options& options);
+std::shared_ptr<const layered_image> build_image(const bundle_options& options, bool needs_entry_point = false);
 /// Unpacks the image in this user's cache. Blocks. Throws std::runtime_error.
 held_folder unpack_image(const layered_image& what);
 /// Unpacks the layers in a daemon's cache. Blocks. Throws std::runtime_error.

@@ -1,10 +1,12 @@
 #include <peerd/bundles/job_sources.hpp>
 
 #include <peerd/bundles/ignore_rules.hpp>
+#include <peerd/bundles/named_files.hpp>
 #include <peerd/launch/process.hpp>
 
 #include <covey/util/text.hpp>
 
+#include <algorithm>
 #include <cstdio>
 #include <filesystem>
 #include <set>
@@ -16,9 +18,34 @@ namespace {
 
 namespace fs = std::filesystem;
 
+bool has_entries_below(const job_sources& sources, const std::string& name) {
+    const auto next = sources.lower_bound(name + "/");
+    return next != sources.end() && next->first.starts_with(name + "/");
+}
+
+/// Returns the target that a link below `root` gets in the copy of that, or an empty text if it can have none.
+std::string target_in_copy(const fs::path& link, const fs::path& root) {
+    const auto leaves = [](const fs::path& relative) { return *relative.lexically_normal().begin() == ".."; };
+    const fs::path target = fs::read_symlink(link), parent = fs::canonical(link.parent_path());
+    if (target.is_relative() && !leaves(parent.lexically_relative(root) / target)) return target;
+    std::error_code unreadable;
+    const fs::path real = fs::weakly_canonical(parent / target, unreadable);
+    if (!unreadable && !leaves(real.lexically_relative(root))) return real.lexically_relative(parent);
+    return target.is_absolute() ? target : "";
+}
+
+std::string list_of_names(const std::vector<std::string>& names) {
+    constexpr std::size_t max_named = 8;
+    std::string text;
+    for (std::size_t i = 0; i < std::min(names.size(), max_named); ++i) text.append(i == 0 ? "" : ", ").append(names[i]);
+    if (names.size() > max_named) text += " and " + std::to_string(names.size() - max_named) + " more";
+    return covey::util::printable(text);
+}
+
 class source_chooser {
 public:
-    std::map<std::string, std::string> choose(const bundle_options& options) {
+    /// `copied`: the links that become copies of their targets.
+    source_chooser(const bundle_options& options, std::set<std::string> copied) : m_copied(std::move(copied)) {
         for (const std::string& each : options.excluded) {
             // A shell completes paths with "./", which no pattern of git matches.
             const std::size_t start = each.starts_with('!') ? 1 : 0;
@@ -27,11 +54,29 @@ public:
         }
         if (!options.working_directory.empty()) add_working_directory(options.working_directory);
         for (const std::string& each : options.files) add_named_files(each);
-        if (!options.script.destination.empty()) m_sources.emplace(options.script.destination, options.script.source);
+    }
+
+    /// Returns the links whose targets are left out, and those below which --files puts something.
+    std::set<std::string> find_links_to_copy() const {
+        std::set<std::string> found;
+        for (const std::string& name : m_links) {
+            const job_source& source = m_sources.at(name);
+            const std::optional<std::string> target = resolve_destination(m_sources, name);
+            std::error_code unreadable;
+            const bool is_broken = !source.link.empty() && !(target && leads_somewhere(*target)) && fs::exists(source.path, unreadable);
+            if (is_broken || has_entries_below(m_sources, name)) found.insert(name);
+        }
+        return found;
+    }
+
+    job_sources finish(const bundle_options& options) {
+        if (!options.script.destination.empty()) add_if_missing(options.script.destination, options.script.source);
+        if (!m_sources.empty() || !options.working_directory.empty()) add_arguments(options);
         for (const auto& [name, why] : m_refused) {
             if (!m_sources.contains(name)) throw std::runtime_error(why);
         }
         report_left_out();
+        report_links();
         for (const exclusion& each : m_excluded) {
             if (each.has_matched) continue;
             std::fprintf(stderr, "peerd: warning: --exclude %s matches nothing%s\n", shell_line({each.text}).c_str(),
@@ -55,6 +100,31 @@ private:
 
     static constexpr std::size_t max_files = 100'000;
     static constexpr int max_depth = 32;
+    static constexpr const char* in_named_folder = "--files";
+
+    bool leads_somewhere(const std::string& resolved) const {
+        return resolved.empty() || resolved.starts_with('/') || m_sources.contains(resolved) || has_entries_below(m_sources, resolved);
+    }
+
+    void add_if_missing(const std::string& name, const std::string& source) {
+        const std::optional<std::string> place = resolve_destination(m_sources, name);
+        if (place && !leads_somewhere(*place)) m_sources.emplace(*place, job_source{source});
+    }
+
+    /// They outrank .gitignore, but not --exclude.
+    void add_arguments(const bundle_options& options) {
+        const std::set<std::string>& excluded = m_left_out["--exclude"];
+        named_file_budget budget;
+        for (const std::string& word : options.named) {
+            const std::string name = path_in_working_directory(word);
+            const std::optional<std::string> place = resolve_destination(m_sources, name);
+            fs::path around = name;
+            while (!around.empty() && !excluded.contains(around)) around = around.parent_path();
+            if (!place || leads_somewhere(*place) || !around.empty()) continue;
+            if (const std::string source = source_of_argument(word, options); budget.admits(word, source)) add_if_missing(name, source);
+        }
+        budget.report();
+    }
 
     void add_working_directory(const std::string& directory) {
         if (!fs::is_directory(directory)) throw std::runtime_error("--working-dir " + directory + " is not a directory");
@@ -112,35 +182,38 @@ private:
         add_tree(source, name, fs::canonical(source), 0);
     }
 
-    /// A link is shipped as what it points to, which must be below `root`.
-    void add_tree(const fs::path& source, const std::string& name, const fs::path& root, int depth) {
+    /// A link that cannot stay one is shipped as what it points to, which must be below `root`. `is_copy`: it is below such a link.
+    void add_tree(const fs::path& source, const std::string& name, const fs::path& root, int depth, bool is_copy = false) {
         if (depth > max_depth)
             throw std::runtime_error("cannot ship " + source.string() + ": it is nested too deeply, or links form a cycle");
         if (m_sources.size() >= max_files) throw std::runtime_error("cannot ship more than 100000 files; pack them into an archive");
         std::error_code unreadable;
         const fs::file_status type = fs::status(source, unreadable);
-        if (const char* const cause = m_is_in_working_directory && depth != 0 ? why_left_out(source, name, is_directory(type)) : nullptr) {
+        const bool is_link = depth != 0 && fs::is_symlink(source);
+        is_copy = is_copy || (is_link && m_copied.contains(name));
+        if (const char* const cause = depth != 0 ? why_left_out(source, name, is_directory(type)) : nullptr) {
             m_left_out[cause].insert(name);
+        } else if (std::string target = is_link && !is_copy ? target_in_copy(source, root) : ""; !target.empty()) {
+            add_source(name, {source, std::move(target)});
+            m_links.insert(name);
         } else if (fs::is_symlink(source) && (!exists(type) || *fs::canonical(source).lexically_relative(root).begin() == "..")) {
             const std::string advice =
                 exists(type) ? "add --files " + shell_line({fs::canonical(source).string() + "=" + name}) : "remove it";
             refuse(source, name, "the link does not lead to a file in " + root.string() + "; " + advice);
-        } else if (depth != 0 && fs::is_symlink(source) &&
-                   (fs::canonical(source.parent_path()).string() + "/").starts_with(fs::canonical(source).string() + "/")) {
+        } else if (is_link && (fs::canonical(source.parent_path()).string() + "/").starts_with(fs::canonical(source).string() + "/")) {
             refuse(source, name, "the link forms a cycle; remove it");
         } else if (!is_directory(type) && !is_regular_file(type)) {
             refuse(source, name, "not a regular file; remove it");
         } else {
-            if (!name.empty()) add_source(name, source);
-            if (is_directory(type)) add_entries(source, name.empty() ? name : name + "/", root, depth);
+            if (!name.empty()) add_source(name, {source});
+            if (is_directory(type)) add_entries(source, name.empty() ? name : name + "/", root, depth, is_copy);
         }
     }
 
-    void add_entries(const fs::path& folder, const std::string& prefix, const fs::path& root, int depth) {
+    void add_entries(const fs::path& folder, const std::string& prefix, const fs::path& root, int depth, bool is_copy) {
         m_rules.push_back({"", prefix.size(), m_is_in_working_directory ? read_rules(folder / ".gitignore") : ignore_rules()});
-        for (const std::string& each : covey::detail::images::names_in(folder)) {
-            if (each != ".git") add_tree(folder / each, prefix + each, root, depth + 1);
-        }
+        for (const std::string& each : covey::detail::images::names_in(folder))
+            add_tree(folder / each, prefix + each, root, depth + 1, is_copy);
         m_rules.pop_back();
     }
 
@@ -157,6 +230,8 @@ private:
 
     /// Returns null for what is kept.
     const char* why_left_out(const fs::path& source, const std::string& name, bool is_folder) {
+        const bool is_repository = source.filename() == ".git";
+        if (!m_is_in_working_directory) return is_repository ? in_named_folder : nullptr;
         std::optional<bool> is_excluded;
         for (exclusion& each : m_excluded) {
             const std::optional<bool> verdict = each.rules.is_ignored(name, is_folder);
@@ -164,6 +239,8 @@ private:
             each.has_matched = each.has_matched || verdict.has_value();
         }
         if (is_excluded) return *is_excluded ? "--exclude" : nullptr;
+        if (is_repository) return "version control";
+        if (("/" + name).find("/.git/") != std::string::npos) return nullptr;
         std::error_code unreadable;
         if (is_folder && (fs::exists(source / "pyvenv.cfg", unreadable) || fs::exists(source / "conda-meta", unreadable)))
             return "virtual environment";
@@ -183,31 +260,53 @@ private:
     }
 
     /// Directories are merged.
-    void add_source(const std::string& name, const fs::path& source) {
-        std::string& known = m_sources[name];
-        if (!m_taken.insert(name).second && !fs::equivalent(known, source) && !(fs::is_directory(known) && fs::is_directory(source))) {
-            throw std::runtime_error("--files " + known + " and " + source.string() + " have the same destination, " + name +
+    void add_source(const std::string& name, job_source source) {
+        job_source& known = m_sources[name];
+        std::error_code is_dangling;
+        const auto is_same = [&] {
+            return known.path == source.path || fs::equivalent(known.path, source.path, is_dangling) ||
+                   (fs::is_directory(known.path, is_dangling) && fs::is_directory(source.path, is_dangling));
+        };
+        if (!m_taken.insert(name).second && !is_same()) {
+            throw std::runtime_error("--files " + known.path + " and " + source.path + " have the same destination, " + name +
                                      "; use SOURCE=DESTINATION");
         }
-        known = source;
+        known = std::move(source);
     }
 
     void report_left_out() const {
-        constexpr std::size_t max_named = 8;
         std::string text;
         for (const auto& [cause, names] : m_left_out) {
-            std::size_t count = 0;
-            for (const std::string& each : names) {
-                if (!m_sources.contains(each) && ++count <= max_named) text.append(text.empty() ? "" : ", ").append(each);
+            std::vector<std::string> missing;
+            std::ranges::copy_if(names, std::back_inserter(missing), [this](const std::string& each) { return !m_sources.contains(each); });
+            if (missing.empty()) continue;
+            if (cause == in_named_folder) {
+                std::fprintf(stderr, "peerd: --files leaves out %s; another --files adds one\n", list_of_names(missing).c_str());
+            } else {
+                text.append(text.empty() ? "" : ", ").append(list_of_names(missing)).append(" (").append(cause).append(")");
             }
-            if (count > max_named) text += " and " + std::to_string(count - max_named) + " more";
-            if (count != 0) text += " (" + cause + ")";
         }
-        if (text.empty()) return;
-        std::fprintf(stderr, "peerd: --working-dir leaves out %s; --exclude '!NAME' keeps one\n", covey::util::printable(text).c_str());
+        if (!text.empty()) std::fprintf(stderr, "peerd: --working-dir leaves out %s; --exclude '!NAME' keeps one\n", text.c_str());
     }
 
-    std::map<std::string, std::string> m_sources;  // by destination, as are the next two
+    void report_links() const {
+        std::vector<std::string> outside, copies;
+        for (const auto& [name, source] : m_sources) {
+            if (source.link.starts_with('/')) outside.push_back(name + " -> " + source.link);
+            if (m_copied.contains(name) && fs::is_symlink(source.path)) copies.push_back(name);
+        }
+        if (!outside.empty()) {
+            std::fprintf(stderr, "peerd: warning: the hosts need the targets of the links %s; --files TARGET=LINK sends one\n",
+                         list_of_names(outside).c_str());
+        }
+        if (!copies.empty()) {
+            std::fprintf(stderr, "peerd: these links become copies, because their targets are left out or --files adds to them: %s\n",
+                         list_of_names(copies).c_str());
+        }
+    }
+
+    job_sources m_sources;  // by destination, as are the next four
+    std::set<std::string> m_links, m_copied;
     std::map<std::string, std::string> m_refused;
     std::set<std::string> m_taken;                            // cannot be replaced
     std::map<std::string, std::set<std::string>> m_left_out;  // by cause
@@ -218,6 +317,31 @@ private:
 
 }  // namespace
 
-std::map<std::string, std::string> choose_job_sources(const bundle_options& options) { return source_chooser().choose(options); }
+job_sources choose_job_sources(const bundle_options& options) {
+    source_chooser first(options, {});
+    std::set<std::string> copied = first.find_links_to_copy();
+    return copied.empty() ? first.finish(options) : source_chooser(options, std::move(copied)).finish(options);
+}
+
+std::optional<std::string> resolve_destination(const job_sources& sources, std::string path) {
+    constexpr int max_links = 40;
+    fs::path done;
+    for (int links = 0; !path.empty();) {
+        const std::string name = path.substr(0, path.find('/'));
+        path.erase(0, name.size() + 1);
+        if (name == ".." && done.empty()) return std::nullopt;
+        if (name == "..") done = done.parent_path();
+        if (name.empty() || name == "." || name == "..") continue;
+        const auto found = sources.find(done / name);
+        if (found == sources.end() || found->second.link.empty()) {
+            done /= name;
+            continue;
+        }
+        if (++links > max_links) return std::nullopt;
+        path.insert(0, found->second.link + "/");
+        if (path.starts_with('/')) return path;
+    }
+    return done;
+}
 
 }  // namespace peerd

@@ -7,8 +7,19 @@
 
 namespace peerd {
 
-/// Returns the paths of the files and folders by their destinations. Says on standard error what --working-dir leaves out. Blocks. Throws
-/// std::runtime_error.
-std::map<std::string, std::string> choose_job_sources(const bundle_options& options);
+struct job_source {
+    std::string path;
+    std::string link{};  ///< not empty: it becomes a link with this target
+};
+/// By destination.
+using job_sources = std::map<std::string, job_source>;
+
+/// Returns the files, folders and links. If there are any, they include `options.named`. Says on standard error what is left out. Blocks.
+/// Throws std::runtime_error.
+job_sources choose_job_sources(const bundle_options& options);
+
+/// Follows the links in a destination, which need not exist. The result is empty for the top, and absolute after an absolute link. Returns
+/// nothing for a cycle and for a path above the top.
+std::optional<std::string> resolve_destination(const job_sources& sources, std::string path);
 
 }  // namespace peerd

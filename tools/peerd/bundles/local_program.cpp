@@ -7,6 +7,7 @@
 
 #include <covey/util/tool.hpp>
 
+#include <cstdio>
 #include <filesystem>
 
 #include <unistd.h>
@@ -58,7 +59,9 @@ std::shared_ptr<const workspace> find_local_image(job_options& job, bundle_optio
     // A program that was compiled for this machine needs the image only elsewhere.
     const bool has_packages = !options.conda.empty() || !options.pip.empty();
     if (has_other_hosts && command.empty() && !has_packages && covey::detail::images::read_text(file, 4) == "\177ELF") return nullptr;
-    return std::make_shared<const workspace>(file, !command.empty(), options, script);
+    auto image = std::make_shared<const workspace>(file, !command.empty(), options, script);
+    for (const std::string& each : image->warnings()) std::fprintf(stderr, "peerd: %s\n", each.c_str());
+    return image;
 }
 
 int run_in_image(job_options job, const std::shared_ptr<const workspace>& image) {

@@ -1,7 +1,9 @@
 #include <peerd/bundles/scripts.hpp>
 
 #include <peerd/bundles/image.hpp>
+#include <peerd/bundles/installed_tools.hpp>
 #include <peerd/bundles/local_program.hpp>
+#include <peerd/bundles/named_files.hpp>
 #include <peerd/bundles/starter.hpp>
 #include <peerd/launch/ranks.hpp>
 
@@ -80,6 +82,17 @@ std::string path_within(const std::string& folder, const std::string& file) {
     return is_contained_path(inside) ? inside : "";
 }
 
+/// As `docker run` does, this gives the entry point the command line's arguments, or else the image's own.
+void use_entry_point(std::vector<std::string>& argv, const layered_image& image) {
+    argv.erase(argv.begin());
+    if (argv.empty()) argv = image.default_arguments;
+    argv.insert(argv.begin(), image.entry_point.begin(), image.entry_point.end());
+    if (argv.empty() || argv[0].empty())
+        throw start_failure{"the image has no entry point or command; name a program after the options", 2};
+    if (argv[0].find('/') != std::string::npos) argv[0] = ("/" / fs::path(image.directory) / argv[0]).lexically_normal();
+    if (program_in_image(image, argv[0]).empty()) throw start_failure{"the image lacks its entry point, " + argv[0], 127};
+}
+
 class command_collector {
 public:
     command_collector(std::vector<std::string>& argv, bundle_options options, const job_outline& job)
@@ -89,17 +102,39 @@ public:
         add_default_interpreter(m_argv);
         use_python_of_image(m_argv, m_options);
         const std::string name = fs::path(m_argv[0]).filename();
-        if (is_python_name(name) || name == "sh" || name == "bash") {
-            use_interpreter();
-        } else if (name != m_argv[0] ? fs::exists(m_argv[0]) : !m_options.has_image()) {
-            use_executable(path_of(m_argv[0]));
-        }
-        if (m_command.empty()) return collect_program(m_argv[0], m_options);
+        m_options.named = find_named_files(m_argv, find_script(m_argv), m_options, m_job);
+        const std::string file = find_executable();
+        const bool is_interpreter = is_python_name(name) || name == "sh" || name == "bash";
+        if (is_interpreter) use_interpreter();
+        if (!file.empty() && m_command.empty()) find_places(file);
+        if (!file.empty() && !is_interpreter && (name != m_argv[0] || !m_options.has_image())) use_executable(file);
+        if (m_command.empty()) return collect_program(file.empty() || name == m_argv[0] ? m_argv[0] : file, m_options);
         return collect_starter_bundle(m_starter.finish(m_command, m_job.environment), m_options);
     }
 
 private:
     bool has_own_path() const { return m_options.has_image() || value_in(m_job.environment, "PATH"); }
+
+    /// Returns the path of the program on this machine, or an empty text if it is the image's or missing.
+    std::string find_executable() const {
+        const std::string& word = m_argv[0];
+        if (m_options.built && !program_in_image(*m_options.built, word).empty()) return "";
+        const bool is_name = word.find('/') == std::string::npos;
+        const std::string file = is_name ? covey::util::find_in_path(word) : fs::exists(word) ? word : source_of_argument(word, m_options);
+        return !file.empty() && fs::exists(file) ? path_of(file) : "";
+    }
+
+    /// One rule for every language: the program runs among the job's files or the host's, if those have it.
+    void find_places(const std::string& file) {
+        if (!m_options.libraries.empty()) return;
+        m_options.executable = file;
+        if (m_options.image.empty()) m_options.installed = describe_tool(m_argv[0], file);
+        if (!has_own_path()) m_options.installed.environment = active_environment();
+        const bool is_script = first_line_of_program(file).starts_with("#!");
+        if (is_script && !path_in_working_directory(m_argv[0]).empty() && m_argv[0].find('/') != std::string::npos &&
+            !path_within(m_options.working_directory, file).empty() && fs::equivalent(file, source_of_argument(m_argv[0], m_options)))
+            m_options.named.push_back(m_argv[0]);  // .gitignore may name it
+    }
 
     void use_interpreter() {
         const bool is_python = is_python_name(m_argv[0]);
@@ -123,19 +158,22 @@ private:
         const std::string interpreter = interpreter_of_script(path);
         if (interpreter.empty()) return warn_of_inner_python();
         if (m_job.has_ranks) {
-            m_command = shell_line({"./" + ship_script(path)});
+            m_starter.choose_script(shell_line({"./" + ship_script(path)}));
+            m_options.executable.clear();  // it is among the files now, but the host's own comes first
         } else if (!has_own_path() && (is_python_name(interpreter) || !active_environment().empty())) {
             m_options.script = {path, ""};
-            m_command = starter_script::copy_of(path);
+            m_starter.choose_script(starter_script::copy_of(path));
+        } else {
+            return;
         }
-        if (!m_command.empty()) choose_interpreter(interpreter, {interpreter});
+        m_command = starter_script::chosen_script;
+        choose_interpreter(interpreter, {interpreter});
     }
 
     void choose_interpreter(const std::string& name, const std::vector<std::string>& candidates) {
         const std::string python = is_python_name(name) && !has_own_path() ? local_interpreter(name) : "";
         const std::string folder = !python.empty() ? fs::path(python).parent_path().string() : has_own_path() ? "" : active_environment();
-        if (!folder.empty() && folder != "/usr/bin" && folder != "/bin" && folder != "/usr/local/bin")
-            m_starter.prefer_folder(folder, python.empty());
+        if (!folder.empty() && !is_standard_folder(folder)) m_starter.prefer_folder(folder, python.empty());
         if (const char* const active = std::getenv("VIRTUAL_ENV"); active != nullptr && folder == active_environment())
             m_starter.name_virtual_environment(active);
         m_starter.choose_interpreter(candidates, name);
@@ -148,10 +186,11 @@ private:
         if (!m_options.working_directory.empty()) warn_of_editable_install(python, m_options.working_directory);
     }
 
-    /// As in `timeout 1h python train.py`.
+    /// As in `./wrapper python train.py`.
     void warn_of_inner_python() const {
         const auto is_python = [](const std::string& word) { return word.find('/') == std::string::npos && is_python_name(word); };
-        if (has_own_path() || active_environment().empty() || std::ranges::none_of(m_argv, is_python)) return;
+        if (has_own_path() || active_environment().empty() || !m_options.installed.path.empty() || std::ranges::none_of(m_argv, is_python))
+            return;
         std::fputs("peerd: warning: the job's python is the hosts' own, not that of your virtual environment; use --env PATH or --pip\n",
                    stderr);
     }
@@ -212,7 +251,9 @@ std::size_t find_script(const std::vector<std::string>& argv) {
 
 void use_python_of_image(std::vector<std::string>& argv, bundle_options& options) {
     if (!options.has_image()) return;
-    options.built = build_image(options);
+    const bool has_entry_point = argv[0] == entry_point_word;
+    options.built = build_image(options, has_entry_point);
+    if (has_entry_point) use_entry_point(argv, *options.built);
     const auto has = [&options](const std::string& name) { return !program_in_image(*options.built, name).empty(); };
     if (has(argv[0])) return;
     const std::string file = is_python_name(argv[0]) ? "" : local_interpreter(argv[0]);

@@ -56,6 +56,12 @@ void warn_of_editable_install(const std::string& python, const std::string& fold
     // It does not work here, so the hosts' own is meant.
 }
 
+void starter_script::choose_script(const std::string& copy) {
+    const std::string place = script_place_variable;
+    m_lines += "covey_script=${" + place + ":-}; unset " + place + "\n[ -n \"$covey_script\" ] || covey_script=" + copy + "\ncmp -s -- " +
+               chosen_script + " " + copy + " 2> /dev/null || [ $? != 1 ] || exec " + chosen_script + " \"$@\"\n";
+}
+
 void starter_script::prefer_folder(const std::string& folder, bool warns) {
     m_lines += "PATH=" + shell_line({folder}) + ":$PATH\n";
     if (!warns) return;

@@ -10,12 +10,17 @@ namespace peerd {
 /// With this variable a starter gives no warnings, because an earlier task of its array has on this host.
 inline constexpr const char* quiet_starter_variable = "COVEY_TASK_QUIET";
 
+/// The daemon tells a starter in this variable where the host or the job's files have its script.
+inline constexpr const char* script_place_variable = "COVEY_SCRIPT_PLACE";
+
 /// Warns if that Python imports packages from the folder itself, which a job then prefers to its copy of the folder. Blocks.
 void warn_of_editable_install(const std::string& python, const std::string& folder);
 
 /// Each step adds lines, in the order of the calls.
 class starter_script {
 public:
+    /// Chooses the script that the daemon names, or else `copy`, a word for the shell. The host's own version runs at once.
+    void choose_script(const std::string& copy);
     /// Puts a folder first in PATH. If it is that of a virtual environment, a host that lacks it warns.
     void prefer_folder(const std::string& folder, bool warns);
     /// Sets VIRTUAL_ENV on a host that has it.
@@ -31,8 +36,10 @@ public:
     std::string finish(const std::string& command, const std::vector<std::string>& environment) const;
     /// Commands for `finish`. @{
     static constexpr const char* chosen_interpreter = "\"$covey_run\"";
-    static std::string copy_of(const std::string& script);
+    static constexpr const char* chosen_script = "\"$covey_script\"";
     /// @}
+    /// Returns a word for the shell that names the copy among the bundle's libraries.
+    static std::string copy_of(const std::string& script);
 
 private:
     std::string m_lines;

@@ -1,8 +1,11 @@
 #include <peerd/bundles/workspace.hpp>
 
 #include <peerd/bundles/image.hpp>
+#include <peerd/bundles/installed_tools.hpp>
 #include <peerd/bundles/libraries.hpp>
-#include <peerd/common/disk_space.hpp>
+#include <peerd/bundles/named_files.hpp>
+#include <peerd/bundles/starter.hpp>
+#include <peerd/bundles/work_folder.hpp>
 
 #include <covey/util/text.hpp>
 
@@ -15,8 +18,6 @@
 #include <system_error>
 
 #include <elf.h>
-#include <fcntl.h>
-#include <sys/sendfile.h>
 #include <unistd.h>
 
 namespace peerd {
@@ -24,19 +25,6 @@ namespace peerd {
 namespace {
 
 namespace fs = std::filesystem;
-
-descriptor copy_blob_range(const std::string& blob, std::uint64_t offset, std::uint64_t bytes, const fs::path& to, bool is_executable) {
-    const descriptor source(open(blob.c_str(), O_RDONLY | O_CLOEXEC));
-    descriptor target(open(to.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, is_executable ? 0700 : 0600));
-    if (!source || !target) throw std::system_error(errno, std::generic_category(), "cannot create " + to.string());
-    for (auto at = static_cast<off_t>(offset); bytes != 0;) {
-        const ssize_t n = sendfile(target.get(), source.get(), &at, std::min<std::uint64_t>(bytes, 1u << 30));
-        if (n < 0) throw std::system_error(errno, std::generic_category(), "cannot write " + to.string());
-        if (n == 0) throw std::runtime_error("invalid bundle: a file is longer than its blob");
-        bytes -= static_cast<std::uint64_t>(n);
-    }
-    return target;
-}
 
 /// DT_RPATH outranks LD_LIBRARY_PATH, so the host's files would replace the shipped ones. A copy gets DT_RUNPATH, which ranks below.
 void place_binary(const std::string& blob, const fs::path& to) {
@@ -84,8 +72,10 @@ workspace::workspace(program_store& store, const std::string& hash, const worksp
     if (!manifest->layers.empty()) use_image(unpack_image(store, manifest->layers), manifest->has_base, manifest->environment);
     fill(store, *manifest);
     if (has_base() && manifest->files.empty() && manifest->directory.size() > 1) m_directory = manifest->directory;
+    if (m_is_confined && m_directory.empty()) m_directory = workspace_in_image + "/work";
+    place_named_files(store, *manifest);
+    std::sort(m_shipped.begin(), m_shipped.end());
     if (!m_is_confined) return;
-    if (m_directory.empty()) m_directory = workspace_in_image + "/work";
     if (m_image && !has_base() && !fs::is_directory(fs::symlink_status(m_image->root + launching::packages_path)))
         throw std::runtime_error("invalid bundle: its packages are not a folder");
     open_to_others();
@@ -94,7 +84,7 @@ workspace::workspace(program_store& store, const std::string& hash, const worksp
 /// The processes may be another user's. The parent of the folder and the store stay private.
 void workspace::open_to_others() const {
     fs::permissions(m_folder->path(), fs::perms(0755));
-    for (const std::string each : {"/bin", "/lib", "/spare"}) {
+    for (const std::string each : {"/bin", "/lib", "/spare", "/named"}) {
         if (!fs::exists(m_folder->path() + each)) continue;
         covey::detail::images::walk(m_folder->path() + each, [](const std::string& path, const struct stat& info) {
             if (!S_ISLNK(info.st_mode)) chmod(path.c_str(), (info.st_mode & 0777) | 0555);
@@ -132,36 +122,116 @@ void workspace::use_image(const held_folder& root, bool has_base, const std::vec
     m_image_hold = root.hold;
     m_image = launching::inspect_image(root.path, has_base, variables);
     if (has_base) m_directory = workspace_in_image + "/work";
+    if (has_base && !m_image->is_writable) {
+        m_warnings.emplace_back(
+            "the image is read-only on this host; a writable one needs bubblewrap 0.11, and Linux 6.6, or 5.11 with the cache on a file "
+            "system that has user attributes, such as ext4");
+    }
 }
 
 workspace::~workspace() = default;
 
-/// Creates only directories and regular files, so no path can lead through a link.
 void workspace::fill(program_store& store, const bundle_manifest& manifest) {
     const fs::path root = m_folder->path();
     for (const char* const each : {"bin", "lib", "work"}) fs::create_directory(root / each);
     m_file = manifest.command;
-    if (m_file.empty()) {
+    if (m_file.empty()) place_program(store, manifest);
+    m_shipped = write_files(store, manifest.files, root / "work");
+    if (!manifest.files.empty()) m_directory = folder_as_seen() + "/work";
+}
+
+void workspace::place_program(program_store& store, const bundle_manifest& manifest) {
+    const program_place& wanted = manifest.place;
+    const bool has_starter = wanted.hash != manifest.program;
+    const host_tool own = wanted.path.starts_with('/') && !has_base() ? find_host_tool(manifest, m_is_confined) : host_tool();
+    if (own.path.empty() || has_starter) {
         m_file = folder_as_seen() + "/bin/" + manifest.name;
-        place_binary(require_blob(store, manifest.program), root / "bin" / manifest.name);
+        place_binary(require_blob(store, manifest.program), fs::path(m_folder->path()) / "bin" / manifest.name);
         place_libraries(store, manifest);
     }
-    std::uint64_t bytes = 0;
-    for (const bundle_manifest::file& each : manifest.files) bytes += each.bytes;
-    require_room_for_job("the job's files", store.directory(), bytes);
-    std::map<std::string, std::string> blobs;
-    for (const bundle_manifest::file& each : manifest.files) {
-        const fs::path path = root / "work" / each.path;
-        fs::create_directories(each.blob.empty() ? path : path.parent_path());
-        if (each.blob.empty()) continue;
-        std::string& blob = blobs[each.blob];
-        if (blob.empty()) blob = require_blob(store, each.blob);
-        copy_blob_range(blob, each.offset, each.bytes, path, each.is_executable);
-        m_shipped.push_back(std::hash<std::string>()(each.path));
+    const std::string place = is_contained_path(wanted.path) ? folder_as_seen() + "/work/" + wanted.path : own.path;
+    if (!place.empty() && has_starter) m_variables.push_back(script_place_variable + ("=" + place));
+    if (!place.empty() && !has_starter) m_file = place;
+    if (own.differs) m_warnings.push_back("this host's " + own.path + " runs, which differs from your " + wanted.path);
+
+    // A confined job must not learn what the host has, and does not see it anyway.
+    if (!wanted.environment.empty() && (m_is_confined || covey::detail::images::type_of_target(wanted.environment) == S_IFDIR)) {
+        m_first_folders = wanted.environment + ":";
+    } else if (!wanted.environment.empty() && !has_starter) {
+        m_warnings.push_back("this host lacks your virtual environment " + wanted.environment +
+                             "; send its packages with --pip, --conda or --image");
     }
-    std::sort(m_shipped.begin(), m_shipped.end());
-    m_filled = fs::file_time_type::clock::now();
-    if (!manifest.files.empty()) m_directory = folder_as_seen() + "/work";
+    // npm finds its own node in PATH.
+    const std::string folder = fs::path(own.path).parent_path();
+    if (!folder.empty() && !is_standard_folder(folder) && folder != wanted.environment) m_first_folders += folder + ":";
+}
+
+/// The host's own files come first, as on a shared disk.
+void workspace::place_named_files(program_store& store, const bundle_manifest& manifest) {
+    namespace images = covey::detail::images;
+    std::map<std::string, bundle_manifest::file> copies;
+    bool lacks_one = false;
+    for (bundle_manifest::file each : manifest.named) {
+        named_file file{each.path, {}};
+        const std::string inside = path_in_working_directory(file.word);
+        if ((!inside.empty() && !manifest.files.empty()) || (m_is_confined && file.word.starts_with('/'))) continue;
+        each.path =
+            !inside.empty() ? "work/" + inside : "named/" + std::to_string(m_named.size()) + "/" + fs::path(file.word).filename().string();
+        each.link.clear();
+        file.copy = folder_as_seen() + "/" + each.path;
+        if (has_base()) {
+            file.is_on_host = images::type_of(m_image->root + images::resolve_in(m_image->root, fs::path(m_directory) / file.word)) != 0;
+        } else if (!m_is_confined) {
+            file.is_on_host = images::type_of_target(file.word) != 0;
+        }
+        lacks_one = lacks_one || (!inside.empty() && !file.is_on_host);
+        copies.emplace(each.path, each);
+        m_named.push_back(std::move(file));
+    }
+    // One list for each folder, so that no link of the job's files is in the way.
+    for (const std::string top : {"work", "named"}) {
+        std::vector<bundle_manifest::file> files;
+        for (const auto& [path, each] : copies) {
+            if (path.starts_with(top + "/")) files.emplace_back(each).path = path.substr(top.size() + 1);
+        }
+        if (files.empty()) continue;
+        for (const std::size_t stamp : write_files(store, files, m_folder->path() + "/" + top)) m_shipped.push_back(stamp);
+    }
+    for (named_file& each : m_named) {
+        std::error_code unreadable;
+        if (has_base() || !each.is_on_host || !fs::is_regular_file(each.word, unreadable) || access(each.word.c_str(), R_OK) != 0) continue;
+        each.differs =
+            fs::file_size(each.word, unreadable) != fs::file_size(each.copy) || hash_of_file(each.word) != hash_of_file(each.copy);
+    }
+    if (lacks_one && m_directory.empty()) m_directory = folder_as_seen() + "/work";
+}
+
+bool workspace::starts_in_own_folder() const { return m_folder && m_directory == folder_as_seen() + "/work"; }
+
+/// Replaces the arguments that would not lead to their files.
+void workspace::use_named_files(program& what) const {
+    for (const named_file& file : m_named) {
+        const bool is_in_own_folder = starts_in_own_folder() && !file.word.starts_with('/');
+        const auto holds_it = [&file](const auto& mount) { return file.word.starts_with(mount.first + "/"); };
+        if (is_in_own_folder ? !path_in_working_directory(file.word).empty() : file.is_on_host || std::ranges::any_of(m_mounts, holds_it))
+            continue;
+        for (std::size_t i = 1; i < what.argv.size(); ++i) {
+            std::string& word = what.argv[i];
+            const std::size_t at = word == file.word ? 0 : word.find('=') + 1;
+            if (word.substr(at) == file.word) word.replace(at, std::string::npos, file.copy);
+        }
+    }
+}
+
+std::vector<std::string> workspace::warnings() const {
+    std::vector<std::string> all = m_warnings;
+    const auto is_stale = [this](const named_file& each) {
+        return each.differs && (each.word.starts_with('/') || !starts_in_own_folder());
+    };
+    if (const auto found = std::ranges::find_if(m_named, is_stale); found != m_named.end())
+        all.push_back("this host's " + found->word + " is used, which differs from yours; send yours with --files or --working-dir");
+    for (std::string& each : all) each = "warning: " + covey::util::printable(each);
+    return all;
 }
 
 /// A fallback counts only if the loader finds no other, so it goes last in the search path, and nowhere if the system has one.
@@ -203,13 +273,9 @@ std::string workspace::add_folder(program_store& store, const std::string& path)
     if (!m_folder) m_folder.emplace(store.workspaces());
     const bool is_absolute = path.starts_with('/');
     std::string folder = m_folder->path() + (is_absolute ? "/mounts/" + std::to_string(m_mounts.size()) : "/work/" + path);
-    // Version control needs such a file to keep an empty folder.
-    std::error_code missing;
-    for (const char* const each : {"/.gitkeep", "/.keep", "/.gitignore"}) fs::remove(folder + each, missing);
-    if (fs::exists(folder) && !(fs::is_directory(folder) && fs::is_empty(folder)))
-        throw std::runtime_error("cannot put a volume at " + path + ": --files or --working-dir has files there; choose another path");
-    fs::create_directories(folder);
+    if (is_absolute) fs::create_directories(folder);
     if (!is_absolute) {
+        make_mount_point(m_folder->path() + "/work", path);
         keep(store, path);
         return folder;
     }
@@ -260,8 +326,7 @@ std::string workspace::name_new_files() const {
         if (m_kept.contains(name) || at->path().filename() == "__pycache__") {
             at.disable_recursion_pending();
         } else if (fs::is_regular_file(at->symlink_status(unknown))) {
-            const bool is_shipped = std::binary_search(m_shipped.begin(), m_shipped.end(), std::hash<std::string>()(name));
-            if (!is_shipped || at->last_write_time(unknown) > m_filled) found.insert(name);
+            if (!std::binary_search(m_shipped.begin(), m_shipped.end(), stamp_of_file(root, name))) found.insert(name);
         }
     }
     std::string text;
@@ -296,7 +361,18 @@ void workspace::apply(program& what) const {
     what.image = m_image;
     what.mounts = m_mounts;
     if (!m_directory.empty()) what.directory = m_directory;
+    use_named_files(what);
+    what.environment.insert(what.environment.end(), m_variables.begin(), m_variables.end());
+    if (!m_first_folders.empty() && !value_in(what.environment, "PATH")) {
+        const char* const own = m_is_confined ? nullptr : std::getenv("PATH");
+        what.environment.push_back("PATH=" + m_first_folders + (own != nullptr ? own : launching::default_path));
+    }
     if (m_image || !m_mounts.empty() || m_is_confined) what.wrap = wrap_in_view;
+    if (m_image && value_in(m_image->variables, project_variable)) {
+        const std::string start =
+            has_base() ? workspace_in_image + "/work" : fs::absolute(what.directory.empty() ? "." : what.directory).string();
+        what.environment.push_back(project_variable + ("=" + start) + "/" + value_in(m_image->variables, project_variable).value_or(""));
+    }
     if (!has_fixed_path()) return;
     what.folder = m_folder->path();
     if (m_is_local) what.temporary = what.folder + "/tmp";

@@ -50,6 +50,9 @@ public:
     /// Returns a short list of the other files that are new or changed in the working directory, or an empty text. Blocks.
     std::string name_new_files() const;
 
+    /// Returns the warnings for the job's log. Call it after `add_folder` and `keep`.
+    std::vector<std::string> warnings() const;
+
     /// Adds the program, its libraries, its image and its mounts. Call it once `environment` names the launcher's files.
     void apply(program& what) const;
     /// Returns true if the processes see an image's files in place of the host's.
@@ -58,7 +61,19 @@ public:
     bool has_fixed_path() const noexcept { return has_base() || m_is_confined; }
 
 private:
+    /// A file that an argument names.
+    struct named_file {
+        std::string word;
+        std::string copy;  ///< as the processes see it
+        bool is_on_host = false;
+        bool differs = false;
+    };
+
     void fill(program_store& store, const bundle_manifest& manifest);
+    void place_program(program_store& store, const bundle_manifest& manifest);
+    void place_named_files(program_store& store, const bundle_manifest& manifest);
+    void use_named_files(program& what) const;
+    bool starts_in_own_folder() const;
     void use_image(const covey::detail::images::held_folder& root, bool has_base, const std::vector<std::string>& variables);
     void open_to_others() const;
     void place_libraries(program_store& store, const bundle_manifest& manifest);
@@ -76,8 +91,11 @@ private:
     bool m_is_local = false;
     bool m_is_confined = false;
     std::set<std::string> m_kept;
-    std::vector<std::size_t> m_shipped;  // the sorted hashes of their paths
-    std::filesystem::file_time_type m_filled;
+    std::vector<std::size_t> m_shipped;  // the sorted hashes of their paths and times
+    std::vector<named_file> m_named;
+    std::vector<std::string> m_variables;
+    std::string m_first_folders;  // for PATH, each with a colon
+    std::vector<std::string> m_warnings;
 };
 
 }  // namespace peerd

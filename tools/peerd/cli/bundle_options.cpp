@@ -25,11 +25,27 @@ void add_bundle_options(CLI::App& command, bundle_options& options) {
         .add_option("--image", options.image, "Image to run in: a registry reference, Containerfile, saved archive, layout or root folder")
         ->type_name("IMAGE")
         ->check([](const std::string& text) { return std::string(text.empty() ? "is empty; leave it out to run without an image" : ""); });
+    command.add_flag("--use-entrypoint")
+        ->description("Give the words after the options to the image's entry point, which also runs if there are none")
+        ->disable_flag_override()
+        ->needs("--image");
     command.add_option("--conda", options.conda, "Environment file whose packages micromamba installs")
         ->type_name("FILE")
         ->check(CLI::ExistingFile);
-    command.add_option("--pip", options.pip, "Requirements file whose packages pip installs")->type_name("FILE")->check(CLI::ExistingFile);
+    command.add_option("--pip", options.pip, "Requirements file, pyproject.toml, uv.lock or script whose packages are installed")
+        ->type_name("FILE")
+        ->check(CLI::ExistingFile);
     command.add_flag("--rebuild", options.rebuilds, "Build the image and install the packages again, even if they are cached");
+}
+
+std::vector<std::string> words_of_program(const CLI::App& command) {
+    std::vector<std::string> words = command.remaining();
+    if (command.get_option_no_throw("--use-entrypoint") == nullptr || command.count("--image") == 0) return words;
+    const bool has_separator = !words.empty() && words[0] == "--";
+    if (!has_separator && !words.empty() && words[0].starts_with('-')) return words;  // an unknown option
+    const auto first = words.begin() + (has_separator ? 1 : 0);
+    if (first == words.end() || command.count("--use-entrypoint") != 0) words.insert(first, entry_point_word);
+    return words;
 }
 
 }  // namespace peerd

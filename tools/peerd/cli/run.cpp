@@ -104,7 +104,7 @@ void add_run(command_line& line) {
         const std::string queue_option = first_queue_option(*command);
         if (!queue_option.empty() && chosen.across.mesh.address.empty())
             throw start_failure{queue_option + " needs --address, because only the daemons have a queue, volumes and secrets", misused};
-        if (!complete_job(chosen.job, command->remaining(), is_given, "peerd run")) return misused;
+        if (!complete_job(chosen.job, words_of_program(*command), is_given, "peerd run")) return misused;
         const char* const usual_key = std::getenv("COVEY_KEY_FILE");
         if (!chosen.across.mesh.address.empty())
             chosen.across.mesh.key_file =

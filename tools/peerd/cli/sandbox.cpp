@@ -45,7 +45,8 @@ void add_sandbox(command_line& line) {
     const CLI::Range positive(1U, 1U << 30);
     add("--image", "IMAGE", "A registry reference, Containerfile, saved archive, layout or root folder")->required();
     add("--conda", "FILE", "Environment file whose packages micromamba installs first, outside the sandbox")->check(CLI::ExistingFile);
-    add("--pip", "FILE", "Requirements file whose packages pip installs first, outside the sandbox")->check(CLI::ExistingFile);
+    add("--pip", "FILE", "Requirements file, pyproject.toml, uv.lock or script whose packages are installed first, outside the sandbox")
+        ->check(CLI::ExistingFile);
     add_list("--files", "PATH[=NAME]", "File or directory to copy into the sandbox; may be repeated");
     add_list("--output", "PATH", "File to copy from the sandbox to this directory afterwards; may be repeated");
     add_list("--env", "NAME=VALUE", "Environment variable; NAME alone copies the local value; may be repeated");

@@ -247,7 +247,7 @@ void refuse_option_of_others(const CLI::App& command) {
 
 std::optional<std::vector<std::string>> program_arguments(const CLI::App& command) {
     refuse_option_of_others(command);
-    std::vector<std::string> argv = command.remaining();
+    std::vector<std::string> argv = words_of_program(command);
     if (!argv.empty() && argv[0] == "--") argv.erase(argv.begin());
     const bool has_program = !argv.empty() && !argv[0].empty();
     if (has_program && argv[0][0] != '-') return argv;
@@ -297,6 +297,7 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
     }
     job_outline outline{spec.environment, has_ranks(spec)};
     for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
+    for (const auto& each : spec.settings.outputs) outline.outputs.push_back(each.first);
     const bundle files = collect_command_line(spec.argv, options.bundle, outline);
     prepare_volumes(looking, spec.settings, options.keeps_volume_versions);
     looking.self().run(send_bundle(daemon, files));

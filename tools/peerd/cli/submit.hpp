@@ -28,8 +28,10 @@ struct submit_options {
 void add_submit_options(CLI::App& command, submit_options& options);
 /// Adds those of them that need the queue, such as --cpus and --volume.
 void add_queue_options(CLI::App& command, submit_options& options);
-/// Adds --files, --working-dir, --exclude, --library, --no-libraries, --image, --conda, --pip and --rebuild.
+/// Adds --files, --working-dir, --exclude, --library, --no-libraries, --image, --use-entrypoint, --conda, --pip and --rebuild.
 void add_bundle_options(CLI::App& command, bundle_options& options);
+/// Returns the words after the options. They begin with entry_point_word if that is what the options ask for.
+std::vector<std::string> words_of_program(const CLI::App& command);
 /// Call it after --ranks has been added.
 CLI::Option* add_ranks_per_host_option(CLI::App& command, const std::function<void(unsigned)>& keep);
 /// As check_ranks_per_host, but throws start_failure.

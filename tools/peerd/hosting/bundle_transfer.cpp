@@ -49,6 +49,10 @@ covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
     constexpr std::uint64_t min_reported_bytes = 32 << 20;
     const std::uint32_t format = co_await bundle_format_of(to);
     const bool is_whole = format >= what.version;
+    if (!is_whole && what.version > 2) {
+        throw std::runtime_error(
+            "this peerd is too old for links that lead outside the job's files, nowhere or in a cycle; upgrade it, or --exclude them");
+    }
     if (!is_whole && what.version > 1)
         throw std::runtime_error("this peerd is too old for --conda, --pip and the programs of an image; upgrade it");
     if (!is_whole && what.has_files) throw std::runtime_error("this peerd is too old for --files, --working-dir and --image; upgrade it");
@@ -70,6 +74,9 @@ covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
 covey::task<void> add_workspace(program_store& store, std::string hash, launch_options& launch) {
     const auto open = [&] {
         if (!launch.folder) launch.folder = std::make_shared<const workspace>(store, hash, launch.layout);
+        for (const std::string& each : launch.folder->warnings()) {
+            if (launch.log) launch.log(each);
+        }
         // An image's /tmp has a short path wherever it is, so it can be on the disk that was chosen for programs.
         if (!launch.folder->has_fixed_path()) launch.scratch = launching::make_temporary_folder();
         if (!launch.scratch) launch.scratch = std::make_shared<const scratch_directory>(store.workspaces());

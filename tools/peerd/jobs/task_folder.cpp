@@ -1,21 +1,38 @@
 #include <peerd/jobs/task_folder.hpp>
 
-#include <filesystem>
+#include <cerrno>
+#include <ctime>
+#include <system_error>
+
+#include <fcntl.h>
 
 namespace peerd {
 
+/// The folder `times` gets an empty twin of each file and folder. A link needs none, because replacing it changes its folder.
 void stamp_task_folder(const std::string& workspace, const job_settings& settings) {
-    namespace fs = std::filesystem;
-    // Some shells compare only whole seconds.
-    const fs::file_time_type stamp = std::chrono::floor<std::chrono::seconds>(fs::file_time_type::clock::now()) - std::chrono::seconds(2);
-    const std::string root = workspace + "/work/";
-    for (const std::string& each : {workspace + "/bin", root}) fs::last_write_time(each, stamp);
-    for (fs::recursive_directory_iterator at(root), end; at != end; ++at) {
-        if (settings.volumes.contains(at->path().string().substr(root.size()))) {
-            at.disable_recursion_pending();
+    namespace images = covey::detail::images;
+    const std::string root = workspace + "/work", twins = workspace + "/times";
+    const std::time_t now = std::time(nullptr);
+    std::vector<std::pair<std::string, timespec>> times;
+    images::walk(root, [&](const std::string& path, const struct stat& info) {
+        const std::string name = path.substr(root.size());
+        if (S_ISLNK(info.st_mode) || (!name.empty() && settings.volumes.contains(name.substr(1)))) return false;
+        if (S_ISDIR(info.st_mode)) {
+            images::make_directories(twins + name);
+            chmod((twins + name).c_str(), 0755);
         } else {
-            fs::last_write_time(at->path(), stamp);
+            images::write_text(twins + name, "");
         }
+        // Some shells compare only whole seconds, and would miss a change in this one.
+        const bool is_recent = info.st_mtim.tv_sec == now;
+        times.emplace_back(twins + name, is_recent ? timespec{now - 1, 999'999'999} : info.st_mtim);
+        if (is_recent) times.emplace_back(path, timespec(times.back().second));
+        return true;
+    });
+    for (const auto& [path, time] : times) {
+        const timespec both[] = {time, time};
+        if (utimensat(AT_FDCWD, path.c_str(), both, AT_SYMLINK_NOFOLLOW) != 0)
+            throw std::system_error(errno, std::generic_category(), "cannot set the time of " + path);
     }
 }
 
@@ -29,7 +46,8 @@ covey_is_clean() { covey_list; [ "$covey_listed" = "$covey_temporary" ])";
     if (!is_private) return code + "; }\n";
     code += " && covey_is_stamped .; }\ncovey_is_stamped() {\n";
     for (const std::string& each : volume_paths) code += "[ \"$1\" != " + shell_line({"./" + each}) + " ] || return 0\n";
-    return code + R"(if [ "$1" -nt ../bin ] || [ "$1" -ot ../bin ]; then return 1; fi
+    return code + R"([ ! -L "$1" ] || return 0
+if [ ! -e "../times/$1" ] || [ "$1" -nt "../times/$1" ] || [ "$1" -ot "../times/$1" ]; then return 1; fi
 [ -d "$1" ] || return 0
 for covey_each in "$1"/* "$1"/.[!.]* "$1"/..?*; do [ ! -e "$covey_each" ] || covey_is_stamped "$covey_each" || return 1; done
 }

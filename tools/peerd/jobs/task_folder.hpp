@@ -7,7 +7,7 @@
 
 namespace peerd {
 
-/// Gives all in the workspace's working directory one time in the past, except its volumes. Blocks. Throws std::runtime_error.
+/// Notes the times of all in the workspace's working directory, except its volumes. Blocks. Throws std::runtime_error.
 void stamp_task_folder(const std::string& workspace, const job_settings& settings);
 
 /// Returns shell code that defines the function `covey_is_clean`, which succeeds while a further task may start. `what`: the program, as

@@ -1,0 +1,79 @@
+#include <peerd/bundles/named_files.hpp>
+
+#include <covey/util/text.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <algorithm>
+#include <cstdio>
+#include <filesystem>
+#include <set>
+
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+bool is_below_folder(const std::string& path, const std::string& folder) { return folder == "." || (path + "/").starts_with(folder + "/"); }
+
+/// A manifest can hold no other names.
+bool is_utf8_name(const std::string& name) try { return !nlohmann::json(name).dump().empty(); } catch (const nlohmann::json::exception&) {
+    return false;
+}
+
+bool is_file_to_send(const std::string& word, const bundle_options& options, const job_outline& job) {
+    namespace images = covey::detail::images;
+    const std::string source = source_of_argument(word, options), path = fs::path(word).lexically_normal();
+    if (images::type_of_target(source) != S_IFREG || access(source.c_str(), R_OK) != 0 || !is_utf8_name(word)) return false;
+    const auto holds_it = [&path](const std::string& folder) { return is_below_folder(path, folder); };
+    const auto receives_it = [&](const std::string& output) { return output != "." && holds_it(output); };
+    if (std::ranges::any_of(job.volumes, holds_it) || std::ranges::any_of(job.outputs, receives_it)) return false;
+    return !word.starts_with('/') || holds_it(fs::current_path()) ||
+           (!options.working_directory.empty() && holds_it(images::absolute_path(options.working_directory)));
+}
+
+}  // namespace
+
+std::vector<std::string> find_named_files(const std::vector<std::string>& argv, std::size_t skipped, const bundle_options& options,
+                                          const job_outline& job) {
+    std::set<std::string> found;
+    for (std::size_t i = 1; i < argv.size(); ++i) {
+        if (i == skipped) continue;
+        for (const std::string& word : {argv[i], argv[i].substr(argv[i].find('=') + 1)}) {
+            if (!found.contains(word) && is_file_to_send(word, options, job)) found.insert(word);
+        }
+    }
+    return {found.begin(), found.end()};
+}
+
+std::string source_of_argument(const std::string& word, const bundle_options& options) {
+    if (options.working_directory.empty()) return word;
+    const std::string inside = fs::path(options.working_directory) / word;
+    return covey::detail::images::type_of_target(inside) != 0 ? inside : word;
+}
+
+std::string path_in_working_directory(const std::string& word) {
+    const std::string path = fs::path(word).lexically_normal();
+    return ("/" + word + "/").find("/../") == std::string::npos && is_contained_path(path) ? path : "";
+}
+
+bool named_file_budget::admits(const std::string& word, const std::string& source) {
+    const std::uint64_t bytes = fs::file_size(source);
+    const bool fits = m_bytes + bytes <= max_mib << 20;
+    if (fits) m_bytes += bytes;
+    if (!fits) m_refused.push_back(word);
+    return fits;
+}
+
+void named_file_budget::report() const {
+    if (m_refused.empty()) return;
+    const std::string others = m_refused.size() == 1 ? "" : " and " + std::to_string(m_refused.size() - 1) + " more";
+    std::fprintf(stderr,
+                 "peerd: the hosts need their own %s%s, because the files that the arguments name exceed %d MiB; --files sends any\n",
+                 covey::util::printable(m_refused[0]).c_str(), others.c_str(), static_cast<int>(max_mib));
+}
+
+}  // namespace peerd
