@@ -4,6 +4,7 @@ import os
 import platform
 import shutil
 import socket
+import subprocess
 import sys
 from pathlib import Path
 
@@ -37,6 +38,13 @@ def finish(guest):
     code = guest.child.wait()
     print(guest.output())
     assert code == 0
+
+
+def run_off_first_root(*arguments):
+    """bubblewrap cannot leave the kernel's first root file system, so this runs the script again with a copy mounted over it."""
+    require_guest()
+    script = 'mkdir /copy && mount --rbind / /copy && cd /copy && mount --move . / && exec chroot . "$@"'
+    subprocess.run(["unshare", "-m", "sh", "-c", script, "sh", sys.executable, "-uB", SCRIPT, *arguments], check=True)
 
 
 def require_guest():

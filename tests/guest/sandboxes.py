@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from guest import boot, finish, need_guest, require_guest
+from guest import boot, finish, need_guest, require_guest, run_off_first_root
 from harness import PEERD, Process, peerd, run_case, until
 
 CGROUPS = Path("/sys/fs/cgroup")
@@ -101,10 +101,7 @@ def mounted():
 
 
 def inside():
-    """bubblewrap cannot leave the kernel's first root file system, so this mounts a copy over it."""
-    require_guest()
-    script = 'mkdir /copy && mount --rbind / /copy && cd /copy && mount --move . / && exec chroot . "$@"'
-    subprocess.run(["unshare", "-m", "sh", "-c", script, "sh", sys.executable, "-uB", sys.argv[0], "mounted", *sys.argv[2:]], check=True)
+    run_off_first_root("mounted", *sys.argv[2:])
 
 
 def sandboxes():

@@ -14,3 +14,9 @@ covey_add_peerd_script(launches bundles/launches.py test_environments host image
 set_tests_properties(launches.image launches.pip PROPERTIES TIMEOUT 900)
 set_tests_properties(launches.conda PROPERTIES LABELS "cluster;full" TIMEOUT 1200)
 covey_add_peerd_script(projects bundles/projects.py test_environments ignored working_directory scripts libraries drivers builds hosts sandbox)
+
+# Projects run as they do in their own folder.
+covey_add_peerd_script(arrival bundles/arrival.py test_environments trees links directory arguments tools entry_points python_projects python_in_image)
+covey_add_peerd_script(languages bundles/languages.py test_environments make node java snakemake uv)
+set_tests_properties(arrival.python_in_image languages.java languages.snakemake languages.uv PROPERTIES LABELS "cluster;full" TIMEOUT 1200)
+set_tests_properties(arrival.python_projects PROPERTIES TIMEOUT 900)

@@ -8,7 +8,7 @@ if(TARGET nightly AND TARGET test_job_hosts)
 endif()
 
 if(COVEY_SANITIZE STREQUAL "none")
-  foreach(case limits power_cut)
+  foreach(case layers limits power_cut)
     covey_add_peerd_script(guest ../guest/${case}.py guest ${case})
     set_tests_properties(guest.${case} PROPERTIES LABELS "guest;full" TIMEOUT 3600)
   endforeach()
