@@ -124,6 +124,15 @@ def main():
     write("project/pyproject.toml", text.replace('["upper"]', "[]"))
     assert "uv lock" in peerd("submit", *job, code=1)
 
+    write("part/pyproject.toml", '[project]\nname = "part"\nversion = "1"\n'
+          '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]\n')
+    write("part/backend.py", "import shutil\ndef build_wheel(folder, *_, **__):\n    shutil.copy('part-1-py3-none-any.whl', folder)\n"
+          "    return 'part-1-py3-none-any.whl'\n")
+    write("user/pyproject.toml", '[project]\nname = "user"\nversion = "1"\ndependencies = ["part"]\n[tool.uv.sources]\npart = {path = "../part"}\n')
+    for value in ("old", "new"):  # a dependency in another folder is installed, so its code counts
+        make_wheel("part", "part", value)
+        assert submit("--pip", "user/pyproject.toml", "part")[0] == f"script {value}\n"
+
     write("script.py", '# /// script\n# dependencies = ["upper"]\n' + "".join(f"# {line}\n" for line in settings.splitlines()) +
           "# ///\nimport upper\nprint(upper.VALUE)\n")
     output, progress = submit("--pip", "script.py", "script.py")

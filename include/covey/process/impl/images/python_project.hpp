@@ -96,12 +96,15 @@ if needs_uv:
     if may_choose:
         python = uv("python", "find", *choice).strip()
     arguments = ["--script", file, "--active"] if is_script else [*choice, "--frozen", "--no-install-workspace"]
+    local = [name for name, source in get(whole, "tool.uv.sources", dict).items() if "'path':" in repr(source)]
     if not is_script and os.path.exists(f"{top}/uv.lock"):
         lock = read(f"{top}/uv.lock")
         for each in get(lock, "package", list):
             place = os.path.normpath(os.path.join(top, get(each, "source.editable", str)))
             if each["name"] in get(lock, "manifest.members", list) and "editable" in each["source"] and place != folder:
                 code += describe_code(place, read(f"{place}/pyproject.toml"))
+            local += [each["name"]] if {"editable", "directory"} & set(each["source"]) else []
+    arguments += [f"--reinstall-package={each}" for each in local]  # uv's own cache misses changes of their code
 else:
     if not is_script and (not project or "dependencies" in get(project, "dynamic", list)):
         sys.exit("it does not list its dependencies in [project]; name a requirements file instead")
