@@ -2,9 +2,11 @@
 #pragma once
 
 #include <peerd/relay/access_rules.hpp>
+#include <peerd/relay/browser_access.hpp>
 #include <peerd/relay/http2_session.hpp>
 #include <peerd/relay/http_head.hpp>
 #include <peerd/relay/model_finder.hpp>
+#include <peerd/relay/route_policy.hpp>
 
 #include <fuzz/targets/support.hpp>
 
@@ -44,18 +46,24 @@ inline void check_heads(std::string_view text) {
     if (const std::string_view head = text.substr(0, response->read_head(text)); !head.empty()) {
         std::string returned;
         relay::append_returned_head(returned, head, "close", "/p", "a");
+        relay::set_cors_fields(returned, "http://a");
+        for (const char* const key : {"header:id", "cookie:id", "query:id"}) static_cast<void>(relay::route_key(key).issued_in(head));
         check_same_framing(head, returned, relay::message_reader::for_response(false));
     }
     const std::string_view head = text.substr(0, request->read_head(text));
     if (head.empty()) return;
     std::string_view query = relay::target_of(head);
     const std::string_view path = relay::take_until(query, '?');
-    const std::string forwarded =
-        relay::forwarded_head(head, *request->head(), {"::1", true}, relay::is_within(path, "/p") ? "/p" : "", false);
+    std::string forwarded = relay::forwarded_head(head, *request->head(), {"::1", true}, relay::is_within(path, "/p") ? "/p" : "", false);
+    relay::remove_logins(forwarded);
     check_same_framing(head, relay::with_other_token(forwarded, "tok+en", "another"), relay::message_reader::for_request());
     const std::vector<std::string> absent{std::to_string(std::hash<std::string_view>()(text))};
     require(relay::find_token(head, absent) == nullptr, "a request has a token that it cannot know");
     peerd::access_rules rules;
+    rules.tokens = absent;
+    require(relay::find_login(head, "a", rules) == nullptr, "a request has a login that it cannot know");
+    const std::vector<std::string> short_one{absent[0].substr(0, 15)};
+    require(relay::find_token(head, short_one) == nullptr, "a request has a short token that it cannot know");
     rules.public_paths = {"/p"};
     require(!rules.is_public(path) || (path.starts_with("/p") && path.find("..") == path.npos), "a path outside is public");
 }
@@ -118,6 +126,7 @@ inline void gateway(bytes_view bytes) {
     const std::string_view text(reinterpret_cast<const char*>(bytes.data()), bytes.size());
     check_model(text);
     check_heads(text);
+    require(!relay::route_key("query:id").mentioned_in(text) || text.find("id") != text.npos, "a body has a key without its name");
     check_http2(text, true);
     check_http2(text, false);
 }

@@ -166,7 +166,7 @@ def large_bodies():
 def prefix():
     relay = Relay()
     replica = add_app(relay, "web", "prefix=/web", f"token={TOKEN}", "public=/health")
-    for target, seen, location, returned in (("/web", "/", "/a/", "/web/a/"), ("/web?a", "/?a", "http://app/b", "http://app/web/b"),
+    for target, seen, location, returned in (("/web/", "/", "/a/", "/web/a/"), ("/web/?a", "/?a", "http://app/b", "http://app/web/b"),
                                              ("/web/a/b", "/a/b", "//other/c", "//other/c"), ("/web/", "/", "/web/d", "/web/d"),
                                              ("/web/a", "/a", "http://app.org/e", "http://app.org/e")):
         client, server = connect(relay.port, request(target=target, headers=BEARER + "X-Forwarded-Prefix: /own\r\n")), take(replica)

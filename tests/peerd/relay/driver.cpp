@@ -8,6 +8,7 @@
 #include <atomic>
 #include <iomanip>
 #include <iostream>
+#include <iterator>
 #include <numeric>
 #include <sstream>
 #include <utility>
@@ -35,6 +36,11 @@ public:
             std::cout << std::quoted(hop.address + "," + hop.secret.substr(0, hop.secret.find('\n')));
         } else if (command == "users") {
             std::cout << m_relay.users(next(words));
+        } else if (command == "log") {
+            std::istringstream lines(m_port->take_access_log());
+            std::cout << "[null";
+            for (std::string line; std::getline(lines, line);) std::cout << ',' << line;
+            std::cout << ']';
         } else if (command == "load") {
             print(m_port->load());
         } else if (command == "metrics") {
@@ -65,8 +71,9 @@ private:
         } else if (command == "replicas") {
             std::vector<peerd::replica_address> replicas;
             for (std::string word; words >> word;) {
-                std::istringstream parts(word);
                 peerd::replica_address& added = replicas.emplace_back();
+                added.only_has_sessions = word.starts_with('-');
+                std::istringstream parts(word.substr(added.only_has_sessions ? 1 : 0));
                 for (std::string* part : {&added.id, &added.hop.address, &added.hop.secret}) std::getline(parts, *part, ',');
             }
             m_port->set_replicas(replicas);
@@ -76,6 +83,9 @@ private:
             options.wait_timeout = std::chrono::milliseconds(next<int>(words));
             words >> options.key;
             m_port->set_options(options);
+        } else if (command == "tokens") {
+            m_options.access.tokens = {std::istream_iterator<std::string>(words), {}};
+            m_port->set_options(m_options);
         } else if (command == "refusing") {
             m_port->set_refusing(next<bool>(words));
         } else if (command == "close") {
@@ -97,11 +107,17 @@ private:
             if (word.starts_with("model=")) rules.models.push_back(value);
             if (word.starts_with("token=")) rules.tokens.push_back(value);
             if (word.starts_with("public=")) rules.public_paths.push_back(value);
+            if (word.starts_with("origin=")) rules.origins.push_back(value);
+            if (word.starts_with("key=")) options.key = value;
+            if (word.starts_with("timeout=")) options.request_timeout = std::chrono::milliseconds(std::stoi(value));
+            rules.keeps_prefix |= word == "keep-prefix";
+            options.logs_access |= word == "log";
         }
         rules.needs_token = !rules.tokens.empty();
         auto added = m_relay.listen(m_port->address(), [this] { ++m_demands; }, options);
         if (std::exchange(m_has_named_app, true)) m_other_apps.push_back(std::move(m_port));
         m_port = std::move(added);
+        m_options = options;
     }
 
     void print(const peerd::port_load& load) const {
@@ -128,6 +144,7 @@ private:
     peerd::app_relay m_relay;
     std::unique_ptr<peerd::app_port> m_port = m_relay.listen("127.0.0.1:0", [this] { ++m_demands; });
     std::vector<std::unique_ptr<peerd::app_port>> m_other_apps;
+    peerd::route_options m_options;  // of the last named app
     bool m_has_named_app = false;
 };
 

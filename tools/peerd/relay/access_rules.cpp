@@ -51,6 +51,49 @@ bool carries_credentials(std::string_view header) {
     return std::any_of(words.begin(), words.end(), [&name](const char* word) { return name.find(word) != name.npos; });
 }
 
+/// Returns true for a header that a browser, a library or a proxy fills in.
+bool is_automatic(std::string_view header) noexcept {
+    const auto starts = {"accept", "content-", "if-", "x-forwarded-", "x-original-", "sec-ch-", "sec-fetch-", "access-control-", "grpc-"};
+    const auto names = {"host", "referer", "origin", "user-agent", "forwarded", "via", "cache-control", "connection"};
+    const auto is_start = [header](std::string_view each) { return relaying::equal_ignoring_case(header.substr(0, each.size()), each); };
+    const auto is_name = [header](std::string_view each) { return relaying::equal_ignoring_case(header, each); };
+    return std::any_of(starts.begin(), starts.end(), is_start) || std::any_of(names.begin(), names.end(), is_name);
+}
+
+bool equals_token(std::string_view text, std::string_view token) noexcept {
+    return !token.empty() && text.size() == token.size() && CRYPTO_memcmp(text.data(), token.data(), token.size()) == 0;
+}
+
+/// Takes a header, a cookie or a parameter.
+bool is_credential(std::string_view name, std::string_view value, std::string_view token) {
+    if (!equals_token(value, token)) return false;
+    const std::string lower = covey::http::detail::lower_case(name);
+    const auto ends = {"token", "secret", "password", "apikey", "api-key", "api_key"};
+    return lower == "x-key" || std::any_of(ends.begin(), ends.end(), [&lower](const char* end) { return lower.ends_with(end); });
+}
+
+bool has_credential(std::string_view pairs, char separator, std::string_view token) {
+    while (!pairs.empty()) {
+        std::string_view value = relaying::trimmed(relaying::take_until(pairs, separator));
+        const std::string_view name = relaying::take_until(value, '=');
+        if (is_credential(name, value, token) || is_credential(name, covey::util::percent_decoded(value).value_or(""), token)) return true;
+    }
+    return false;
+}
+
+bool shows_token(const relaying::field_cursor& field, std::string_view token) {
+    if (token.size() >= min_safe_token_bytes) {
+        return !is_automatic(field.name) && (position_of_token(field.value, token) != std::string_view::npos ||
+                                             position_of_token(basic_credentials(field.value), token) != std::string_view::npos);
+    }
+    if (field.is_any_of({"cookie"})) return has_credential(field.value, ';', token);
+    if (!field.is_any_of({"authorization"})) return is_credential(field.name, field.value, token);
+    const std::string basic = basic_credentials(field.value);
+    std::string_view rest = basic.empty() ? field.value : basic;
+    const std::string_view first = relaying::take_until(rest, basic.empty() ? ' ' : ':');
+    return equals_token(rest.empty() ? first : relaying::trimmed(rest), token);
+}
+
 }  // namespace
 
 bool access_rules::overlaps(const access_rules& other) const {
@@ -87,19 +130,19 @@ bool is_within(std::string_view path, std::string_view folder) noexcept {
 }
 
 const std::string* find_token(std::string_view head, std::span<const std::string> tokens) {
-    const auto token_in = [tokens](std::string_view text) -> const std::string* {
-        for (const std::string& each : tokens) {
-            if (position_of_token(text, each) != text.npos) return &each;
-        }
-        return nullptr;
-    };
     for (field_cursor field(head); field.next();) {
-        if (const std::string* const found = token_in(field.value)) return found;
-        if (const std::string* const found = token_in(basic_credentials(field.value))) return found;
+        for (const std::string& each : tokens) {
+            if (shows_token(field, each)) return &each;
+        }
     }
     std::string_view query = target_of(head);
     take_until(query, '?');
-    return token_in(covey::util::percent_decoded(query).value_or(""));
+    const std::string decoded = covey::util::percent_decoded(query).value_or("");
+    for (const std::string& each : tokens) {
+        if (each.size() >= min_safe_token_bytes ? position_of_token(decoded, each) != decoded.npos : has_credential(query, '&', each))
+            return &each;
+    }
+    return nullptr;
 }
 
 std::string with_other_token(std::string_view head, std::string_view from, std::string_view to) {
@@ -111,7 +154,7 @@ std::string with_other_token(std::string_view head, std::string_view from, std::
     field_cursor field(head);
     std::string out = concat({field.line, crlf});
     while (field.next()) {
-        std::string value(field.value), credentials = basic_credentials(value);
+        std::string value(field.exact_value()), credentials = basic_credentials(field.value);
         if (carries_credentials(field.name) && !replace_in(value) && replace_in(credentials)) value = basic_header(credentials);
         append_field(out, field.name, value);
     }

@@ -13,12 +13,18 @@ namespace peerd {
 
 class tls_certificate;
 
+/// A shorter token could be guessed, or appear in a request by chance.
+inline constexpr std::size_t min_safe_token_bytes = 16;
+
 struct access_rules {
     /// An app gets the requests that match one of its hosts, its prefix and one of its models. Empty ones match all. @{
     std::vector<std::string> hosts;  ///< in lower case; "*.NAME" stands for all names below
     std::string prefix;              ///< "/A/B"; the program sees paths without it
     std::vector<std::string> models;
     /// @}
+
+    bool keeps_prefix = false;         ///< the program sees it after all
+    std::vector<std::string> origins;  ///< whose pages may use the app, or "*"; empty: the program decides
 
     bool needs_token = false;
     std::vector<std::string> tokens;  ///< each is accepted; empty while they cannot be read
@@ -40,7 +46,8 @@ namespace relaying {
 /// Returns true if the path is `folder` or below it.
 bool is_within(std::string_view path, std::string_view folder) noexcept;
 
-/// Returns the token that a request has as a word of any header or of its query, or in Basic authentication; or null.
+/// Returns the token that a request shows, or null. A long one counts as a word of the query, or of any header that clients do not fill
+/// in by themselves. A short one must be a whole credential.
 const std::string* find_token(std::string_view head, std::span<const std::string> tokens);
 /// Replaces a token in the headers that carry credentials. Programs echo others, which would reveal the new token to holders of the old.
 std::string with_other_token(std::string_view head, std::string_view from, std::string_view to);

@@ -42,7 +42,9 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
       m_client(client),
       m_ticket(m_router, owner, m_router.key().of(head, origin.host)),
       m_request(std::move(request)),
+      m_token_changes(m_router.token_changes()),
       m_arrival(now()),
+      m_last_progress(now()),
       m_deadline(now() + m_router.options().wait_timeout) {
     const route_key& key = m_router.key();
     if (m_request) {
@@ -53,6 +55,8 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
         // A program that leaves the body unread would take it for a further request, which nobody has checked.
         m_asks_to_close = m_admitted.is_anonymous && m_facts.has_body;
         m_replay = forwarded_head(head, m_facts, origin, m_admitted.prefix, m_asks_to_close);
+        m_extras = request_extras::create(m_admitted, m_ticket, head, origin.host, m_replay);
+        if (m_facts.has_upgrade) m_shown_token = m_admitted.token;
         m_is_completion = is_post_to(head, "/completions");
         m_is_response_api = is_post_to(head, "/v1/responses");
         m_is_repeatable = m_facts.is_idempotent || (key.reads_body() && (m_is_completion || is_post_to(head, "/embeddings")));
@@ -78,6 +82,30 @@ exchange::~exchange() {
 
 bool exchange::advance() {
     if (m_outcome != outcome::undecided) return false;
+    const bool has_moved = transfer();
+    return (m_outcome == outcome::undecided && check_limits(has_moved)) || has_moved;
+}
+
+bool exchange::check_limits(bool has_moved) {
+    const route_options& options = m_router.options();
+    if (!m_request && !m_shown_token.empty() && std::exchange(m_token_changes, m_router.token_changes()) != m_router.token_changes() &&
+        std::ranges::count(options.access.tokens, m_shown_token) == 0) {
+        end(outcome::reset);
+        return true;
+    }
+    if (options.request_timeout == 0ms || !m_request || m_is_answered) return false;
+    // A response without a length is a stream, which may pause for any time.
+    if (m_status != 0 && !(m_response && m_response->head()->has_length)) return false;
+    if (has_moved || m_client.backlog() != 0) m_last_progress = now();
+    if (now() < m_last_progress + options.request_timeout) {
+        m_owner.wake_by(m_last_progress + options.request_timeout);
+        return false;
+    }
+    fail(504, "the app did not answer within its --request-timeout");
+    return true;
+}
+
+bool exchange::transfer() {
     if (m_preview && m_preview->status() == body_preview::state::reading) return read_prompt();
     if (!m_is_connected) return reach_replica();
     const bool has_transferred = m_connection->transfer();
@@ -211,7 +239,10 @@ bool exchange::forward_response() {
         if (!m_connection || (m_response && m_response->head() == nullptr)) return has_moved;
     }
     std::string_view bytes = m_connection->input();
+    if (m_extras) m_extras->read_body(bytes);
+    if (m_ticket.is_announcing()) return has_moved;  // or the client could reach another gateway before that knows its session
     if (m_response) bytes = bytes.substr(0, m_response->read_body(bytes));
+    m_body_bytes += bytes.size();
     if (m_has_responded) {
         m_client.send(bytes);
     } else {
@@ -259,6 +290,7 @@ bool exchange::read_response_head() {
     const message_head response = *m_response->head();
     if (response.status == 101 || (m_facts.is_connect && response.status / 100 == 2)) {
         m_status = response.status;
+        if (m_extras) m_extras->read_upgrade(head);
         become_tunnel(true);
         return true;
     }
@@ -291,13 +323,14 @@ void exchange::begin_response(std::string_view head, const message_head& respons
     } else {
         m_held += head;
     }
+    if (m_extras) m_extras->edit_response(m_held);
     m_held_head = m_held.size();
     m_deadline = now() + max_hold_time;
     if ((m_is_completion || m_is_response_api) && response.status == 200) measure_tokens(head);
     if (!m_facts.is_grpc) return;
     m_grpc_status = grpc_status_in(header_value(head, "grpc-status", ","));
     m_response->on_trailer = [this](std::string_view name, std::string_view value) {
-        if (name == "grpc-status") m_grpc_status = grpc_status_in(value);
+        if (name == "grpc-status") m_grpc_status = grpc_status_in(trimmed(value));
     };
 }
 
@@ -352,7 +385,7 @@ void exchange::on_replica_failure(bool is_unprocessed) {
     abort_connection();
     m_held.clear();
     m_status = 0;
-    m_sent = 0;
+    m_body_bytes = m_sent = 0;
     m_deadline = now() + m_router.options().wait_timeout;
     m_ticket.acquire();
 }
@@ -403,7 +436,10 @@ void exchange::fail(int status, std::string_view reason) {
     m_grpc_status = grpc_status_of(status);
     if (!m_has_responded && (m_request || !m_is_connected)) {
         m_status = status;
-        send_to_client(error_response(status, reason, m_facts));
+        m_body_bytes = 0;
+        std::string response = error_response(status, reason, m_facts);
+        if (m_extras) m_extras->edit_error(response);
+        send_to_client(response);
         return end(outcome::close);
     }
     // An orderly close must not make a truncated response look complete.
@@ -415,6 +451,7 @@ void exchange::count() noexcept try {
     if (m_status == 0 && !m_request) return;  // a tunnel
     request_metrics& metrics = m_router.metrics();
     metrics.count(m_status != 0 ? m_status : request_metrics::abandoned);
+    if (m_extras) m_extras->log(m_status != 0 ? m_status : request_metrics::abandoned, m_body_bytes, now() - m_arrival);
     if (m_request) metrics.observe(now() - m_arrival);
     if (m_facts.is_grpc) metrics.count_grpc(m_grpc_status >= 0 || m_is_answered ? m_grpc_status : grpc_cancelled);
 } catch (const std::exception&) {

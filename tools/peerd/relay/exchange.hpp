@@ -2,7 +2,7 @@
 #pragma once
 
 #include <peerd/relay/body_preview.hpp>
-#include <peerd/relay/shared_port.hpp>
+#include <peerd/relay/request_extras.hpp>
 #include <peerd/relay/token_meter.hpp>
 
 namespace peerd::relaying {
@@ -27,6 +27,9 @@ public:
     bool is_answered() const noexcept { return m_is_answered; }
 
 private:
+    bool transfer();
+    /// Ends a request that has timed out, and a WebSocket whose token was revoked. Returns true if it has.
+    bool check_limits(bool has_moved);
     bool read_prompt();
     bool reach_replica();
     bool needs_stream(const upstream& replica) const noexcept;
@@ -64,15 +67,20 @@ private:
     std::unique_ptr<channel> m_connection;
     std::unique_ptr<body_preview> m_preview;
     std::unique_ptr<token_meter> m_meter;
-    std::string m_host;             // only of a request with a prefix
-    message_head m_facts;           // of the request
-    std::string m_replay;           // the request so far, until it has been sent and cannot be retried
-    std::string m_held;             // response bytes that the client has not been sent
-    std::size_t m_sent = 0;         // of m_replay, on this connection
-    std::size_t m_accounted = 0;    // in the router's replay_bytes
-    std::size_t m_prefix_sent = 0;  // bytes of the next head that the client already has
-    std::size_t m_held_head = 0;    // of m_held
+    std::unique_ptr<request_extras> m_extras;  // may be null
+    std::string m_host;                        // only of a request with a prefix
+    message_head m_facts;                      // of the request
+    std::string m_replay;                      // the request so far, until it has been sent and cannot be retried
+    std::string m_held;                        // response bytes that the client has not been sent
+    std::size_t m_sent = 0;                    // of m_replay, on this connection
+    std::size_t m_accounted = 0;               // in the router's replay_bytes
+    std::size_t m_prefix_sent = 0;             // bytes of the next head that the client already has
+    std::size_t m_held_head = 0;               // of m_held
+    std::uint64_t m_body_bytes = 0;            // of the response
+    std::uint64_t m_token_changes = 0;         // as of which the client's token is valid
+    std::string m_shown_token;                 // only of a request for an upgrade
     clock::time_point m_arrival;
+    clock::time_point m_last_progress;
     clock::time_point m_deadline;  // for the preview, then for reaching a replica, and later for holding its response
     unsigned m_retries = 0;
     int m_status = 0;  // that the client gets

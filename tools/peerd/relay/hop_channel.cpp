@@ -89,6 +89,7 @@ void hop_channel::on_frame(hop_frame kind, std::string_view payload) {
         case hop_frame::cut: fail(); break;
         case hop_frame::withdrawn: m_is_withdrawn = true; break;
         case hop_frame::heartbeat: m_has_heartbeat = true; break;
+        case hop_frame::session: m_sessions.emplace_back(payload); break;
     }
 }
 

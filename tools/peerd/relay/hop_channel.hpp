@@ -9,6 +9,7 @@
 #include <covey/net/tls.hpp>
 
 #include <string>
+#include <vector>
 
 namespace peerd::relaying {
 
@@ -21,6 +22,7 @@ enum class hop_frame : std::uint8_t {
     cut = 4,        ///< the replica has reset it
     withdrawn = 5,  ///< close this connection after the request in progress
     heartbeat = 6,  ///< the accepting daemon returns it
+    session = 7,    ///< from the dialling daemon: a key, a session_event and a replica's id. Each is answered in order, with its result
 };
 
 using hop_keys = std::shared_ptr<const covey::net::tls_context>;
@@ -41,6 +43,8 @@ public:
     const std::string& wanted_replica() const noexcept { return m_wanted_replica; }
     /// Returns true if a heartbeat has arrived since the last call.
     bool take_heartbeat() noexcept { return std::exchange(m_has_heartbeat, false); }
+    /// Returns the payloads of the `session` frames that have arrived since the last call.
+    std::vector<std::string> take_sessions() noexcept { return std::exchange(m_sessions, {}); }
 
     bool is_established() override { return m_is_opened; }
     bool is_withdrawn() const noexcept override { return m_is_withdrawn; }
@@ -58,6 +62,7 @@ private:
     covey::byte_buffer m_incoming;
     covey::byte_buffer m_outgoing;
     std::string m_wanted_replica;
+    std::vector<std::string> m_sessions;
     std::optional<replica_facts> m_facts;
     std::size_t m_handshake_bytes = 0;
     bool m_is_opened = false;

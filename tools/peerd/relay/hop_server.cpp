@@ -1,5 +1,7 @@
 #include <peerd/relay/hop_server.hpp>
 
+#include <peerd/relay/session_link.hpp>
+
 namespace peerd::relaying {
 
 namespace {
@@ -62,6 +64,8 @@ private:
     bool advance() {
         bool has_moved = m_hop.transfer();
         if (m_hop.is_authenticated()) end_handshake();
+        for (const std::string& each : m_hop.take_sessions())
+            m_hop.send_frame(hop_frame::session, answer_session_frame(each, m_server.m_offers, loop().now()));
         if (m_hop.take_heartbeat() && m_hop.backlog() == 0) m_hop.send_frame(hop_frame::heartbeat);
         if (!m_is_opened && !m_hop.wanted_replica().empty()) connect();
         if (m_is_opened) has_moved |= relay();

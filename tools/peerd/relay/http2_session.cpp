@@ -25,6 +25,9 @@ public:
         if (nghttp2_option_new(&options) != 0) throw std::bad_alloc();
         nghttp2_option_set_no_auto_window_update(options, 1);
         nghttp2_option_set_no_closed_streams(options, 1);
+#if NGHTTP2_VERSION_NUM >= 0x013200
+        nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(options, 1);  // gRPC allows such spaces
+#endif
         nghttp2_option_set_max_send_header_block_length(options, 2 * message_reader::max_head_bytes);
         http2_link* const link = this;
         const int result = (is_dialled ? nghttp2_session_client_new2 : nghttp2_session_server_new2)(&engine, callbacks(), link, options);

@@ -18,10 +18,12 @@ nghttp2_nv http2_field(std::string_view name, std::string_view value) noexcept {
     return {bytes(name), bytes(value), name.size(), value.size(), NGHTTP2_NV_FLAG_NONE};
 }
 
-void add_http2_fields(std::vector<nghttp2_nv>& fields, field_cursor field) {
+/// gRPC's values keep the spaces at their ends, and its messages have no length.
+void add_http2_fields(std::vector<nghttp2_nv>& fields, field_cursor field, bool is_grpc) {
     while (field.next()) {
-        if (!field.is_any_of({"connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade", "host"}))
-            fields.push_back(http2_field(field.name, field.value));
+        if (field.is_any_of({"connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade", "host"})) continue;
+        if (is_grpc && field.is_any_of({"content-length"})) continue;
+        fields.push_back(http2_field(field.name, is_grpc ? field.exact_value() : field.value));
     }
 }
 
@@ -194,7 +196,7 @@ void http2_stream::submit_head(std::string_view head, bool is_final) {
     } else {
         fields.push_back(http2_field(":status", target_of(head).substr(0, 3)));
     }
-    add_http2_fields(fields, lines);
+    add_http2_fields(fields, lines, m_reader->head()->is_grpc);
 
     nghttp2_data_provider content{};
     content.read_callback = [](nghttp2_session*, std::int32_t id, std::uint8_t* buffer, std::size_t size, std::uint32_t* flags,
@@ -245,7 +247,7 @@ ssize_t http2_stream::fill(std::span<std::uint8_t> buffer, std::uint32_t& flags)
         flags |= NGHTTP2_DATA_FLAG_EOF;
         std::vector<nghttp2_nv> fields;
         m_trailers.insert(0, crlf);  // in place of a head's first line
-        add_http2_fields(fields, field_cursor(m_trailers));
+        add_http2_fields(fields, field_cursor(m_trailers), m_reader->head()->is_grpc);
         if (!fields.empty() && nghttp2_submit_trailer(m_link->engine, m_id, fields.data(), fields.size()) == 0)
             flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
     } else {

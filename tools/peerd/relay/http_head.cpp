@@ -27,11 +27,16 @@ bool is_hop_field(const field_cursor& field, std::string_view connection) noexce
 std::size_t start_of_own_path(std::string_view location, std::string_view host) noexcept {
     if (location.starts_with('/')) return location.starts_with("//") ? location.npos : 0;
     for (const std::string_view scheme : {"http://", "https://"}) {
-        if (location.starts_with(scheme) && location.substr(scheme.size()).starts_with(host) &&
-            location.substr(scheme.size() + host.size()).starts_with('/'))
-            return scheme.size() + host.size();
+        if (!location.starts_with(scheme)) continue;
+        const std::size_t end = std::min(location.size(), location.find_first_of("/?#", scheme.size()));
+        if (location.substr(scheme.size(), end - scheme.size()) == host) return end;
     }
     return location.npos;
+}
+
+/// Takes a path, which may have a query or a fragment.
+bool has_prefix(std::string_view target, std::string_view prefix) noexcept {
+    return target.starts_with(prefix) && (target.size() == prefix.size() || target.find_first_of("/?#", prefix.size()) == prefix.size());
 }
 
 }  // namespace
@@ -75,6 +80,15 @@ std::string query_value(std::string_view query, std::string_view name) {
     return {};
 }
 
+std::string cookie_value(std::string_view head, std::string_view name) {
+    const std::string all = header_value(head, "cookie", ";");
+    for (std::string_view cookies = all; !cookies.empty();) {
+        std::string_view pair = trimmed(take_until(cookies, ';'));
+        if (take_until(pair, '=') == name) return std::string(pair);
+    }
+    return {};
+}
+
 std::string forwarded_head(std::string_view head, const message_head& facts, const client_origin& origin, std::string_view prefix,
                            bool closes) {
     std::string out, clients;
@@ -114,7 +128,7 @@ void append_returned_head(std::string& out, std::string_view head, std::string_v
     out.append(field.line).append(crlf);
     while (field.next()) {
         const std::size_t path = !prefix.empty() && field.is_any_of({"location"}) ? start_of_own_path(field.value, host) : head.npos;
-        if (path != head.npos && !field.value.substr(path).starts_with(concat({prefix, "/"}))) {
+        if (path != head.npos && !has_prefix(field.value.substr(path), prefix)) {
             append_field(out, field.name, concat({field.value.substr(0, path), prefix, field.value.substr(path)}));
         } else if (!connection.empty() && field.is_any_of({"connection"})) {
             append_field(out, "Connection", std::exchange(connection, {}));

@@ -37,6 +37,9 @@ std::string header_value(std::string_view head, std::string_view name, std::stri
 /// Returns the decoded value of a query's parameter.
 std::string query_value(std::string_view query, std::string_view name);
 
+/// Returns the value of a request's cookie.
+std::string cookie_value(std::string_view head, std::string_view name);
+
 /// Steps through the fields of a head.
 class field_cursor {
 public:
@@ -55,6 +58,11 @@ public:
     bool is_any_of(std::initializer_list<std::string_view> names) const noexcept {
         return std::any_of(names.begin(), names.end(), [this](std::string_view each) { return equal_ignoring_case(name, each); });
     }
+    /// Returns the value as `append_field` was given it, with any spaces at its ends.
+    std::string_view exact_value() const noexcept {
+        const std::string_view rest = line.substr(std::min(line.size(), name.size() + 1));
+        return rest.substr(rest.starts_with(' ') ? 1 : 0);
+    }
 
     std::string_view line, name, value;
 
@@ -65,6 +73,9 @@ private:
 inline void append_field(std::string& head, std::string_view name, std::string_view value) {
     head.append(name).append(": ").append(value).append(crlf);
 }
+
+/// Adds whole lines to the head with which `message` begins.
+inline void insert_fields(std::string& message, std::string_view lines) { message.insert(message.find("\r\n\r\n") + crlf.size(), lines); }
 
 /// gRPC-Web, which needs no HTTP/2, does not count.
 inline bool is_grpc_type(std::string_view content_type) noexcept {

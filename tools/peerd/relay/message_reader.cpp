@@ -92,10 +92,19 @@ private:
         if (std::exchange(m_is_after_chunk, false)) {
             if (line != crlf) refuse({400, "a chunk is longer than its size", true});
         } else {
+            if (m_has_last_chunk && on_trailer) m_trailers += line;
             m_chunk_lines.erase(0, feed(m_chunk_lines));
+            m_has_last_chunk = m_chunk_left == 0;
             if (line == crlf && !this->is_done()) refuse({400, "a chunk has no size", true});
+            if (is_complete() && on_trailer) report_trailers();
         }
         return line.size();
+    }
+
+    /// Beast has checked them, but would trim their values.
+    void report_trailers() {
+        m_trailers.insert(0, crlf);  // in place of a head's first line
+        for (field_cursor each(m_trailers); each.next();) on_trailer(each.name, each.exact_value());
     }
 
     std::size_t feed(std::string_view input) {
@@ -126,7 +135,7 @@ private:
 
     void on_field_impl(field which, text name, text content, code&) override {
         const std::string_view value(content.data(), content.size());
-        if (m_has_head) return take_trailer(name, content);
+        if (m_has_head) return;
         for (const field each : {field::connection, field::keep_alive, field::proxy_connection, field::te, field::upgrade})
             m_head.has_hop_fields |= which == each;
         m_head.is_grpc |= which == field::content_type && is_grpc_type(value);
@@ -138,10 +147,6 @@ private:
         if (which == field::host) ++m_hosts;
         m_head.has_upgrade |= which == field::upgrade;
         m_head.has_forwarded_for |= equal_ignoring_case({name.data(), name.size()}, forwarded_for);
-    }
-
-    void take_trailer(text name, text content) {
-        if (on_trailer) on_trailer({name.data(), name.size()}, {content.data(), content.size()});
     }
 
     void on_chunk_header_impl(std::uint64_t size, text, code&) override {
@@ -164,18 +169,20 @@ private:
     void on_body_init_impl(const boost::optional<std::uint64_t>&, code&) override {}
     void on_finish_impl(code&) override {}
     /// Overrides only in recent versions of Boost.
-    [[maybe_unused]] void on_trailer_field_impl(field, text name, text content, code&) { take_trailer(name, content); }
+    [[maybe_unused]] void on_trailer_field_impl(field, text, text, code&) {}
 
     message_head m_head;
     std::optional<message_fault> m_fault;
     std::size_t m_scanned = 0;  // bytes in complete lines, of the head or since the last chunk
     std::string m_chunk_lines;  // that Beast has not taken yet
+    std::string m_trailers;
     std::uint64_t m_chunk_left = 0;
     unsigned m_lengths = 0;
     unsigned m_codings = 0;
     unsigned m_hosts = 0;
     bool m_has_head = false;
     bool m_is_after_chunk = false;
+    bool m_has_last_chunk = false;
 };
 
 }  // namespace

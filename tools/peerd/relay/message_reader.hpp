@@ -56,7 +56,7 @@ public:
 
     /// If set, `read_body` calls it with the content, which has no chunk framing.
     std::function<void(std::string_view)> on_content;
-    /// The same for the name and value of each trailer.
+    /// The same for the name and the untrimmed value of each trailer.
     std::function<void(std::string_view, std::string_view)> on_trailer;
 };
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/relay/replica_channel.hpp>
+#include <peerd/relay/session_table.hpp>
 
 #include <string>
 
@@ -62,9 +63,21 @@ public:
         return count;
     }
 
+    /// Returns null unless the replica is offered.
+    session_table* sessions(const std::string& id) {
+        const auto found = m_ports.find(id);
+        return found != m_ports.end() ? &found->second.sessions : nullptr;
+    }
+    /// See session_table::note.
+    std::uint64_t note_session(const std::string& id, std::uint64_t key, session_event event, clock::time_point now) {
+        session_table* const table = sessions(id);
+        return table != nullptr ? table->note(key, event, now) : 0;
+    }
+
 private:
     struct offer {
         std::uint16_t port = 0;
+        session_table sessions;
         std::shared_ptr<replica_channel::target> target = std::make_shared<replica_channel::target>();
     };
 

@@ -14,16 +14,18 @@ struct own_status {
 };
 
 const own_status& describe_status(int status) noexcept {
-    static constexpr std::array<own_status, 9> all{
+    static constexpr std::array<own_status, 11> all{
         {{400, 13, "Bad Request"},
          {200, 0, "OK"},
+         {307, 13, "Temporary Redirect"},
          {401, 16, "Unauthorized", "WWW-Authenticate: Bearer\r\nAccess-Control-Allow-Origin: *\r\n"},
          {404, 12, "Not Found"},
          {413, 8, "Content Too Large"},
          {421, 13, "Misdirected Request"},
          {431, 8, "Request Header Fields Too Large"},
          {502, 14, "Bad Gateway"},
-         {503, 14, "Service Unavailable", "Retry-After: 1\r\n"}}};
+         {503, 14, "Service Unavailable", "Retry-After: 1\r\n"},
+         {504, 4, "Gateway Timeout"}}};
     const auto found = std::find_if(all.begin(), all.end(), [status](const own_status& each) { return each.http == status; });
     return found != all.end() ? *found : all[0];
 }
@@ -48,15 +50,9 @@ std::string grpc_status_fields(int status, std::string_view reason) {
     return concat({"grpc-status: ", grpc_status_of(status), "\r\ngrpc-message: ", reason, crlf});
 }
 
-std::string preflight_response(std::string_view head) {
-    if (!head.starts_with("OPTIONS ")) return {};
-    const std::string origin = header_value(head, "origin", ","), method = header_value(head, "access-control-request-method", ",");
-    if (origin.empty() || method.empty()) return {};
-    std::string response = "HTTP/1.1 204 No Content\r\nConnection: close\r\nVary: Origin\r\nAccess-Control-Max-Age: 600\r\n";
-    append_field(response, "Access-Control-Allow-Origin", origin);
-    append_field(response, "Access-Control-Allow-Methods", method);
-    append_field(response, "Access-Control-Allow-Headers", header_value(head, "access-control-request-headers", ","));
-    return response.append(crlf);
+std::string empty_response(int status, std::string_view fields) {
+    return concat({"HTTP/1.1 ", status, " ", describe_status(status).phrase, crlf, fields,
+                   "Connection: close\r\nCache-Control: no-store\r\nContent-Length: 0\r\n\r\n"});
 }
 
 }  // namespace peerd::relaying

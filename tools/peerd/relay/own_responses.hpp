@@ -15,8 +15,7 @@ std::string error_response(int status, std::string_view reason, const message_he
 int grpc_status_of(int status) noexcept;
 std::string grpc_status_fields(int status, std::string_view reason);
 
-/// Returns the answer to a browser's CORS preflight, which never has a token; or nothing for another request. It allows no cookies, so
-/// the page needs the token for the request itself, and the program's own headers decide whether it can read the response.
-std::string preflight_response(std::string_view head);
+/// Returns a response without a body. `fields`: whole lines.
+std::string empty_response(int status, std::string_view fields);
 
 }  // namespace peerd::relaying

@@ -52,6 +52,8 @@ void check_route_key(const std::string& key) {
         throw std::runtime_error("cannot route by " + key + ": this peerd was built without Boost (Debian 12: libboost1.81-dev)");
 }
 
+bool route_key_has_sessions(const std::string& key) { return relaying::route_key(key).has_sessions(); }
+
 app_port::app_port(std::shared_ptr<relaying::engine> engine, const std::string& address, std::function<void()> on_demand,
                    const route_options& options)
     : m_engine(std::move(engine)) {
@@ -104,6 +106,11 @@ port_load app_port::load() const {
     return m_router->load();
 }
 
+std::string app_port::take_access_log() {
+    const relay_lock lock(m_engine->loop);
+    return m_router->log().take();
+}
+
 app_relay::app_relay() : m_engine(std::make_shared<relaying::engine>()) {}
 app_relay::~app_relay() = default;
 
@@ -121,6 +128,12 @@ void app_relay::withdraw(const std::string& id) { offer(id, 0); }
 std::size_t app_relay::users(const std::string& id) const {
     const relay_lock lock(m_engine->loop);
     return m_engine->offers.connections(id);
+}
+
+bool app_relay::has_sessions(const std::string& id, std::chrono::milliseconds within) const {
+    const relay_lock lock(m_engine->loop);
+    const relaying::session_table* const table = m_engine->offers.sessions(id);
+    return table != nullptr && table->last_use() && m_engine->loop.now() - *table->last_use() < within;
 }
 
 hop_address app_relay::hop(const std::string& bind_host, const std::string& advertised_host) {

@@ -38,11 +38,12 @@ struct hop_address {
 struct replica_address {
     std::string id;  ///< as offered on its machine; unique in the cluster, and new for each process
     hop_address hop;
+    bool only_has_sessions = false;  ///< it gets the requests of its sessions, and no others
 };
 
 struct route_options {
-    /// "header:NAME", "cookie:NAME", "query:NAME", "path", "client", "model" or "prompt". Requests without it go to the least loaded
-    /// replica. With the last two, completions and embeddings are retried until the client has a part of them.
+    /// "header:NAME", "cookie:NAME", "query:NAME", "cookie", "client", "path", "model" or "prompt". Requests without it go to the least
+    /// loaded replica. With the last two, completions and embeddings are retried until the client has a part of them.
     std::string key;
     /// Requests that this port gives one replica at a time; further ones wait. 0: no limit.
     std::size_t max_in_flight = 0;
@@ -55,12 +56,17 @@ struct route_options {
     access_rules access;
     /// The app has only reserved the port, and gets no requests.
     bool is_pending = false;
+    /// A request that makes no progress for so long gets status 504, unless it has become a stream. 0: no limit.
+    std::chrono::milliseconds request_timeout{};
+    bool logs_access = false;
 };
 
 /// Stops exporting the metrics of an app that is gone.
 void remove_app_metrics(const std::string& app);
 /// Throws std::runtime_error unless `key` is empty or valid for route_options.
 void check_route_key(const std::string& key);
+/// Returns true if a value of that valid key stays with the replica that has it.
+bool route_key_has_sessions(const std::string& key);
 /// Returns false if peerd was built without Boost. It then relays each connection as one long request.
 bool relay_reads_http() noexcept;
 /// Returns false if it was built without Boost or nghttp2. It then does that with HTTP/2.
@@ -106,6 +112,8 @@ public:
     /// Stops listening unless other apps use the port, and closes each connection after its request. It has drained when `load` shows nothing in flight or waiting.
     void close();
     port_load load() const;
+    /// Returns the lines of the access log since the last call.
+    std::string take_access_log();
 
 private:
     std::shared_ptr<relaying::engine> m_engine;
@@ -152,6 +160,8 @@ public:
     void withdraw(const std::string& id);
     /// Returns the connections to it from all daemons. After `withdraw`, only those with a request in progress stay.
     std::size_t users(const std::string& id) const;
+    /// Returns true if it is offered, and one of its sessions was used within about that time.
+    bool has_sessions(const std::string& id, std::chrono::milliseconds within) const;
 
     /// Returns how other daemons reach the offered replicas. The first call opens a free port at the IP address `bind_host`. The secret
     /// changes and each is valid for at least ten minutes, so call this for every report. Throws std::runtime_error.

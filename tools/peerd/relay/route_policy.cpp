@@ -3,6 +3,7 @@
 #include <peerd/relay/http_head.hpp>
 
 #include <covey/core/hash.hpp>
+#include <covey/util/hex.hpp>
 
 #include <algorithm>
 #include <limits>
@@ -12,24 +13,39 @@ namespace peerd::relaying {
 
 namespace {
 
-std::string cookie_value(std::string_view cookies, std::string_view name) {
-    while (!cookies.empty()) {
-        std::string_view pair = trimmed(take_until(cookies, ';'));
-        if (take_until(pair, '=') == name) return std::string(pair);
-    }
-    return {};
+/// Takes what follows a name, in a URL or in JSON. Returns nothing unless a whole value is there.
+std::string value_after_name(std::string_view text) {
+    const bool is_json = text.starts_with('"');
+    if (is_json) text = trimmed(text.substr(1));
+    if (!text.starts_with(is_json ? ':' : '=')) return {};
+    text.remove_prefix(1);
+    if (is_json) text = trimmed(text);
+    const bool is_quoted = is_json && text.starts_with('"');
+    if (is_quoted) text.remove_prefix(1);
+    const std::size_t end = text.find_first_of(is_quoted ? "\"" : is_json ? ",}] \r\n" : "&#\"'<>\\ \r\n");
+    if (end == text.npos) return {};
+    return is_json ? std::string(text.substr(0, end)) : covey::util::percent_decoded(text.substr(0, end), ' ').value_or("");
+}
+
+std::optional<std::uint64_t> hash_unless_empty(std::string_view value) noexcept {
+    return value.empty() ? std::nullopt : std::optional(route_hash(value));
 }
 
 }  // namespace
 
 std::uint64_t route_hash(std::string_view text) noexcept { return covey::mix64(covey::fnv1a(text)); }
 
-route_key::route_key(std::string_view text) {
+route_key::route_key(std::string_view text, std::string_view app) {
     std::string_view name = text;
     const std::string_view kind = take_until(name, ':');
     m_name = name;
     if (text == "path") m_source = source::path;
     if (text == "client") m_source = source::client;
+    if (text == "cookie") {
+        m_source = source::cookie;
+        m_name = "covey_session_" + covey::util::to_hex(route_hash(app) >> 32, 8);
+        m_is_own_cookie = true;
+    }
     if (text == "model") m_source = source::model;
     if (text == "prompt") m_source = source::prompt;
     if (covey::http::detail::is_token(name)) {
@@ -39,7 +55,7 @@ route_key::route_key(std::string_view text) {
     }
     if (m_source == source::none && !text.empty()) {
         throw std::runtime_error(concat({"cannot route by \"", covey::util::printable(text, 80),
-                                         "\": use header:NAME, cookie:NAME, query:NAME, path, client, model or prompt"}));
+                                         "\": use header:NAME, cookie:NAME, query:NAME, cookie, path, client, model or prompt"}));
     }
 }
 
@@ -49,12 +65,31 @@ std::optional<std::uint64_t> route_key::of(std::string_view head, std::string_vi
     const std::string_view path = take_until(query, '?');
     std::string value;
     if (m_source == source::header) value = header_value(head, m_name, ", ");
-    if (m_source == source::cookie) value = cookie_value(header_value(head, "cookie", ";"), m_name);
+    if (m_source == source::cookie) value = cookie_value(head, m_name);
     if (m_source == source::path) value = covey::util::percent_decoded(path).value_or(std::string(path));
     if (m_source == source::query) value = query_value(query, m_name);
     if (m_source == source::client || (head.empty() && !m_name.empty())) value = client;
-    if (value.empty()) return std::nullopt;
-    return route_hash(value);
+    return hash_unless_empty(value);
+}
+
+std::optional<std::uint64_t> route_key::issued_in(std::string_view response_head) const {
+    if (m_source == source::header) return hash_unless_empty(header_value(response_head, m_name, ", "));
+    if (m_source == source::query) return mentioned_in(header_value(response_head, "location", ",") + "#");
+    std::optional<std::uint64_t> last;
+    for (field_cursor field(response_head); m_source == source::cookie && field.next();) {
+        std::string_view attributes = field.value;
+        std::string_view pair = take_until(attributes, ';');
+        if (field.is_any_of({"set-cookie"}) && trimmed(take_until(pair, '=')) == m_name) last = hash_unless_empty(trimmed(pair));
+    }
+    return last;
+}
+
+std::optional<std::uint64_t> route_key::mentioned_in(std::string_view text) const {
+    for (std::size_t at = text.find(m_name, 1); at != text.npos; at = text.find(m_name, at + 1)) {
+        if (std::string_view("?&\"").find(text[at - 1]) == text.npos) continue;
+        if (const auto key = hash_unless_empty(value_after_name(text.substr(at + m_name.size())))) return key;
+    }
+    return std::nullopt;
 }
 
 route_wish route_key::wish_of(std::string_view body, std::string_view model) const {

@@ -24,12 +24,22 @@ struct route_wish {
 class route_key {
 public:
     route_key() = default;
-    /// Takes route_options::key. Throws std::runtime_error.
-    explicit route_key(std::string_view text);
+    /// Takes route_options::key and route_options::app. Throws std::runtime_error.
+    explicit route_key(std::string_view text, std::string_view app = {});
 
     /// Returns the hash of that part unless it is missing or empty. A tunnel has an empty `head`, and its client stands in for
     /// a header, cookie or query.
     std::optional<std::uint64_t> of(std::string_view head, std::string_view client) const;
+    /// Returns true if a key stays with the replica that has it.
+    bool has_sessions() const noexcept { return m_source != source::none && m_source != source::path && !reads_body(); }
+    /// Returns the name of the cookie if the gateway must set it, and otherwise an empty text.
+    std::string_view own_cookie() const noexcept { return m_is_own_cookie ? m_name : std::string_view(); }
+    /// Returns the key that a response gives its client: in the same header, as a cookie, or in the query of a redirection.
+    std::optional<std::uint64_t> issued_in(std::string_view response_head) const;
+    /// A query's key can also be issued in a body: in a URL, or as a member of JSON. @{
+    bool may_be_in_body() const noexcept { return m_source == source::query; }
+    std::optional<std::uint64_t> mentioned_in(std::string_view text) const;
+    /// @}
     /// Returns true if the choice depends on the body of a request to a language model instead.
     bool reads_body() const noexcept { return m_source == source::model || m_source == source::prompt; }
     bool reads_prompt() const noexcept { return m_source == source::prompt; }
@@ -41,6 +51,7 @@ private:
 
     source m_source = source::none;
     std::string m_name;
+    bool m_is_own_cookie = false;
 };
 
 struct route_candidate {
@@ -49,7 +60,7 @@ struct route_candidate {
     bool is_full = false;
 };
 
-/// Keys use rendezvous hashing, so adding or removing a replica moves only that replica's keys. A prompt goes to the replica that
+/// Keys use rendezvous hashing, so all ports agree on the replica of a new one. A prompt goes to the replica that
 /// was given most of it, unless that is overloaded. Other requests go to the replica with the fewest in flight, and equal ones take turns.
 class route_policy {
 public:

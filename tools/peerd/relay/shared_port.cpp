@@ -1,5 +1,6 @@
 #include <peerd/relay/shared_port.hpp>
 
+#include <peerd/relay/browser_access.hpp>
 #include <peerd/relay/client_connection.hpp>
 
 #include <algorithm>
@@ -26,16 +27,37 @@ struct shared_port::request {
         return {.response = error_response(status, reason, facts), .status = status};
     }
 
-    /// Returns a refusal unless the request may reach that app. A gRPC method is a whole path, and so keeps the prefix.
+    /// The relative links of a page at the bare prefix would lead outside it. Streams and other methods show no page.
+    bool lacks_slash(const router& app, std::string_view prefix) const {
+        return !prefix.empty() && path == prefix && (head.starts_with("GET ") || facts.is_head) && !facts.has_upgrade &&
+               !app.has_bare_root() && header_value(head, "accept", ",").find("text/event-stream") == std::string::npos;
+    }
+
+    admission accept_token(admission passed, const std::string& token) const {
+        const route_options& options = passed.app->options();
+        if (is_login(head)) return {.response = empty_response(200, login_field(options.app, token, options.access)), .status = 200};
+        if (!query.empty() && is_navigation(head)) passed.added_fields = login_field(options.app, token, options.access);
+        passed.token = token;
+        return passed;
+    }
+
+    /// Returns the gateway's own response unless the request may reach that app. A gRPC method is a whole path, and so keeps the prefix.
     admission check(router& app, std::string_view prefix) const {
         const access_rules& rules = app.options().access;
         if (rules.needs_tls != origin.is_tls)
             return rules.needs_tls ? refuse(400, "this app needs https") : refuse(421, "this app needs http");
+        if (lacks_slash(app, prefix))
+            return {.response = empty_response(307, concat({"Location: ", path, query.empty() ? "/" : "/?", query, crlf})), .status = 307};
+        std::string preflight = preflight_response(head, rules);
+        const int preflight_status = preflight.starts_with("HTTP/1.1 204") ? 204 : 403;
+        if (!preflight.empty() && !rules.origins.empty()) return {.response = std::move(preflight), .status = preflight_status};
         admission passed{.app = &app, .is_guarded = rules.needs_token || rules.has_selector()};
-        if (!facts.is_grpc) passed.prefix = prefix;
+        if (!facts.is_grpc && !rules.keeps_prefix) passed.prefix = prefix;
         if (!rules.needs_token) return passed;
-        if (const std::string* const token = find_token(head, rules.tokens)) {
+        if (const std::string* const token = find_token(head, rules.tokens)) return accept_token(std::move(passed), *token);
+        if (const std::string* const token = find_login(head, app.options().app, rules)) {
             passed.token = *token;
+            passed.has_login = true;
             return passed;
         }
         const std::string_view own_path = path.substr(passed.prefix.size());
@@ -43,8 +65,8 @@ struct shared_port::request {
         const bool needs_http = rules.needs_tls || rules.has_selector() || !rules.public_paths.empty();
         if (head.empty() ? !needs_http && app.may_be_opaque() : rules.is_public(own_path.empty() ? "/" : own_path)) return passed;
         if (rules.tokens.empty()) return refuse(503, "the gateway cannot read the app's token; see peerd app list");
-        if (std::string answer = preflight_response(head); !answer.empty()) return {.response = std::move(answer), .status = 204};
-        return refuse(401, missing_token);
+        if (!preflight.empty()) return {.response = std::move(preflight), .status = preflight_status};
+        return is_navigation(head) ? admission{.response = login_page(), .status = 401} : refuse(401, missing_token);
     }
     admission check(router& app) const { return check(app, app.options().access.prefix); }
 
@@ -52,6 +74,9 @@ struct shared_port::request {
     admission decide(router& app, std::string_view prefix) const {
         admission result = check(app, prefix);
         if (result.app != nullptr || head.empty()) return result;
+        const access_rules& rules = app.options().access;
+        if (!rules.origins.empty() && result.status != 204) set_cors_fields(result.response, allowed_origin(head, rules));
+        if (app.options().logs_access) app.log().add({describe_request(head, origin.host), result.status});
         app.metrics().count(result.status);
         if (facts.is_grpc) app.metrics().count_grpc(grpc_status_of(result.status));
         return result;

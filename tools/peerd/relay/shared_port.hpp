@@ -16,11 +16,13 @@ struct admission {
     std::string response{};
     bool needs_model = false;
 
-    std::string token{};        ///< the one that the client has shown
-    bool is_anonymous = false;  ///< the app has a token, and the client has shown none
-    bool is_guarded = false;    ///< the next request of this connection may be refused, or be another app's
-    std::string prefix{};       ///< to remove from its path
-    int status = 0;             ///< of `response`
+    std::string token{};         ///< the one that the client has shown
+    bool is_anonymous = false;   ///< the app has a token, and the client has shown none
+    bool is_guarded = false;     ///< the next request of this connection may be refused, or be another app's
+    std::string prefix{};        ///< to remove from its path
+    int status = 0;              ///< of `response`
+    bool has_login = false;      ///< it has shown a browser's cookie in place of the token
+    std::string added_fields{};  ///< whole lines for the head of the replica's response
 };
 
 class shared_port final : public activity {

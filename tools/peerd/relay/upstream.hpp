@@ -23,6 +23,10 @@ public:
     /// With a malformed secret, the replica cannot be reached.
     void set_secret(const std::string& secret);
 
+    /// Returns null for a replica on this machine, and for one that cannot be reached.
+    const hop_keys& keys() const noexcept { return m_keys; }
+
+    bool is_ejected() const noexcept { return m_is_ejected; }
     bool is_usable() const noexcept { return !m_is_ejected && !is_silent(); }
     /// Returns true if its daemon has not answered for most of a second. The owners of requests are then woken repeatedly.
     bool is_silent() const noexcept;

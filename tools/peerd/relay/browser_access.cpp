@@ -1,0 +1,157 @@
+#include <peerd/relay/browser_access.hpp>
+
+#include <peerd/relay/http_head.hpp>
+
+#include <covey/util/hex.hpp>
+
+#include <array>
+#include <stdexcept>
+
+#include <openssl/crypto.h>
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+
+namespace peerd::relaying {
+
+namespace {
+
+constexpr std::string_view login_cookie_stem = "covey_login_";
+
+/// The token travels in a header, so that no address bar, history or log has it.
+constexpr std::string_view login_html = R"html(<!DOCTYPE html>
+<html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width"><title>Log in</title>
+<body style="font-family: system-ui; max-width: 24em; margin: 20vh auto">
+<form method="post"><p><label>This app needs its token.<br><input id="token" type="password" size="32" required autofocus></label>
+<button>Log in</button></p><p id="problem" role="alert"></p></form>
+<script>
+document.forms[0].onsubmit = async event => {
+  event.preventDefault();
+  const headers = {Authorization: "Bearer " + document.getElementById("token").value.trim(), "Covey-Login": "1"};
+  const response = await fetch(location.href, {headers, cache: "no-store"}).catch(() => null);
+  if (response?.ok) return location.reload();
+  document.getElementById("problem").textContent = response?.status == 401 ? "That is not the token." : "The login has failed.";
+};
+</script></html>
+)html";
+
+struct login_cookie {
+    std::string name, value;
+};
+
+/// The name depends on the token too, so that the apps of two clusters at one host do not replace each other's cookie.
+login_cookie login_cookie_of(std::string_view app, const std::string& token) {
+    std::array<unsigned char, 32> digest{};
+    const std::string purpose = concat({login_cookie_stem, app});
+    if (HMAC(EVP_sha256(), token.data(), static_cast<int>(token.size()), reinterpret_cast<const unsigned char*>(purpose.data()),
+             purpose.size(), digest.data(), nullptr) == nullptr)
+        throw std::runtime_error("OpenSSL cannot compute a login cookie");
+    std::string text;
+    for (const unsigned char each : digest) text += covey::util::to_hex(each, 2);
+    return {concat({login_cookie_stem, text.substr(0, 8)}), text.substr(8)};
+}
+
+/// SameSite does not tell the ports or subdomains of a site apart.
+bool is_from_own_page(std::string_view head, const access_rules& rules) {
+    const std::string origin = header_value(head, "origin", ",");
+    if (origin.empty() || header_value(head, "sec-fetch-site", ",") == "same-origin" || allowed_origin(head, rules) == origin) return true;
+    const auto is_at = [&](const char* header) { return origin.ends_with(concat({"://", header_value(head, header, ",")})); };
+    return is_at("host") || is_at("x-forwarded-host");
+}
+
+void append_allowed_origin(std::string& head, std::string_view origin) {
+    append_field(head, "Access-Control-Allow-Origin", origin);
+    if (origin != "*") append_field(head, "Access-Control-Allow-Credentials", "true");
+}
+
+}  // namespace
+
+bool is_navigation(std::string_view head) {
+    if (!head.starts_with("GET ")) return false;
+    const std::string mode = header_value(head, "sec-fetch-mode", ",");  // only sent with HTTPS, or to loopback
+    return mode.empty() ? header_value(head, "accept", ",").starts_with("text/html") : mode == "navigate";
+}
+
+std::string set_cookie_field(std::string_view name, std::string_view value, const access_rules& rules) {
+    const bool has_path = !rules.prefix.empty() && rules.prefix.find(';') == std::string::npos;
+    return concat({"Set-Cookie: ", name, "=", value, "; Path=", has_path ? rules.prefix.c_str() : "/", "; HttpOnly; SameSite=Lax",
+                   rules.needs_tls ? "; Secure" : "", crlf});
+}
+
+std::string login_page() {
+    return concat({"HTTP/1.1 401 Unauthorized\r\nWWW-Authenticate: Bearer\r\nConnection: close\r\nCache-Control: no-store\r\n",
+                   "Content-Security-Policy: frame-ancestors 'self'\r\nContent-Type: text/html; charset=utf-8\r\nContent-Length: ",
+                   login_html.size(), "\r\n\r\n", login_html});
+}
+
+bool is_login(std::string_view head) { return head.starts_with("GET ") && !header_value(head, "covey-login", ",").empty(); }
+
+std::string login_field(std::string_view app, const std::string& token, const access_rules& rules) {
+    const login_cookie cookie = login_cookie_of(app, token);
+    return set_cookie_field(cookie.name, cookie.value, rules);
+}
+
+const std::string* find_login(std::string_view head, std::string_view app, const access_rules& rules) {
+    if (head.find(login_cookie_stem) == head.npos || !is_from_own_page(head, rules)) return nullptr;
+    for (const std::string& each : rules.tokens) {
+        const login_cookie wanted = login_cookie_of(app, each);
+        const std::string shown = cookie_value(head, wanted.name);
+        if (shown.size() == wanted.value.size() && CRYPTO_memcmp(shown.data(), wanted.value.data(), shown.size()) == 0) return &each;
+    }
+    return nullptr;
+}
+
+void remove_logins(std::string& head) {
+    if (head.find(login_cookie_stem) == head.npos) return;
+    field_cursor field(head);
+    std::string out = concat({field.line, crlf});
+    while (field.next()) {
+        if (!field.is_any_of({"cookie"})) {
+            out.append(field.line).append(crlf);
+            continue;
+        }
+        std::string kept;
+        for (std::string_view cookies = field.value; !cookies.empty();) {
+            const std::string_view pair = trimmed(take_until(cookies, ';'));
+            if (!pair.starts_with(login_cookie_stem)) kept.append(kept.empty() ? "" : "; ").append(pair);
+        }
+        if (!kept.empty()) append_field(out, field.name, kept);
+    }
+    head = out.append(crlf);
+}
+
+std::string preflight_response(std::string_view head, const access_rules& rules) {
+    if (!head.starts_with("OPTIONS ")) return {};
+    const std::string origin = header_value(head, "origin", ","), method = header_value(head, "access-control-request-method", ",");
+    if (origin.empty() || method.empty()) return {};
+    const std::string allowed = allowed_origin(head, rules);
+    if (!rules.origins.empty() && allowed.empty()) return "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: 0\r\n\r\n";
+    std::string response = "HTTP/1.1 204 No Content\r\nConnection: close\r\nVary: Origin\r\nAccess-Control-Max-Age: 600\r\n";
+    allowed.empty() ? append_field(response, "Access-Control-Allow-Origin", origin) : append_allowed_origin(response, allowed);
+    append_field(response, "Access-Control-Allow-Methods", method);
+    append_field(response, "Access-Control-Allow-Headers", header_value(head, "access-control-request-headers", ","));
+    return response.append(crlf);
+}
+
+std::string allowed_origin(std::string_view head, const access_rules& rules) {
+    if (rules.origins.empty()) return {};
+    for (const std::string& each : {header_value(head, "origin", ","), std::string("*")}) {
+        if (std::find(rules.origins.begin(), rules.origins.end(), each) != rules.origins.end()) return each;
+    }
+    return {};
+}
+
+void set_cors_fields(std::string& response, std::string_view origin) {
+    field_cursor field(response);
+    std::string head = concat({field.line, crlf}), exposed;
+    while (field.next()) {
+        if (field.is_any_of({"access-control-allow-origin", "access-control-allow-credentials", "access-control-expose-headers"})) continue;
+        head.append(field.line).append(crlf);
+        if (!field.is_any_of({"set-cookie", "connection"})) exposed.append(exposed.empty() ? "" : ", ").append(field.name);
+    }
+    if (origin != "*") append_field(head, "Vary", "Origin");
+    if (!origin.empty()) append_allowed_origin(head, origin);
+    if (!origin.empty() && !exposed.empty()) append_field(head, "Access-Control-Expose-Headers", exposed);
+    response.replace(0, response.find("\r\n\r\n") + crlf.size(), head);
+}
+
+}  // namespace peerd::relaying

@@ -1,0 +1,31 @@
+// What browsers need of a gateway: a login with the app's token, and CORS. No I/O.
+#pragma once
+
+#include <peerd/relay/access_rules.hpp>
+
+namespace peerd::relaying {
+
+/// Returns true if a browser sends this request in order to show a page.
+bool is_navigation(std::string_view head);
+/// Returns a Set-Cookie line for all of the app's paths, which scripts cannot read.
+std::string set_cookie_field(std::string_view name, std::string_view value, const access_rules& rules);
+
+/// Returns the response with status 401 that asks a person for the token. Its form repeats the request, as `is_login` expects it.
+std::string login_page();
+bool is_login(std::string_view head);
+/// Returns the Set-Cookie line that stands for a token. The cookie does not reveal that, and opens no other app.
+std::string login_field(std::string_view app, const std::string& token, const access_rules& rules);
+/// Returns the token whose cookie a request has, or null. The cookie does not count if another origin's page has sent the request.
+const std::string* find_login(std::string_view head, std::string_view app, const access_rules& rules);
+/// Removes the login cookies of all apps from a request's head, because browsers send them to every port of a host.
+void remove_logins(std::string& head);
+
+/// Returns the answer to a CORS preflight, which never has a token; or nothing for another request. Without access_rules::origins it
+/// allows any page but no cookies, and the program's own headers decide whether the page can read the response.
+std::string preflight_response(std::string_view head, const access_rules& rules);
+/// Returns the request's Origin if the rules name it, "*" if they allow all, and otherwise an empty text.
+std::string allowed_origin(std::string_view head, const access_rules& rules);
+/// Replaces the CORS fields of the head with which `response` begins by those for an `allowed_origin`.
+void set_cors_fields(std::string& response, std::string_view origin);
+
+}  // namespace peerd::relaying
