@@ -12,13 +12,14 @@ TOKEN = "a-token-of-this-test"
 GUARDED = ["--secret", "COVEY_HTTP_TOKEN"]
 
 
-def start_daemon():
+def start_daemon(*wrapper):
     need_state_directories()
     for name in ("key", "secrets.key"):
         if not Path(name).exists():
             peerd("keygen", name)
     os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd(), no_proxy="*")
-    daemon = Process(PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--state-dir", "state", "--secrets-key", "secrets.key", "--job-lease", "60")
+    daemon = Process(*wrapper, PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--state-dir", "state", "--secrets-key", "secrets.key",
+                     "--job-lease", "60")
     os.environ["COVEY_ADDRESS"] = daemon.wait_for("up")["address"]
     peerd("secret", "set", "COVEY_HTTP_TOKEN", stdin=TOKEN)
     return daemon

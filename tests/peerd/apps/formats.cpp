@@ -52,7 +52,7 @@ TEST_CASE("version 1 schedules and apps open") {
     const peerd::app_record app = record_of(peerd::decode_app_definition(sample("app-v1")));
     CHECK(app.builds.at(0).secrets == words{"TOKEN"});
     CHECK(peerd::encode_app_definition(definition_of(app)) == sample("app-v1"));
-    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v1"), " 1\n", " 4\n")), Contains("upgrade"));
+    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v1"), " 1\n", " 5\n")), Contains("upgrade"));
 }
 
 TEST_CASE("a version 2 app and a version 1 rollout open") {
@@ -85,6 +85,18 @@ TEST_CASE("a version 3 app and version 1 gateway keys open") {
     CHECK(keys.at("0.0.0.0:443").size() == 2);
     CHECK(peerd::encode_gateway_keys(keys) == sample("gateway-keys-v1"));
     CHECK_THROWS_WITH(peerd::decode_gateway_keys(replaced(sample("gateway-keys-v1"), " 1\n", " 2\n")), Contains("upgrade"));
+}
+
+TEST_CASE("a version 4 app opens") {
+    const peerd::app_definition app = peerd::decode_app_definition(sample("app-v4"));
+    const peerd::job_settings settings = peerd::decode_settings(app.versions.at(0).options.extras);
+    CHECK(app.versions[0].secret_of_token() == "ann~CHAT_TOKEN");
+    CHECK(settings.gateway.cors_origins == words{"https://a.example", "http://localhost:3000"});
+    CHECK(settings.gateway.request_timeout_s == 30U);
+    CHECK((settings.gateway.keeps_prefix && settings.gateway.has_access_log && settings.replica.shares_gateway_gpus));
+    CHECK(app.version_id == 12345);
+    CHECK(peerd::encode_app_definition(app) == sample("app-v4"));
+    CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v4"), "ann~CHAT_TOKEN", "OTHER")), Contains("damaged"));
 }
 
 TEST_CASE("scaling keeps a version's id once it is not local") {

@@ -3,6 +3,7 @@
 
 #include <peerd/apps/replica_health.hpp>
 #include <peerd/relay/keep_alive_policy.hpp>
+#include <peerd/relay/session_table.hpp>
 
 #include <fuzz/targets/gateway.hpp>
 
@@ -62,6 +63,19 @@ TEST_CASE("only a check that was asked for takes a missing route or another prot
     CHECK(judged(settings, 503) == verdict::healthy);
     settings.waits_for_loading = true;
     CHECK(judged(settings, 503) == verdict::unhealthy);
+}
+
+TEST_CASE("a replica forgets the session that has been unused for longest") {
+    using peerd::relaying::session_event;
+    using peerd::relaying::session_table;
+    session_table table;
+    const session_table::time_point now(1h);
+    for (std::uint64_t key = 0; key < session_table::max_sessions; ++key) table.note(key, session_event::chosen, now);
+    CHECK(table.note(0, session_event::wanted, now) != 0);
+    table.note(session_table::max_sessions, session_event::issued, now);
+    CHECK(table.note(0, session_event::wanted, now + 1s) != 0);
+    CHECK(table.note(1, session_event::wanted, now + 1s) == 0);
+    CHECK(table.note(session_table::max_sessions, session_event::wanted, now + 1s) > table.note(2, session_event::wanted, now + 1s));
 }
 
 }  // namespace covey_test_apps

@@ -120,7 +120,7 @@ def changes():
     for options in ("--min 3 --max 2", "--health healthz", "--route-by nothing", "--max 0", "--drain-timeout 0",
                     "--health none --health-timeout 5"):
         assert options.split()[-2] in deploy("two", options, code=2)
-    deploy("two", "--on a,b=0 --min 3 --route-by query:user")
+    deploy("two", "--on a,b=0 --min 3 --route-by query:user --drain-timeout 10")
     assert load.texts() == {"two"}
     both = addresses()
     settled(3)

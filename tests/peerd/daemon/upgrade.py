@@ -1,11 +1,12 @@
 """Daemons and commands of an older release and of this build share one cluster. Usage: upgrade.py OLD_PEERD"""
 
+import itertools
 import json
 import os
 import sys
 from pathlib import Path
 
-from app_clients import Load, addresses, deploy, settled
+from app_clients import Load, addresses, deploy, get, settled
 from harness import PEERD, Process, peerd, run_case, until
 
 OLD = os.path.abspath(sys.argv[1])
@@ -155,5 +156,28 @@ def upgrade_app():
     load.finish()
 
 
+def mixed_app():
+    """Old and new gateways agree on a key's replica, wherever that runs, and options that an old one would ignore are refused."""
+    peerd("keygen", "key")
+    os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd())
+    old = start(OLD, "a")
+    os.environ["COVEY_ADDRESS"] = old.address
+    new = start(PEERD, "b", "--join", old.address)
+    start(PEERD, "c", "--join", old.address)
+    wait_for_voters(PEERD)
+    users = itertools.count(step=30)
+    for text, program in (("one", OLD), ("two", PEERD)):
+        deploy(text, "--on a=0,b=0 --min 3 --route-by query:user --drain-timeout 1", program=program)
+        settled(3)
+        until(lambda: [[get(each, f"/?user={i}")["pid"] for i in range(first, first + 30)] for first in [next(users)] for each in addresses()],
+              lambda pids: pids[0] == pids[1] and len(set(pids[0])) == 3)
+    for daemon in (old, new):
+        for option in ("--access-log", "--route-by cookie"):
+            assert "need a newer peerd" in deploy("three", f"--address {daemon.address} {option}", code=1)
+    assert "running" in peerd("app", "list", program=OLD)
+
+
 run_case(upgrade)
 run_case(upgrade_app)
+if HAS_RANKS:
+    run_case(mixed_app)

@@ -14,6 +14,7 @@ constexpr auto port_reservation_time = 30s;
 constexpr auto removed_app_drain_limit = 4s;
 constexpr auto moved_port_drain_limit = 60s;
 constexpr auto load_sample_time = 200ms;
+constexpr std::size_t max_collected_log_bytes = std::size_t{8} << 20;
 
 }  // namespace
 
@@ -46,8 +47,10 @@ std::string app_gateway::reserve(const std::string& listen, time now) {
 }
 
 void app_gateway::update_port(const app_entry& entry, bool is_closing, time now) {
-    std::erase_if(m_closed, [now](const auto& each) {
+    if (m_port && m_access_log.size() < max_collected_log_bytes) m_access_log += m_port->take_access_log();
+    std::erase_if(m_closed, [this, now](const auto& each) {
         const port_load load = each.second->load();
+        m_access_log += each.second->take_access_log();
         return now >= each.first || load.in_flight + load.waiting == 0;
     });
     if (is_closing) return close(time::max());
@@ -76,6 +79,9 @@ route_options app_gateway::options_for(const app_definition& app, const app_entr
     options.max_in_flight = version.options.max_requests;
     options.wait_timeout += std::chrono::seconds(version.build.ready_limit_s);
     options.access = credentials.rules_of(version);
+    const gateway_settings own = decode_settings(version.options.extras).gateway;
+    options.request_timeout = std::chrono::seconds(std::min<std::uint64_t>(own.request_timeout_s.value_or(0), UINT32_MAX));
+    options.logs_access = own.has_access_log;
     // A new build answers before its roll has ended, so its token counts from the start.
     if (!version.has_token() && entry.next() != nullptr && entry.next()->versions[0].has_token() &&
         entry.next()->gateway_on(m_daemon) != nullptr) {
@@ -113,8 +119,10 @@ void app_gateway::route(const app_entry& entry, const heard_reports& reports, co
             if (!each.has_main || (is_added && (entry.next() == nullptr || entry.next()->version_id != each.version))) continue;
             expects_one = expects_one || (each.state < replica_state::stopping && heard.is_recent(now));
             has_unhealthy = has_unhealthy || each.state == replica_state::unhealthy;
-            if (each.state == replica_state::ready && (daemon == m_daemon || !heard.report.hop.address.empty()))
-                replicas.push_back({each.address(), daemon == m_daemon ? hop_address() : heard.report.hop});
+            const bool is_ready = each.state == replica_state::ready;
+            const bool may_have_sessions = each.was_ready && each.state != replica_state::ended && each.failure.empty();
+            if ((is_ready || may_have_sessions) && (daemon == m_daemon || !heard.report.hop.address.empty()))
+                replicas.push_back({each.address(), daemon == m_daemon ? hop_address() : heard.report.hop, !is_ready});
         }
     }
     if (m_port && app != nullptr && now >= m_reserved_until) {

@@ -26,6 +26,8 @@ public:
     void route(const app_entry& entry, const heard_reports& reports, const gateway_credentials& credentials, bool cannot_start, time now);
     void measure(app_report& report, time now);
 
+    /// Returns the lines of the access log that `update_port` has collected.
+    std::string take_access_log() noexcept { return std::exchange(m_access_log, {}); }
     /// Returns the replica_report::address of each replica that the port cannot reach.
     std::set<std::string> unreachable() const;
     bool has_port() const noexcept { return m_port != nullptr || !m_closed.empty(); }
@@ -50,6 +52,7 @@ private:
     time m_reserved_until{};
     std::string m_failure;
     std::string m_warning;
+    std::string m_access_log;
     time m_measured{};  // the rest is as of then
     double m_request_seconds = 0;
     std::uint64_t m_load = 0;

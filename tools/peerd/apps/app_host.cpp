@@ -8,6 +8,7 @@
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/sched/machine.hpp>
 #include <covey/task/schedule.hpp>
 
 #include <algorithm>
@@ -40,8 +41,11 @@ covey::task<void> refresh_daemon(covey::peer_id daemon, char& is_too_old) {
     }
 }
 
-covey::task<void> check_daemon(covey::member daemon, std::optional<app_version> version, bool must_be_new, std::string& failure) {
+covey::task<void> check_daemon(covey::member daemon, std::optional<app_version> version, const app_definition& app, std::string& failure) {
+    const bool must_be_new = app.has_third_format() || app.has_fourth_format();
+    const std::string no_app;
     try {
+        if (app.has_fourth_format()) co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), tell_app_warnings, no_app);
         co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), check_app_gateway, version);
     } catch (const covey::error& e) {
         // A daemon that is lost reports its own faults when it returns.
@@ -58,15 +62,14 @@ covey::task<void> check_daemons(record_store& records, const app_definition& app
         const std::string too_old = co_await refresh_daemons(records);
         if (!too_old.empty()) throw std::runtime_error("these options need a newer peerd on all daemons; upgrade " + too_old);
     }
-    if (!app.has_third_format() && !app.versions[0].has_token()) co_return;
+    if (!app.has_third_format() && !app.has_fourth_format() && !app.versions[0].has_token()) co_return;
     const std::vector<covey::member> daemons = records.daemons();
     std::vector<std::string> failures(daemons.size());
     covey::scope calls;
     for (std::size_t i = 0; i < daemons.size(); ++i) {
         std::optional<app_version> version;
         if (app.gateway_on(daemon_id_of(daemons[i])) != nullptr) version = app.versions[0];
-        if (daemons[i].state() == covey::member_state::alive)
-            calls.spawn(check_daemon(daemons[i], version, app.has_third_format(), failures[i]));
+        if (daemons[i].state() == covey::member_state::alive) calls.spawn(check_daemon(daemons[i], version, app, failures[i]));
     }
     co_await calls.join();
     for (const std::string& each : failures) {
@@ -237,7 +240,20 @@ covey::task<void> roll(const std::string& name, app_entry& entry, const app_roll
     co_await wait_for_other_builds(state_service<app_service>(), name, rollout.app.versions[0].build.number, replica_state::stopping);
 }
 
-app_definition with_limits(app_definition app, const app_limits& limits) {
+/// Returns the current version, marked so that its replicas keep the GPUs of a local process if they are scheduled.
+app_version with_gateway_gpus(const record_store& records, const app_definition& app) {
+    app_version version = app.versions.at(0);
+    if (!app.is_local()) return version;
+    const bool is_here = app.gateways[0].daemon == records.id();
+    job_settings settings = decode_settings(version.options.extras);
+    settings.replica.shares_gateway_gpus =
+        member_of_gateway(records, app.gateways[0]).gpus() != 0 || (is_here && !covey::machine_gpus().empty());
+    version.options.extras = encode_settings(settings);
+    return version;
+}
+
+app_definition with_limits(const record_store& records, app_definition app, const app_limits& limits) {
+    if (limits.max.value_or(limits.min.value_or(1)) > 1) app.versions[0] = with_gateway_gpus(records, app);
     app.keep_version_id();
     auto& [build, options] = app.versions[0];
     options.min = limits.min.value_or(options.min);
@@ -306,7 +322,7 @@ covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app
         app_entry entry = co_await read_app(records, name);
         if (!entry.current) throw std::runtime_error("there is no app " + who.shown(name));
         if (entry.next() != nullptr) throw std::runtime_error("the app is rolling to another build; try again when that has ended");
-        app_rollout rollout{random_id(), {}, with_limits(*entry.current, limits)};
+        app_rollout rollout{random_id(), {}, with_limits(records, *entry.current, limits)};
         co_await check_daemons(records, rollout.app);
         const replica_options& wanted = rollout.app.versions[0].options;
         audit(who, "app scale", name, std::to_string(wanted.min) + " to " + std::to_string(wanted.max) + " replicas", i != 0);
@@ -364,6 +380,27 @@ app_details tell_app_details(covey::context& ctx, const std::string& name) {
     return details;
 }
 
+covey::task<std::optional<app_version>> tell_app_version(covey::context& ctx, std::string name) {
+    const caller who = require_submitter(ctx);
+    record_store& records = state_service<record_store>();
+    name = who.own(name);
+    const app_entry entry = co_await read_app(records, name);
+    if (!entry.current) co_return std::nullopt;
+    app_version version = with_gateway_gpus(records, *entry.current);
+    show_version(who, version);
+    co_return version;
+}
+
+std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name) {
+    if (name.empty()) return {};
+    const std::string stored = require_submitter(ctx).own(name);
+    app_service& apps = state_service<app_service>();
+    std::set<std::string> all = apps.replicas().warnings(stored);
+    if (apps.has_short_token(stored))
+        all.insert("the token is short, and could be guessed; use at least 16 random characters, as from `openssl rand -hex 24`");
+    return {all.begin(), all.end()};
+}
+
 covey::task<app_record> deploy_app(covey::context& ctx, std::string name, std::string listen, app_build build, bool allow_unauthenticated) {
     app_request request{std::move(name), std::move(listen), {}, app_version{std::move(build), {}}, allow_unauthenticated};
     record_store& records = for_deployer<record_store>(ctx);
@@ -399,6 +436,8 @@ template struct covey::expose<peerd::scale_app>;
 template struct covey::expose<peerd::remove_app>;
 template struct covey::expose<peerd::list_app_definitions>;
 template struct covey::expose<peerd::tell_app_details>;
+template struct covey::expose<peerd::tell_app_version>;
+template struct covey::expose<peerd::tell_app_warnings>;
 template struct covey::expose<peerd::deploy_app>;
 template struct covey::expose<peerd::roll_back_app>;
 template struct covey::expose<peerd::list_apps>;

@@ -66,6 +66,10 @@ covey::task<bool> remove_app(covey::context& ctx, std::string name);
 covey::task<std::map<std::string, app_definition>> list_app_definitions(covey::context& ctx);
 /// Ask a gateway. Queued replicas are missing; `list_jobs` has them.
 app_details tell_app_details(covey::context& ctx, const std::string& name);
+/// Returns the current version in full, if there is one. That of a local app says whether it sees GPUs.
+covey::task<std::optional<app_version>> tell_app_version(covey::context& ctx, std::string name);
+/// Returns what is wrong with the app's token and replicas on this daemon. Without a name, it only shows that the daemon reads version 4.
+std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name);
 
 // ---- The same in the forms that earlier versions know.
 

@@ -1,7 +1,9 @@
 #include <peerd/apps/app_logs.hpp>
 
+#include <peerd/apps/app_service.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/log_lines.hpp>
+#include <peerd/records/record_changes.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/sched/blocking.hpp>
@@ -72,11 +74,15 @@ std::string format_logs(const replica_logs& logs) {
 covey::task<replica_logs> tell_replica_logs(covey::context& ctx, std::string name) {
     const caller who = require_submitter(ctx);
     const job_service& jobs = state_service<job_service>();
-    const std::string prefix = std::string(app_job_prefix) + who.own(name) + ":";
+    const access_files& access_logs = state_service<app_service>().access_logs();
+    const std::string app = who.own(name), prefix = std::string(app_job_prefix) + app + ":";
+    check_record_name(app);
     replica_logs logs;
     const auto read = [&] {
         for (const auto& own : log_folders(log_directory(jobs.options()), prefix))
             logs[who.shown(own.filename() / covey::util::to_hex(jobs.records().id()))] = read_log_end(own);
+        if (std::vector<log_piece> access = access_logs.read_end(app); !access.empty())
+            logs[who.shown(prefix + "access/" + covey::util::to_hex(jobs.records().id()))] = std::move(access);
         for (const auto& replica : log_folders(jobs.options().directory + "/kept-logs", prefix)) {
             for (const auto& copy : log_folders(replica, "")) logs[who.shown(replica.filename() / copy.filename())] = read_log_end(copy);
         }

@@ -15,7 +15,7 @@ using replica_logs = std::map<std::string, std::vector<log_piece>>;
 
 /// Takes each log of `more` that `logs` lacks, or of which it has an older copy.
 void merge_logs(replica_logs& logs, replica_logs more);
-/// Returns the lines in the order of their times. Those of scheduled replicas begin with "[SLOT] ".
+/// Returns the lines in the order of their times. Those of scheduled replicas begin with "[SLOT] ", and requests with "[access] ".
 std::string format_logs(const replica_logs& logs);
 
 /// Remote functions that need the deploy role. They return about the last 64 KiB of each log on this daemon, copies included. @{

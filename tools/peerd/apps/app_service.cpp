@@ -10,9 +10,9 @@
 #include <covey/util/files.hpp>
 
 #include <algorithm>
+#include <filesystem>
 #include <thread>
 
-#include <filesystem>
 #include <sys/stat.h>
 
 namespace peerd {
@@ -53,7 +53,8 @@ app_service::app_service(job_files& files, job_runner& runner, const secret_stor
       m_secrets(secrets),
       m_setup(std::move(how)),
       m_replicas(runner, files.store(), m_relay, tasks, m_setup.changed),
-      m_sender(m_records, tasks) {}
+      m_sender(m_records, tasks),
+      m_access_files(std::filesystem::path(m_setup.addresses_file).parent_path().parent_path()) {}
 
 app_service::app& app_service::app_named(const std::string& name) {
     const auto found = m_apps.find(name);
@@ -170,7 +171,7 @@ void app_service::update() {
     const time now = steady_ms();
     apps_report own{m_records.id(), m_records.boot(), 0, m_setup.machine, m_is_leaving, {}, {}};
     bool has_scheduled = false;
-    for (replica_report& each : m_replicas.update(m_is_leaving)) {
+    for (replica_report& each : m_replicas.update(m_catalog, m_is_leaving)) {
         has_scheduled = has_scheduled || (!each.is_local && each.has_main);
         app_report& about = own.apps[std::string(app_of_replica(each.id))];
         about.replicas.push_back(std::move(each));
@@ -182,6 +183,7 @@ void app_service::update() {
     }
     for (auto& [name, each] : m_apps) {
         each.gateway.update_port(entry_of(name), m_is_closing, now);
+        if (m_access_files.has_room(name)) m_access_files.add(name, each.gateway.take_access_log());
         if (each.gateway.has_port()) each.gateway.measure(own.apps[name], now);
     }
     take(own, now);
@@ -189,6 +191,7 @@ void app_service::update() {
     std::erase_if(m_apps, [&](const auto& each) {
         const bool is_gone = !m_catalog.contains(each.first) && !own.apps.contains(each.first);
         if (is_gone) remove_app_metrics(each.first);
+        if (is_gone) m_access_files.remove(each.first);
         return is_gone;
     });
     for (auto& [name, each] : m_apps) {
@@ -395,6 +398,8 @@ std::optional<record_write> app_service::publish_keys(const record_map& records)
 }
 
 covey::task<void> app_service::synchronize(bool is_forced) {
+    const auto write_logs = [this] { m_access_files.flush(); };
+    if (m_access_files.has_changes()) co_await covey::blocking(write_logs);
     const auto alone = co_await m_synchronizing.lock();
     const store_status status = m_records.status();
     if (!is_forced && !is_read_due(status)) co_return;
@@ -470,6 +475,7 @@ std::size_t app_service::close(time limit) {
         const std::size_t busy = busy_apps(elapsed < successor_wait).size();
         if (busy == 0 || elapsed >= limit) {
             m_replicas.retire([](const replica_report&) { return true; });
+            m_access_files.flush();
             return busy;
         }
         m_setup.changed.set();

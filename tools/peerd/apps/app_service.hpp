@@ -1,6 +1,7 @@
 // The apps on one daemon: connects its ports, replicas and controllers to the records and to the other daemons.
 #pragma once
 
+#include <peerd/apps/access_files.hpp>
 #include <peerd/apps/app_controller.hpp>
 #include <peerd/apps/app_gateway.hpp>
 #include <peerd/apps/app_host.hpp>
@@ -45,6 +46,12 @@ public:
     std::string reserve_port(const std::string& name, const std::string& listen);
     /// Returns what this daemon has heard, which is complete if it is a gateway of the app.
     app_details details(const std::string& name) const;
+    /// Returns true if this daemon accepts a short token for the app.
+    bool has_short_token(const std::string& name) const {
+        const std::lock_guard lock(m_mutex);
+        return entry_of(name).current && m_credentials.has_short_token(entry_of(name).current->versions[0]);
+    }
+    const access_files& access_logs() const noexcept { return m_access_files; }
 
     /// Has the scheduled replicas replaced on other daemons.
     void begin_leaving();
@@ -84,6 +91,7 @@ private:
     app_relay m_relay;
     replica_host m_replicas;
     report_sender m_sender;
+    access_files m_access_files;
     covey::async_mutex m_synchronizing;
     std::map<std::string, std::string> m_addresses;  // as written, by user; guarded by that
     mutable std::mutex m_mutex;                      // guards the rest

@@ -2,6 +2,7 @@
 
 #include <covey/core/hash.hpp>
 
+#include <algorithm>
 #include <cerrno>
 #include <filesystem>
 #include <fstream>
@@ -44,6 +45,8 @@ access_rules declared_rules(const app_version& version) {
     rules.hosts = std::move(own.hosts);
     rules.prefix = own.prefix.value_or("");
     rules.models = std::move(own.models);
+    rules.keeps_prefix = own.keeps_prefix;
+    rules.origins = std::move(own.cors_origins);
     rules.needs_token = version.has_token();
     rules.public_paths = std::move(own.public_paths);
     rules.needs_tls = own.tls_cert.has_value();
@@ -52,7 +55,7 @@ access_rules declared_rules(const app_version& version) {
 
 std::vector<std::string> gateway_secrets(const app_version& version) {
     std::vector<std::string> names;
-    if (version.has_token()) names.push_back(find_token_secret(version.build.secrets));
+    if (version.has_token()) names.push_back(version.secret_of_token());
     if (const auto from = certificate_sources(version)) {
         for (const std::string& each : {from->first, from->second}) {
             if (each.starts_with(secret_source)) names.push_back(each.substr(secret_source.size()));
@@ -96,9 +99,11 @@ void gateway_credentials::refresh(const std::vector<app_version>& versions, std:
     for (const app_version& each : versions) {
         const std::optional<sources> from = certificate_sources(each);
         if (from && !m_certificates.contains(*from)) reload(*from, m_certificates[*from] = earlier[*from], secrets);
-        const std::string name = find_token_secret(each.build.secrets);
+        const std::string name = each.secret_of_token();
         if (name.empty() || m_tokens.contains(name)) continue;
         loaded_tokens& tokens = m_tokens[name] = {earlier_tokens[name].accepted, {}};
+        const auto stored = m_sealed.find(std::string(secrets_prefix) + name);
+        if (stored == m_sealed.end() || stored->second.version == 0) tokens.accepted.clear();
         try {
             tokens.accepted = tokens_in(secrets.open(name, m_sealed));
             if (tokens.accepted.empty()) tokens.failure = "the secret " + name + " has only white space";
@@ -110,17 +115,20 @@ void gateway_credentials::refresh(const std::vector<app_version>& versions, std:
 
 access_rules gateway_credentials::rules_of(const app_version& version) const {
     access_rules rules = declared_rules(version);
-    if (const auto tokens = m_tokens.find(find_token_secret(version.build.secrets)); tokens != m_tokens.end())
-        rules.tokens = tokens->second.accepted;
+    if (const auto tokens = m_tokens.find(version.secret_of_token()); tokens != m_tokens.end()) rules.tokens = tokens->second.accepted;
     const auto found = m_certificates.find(certificate_sources(version).value_or(sources()));
     if (found != m_certificates.end()) rules.certificate = found->second.certificate;
     return rules;
 }
 
+bool gateway_credentials::has_short_token(const app_version& version) const {
+    return std::ranges::any_of(rules_of(version).tokens, [](const std::string& each) { return each.size() < min_safe_token_bytes; });
+}
+
 std::string gateway_credentials::failure_of(const app_version& version) const {
     const auto found = m_certificates.find(certificate_sources(version).value_or(sources()));
     if (found != m_certificates.end() && !found->second.failure.empty()) return found->second.failure;
-    const auto tokens = m_tokens.find(find_token_secret(version.build.secrets));
+    const auto tokens = m_tokens.find(version.secret_of_token());
     return tokens != m_tokens.end() ? tokens->second.failure : std::string();
 }
 

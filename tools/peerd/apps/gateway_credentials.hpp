@@ -8,7 +8,7 @@
 
 namespace peerd {
 
-/// One that can no longer be read stays as it was, so neither a removed secret nor half of a renewal interrupts an app.
+/// One that can no longer be read stays as it was, so half of a renewal interrupts no app. Removing a token's secret revokes it.
 class gateway_credentials {
 public:
     /// Returns the keys of the records that `refresh` needs.
@@ -17,6 +17,7 @@ public:
     void refresh(const std::vector<app_version>& versions, std::optional<record_map> sealed, const secret_store& secrets);
 
     access_rules rules_of(const app_version& version) const;
+    bool has_short_token(const app_version& version) const;
     /// Returns why its token or certificate is not up to date, or an empty text.
     std::string failure_of(const app_version& version) const;
 

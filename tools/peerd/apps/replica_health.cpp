@@ -11,10 +11,17 @@ using namespace std::chrono_literals;
 /// Checked without --health. A program that does not have it shows that it is alive by saying so.
 constexpr const char* implicit_health_path = "/v2/health/ready";
 constexpr std::chrono::milliseconds max_check_time = 5s;
+constexpr std::chrono::milliseconds max_trial_check_time = 60s;
+/// A program that crashes closes one check's connection too.
+constexpr unsigned min_closings = 3;
 
 }  // namespace
 
-replica_health::replica_health(const replica_settings& settings) : m_needs_protocol(settings.needs_protocol) {
+replica_health::replica_health(const replica_settings& settings, std::string root)
+    : m_needs_protocol(settings.needs_protocol),
+      m_is_on_trial(settings.rollout.value_or(0) != 0 && settings.waits_for_loading),
+      m_has_predecessor(settings.has_predecessor),
+      m_root(std::move(root)) {
     m_check.timeout = std::min<time>(max_check_time, std::chrono::seconds(settings.health_timeout_s.value_or(0)));
     m_check.protocol = program_protocol::unknown;
     if (!settings.health_path) {
@@ -39,18 +46,47 @@ bool replica_health::is_tolerated(const health_result& found) const noexcept {
     return found.status != 503 || !m_waits_for_loading;
 }
 
+/// Returns true if a new build has not shown yet that it answers. A server such as gunicorn listens before it loads its application.
+bool replica_health::awaits_answer(const health_result& found) {
+    const bool has_answered = found.status != 0 || found.protocol != program_protocol::unknown;
+    m_closings = found.has_connected && !found.has_timed_out && !has_answered ? m_closings + 1 : 0;
+    if (found.has_timed_out && m_mode == mode::once) m_check.timeout = std::min(2 * m_check.timeout, max_trial_check_time);
+    return !has_answered && m_closings < min_closings;
+}
+
+replica_health::verdict replica_health::judge_root(health_result found) {
+    m_check.path = implicit_health_path;
+    if (!found.has_connected) {
+        m_last = std::move(found);
+        return verdict::unhealthy;
+    }
+    const bool was_closed = found.status == 0 && !found.has_timed_out;
+    if (was_closed || (found.status >= 500 && found.status != 501)) m_doubt = std::move(found.complaint);
+    m_is_on_trial = false;
+    return verdict::healthy;
+}
+
 replica_health::verdict replica_health::judge(health_result found) {
+    if (m_is_on_trial && m_check.path == m_root) return judge_root(std::move(found));
     if (m_check.protocol == program_protocol::unknown) m_check.protocol = m_answered = found.protocol;
     // One slow answer may come from a burst, which would withdraw all replicas at once.
     const bool is_excused = m_last.complaint.empty() && found.has_timed_out;
     if (found.complaint.empty()) m_lacks_route = false;
-    if (!found.complaint.empty() && is_tolerated(found)) {
+    if (!found.complaint.empty() && !(m_is_on_trial && awaits_answer(found)) && is_tolerated(found)) {
         m_lacks_route = true;
+        if (m_is_on_trial && m_closings != 0) m_doubt = found.complaint;
         found.complaint.clear();
         if (m_check.protocol == program_protocol::unknown) m_check.protocol = program_protocol::http1;
     }
     m_last = std::move(found);
-    return m_last.complaint.empty() ? verdict::healthy : is_excused ? verdict::unchanged : verdict::unhealthy;
+    if (!m_last.complaint.empty()) return is_excused ? verdict::unchanged : verdict::unhealthy;
+    // So far the program has given only an error, for a path that it need not have.
+    if (m_is_on_trial && m_last.status != 0 && m_answered == program_protocol::http1) {
+        m_check.path = m_root;
+        return verdict::unchanged;
+    }
+    m_is_on_trial = false;
+    return verdict::healthy;
 }
 
 replica_facts replica_health::facts() const {

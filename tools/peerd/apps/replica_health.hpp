@@ -12,7 +12,8 @@ public:
     enum class verdict : std::uint8_t { healthy, unhealthy, unchanged };
 
     replica_health() = default;
-    explicit replica_health(const replica_settings& settings);
+    /// `root`: the path of the program's first page.
+    explicit replica_health(const replica_settings& settings, std::string root = "/");
 
     /// The caller fills in the port and the token.
     health_check& check() noexcept { return m_check; }
@@ -24,7 +25,9 @@ public:
     /// Returns true if the user has asked that a replica which fails its checks be replaced.
     bool is_asked_for() const noexcept { return m_mode == mode::path || m_mode == mode::watched; }
     /// Returns true if a replica that listens is started once its ready limit is over.
-    bool is_advisory() const noexcept { return m_mode == mode::once; }
+    bool is_advisory() const noexcept { return m_mode == mode::once && !(m_is_on_trial && m_has_predecessor && m_last.status == 0); }
+    /// Returns how a new build has failed to answer although it counts as healthy, or an empty text.
+    const std::string& doubt() const noexcept { return m_doubt; }
     bool has_own_path() const noexcept { return m_mode == mode::path; }
     /// Returns what its gateways are told.
     replica_facts facts() const;
@@ -40,6 +43,8 @@ private:
     };
 
     bool is_tolerated(const health_result& found) const noexcept;
+    bool awaits_answer(const health_result& found);
+    verdict judge_root(health_result found);
 
     mode m_mode = mode::listen;
     health_check m_check;
@@ -48,6 +53,11 @@ private:
     bool m_needs_protocol = false;
     program_protocol m_answered = program_protocol::unknown;
     bool m_lacks_route = false;
+    bool m_is_on_trial = false;  // a new build without --health, which has not been healthy yet
+    bool m_has_predecessor = false;
+    unsigned m_closings = 0;  // checks in a row that were closed without a response
+    std::string m_root;
+    std::string m_doubt;
 };
 
 }  // namespace peerd

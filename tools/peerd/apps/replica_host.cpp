@@ -72,6 +72,8 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     own.ready_limit_s = build.ready_limit_s;
     own.health_timeout_s = options.health_timeout_s;
     own.is_local = app.is_local();
+    own.has_sessions = route_key_has_sessions(options.route_by);
+    if (own.shares_gateway_gpus) own.home = app.gateways.at(0).daemon;
     own.is_sole = options.max == 1 && !spec.settings.volumes.empty();
     return spec;
 }
@@ -94,7 +96,13 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     each->health_timeout = std::chrono::seconds(own.health_timeout_s.value_or(0));
     each->drain_timeout = std::chrono::seconds(own.drain_timeout_s.value_or(default_replica_drain_s));
     each->needs_http = spec.settings.gateway != gateway_settings();
-    each->health = replica_health(own);
+    const gateway_settings& gateway = spec.settings.gateway;
+    each->health = replica_health(own, (gateway.keeps_prefix ? gateway.prefix.value_or("") : "") + "/");
+    each->has_sessions = own.has_sessions;
+    const job_resources& needs = spec.needs;
+    each->may_linger = !own.is_sole && needs.cpus == 0 && needs.gpus == 0 && needs.memory_mib == 0 && needs.custom.empty();
+    if (!find_token_secret(spec.settings.secrets, gateway.token_secret.value_or(token_secret)).empty())
+        each->guard = std::make_unique<port_guard>();
     return each;
 }
 
@@ -135,16 +143,44 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
     const auto value_of = [&](const std::string& name) {
         return value_in(launch.variables, name).value_or(value_in(spec.environment, name).value_or(""));
     };
+    if (const std::optional<std::string>& own = spec.settings.gateway.token_secret) {
+        const std::vector<std::string> tokens = tokens_in(value_of(*own));
+        if (!tokens.empty()) launch.variables.push_back(token_secret + ("=" + tokens[0]));
+    }
     const std::string token = value_of(token_secret);
     // llama.cpp and vLLM would otherwise serve anyone.
     for (const char* const name : {"LLAMA_API_KEY", "VLLM_API_KEY"}) {
         if (!token.empty() && value_of(name).empty()) launch.variables.push_back(name + ("=" + token));
     }
+    std::uint16_t port = 0;
     {
         const std::lock_guard lock(m_mutex);
         each->health.check().token = token;
+        port = each->health.check().port;
     }
     if (launch.has_main) m_tasks.spawn(keep_checking(each));
+    if (launch.has_main && each->guard) m_tasks.spawn(keep_guarding(each, port));
+}
+
+covey::task<void> replica_host::guard_port(std::shared_ptr<replica> each, std::uint16_t port) {
+    const auto check = [&] { return each->guard->check(port); };
+    std::string exposure = co_await covey::blocking(check);
+    const std::lock_guard lock(m_mutex);
+    each->exposure = std::move(exposure);
+}
+
+/// A program may listen again later, as when it replaces a worker.
+covey::task<void> replica_host::keep_guarding(std::shared_ptr<replica> each, std::uint16_t port) {
+    for (;;) {
+        time pause{};
+        {
+            const std::lock_guard lock(m_mutex);
+            if (each->report.state == replica_state::ended) co_return;
+            pause = each->report.state == replica_state::starting ? 10ms : 250ms;
+        }
+        co_await covey::schedule_after(pause);
+        co_await guard_port(each, port);
+    }
 }
 
 void replica_host::keep_workspaces(const std::set<std::pair<std::string, std::uint64_t>>& versions) {
@@ -168,6 +204,7 @@ covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
         }
         co_await covey::schedule_after(pause);
         health_result found = co_await m_relay.probe(check);
+        if (each->guard && found.has_connected) co_await guard_port(each, check.port);
         if (!note_check(*each, std::move(found))) co_return;
     }
 }
@@ -182,6 +219,7 @@ bool replica_host::note_check(replica& each, health_result found) {
         return false;
     }
     if (verdict == replica_health::verdict::healthy && !each.lacks_mesh) {
+        each.doubt = each.health.doubt();
         enter(each, replica_state::ready);
     } else if (each.report.was_ready && verdict == replica_health::verdict::unhealthy && each.health.period()) {
         enter(each, replica_state::unhealthy);
@@ -205,8 +243,15 @@ covey::task<void> replica_host::wait_for_calls(std::shared_ptr<replica> each, he
 void replica_host::enter(replica& each, replica_state state) {
     const replica_state before = std::exchange(each.report.state, state);
     if (before == state) return;
-    if (before == replica_state::ready) m_relay.withdraw(each.report.address());
     each.deadline = steady_ms();
+    const bool was_offered = before == replica_state::ready || each.unready_since;
+    const bool goes_on = state == replica_state::unhealthy || (state == replica_state::stopping && before == replica_state::ready);
+    each.unready_since.reset();
+    if (was_offered && each.has_sessions && goes_on && each.report.failure.empty()) {
+        each.unready_since = each.deadline;
+    } else if (was_offered && state != replica_state::ready) {
+        m_relay.withdraw(each.report.address());
+    }
     if (state == replica_state::ready) {
         m_relay.offer(each.report.address(), each.health.check().port, each.health.facts());
         each.report.was_ready = true;
@@ -226,7 +271,7 @@ std::string replica_host::check_deadline(replica& each, time now) {
     const std::string complaint = health.last().complaint + (health.has_own_path() ? "" : " (--health changes this check)");
     if (each.needs_http && health.is_opaque()) {
         return "the program speaks TLS or another protocol than HTTP, so --tls-cert, --public, --host, --prefix and --model cannot "
-               "apply; let it speak HTTP in clear";
+               "apply, nor the gateway's other options; let it speak HTTP in clear";
     }
     if (each.report.was_ready) {
         // A program that works may be unable to answer: during a request, or in work that has outlasted one.
@@ -244,11 +289,24 @@ std::string replica_host::check_deadline(replica& each, time now) {
     if (!health.last().has_connected || health.last().complaint.empty())
         return "the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT";
     if (!health.is_advisory()) return "the program did not pass its health check within --ready-limit; " + complaint;
+    each.doubt = health.last().complaint;
     enter(each, replica_state::ready);
     return {};
 }
 
-void replica_host::follow(const std::shared_ptr<replica>& followed, const replica_attempt& attempt, bool is_leaving) {
+bool replica_host::serves_sessions(replica& each, time limit, bool waits_for_requests) {
+    if (!each.unready_since) return false;
+    const std::string address = each.report.address();
+    const bool is_used = each.report.state == replica_state::unhealthy || m_relay.users(address) != 0 ||
+                         (waits_for_requests && m_relay.has_sessions(address, each.drain_timeout));
+    // The rest of the time is for the last requests to end.
+    if (is_used && steady_ms() - *each.unready_since < limit - std::min<time>(limit / 10, 5s)) return true;
+    each.unready_since.reset();
+    m_relay.withdraw(address);
+    return false;
+}
+
+void replica_host::follow(const std::shared_ptr<replica>& followed, const replica_attempt& attempt, bool is_leaving, bool has_app) {
     replica& each = *followed;
     using outcome = attempt_report::outcome;
     replica_report& report = each.report;
@@ -271,6 +329,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         if (!cause.empty() || attempt.is_unwanted || result != outcome::running) enter(each, replica_state::stopping);
     }
     if (attempt.is_over) return enter(each, replica_state::ended);
+    if (report.state == replica_state::unhealthy) serves_sessions(each, each.health_timeout, false);
     if (report.state != replica_state::stopping || !report.has_main || each.is_ending) return;
     const bool is_surplus = attempt.stopped_by == stopped_by_scaling;
     if (is_surplus && !each.has_calls && !each.health.is_opaque()) {
@@ -279,6 +338,9 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         m_tasks.spawn(wait_for_calls(followed, {usual.port, "/covey/" + without_owner(app_of_replica(report.id)) + "/drain", usual.token}));
     }
     const time limit = is_surplus ? std::max(each.drain_timeout, surplus_drain_timeout) : each.drain_timeout;
+    const bool is_replaced = each.may_linger && (report.is_local || attempt.stopped_by == stopped_by_app);
+    const bool is_running = attempt.report.state == outcome::running;
+    if (serves_sessions(each, is_running ? limit : 0ms, has_app && !is_leaving && (is_surplus || is_replaced))) return;
     if (cause.empty() && (m_relay.users(report.address()) != 0 || (is_surplus && each.has_calls.value_or(false)))) {
         if (now - each.deadline < limit || is_leaving) return;
         cause = "this replica was stopped with requests in progress; see peerd deploy --drain-timeout";
@@ -287,11 +349,12 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
     m_runner.end_replica(report.id, report.token, cause.empty() ? "this replica was stopped" : cause);
 }
 
-std::vector<replica_report> replica_host::update(bool is_leaving) {
+std::vector<replica_report> replica_host::update(const app_catalog& apps, bool is_leaving) {
     const std::lock_guard lock(m_mutex);
     for (const replica_attempt& attempt : m_runner.poll_replicas()) {
         const job_assignment& job = *attempt.assignment;
-        follow(replica_for(job.spec, job.token, job.share.first == 0), attempt, is_leaving);
+        follow(replica_for(job.spec, job.token, job.share.first == 0), attempt, is_leaving,
+               apps.contains(std::string(app_of_replica(job.spec.id))));
     }
     std::erase_if(m_replicas, [](const auto& each) {
         return each.second->report.state == replica_state::ended && steady_ms() >= each.second->deadline;
@@ -299,6 +362,18 @@ std::vector<replica_report> replica_host::update(bool is_leaving) {
     std::vector<replica_report> all;
     all.reserve(m_replicas.size());
     for (const auto& each : m_replicas) all.push_back(each.second->report);
+    return all;
+}
+
+std::set<std::string> replica_host::warnings(const std::string& app) const {
+    std::set<std::string> all;
+    const std::lock_guard lock(m_mutex);
+    for (const auto& [key, each] : m_replicas) {
+        if (app_of_replica(key.first) != app || each->report.state >= replica_state::stopping) continue;
+        if (!each->exposure.empty()) all.insert(each->exposure);
+        if (!each->doubt.empty())
+            all.insert("build " + std::to_string(each->report.build) + " gave only errors at its start: " + each->doubt);
+    }
     return all;
 }
 

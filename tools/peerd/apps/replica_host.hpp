@@ -2,7 +2,9 @@
 #pragma once
 
 #include <peerd/apps/app_host.hpp>
+#include <peerd/apps/app_records.hpp>
 #include <peerd/apps/app_reports.hpp>
+#include <peerd/apps/port_guard.hpp>
 #include <peerd/apps/replica_health.hpp>
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/jobs/job_runner.hpp>
@@ -30,7 +32,9 @@ public:
     /// @}
 
     /// Follows the runner, and ends the replicas that have failed or drained. `is_leaving`: requests have no time limit of their own.
-    std::vector<replica_report> update(bool is_leaving);
+    std::vector<replica_report> update(const app_catalog& apps, bool is_leaving);
+    /// Returns what is wrong with the app's replicas that serve, each thing once.
+    std::set<std::string> warnings(const std::string& app) const;
     void start_local(job_spec spec);
     /// The chosen replicas get no more requests, and end after their last one.
     void retire(const std::function<bool(const replica_report&)>& is_chosen);
@@ -52,12 +56,22 @@ private:
         bool needs_http = false;        // its app has gateway_settings
         std::optional<bool> has_calls;  // spawned ones; nothing until it has been asked
         bool is_ending = false;
+        bool has_sessions = false;
+        bool may_linger = false;            // no successor waits for its resources or volumes
+        std::optional<time> unready_since;  // while it is offered only for its sessions
+        std::unique_ptr<port_guard> guard;  // if its app has a token
+        std::string exposure;               // what that last said
+        std::string doubt;                  // about its start
     };
 
     std::shared_ptr<replica> replica_for(const job_spec& spec, std::uint64_t token, bool has_main);
     std::string check_deadline(replica& each, time now);
     covey::task<void> wait_for_calls(std::shared_ptr<replica> each, health_check question);
-    void follow(const std::shared_ptr<replica>& followed, const replica_attempt& attempt, bool is_leaving);
+    void follow(const std::shared_ptr<replica>& followed, const replica_attempt& attempt, bool is_leaving, bool has_app);
+    /// Withdraws a replica that is not ready once its sessions are over, or their time is. Returns true until then.
+    bool serves_sessions(replica& each, time limit, bool waits_for_requests);
+    covey::task<void> guard_port(std::shared_ptr<replica> each, std::uint16_t port);
+    covey::task<void> keep_guarding(std::shared_ptr<replica> each, std::uint16_t port);
     void enter(replica& each, replica_state state);
     covey::task<void> keep_checking(std::shared_ptr<replica> each);
     bool note_check(replica& each, health_result found);
@@ -67,7 +81,7 @@ private:
     app_relay& m_relay;
     covey::scope& m_tasks;
     covey::event& m_changed;
-    std::mutex m_mutex;                                                                              // guards the rest, and the replicas
+    mutable std::mutex m_mutex;                                                                      // guards the rest, and the replicas
     std::map<std::pair<std::string, std::uint64_t>, std::shared_ptr<replica>> m_replicas;            // by id and token
     std::map<std::pair<std::string, std::uint64_t>, std::shared_ptr<const workspace>> m_workspaces;  // by app and version
     std::uint64_t m_last_token = 0;

@@ -129,8 +129,7 @@ covey::task<void> set_secret(covey::context& ctx, std::string name, std::string 
     changes[key] = seal_secret(state_service<secret_store>().keys().front(), name, value);
     const bool has_existed = co_await overwrite_records(records, changes);
     audit(who, has_existed ? "secret replace" : "secret set", name);
-    if (has_existed || without_owner(name) == token_secret)
-        co_await refresh_daemons(records);  // gateways use the new value when this returns
+    co_await refresh_daemons(records);  // gateways use the new value when this returns
 }
 
 covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std::string name) {
@@ -168,6 +167,7 @@ covey::task<bool> remove_secret(covey::context& ctx, std::string name) {
     changes[secret_key_of(name)] = changes[share_key(shared_kind::secret, name)] = std::nullopt;
     const bool has_existed = co_await overwrite_records(state_service<record_store>(), changes);
     if (has_existed) audit(who, "secret remove", name);
+    if (has_existed) co_await refresh_daemons(state_service<record_store>());  // gateways refuse a token when this returns
     co_return has_existed;
 }
 

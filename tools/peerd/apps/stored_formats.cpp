@@ -31,6 +31,8 @@ namespace {
 
 constexpr std::string_view second_app_format = "covey-app 2\n";
 constexpr std::string_view third_app_format = "covey-app 3\n";
+constexpr std::string_view fourth_app_format = "covey-app 4\n";
+constexpr const char* token_extra = "gateway/token-secret";
 constexpr const char* first_id_extra = "app/first-id";    // of a version that was scaled, without its daemon
 constexpr const char* scheduled_extra = "app/scheduled";  // it stays so, because becoming local would replace its replicas
 constexpr int secret_nonce_bytes = 12;
@@ -135,10 +137,22 @@ schedule_record decode_schedule(std::string_view value) {
     }
 }
 
-std::string find_token_secret(const std::vector<std::string>& secrets) {
+std::string find_token_secret(const std::vector<std::string>& secrets, const std::string& variable) {
     const auto found =
-        std::find_if(secrets.rbegin(), secrets.rend(), [](const std::string& each) { return without_owner(each) == token_secret; });
+        std::find_if(secrets.rbegin(), secrets.rend(), [&](const std::string& each) { return without_owner(each) == variable; });
     return found != secrets.rend() ? *found : "";
+}
+
+std::string app_version::secret_of_token() const {
+    const auto own = options.extras.find(token_extra);
+    return find_token_secret(build.secrets, own != options.extras.end() ? own->second : token_secret);
+}
+
+bool app_version::has_fourth_format() const {
+    const auto keys = {token_extra,           "gateway/cors-origins", "gateway/request-timeout",
+                       "gateway/keep-prefix", "gateway/access-log",   "app/gateway-gpus"};
+    return options.route_by == "cookie" ||
+           std::any_of(keys.begin(), keys.end(), [this](const char* each) { return options.extras.contains(each); });
 }
 
 void app_version::keep_scheduled() { options.extras[scheduled_extra] = "1"; }
@@ -159,6 +173,10 @@ bool app_definition::has_third_format() const {
     return std::any_of(versions.begin(), versions.end(), [&](const app_version& each) {
         return std::any_of(each.options.extras.begin(), each.options.extras.end(), is_new);
     });
+}
+
+bool app_definition::has_fourth_format() const {
+    return std::any_of(versions.begin(), versions.end(), [](const app_version& each) { return each.has_fourth_format(); });
 }
 
 void app_definition::keep_version_id() {
@@ -187,6 +205,9 @@ void check_app(const app_definition& app) {
         require(options.concurrency != 0 && options.peers != 0 && options.health_timeout_s != 0,
                 "--concurrency, -n and --health-timeout must be at least 1");
         check_health_path(options.health);
+        const auto token = options.extras.find(token_extra);
+        require(token == options.extras.end() || !find_token_secret(build.secrets, token->second).empty(),
+                "--token-secret must be among an app's secrets");
     }
 }
 
@@ -213,14 +234,18 @@ app_definition definition_of(const app_record& app) {
 std::string encode_app_definition(const app_definition& app) {
     try {
         if (app.has_first_format()) return format_line("app") + nlohmann::json(record_of(app)).dump();
-        return std::string(app.has_third_format() ? third_app_format : second_app_format) + nlohmann::json(app).dump();
+        const std::string_view format = app.has_fourth_format()  ? fourth_app_format
+                                        : app.has_third_format() ? third_app_format
+                                                                 : second_app_format;
+        return std::string(format) + nlohmann::json(app).dump();
     } catch (const nlohmann::json::exception&) {
         throw std::runtime_error("an app's arguments and environment must be UTF-8");
     }
 }
 
 app_definition decode_app_definition(std::string_view value) {
-    const bool is_later = value.starts_with(second_app_format) || value.starts_with(third_app_format);
+    const bool is_later =
+        value.starts_with(second_app_format) || value.starts_with(third_app_format) || value.starts_with(fourth_app_format);
     const std::string_view body = is_later ? value.substr(second_app_format.size()) : after_format_line(value, "app");
     try {
         const nlohmann::json json = nlohmann::json::parse(body);

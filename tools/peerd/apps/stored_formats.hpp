@@ -28,10 +28,10 @@ void check_secret_name(const std::string& name);
 std::string seal_secret(const covey::net::cluster_key& key, const std::string& name, std::string_view value);
 std::string open_secret(const std::vector<covey::net::cluster_key>& keys, const std::string& name, std::string_view sealed);
 
-/// The secret with the tokens of apps.
+/// The secret with the tokens of apps that name no other, and the variable in which every app gets its token.
 inline constexpr const char* token_secret = "COVEY_HTTP_TOKEN";
-/// Returns the name among these that is an owner's token_secret, or an empty text.
-std::string find_token_secret(const std::vector<std::string>& secrets);
+/// Returns the name among these that is that variable of any owner, or an empty text.
+std::string find_token_secret(const std::vector<std::string>& secrets, const std::string& variable = token_secret);
 /// Returns the tokens in its value, one for each line. Gateways accept all, and programs get the first.
 std::vector<std::string> tokens_in(std::string_view value);
 /// Begins a gateway_settings::tls_cert or tls_key that is not a file.
@@ -92,8 +92,11 @@ struct app_version {
     app_build build;
     replica_options options;
 
-    /// Returns true if it names token_secret.
-    bool has_token() const { return !find_token_secret(build.secrets).empty(); }
+    /// Returns the name of the secret with its tokens, or an empty text.
+    std::string secret_of_token() const;
+    bool has_token() const { return !secret_of_token().empty(); }
+    /// Returns true if it has an option that the readers of version 3 would ignore or refuse.
+    bool has_fourth_format() const;
     /// Keeps it from being local.
     void keep_scheduled();
 };
@@ -116,6 +119,7 @@ struct app_definition {
     bool has_first_format() const;
     /// Returns true if earlier versions would serve it wrongly: it has gateway_settings, or was scaled.
     bool has_third_format() const;
+    bool has_fourth_format() const;
     /// Call it before changing the first version's limits, so that its replicas continue. It needs a `version_id`.
     void keep_version_id();
     /// Returns null if that daemon is none.

@@ -28,6 +28,18 @@ void adopt_request(const caller& who, app_request& request) {
     request.version->keep_scheduled();
 }
 
+void show_version(const caller& who, app_version& version) {
+    if (!who.is_user) return;
+    job_settings settings = decode_settings(version.options.extras);
+    for (std::string& each : version.build.secrets) each = who.shown(each);
+    for (auto& each : settings.volumes) each.second = who.shown(each.second);
+    for (std::optional<std::string>* const source : {&settings.gateway.tls_cert, &settings.gateway.tls_key}) {
+        if (*source && (*source)->starts_with(secret_source))
+            *source = std::string(secret_source) + who.shown((*source)->substr(secret_source.size()));
+    }
+    version.options.extras = encode_settings(settings);
+}
+
 covey::task<void> check_app_of_user(record_store& records, std::string name, const app_definition& app) {
     constexpr std::uint16_t first_open_port = 1024;
     constexpr std::size_t max_apps_of_user = 32;

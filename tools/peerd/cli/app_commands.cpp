@@ -2,11 +2,10 @@
 #include <peerd/apps/app_logs.hpp>
 #include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/cli/app_directory.hpp>
+#include <peerd/cli/app_options.hpp>
 #include <peerd/cli/gateway_options.hpp>
-#include <peerd/cli/submit.hpp>
 #include <peerd/cli/volume_client.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/launch/process.hpp>
 #include <peerd/records/record_changes.hpp>
 #include <peerd/relay/relay.hpp>
 
@@ -15,23 +14,12 @@
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
+#include <array>
 #include <cstdio>
 
 namespace peerd {
 
 namespace {
-
-struct app_options {
-    submit_options job;  // only the mesh, the environment, the bundle, labels and resources
-    std::string name;
-    std::string listen;
-    std::vector<std::string> machines;  // "NAME" or "NAME=IP:PORT"
-    app_build build;
-    replica_options replicas;
-    std::uint32_t drain_timeout_s = default_replica_drain_s;
-    std::uint32_t stop_grace_s = static_cast<std::uint32_t>(grace.count());
-    bool allow_unauthenticated = false;
-};
 
 std::string url_of(const app_definition& app, const gateway_address& gateway) {
     const access_rules rules = declared_rules(app.versions.at(0));
@@ -47,12 +35,25 @@ std::string selectors_of(const app_definition& app) {
     return text;
 }
 
-nlohmann::json app_json(const std::string& name, const app_definition& app) {
+/// Returns the first that serves, or else the first.
+const gateway_address& shown_gateway(const app_definition& app, const app_survey& survey) {
+    const auto found = std::ranges::find_if(app.gateways, [&](const auto& each) { return !survey.failures.contains(each.daemon); });
+    return found != app.gateways.end() ? *found : app.gateways.at(0);
+}
+
+void print_app_warnings(const std::string& name, const app_survey& survey) {
+    for (const std::string& each : survey.warnings)
+        std::fprintf(stderr, "peerd: warning: app %s: %s\n", name.c_str(), printable(each).c_str());
+}
+
+nlohmann::json app_json(const std::string& name, const app_definition& app, const app_survey& survey) {
     nlohmann::json gateways = nlohmann::json::array();
-    for (const gateway_address& each : app.gateways) gateways.push_back({{"machine", each.machine}, {"url", url_of(app, each)}});
+    for (const gateway_address& each : app.gateways)
+        gateways.push_back({{"machine", each.machine}, {"url", url_of(app, each)}, {"serves", !survey.failures.contains(each.daemon)}});
     const app_version& current = app.versions.at(0);
-    nlohmann::json all = gateways.at(0);
+    nlohmann::json all{{"machine", shown_gateway(app, survey).machine}, {"url", url_of(app, shown_gateway(app, survey))}};
     all.update({{"name", name},
+                {"warnings", survey.warnings},
                 {"gateways", gateways},
                 {"build", current.build.number},
                 {"previous_build", app.versions.size() > 1 ? nlohmann::json(app.versions[1].build.number) : nlohmann::json()},
@@ -70,7 +71,10 @@ void check_app_variable(const std::string& variable) {
         throw std::runtime_error("the daemon sets " + name + " for an app; it cannot be overridden");
 }
 
-int report_deployment(const app_options& options, const app_definition& app) {
+int report_deployment(const app_options& options, const app_definition& app, const app_survey& survey) {
+    const app_status& status = survey.details.status;
+    if (!status.failure.empty()) std::fprintf(stderr, "peerd: warning: %s\n", printable(status.failure).c_str());
+    print_app_warnings(options.name, survey);
     if (!relay_reads_http())
         std::fputs("peerd: warning: this peerd was built without Boost, so it routes whole connections and retries no request\n", stderr);
     if (app.versions.size() > 1 && app.versions[1].has_token() && !app.versions[0].has_token())
@@ -79,12 +83,14 @@ int report_deployment(const app_options& options, const app_definition& app) {
     if (app.versions.size() > 1 && declared_rules(app.versions[1]).needs_tls && !declared_rules(app.versions[0]).needs_tls)
         std::fputs("peerd: warning: the previous build had --tls-cert, and this one does not; its requests are not encrypted\n", stderr);
     if (options.job.mesh.json) {
-        print_json(app_json(options.name, app));
+        print_json(app_json(options.name, app, survey));
         return worked;
     }
     const std::string start = "app " + options.name + " serves build " + std::to_string(app.versions.at(0).build.number) + " at ";
-    for (const gateway_address& each : app.gateways)
-        std::puts(printable(start + url_of(app, each) + " on " + each.machine + selectors_of(app)).c_str());
+    for (const gateway_address& each : app.gateways) {
+        if (!survey.failures.contains(each.daemon))
+            std::puts(printable(start + url_of(app, each) + " on " + each.machine + selectors_of(app)).c_str());
+    }
     return worked;
 }
 
@@ -130,44 +136,93 @@ int roll_and_report(app_directory& mesh, covey::peer_id daemon, const app_option
         with_fallback([&] { mesh.looking.call(there, check_app_gateway, std::optional<app_version>()); },
                       [] { throw std::runtime_error("these options need a newer peerd on all daemons"); });
     }
+    if (request.version && request.version->has_fourth_format() && !knows_fourth_app_format(mesh.looking, daemon))
+        throw std::runtime_error("these options need a newer peerd on all daemons");
     app_definition& app = mesh.apps[options.name];
     show_deployment(mesh, daemon, options.name,
                     [&] { app = with_fallback([&] { return mesh.looking.call(there, roll_app, request); }, older); });
-    if (app.versions.at(0).has_token() || !app.versions[0].options.route_by.empty()) {
-        const app_status status = details_of_app(mesh, options.name, {}).status;
-        if (status.state == "running" && !status.failure.empty())
-            std::fprintf(stderr, "peerd: warning: %s\n", printable(status.failure).c_str());
-    }
     warn_of_app_volumes(mesh.looking, {{options.name, app}});
-    return report_deployment(options, app);
+    mesh.daemons = state_daemons(mesh.looking);
+    return report_deployment(options, app, survey_app(mesh, options.name, {}));
 }
 
-int run_deploy(const app_options& options, const CLI::App& command) {
-    const std::optional<std::vector<std::string>> argv = program_arguments(command);
-    if (!argv) return misused;
-    replica_options replicas = options.replicas;
+/// Fills in what follows from the options that were given.
+void complete_options(app_options& options, const CLI::App& command) {
+    replica_options& replicas = options.replicas;
+    job_settings& settings = options.job.spec.settings;
     if (command.count("--max") == 0) replicas.max = std::max(replicas.min, 1U);
     if (command.count("--concurrency") == 0 && replicas.max_requests != 0) replicas.concurrency = replicas.max_requests;
-    if (replicas.max < replicas.min) {
-        std::fputs("peerd: --max must be at least --min\n", stderr);
-        return misused;
+    if (command.count("--drain-timeout") != 0) settings.replica.drain_timeout_s = options.drain_timeout_s;
+    if (command.count("--health-timeout") != 0) settings.replica.health_timeout_s = replicas.health_timeout_s;
+    if (command.count("--stop-grace") != 0) settings.stop_grace_s = options.stop_grace_s;
+    if (std::optional<std::string>& own = settings.gateway.token_secret) {
+        if (std::ranges::count(options.build.secrets, *own) == 0) options.build.secrets.push_back(*own);
+        own = without_owner(*own);
+        if (*own == token_secret) own.reset();
     }
-    if (replicas.health == no_health_check && command.count("--health-timeout") != 0) {
-        std::fputs("peerd: --health-timeout has no effect with --health none; leave out one of them\n", stderr);
-        return misused;
-    }
-    if (!options.job.spec.settings.gateway.public_paths.empty() && !app_version{options.build, {}}.has_token()) {
-        std::fputs("peerd: --public has no effect without --secret COVEY_HTTP_TOKEN, because all paths are public then\n", stderr);
-        return misused;
+}
+
+/// Says what is wrong, and returns false, if the options do not fit together.
+bool check_deploy_options(const app_options& options, const CLI::App& command) {
+    const gateway_settings& gateway = options.job.spec.settings.gateway;
+    const bool has_common_token = !find_token_secret(options.build.secrets).empty(), has_token = has_common_token || gateway.token_secret;
+    const std::array<std::pair<bool, const char*>, 5> conflicts{
+        {{options.replicas.max < options.replicas.min, "--max must be at least --min"},
+         {options.replicas.health == no_health_check && command.count("--health-timeout") != 0,
+          "--health-timeout has no effect with --health none; leave out one of them"},
+         {!gateway.public_paths.empty() && !has_token,
+          "--public has no effect without --secret COVEY_HTTP_TOKEN or --token-secret, because all paths are public then"},
+         {has_common_token && gateway.token_secret, "--token-secret takes the place of --secret COVEY_HTTP_TOKEN; leave out one of them"},
+         {gateway.keeps_prefix && !gateway.prefix, "--keep-prefix needs --prefix"}}};
+    for (const auto& [exists, text] : conflicts) {
+        if (!exists) continue;
+        std::fprintf(stderr, "peerd: %s\n", text);
+        return false;
     }
     const auto sets_token = [](const std::string& each) { return variable_name(each) == token_secret; };
-    if (std::ranges::any_of(options.job.environment, sets_token) && !app_version{options.build, {}}.has_token())
+    if (std::ranges::any_of(options.job.environment, sets_token) && !has_token)
         std::fputs("peerd: warning: the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env\n", stderr);
+    return true;
+}
+
+/// An earlier daemon does not show the variables.
+std::optional<app_version> previous_version(app_directory& mesh, covey::peer_id daemon, const app_options& options) {
+    if (!mesh.apps.contains(options.name)) return std::nullopt;
+    return with_fallback([&] { return ask_daemon(mesh.looking, daemon, records_deadline, tell_app_version, options.name); },
+                         [&] {
+                             if (options.keeps_options)
+                                 throw std::runtime_error("--keep-options needs a newer peerd on the app's gateways");
+                             return std::optional(mesh.app(options.name).versions.at(0));
+                         });
+}
+
+void take_previous_options(app_options& options, const CLI::App& command, const app_version& previous,
+                           const std::vector<gateway_address>& before, const std::vector<gateway_address>& chosen) {
+    std::string dropped;
+    for (const std::string& each : carry_over(options, command, previous, chosen.empty() ? before.size() : chosen.size()))
+        dropped.append(dropped.empty() ? "" : ", ").append(each);
+    if (!dropped.empty()) {
+        std::fprintf(stderr, "peerd: warning: this deployment drops %s%s\n", printable(dropped).c_str(),
+                     options.keeps_options ? "" : "; --keep-options keeps the settings of the previous one");
+    }
+    // The ports that it has were allowed to serve without a token.
+    if (options.keeps_options && !previous.has_token() && chosen.empty()) options.allow_unauthenticated = true;
+}
+
+int run_deploy(const app_options& given, const CLI::App& command) {
+    const std::optional<std::vector<std::string>> argv = program_arguments(command);
+    app_options options = given;
+    complete_options(options, command);
+    if (!argv || (!options.keeps_options && !check_deploy_options(options, command))) return misused;
     app_directory mesh(options.job.mesh);
-    app_request request{options.name, options.listen, chosen_gateways(mesh, options), {}, options.allow_unauthenticated};
+    const std::vector<gateway_address> chosen = chosen_gateways(mesh, options);
     covey::peer_id daemon = mesh.first;
-    if (!request.gateways.empty() || mesh.apps.contains(options.name))
-        daemon = mesh.require_gateway(request.gateways.empty() ? mesh.app(options.name).gateways : request.gateways);
+    if (!chosen.empty() || mesh.apps.contains(options.name))
+        daemon = mesh.require_gateway(chosen.empty() ? mesh.app(options.name).gateways : chosen);
+    const std::optional<app_version> previous = previous_version(mesh, daemon, options);
+    if (previous) take_previous_options(options, command, *previous, mesh.app(options.name).gateways, chosen);
+    if (options.keeps_options && !check_deploy_options(options, command)) return misused;
+    app_request request{options.name, options.listen, chosen, {}, options.allow_unauthenticated};
     job_spec spec;
     try {
         spec = prepare_spec(mesh.looking, daemon, options.job, *argv);
@@ -180,12 +235,10 @@ int run_deploy(const app_options& options, const CLI::App& command) {
     build.argv = spec.argv;
     build.environment = spec.environment;
     build.by = spec.by;
+    replica_options replicas = options.replicas;
     replicas.resources = spec.needs.custom;
     replicas.where = spec.where;
-    if (command.count("--drain-timeout") != 0) spec.settings.replica.drain_timeout_s = options.drain_timeout_s;
-    if (command.count("--health-timeout") != 0) spec.settings.replica.health_timeout_s = replicas.health_timeout_s;
-    if (command.count("--stop-grace") != 0) spec.settings.stop_grace_s = options.stop_grace_s;
-    spec.settings.gateway = options.job.spec.settings.gateway;
+    if (previous && options.keeps_options) keep_volume_versions(spec.settings, given.job.spec.settings, *previous);
     replicas.extras = encode_settings(spec.settings);
     request.version = app_version{std::move(build), std::move(replicas)};
     return roll_and_report(mesh, daemon, options, request);
@@ -218,7 +271,7 @@ int run_app_scale(const app_options& options, const CLI::App& command) {
         [] { throw std::runtime_error("this command needs a newer peerd on all daemons"); });
     const auto& [build, now] = app.versions.at(0);
     if (options.job.mesh.json) {
-        print_json(app_json(options.name, app));
+        print_json(app_json(options.name, app, survey_app(mesh, options.name, {})));
     } else {
         std::printf("app %s has %u to %u replicas of build %s\n", options.name.c_str(), now.min, now.max,
                     std::to_string(build.number).c_str());
@@ -259,7 +312,8 @@ int run_app_list(const mesh_options& options) {
     const std::vector<job_record> jobs = list_submitted(mesh.looking, false);
     result_table all({"APP", "STATE", "MACHINE", "URL", "BUILD", "PROGRAM", "REPLICAS"});
     for (const auto& [name, app] : mesh.apps) {
-        const app_details details = details_of_app(mesh, name, jobs);
+        const app_survey survey = survey_app(mesh, name, jobs);
+        const app_details& details = survey.details;
         const app_status& status = details.status;
         nlohmann::json replicas = nlohmann::json::array();
         std::map<replica_state, int> counts;
@@ -272,7 +326,7 @@ int run_app_list(const mesh_options& options) {
                                 {"pid", each.pid},
                                 {"reason", each.reason}});
         }
-        all.objects.push_back(app_json(name, app));
+        all.objects.push_back(app_json(name, app, survey));
         all.objects.back().update({{"state", status.state},
                                    {"pid", status.pid},
                                    {"starts", status.starts},
@@ -282,12 +336,16 @@ int run_app_list(const mesh_options& options) {
         std::string summary, machines;
         for (const auto& [state, count] : counts)
             summary.append(summary.empty() ? "" : ", ").append(std::to_string(count)).append(" ").append(state_name(state));
-        for (const gateway_address& each : app.gateways) machines.append(machines.empty() ? "" : ",").append(each.machine);
+        for (const gateway_address& each : app.gateways) {
+            const bool is_marked = survey.failures.contains(each.daemon) && status.state != "down";
+            machines.append(machines.empty() ? "" : ",").append(each.machine).append(is_marked ? "(down)" : "");
+        }
         const app_build& build = app.versions[0].build;
-        all.rows.push_back({name, status.state, printable(machines), printable(url_of(app, app.gateways[0]) + selectors_of(app)),
+        all.rows.push_back({name, status.state, printable(machines), printable(url_of(app, shown_gateway(app, survey)) + selectors_of(app)),
                             std::to_string(build.number), printable(build.argv[0]), summary.empty() ? "-" : summary});
         if (!options.json && !status.failure.empty())
             std::fprintf(stderr, "peerd: app %s: %s\n", name.c_str(), printable(status.failure).c_str());
+        if (!options.json) print_app_warnings(name, survey);
     }
     warn_of_app_volumes(mesh.looking, mesh.apps);
     all.print(options.json);
@@ -346,7 +404,7 @@ void add_replica_options(CLI::App& command, app_options& options) {
                 {1U, 86400U});
     add_seconds(command, "--stop-grace", options.stop_grace_s, "Seconds between a replica's SIGTERM and SIGKILL", {0U, 86400U});
     add_value(command, "--route-by", "KEY", replicas.route_by,
-              "Send equal keys to one replica: header:NAME, cookie:NAME, query:NAME, path, client, model or prompt")
+              "Keep a session or key on one replica: header:NAME, cookie:NAME, query:NAME, cookie, client, path, model or prompt")
         ->check(check_by(check_route_key));
 }
 
@@ -366,6 +424,7 @@ void add_deploy_command(command_line& line) {
         ->delimiter(',')
         ->allow_extra_args(false)
         ->transform(normalize_gateway);
+    command.add_flag("--keep-options", options.keeps_options, "Keep each setting of the previous deployment that is not given again");
     add_gateway_options(command, options.job.spec.settings.gateway);
     add_replica_options(command, options);
     add_seconds(command, "--idle", options.build.idle_s, "Seconds without requests after which its last replica stops; 0: never",
@@ -377,7 +436,8 @@ void add_deploy_command(command_line& line) {
         ->allow_extra_args(false)
         ->check(check_by(check_app_variable));
     add_secret_option(command, options.build.secrets);
-    command.get_option("--secret")->check(check_by(check_app_variable));
+    for (const char* const name : {"--secret", "--token-secret"}) command.get_option(name)->check(check_by(check_app_variable));
+    command.get_option("--token-secret")->check(check_by(check_job_variable));
     add_volume_options(command, options.job.spec.settings);
     options.job.keeps_volume_versions = true;
     add_bundle_options(command, options.job.bundle);

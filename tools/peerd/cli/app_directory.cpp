@@ -10,6 +10,8 @@ namespace peerd {
 
 namespace {
 
+constexpr auto survey_deadline = std::chrono::seconds(10);
+
 void add_queued_replicas(app_details& details, const std::string& name, const std::vector<job_record>& jobs) {
     for (const job_record& job : jobs) {
         const auto is_it = [&job](const replica_status& each) { return each.id == job.spec.id; };
@@ -45,19 +47,86 @@ std::string describe_deployment(app_directory& mesh, covey::peer_id gateway, con
     return output.empty() ? text : text + "; its last line: " + output.substr(output.find_last_of("\r\n") + 1, 160);
 }
 
-}  // namespace
+/// A daemon that has just restarted is listed twice.
+const covey::member* find_app_daemon(const app_directory& mesh, const std::function<bool(const covey::member&)>& is_wanted) {
+    const covey::member* found = nullptr;
+    for (const covey::member& each : mesh.daemons) {
+        if (is_wanted(each) && (found == nullptr || found->state() != covey::member_state::alive)) found = &each;
+    }
+    return found;
+}
 
-app_details details_of_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs) {
+app_details ask_app_gateway(app_directory& mesh, const std::string& name, const gateway_address& gateway) {
+    const auto down = [](const std::string& cause) { return app_details{{"down", 0, 0, cause}, 0, {}}; };
+    const covey::member* const daemon = find_app_daemon(mesh, [&](const covey::member& m) { return daemon_id_of(m) == gateway.daemon; });
+    if (daemon == nullptr && find_app_daemon(mesh, [&](const covey::member& m) { return m.name() == gateway.machine; }) != nullptr)
+        return down("the daemon " + gateway.machine + " was replaced by another of that name; deploy with --on, or use peerd app remove");
+    if (daemon == nullptr) return down("the app's machine, " + gateway.machine + ", is down; start it, or use peerd app remove");
+    if (mesh.silent.contains(daemon->id())) return down("the daemon " + gateway.machine + " does not answer");
     app_details details;
     try {
-        const covey::call_options there = covey::on(mesh.require_gateway(mesh.app(name).gateways), {.deadline = std::chrono::seconds(10)});
-        with_fallback([&] { details = mesh.looking.call(there, tell_app_details, name); },
-                      [&] { details.status = mesh.looking.call(there, tell_app_status, name); });
+        with_fallback([&] { details = ask_daemon(mesh.looking, daemon->id(), survey_deadline, tell_app_details, name); },
+                      [&] { details.status = ask_daemon(mesh.looking, daemon->id(), survey_deadline, tell_app_status, name); });
     } catch (const std::exception& e) {
-        details.status = {"down", 0, 0, words_of(e)};
+        mesh.silent.insert(daemon->id());
+        return down(words_of(e));
     }
-    add_queued_replicas(details, name, jobs);
     return details;
+}
+
+void add_daemon_warnings(app_survey& survey, app_directory& mesh, const std::string& name) {
+    const app_definition& app = mesh.app(name);
+    std::map<std::string, std::string> machines;  // by warning
+    for (const covey::member& daemon : mesh.daemons) {
+        const auto is_here = [&daemon](const replica_status& each) { return each.machine == daemon.name(); };
+        const bool has_replica = std::ranges::any_of(survey.details.replicas, is_here);
+        if (mesh.silent.contains(daemon.id()) || daemon.state() != covey::member_state::alive) continue;
+        if (!has_replica && app.gateway_on(daemon_id_of(daemon)) == nullptr) continue;
+        std::vector<std::string> said;
+        try {
+            said = ask_daemon(mesh.looking, daemon.id(), survey_deadline, tell_app_warnings, name);
+        } catch (const covey::error& e) {
+            if (e.code() != covey::errc::unknown_function) {
+                mesh.silent.insert(daemon.id());
+            } else if (has_replica && app.versions.at(0).has_token()) {
+                said.emplace_back("its peerd is too old to keep other machines from a program that listens on all addresses");
+            }
+        } catch (const std::exception& e) {
+            said.push_back("it cannot report on the app: " + words_of(e));
+        }
+        for (const std::string& each : said) machines[each].append(machines[each].empty() ? "" : ", ").append(daemon.name());
+    }
+    for (const auto& [warning, names] : machines) survey.warnings.push_back(std::string("on ").append(names).append(": ").append(warning));
+}
+
+}  // namespace
+
+bool knows_fourth_app_format(observer& looking, covey::peer_id daemon) try {
+    ask_daemon(looking, daemon, survey_deadline, tell_app_warnings, std::string());
+    return true;
+} catch (const covey::error& e) {
+    return e.code() != covey::errc::unknown_function;
+}
+
+app_survey survey_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs) {
+    app_survey survey;
+    const std::vector<gateway_address>& gateways = mesh.app(name).gateways;
+    bool has_served = false;
+    for (const gateway_address& each : gateways) {
+        app_details details = ask_app_gateway(mesh, name, each);
+        const bool serves = details.status.state != "down";
+        if (!serves) {
+            survey.failures[each.daemon] = details.status.failure;
+            survey.warnings.push_back("the gateway " + each.machine + " does not serve: " + details.status.failure);
+        }
+        const bool is_first_asked = daemon_id_of(mesh.daemons.at(0)) == each.daemon;
+        if (serves ? !has_served || is_first_asked : &each == gateways.data()) survey.details = std::move(details);
+        has_served = has_served || serves;
+    }
+    if (!has_served) survey.warnings.erase(survey.warnings.begin());  // the details have it
+    add_daemon_warnings(survey, mesh, name);
+    add_queued_replicas(survey.details, name, jobs);
+    return survey;
 }
 
 void show_deployment(app_directory& mesh, covey::peer_id gateway, const std::string& name, const std::function<void()>& work) {

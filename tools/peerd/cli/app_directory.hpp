@@ -7,6 +7,7 @@
 #include <covey/call/remote.hpp>
 
 #include <algorithm>
+#include <set>
 
 namespace peerd {
 
@@ -56,10 +57,21 @@ struct app_directory {
     covey::peer_id first;
     std::vector<covey::member> daemons;
     std::map<std::string, app_definition> apps;
+    std::set<covey::peer_id> silent;  ///< daemons that have not answered, and are not asked about further apps
+};
+
+/// Returns false only if the daemon has answered that it does not.
+bool knows_fourth_app_format(observer& looking, covey::peer_id daemon);
+
+/// What the daemons of an app say.
+struct app_survey {
+    app_details details;                        ///< from a gateway that serves, if one does
+    std::map<daemon_id, std::string> failures;  ///< why a gateway does not serve
+    std::vector<std::string> warnings;          ///< with those failures, unless the details have them
 };
 
 /// `jobs`: the active ones, among which are its queued replicas.
-app_details details_of_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs);
+app_survey survey_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs);
 /// Calls `work`, which deploys the app through `gateway`. If that takes long, it says on standard error what the replicas are doing.
 void show_deployment(app_directory& mesh, covey::peer_id gateway, const std::string& name, const std::function<void()>& work);
 

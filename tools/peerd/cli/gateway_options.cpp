@@ -41,6 +41,19 @@ void check_model_name(const std::string& name) {
         throw std::runtime_error("a model's name is ASCII without spaces, commas, quotes and backslashes; repeat --model for several");
 }
 
+std::string normalize_origin(std::string origin) {
+    for (char& c : origin) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
+    if (origin == "*") return origin;
+    if (origin.ends_with('/')) origin.pop_back();
+    const std::size_t separator = origin.find("://");
+    if (separator == 0 || separator == origin.npos || !is_word_without(origin, "*,") ||
+        !is_word_without(origin.substr(separator + 3), "/?#@"))
+        throw CLI::ValidationError("give an origin such as https://example.org or http://localhost:3000, or *");
+    const std::string_view usual_port = origin.starts_with("https:") ? ":443" : ":80";  // which browsers leave out
+    if (origin.ends_with(usual_port)) origin.resize(origin.size() - usual_port.size());
+    return origin;
+}
+
 std::string normalize_pem_source(const std::string& source) {
     if (source.empty() || source.starts_with("-----")) throw CLI::ValidationError("give a file, or secret:NAME");
     if (!source.starts_with(secret_source)) return std::filesystem::absolute(source);  // a link may be renewed, so it is not resolved
@@ -58,6 +71,8 @@ void add_gateway_options(CLI::App& command, gateway_settings& settings) {
     const auto add_text = [&command](const char* name, const char* type, std::optional<std::string>& value, const char* help) {
         return command.add_option_function<std::string>(name, [&value](const std::string& text) { value = text; }, help)->type_name(type);
     };
+    add_text("--token-secret", "NAME", settings.token_secret, "Secret with this app's own token, in place of --secret COVEY_HTTP_TOKEN")
+        ->check(check_by(check_secret_name));
     add_list("--public", "PATH", settings.public_paths, "Path that needs no token, with those below it; may be repeated")
         ->check(check_by(check_public_path));
     CLI::Option* const certificate = add_text("--tls-cert", "FILE|secret:NAME", settings.tls_cert,
@@ -69,8 +84,18 @@ void add_gateway_options(CLI::App& command, gateway_settings& settings) {
     add_list("--host", "NAME", settings.hosts, "Take the port's requests for this host name; may be repeated")->transform(normalize_host);
     add_text("--prefix", "PATH", settings.prefix, "Take the port's requests below this path, which the program does not see")
         ->transform(normalize_prefix);
+    command.add_flag("--keep-prefix", settings.keeps_prefix, "Let the program see the --prefix in its paths");
     add_list("--model", "NAME", settings.models, "Take the port's requests for this model; may be repeated")
         ->check(check_by(check_model_name));
+    add_list("--cors-origin", "ORIGIN", settings.cors_origins, "Origin whose pages may use the app, or *; may be repeated")
+        ->transform(normalize_origin);
+    const auto keep_timeout = [&settings](unsigned seconds) { settings.request_timeout_s = seconds; };
+    command
+        .add_option_function<unsigned>("--request-timeout", keep_timeout, "Time after which a request without a response gets status 504")
+        ->type_name("DURATION")
+        ->transform(as_seconds())
+        ->check(CLI::Range(1U, 86400U));
+    command.add_flag("--access-log", settings.has_access_log, "Log each request at its gateway; see peerd app logs");
 }
 
 }  // namespace peerd

@@ -1,6 +1,7 @@
 // `peerd secret`.
 #include <peerd/apps/secrets.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/cli/app_directory.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_client.hpp>
@@ -55,8 +56,9 @@ int run_secret_remove(const secret_options& options) {
     for (const std::string& user : users)
         std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(),
                      options.name.c_str());
-    if (!users.empty() && without_owner(options.name) == token_secret)
-        std::fputs("peerd: warning: running gateways still accept the token; to revoke it, set another\n", stderr);
+    const auto is_too_old = [&](const covey::member& each) { return !knows_fourth_app_format(looking, each.id()); };
+    if (!users.empty() && without_owner(options.name) == token_secret && std::ranges::any_of(state_daemons(looking), is_too_old))
+        std::fputs("peerd: warning: gateways with an earlier peerd still accept the token; to revoke it, set another\n", stderr);
     return worked;
 }
 

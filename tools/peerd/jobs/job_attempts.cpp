@@ -11,6 +11,7 @@
 #include <covey/net/hello.hpp>
 #include <covey/net/key.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/sched/machine.hpp>
 
 #include <cstdio>
 
@@ -19,6 +20,13 @@
 namespace peerd {
 
 namespace {
+
+/// Gives the GPUs that a local app sees, without reserving them.
+void share_all_gpus(launch_options& launch, const std::vector<std::string>& offered) {
+    const std::vector<std::string> visible = covey::machine_gpus();
+    launch.assigned_gpus = visible.empty() ? offered : visible;
+    launch.variables.push_back("COVEY_GPUS=" + std::to_string(launch.assigned_gpus->size()));
+}
 
 /// Limits the processes to what the scheduler has given them, whatever the job's own environment says.
 void grant_resources(launch_options& launch, const job_resources& needs, const job_share& share) {
@@ -233,6 +241,7 @@ covey::task<void> job_runner::launch(attempt& each) {
     options.token = each.assignment.token;
     if (spec.settings.stop_grace_s) options.stop_grace = as_limit(*spec.settings.stop_grace_s);
     if (each.policy.is_scheduled) grant_resources(options, spec.needs, each.assignment.share);
+    if (spec.settings.replica.home) share_all_gpus(options, m_setup.identity.gpus);
     options.log = [this, &each](const std::string& line) { append_own_line(each, line); };
     options.layout.is_confined = !owner_in(spec.id).empty();
     if (options.layout.is_confined || is_batch_id(spec.id)) options.layout.program_name = spec.argv.at(0);

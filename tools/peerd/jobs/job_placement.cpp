@@ -107,6 +107,7 @@ bool host_capacity::fits(const job_spec& spec) const {
         const auto found = free.custom.find(need.first);
         return need.second <= (found == free.custom.end() ? 0 : found->second);
     };
+    if (spec.settings.replica.home.value_or(host->daemon) != host->daemon) return false;
     return allowed != 0 && spec.needs.cpus <= free.cpus && spec.needs.memory_mib <= free.memory_mib && spec.needs.gpus <= gpus.size() &&
            std::all_of(spec.where.begin(), spec.where.end(), has_label) &&
            std::all_of(spec.needs.custom.begin(), spec.needs.custom.end(), has_resource);

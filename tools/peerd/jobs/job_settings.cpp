@@ -52,6 +52,10 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("app/drain_timeout", all.replica.drain_timeout_s);
     visit("app/health", all.replica.health_path);
     visit("app/avoid", all.replica.avoided_daemon);
+    visit("app/home", all.replica.home);
+    visit("app/gateway-gpus", all.replica.shares_gateway_gpus);
+    visit("app/predecessor", all.replica.has_predecessor);
+    visit("app/sessions", all.replica.has_sessions);
     visit("app/local", all.replica.is_local);
     visit("app/sole", all.replica.is_sole);
     visit("app/crowded", all.replica.is_crowded);
@@ -64,6 +68,11 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("gateway/prefix", all.gateway.prefix);
     visit("gateway/tls-cert", all.gateway.tls_cert);
     visit("gateway/tls-key", all.gateway.tls_key);
+    visit("gateway/token-secret", all.gateway.token_secret);
+    visit("gateway/cors-origins", all.gateway.cors_origins);
+    visit("gateway/request-timeout", all.gateway.request_timeout_s);
+    visit("gateway/keep-prefix", all.gateway.keeps_prefix);
+    visit("gateway/access-log", all.gateway.has_access_log);
     visit("history/instance", all.history.instance);
     visit("history/storage", all.history.storage);
     visit("history/left-storage", all.history.left_storage);

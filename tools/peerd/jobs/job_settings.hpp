@@ -45,6 +45,10 @@ struct replica_settings {
     setting ready_limit_s, health_timeout_s, drain_timeout_s;
     std::optional<std::string> health_path;  ///< nothing: the implicit check; empty: it need only listen
     setting avoided_daemon;                  ///< it gets that only if no other fits
+    setting home;                            ///< the only daemon that may run it; it sees all GPUs there
+    bool shares_gateway_gpus = false;        ///< of its build: the app's gateway is the home of each replica
+    bool has_predecessor = false;            ///< it is on trial to replace another build
+    bool has_sessions = false;               ///< its gateways keep routing those to it while it is unhealthy or stops
     bool is_watched = false;                 ///< the user has given --health-timeout
     bool waits_for_loading = false;          ///< although it need only listen, it gets no requests while it answers 503 at its start
     bool needs_protocol = false;             ///< its gateways must know whether it speaks HTTP
@@ -58,6 +62,11 @@ struct gateway_settings {
     std::vector<std::string> hosts, models, public_paths;
     std::optional<std::string> prefix;
     std::optional<std::string> tls_cert, tls_key;  ///< "secret:NAME", or any absolute path on the gateway
+    std::optional<std::string> token_secret;       ///< the variable of the build's secret that takes the place of COVEY_HTTP_TOKEN
+    std::vector<std::string> cors_origins;
+    setting request_timeout_s;
+    bool keeps_prefix = false;
+    bool has_access_log = false;
 
     friend bool operator==(const gateway_settings&, const gateway_settings&) = default;
 };

@@ -134,6 +134,8 @@ struct probe {
         use("peerd::require_unused_volume", require_unused_volume, mine, std::vector<std::string>());
         use("peerd::spans_of_job", spans_of_job, mine, covey::peer_id());
         use("peerd::tell_app_details", tell_app_details, mine);
+        use("peerd::tell_app_version", tell_app_version, mine);
+        use("peerd::tell_app_warnings", tell_app_warnings, mine);
         use("peerd::tell_job_log", tell_job_log, mine, log_cursor());
         use("peerd::tell_job_log_end", tell_job_log_end, mine, std::uint64_t{0});
         use("peerd::tell_kept_logs", tell_kept_logs, mine, std::map<daemon_id, log_cursor>());

@@ -1,0 +1,197 @@
+"""What a deployment checks, keeps and reports, on real daemons: deployments.py CASE"""
+
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+from gateways import GUARDED, TOKEN, running, start_daemon, status_of
+from harness import NO_ANSWER, PEERD, Process, peerd, run_case, skip, until
+from replicas import start
+
+APP = str(Path(__file__).resolve().with_name("deployment_app.py"))
+
+
+def attempt(*arguments):
+    return until(lambda: subprocess.run([PEERD, *arguments], capture_output=True, text=True, timeout=300, check=False),
+                 lambda result: result.returncode != NO_ANSWER)
+
+
+def deploy(*options, kind="good", host="127.0.0.1", name="web", code=0):
+    """Returns what the command says on standard error."""
+    result = attempt("deploy", "--name", name, *options, "--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, APP, kind, host)
+    assert result.returncode == code, result
+    return result.stderr
+
+
+def get(url, **headers):
+    """Returns the JSON of a successful response with its cookie, or the status."""
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(urllib.request.Request(url, None, headers), timeout=200) as response:
+            return json.load(response) | {"cookie": response.headers["Set-Cookie"]}
+    except urllib.error.HTTPError as error:
+        return error.code
+
+
+def builds():
+    start_daemon()
+    assert "warning" not in deploy()
+    url = status_of("web")["url"]
+    for options in ([], ["--min", "2"], GUARDED):
+        assert "cannot load the application" in deploy(*options, kind="crashing", code=1)
+    assert "within --ready-limit" in deploy("--ready-limit", "3", kind="silent", code=1)
+    assert until(lambda: get(url), lambda answer: answer != 401)["kind"] == "good"
+    assert "GET / got status 500" in deploy(kind="failing") and "status 500" in status_of("web")["warnings"][0]
+    assert "closed without a response" in deploy(kind="closing")
+    assert "warning" not in deploy("--health", "none", kind="silent")
+
+
+def options():
+    start_daemon()
+    Path("files").mkdir()
+    Path("files/first").touch()
+    peerd("volume", "put", "site", "files")
+    peerd("secret", "set", "OTHER", stdin="text")
+    given = ["--prefix /site", "--keep-prefix", "--volume site=data:ro", "--env A=private", "--secret OTHER", "--secret COVEY_HTTP_TOKEN",
+             "--public /site/open", "--max-requests 3", "--route-by path", "--idle 77", "--ready-limit 200", "--drain-timeout 5", "--stop-grace 2",
+             "--health /up", "--health-timeout 99", "--request-timeout 150", "--cors-origin https://a.test", "--access-log"]
+    deploy(*" ".join(given).split())
+    peerd("app", "scale", "web", "--min", "2")
+    Path("files/second").touch()
+    peerd("volume", "put", "site", "files")
+    assert "drops" not in deploy("--keep-options", "--env", "B=1", kind="next")
+    running("web", 2)
+    url = status_of("web")["url"]
+    answer = get(url + "/open")
+    assert (answer["kind"], answer["path"], answer["files"], get(url + "/")) == ("next", "/site/open", ["first"], 401)
+    assert [answer["variables"][each] for each in ("A", "B", "OTHER")] == ["private", "1", "text"]
+    until(lambda: peerd("app", "logs", "web"), lambda log: '[access] {"time_ms"' in log and '"path":"/site/","status":401' in log)
+
+    said = deploy("--env", "B=2")
+    [dropped] = [line.partition(" drops ")[2].partition(";")[0].split(", ") for line in said.splitlines() if " drops " in line]
+    assert set(dropped) == {each.removesuffix("=private") for each in given} | {"--min 2", "--max 2", "--concurrency 3"}
+    assert "drops" not in deploy("--env", "B=3")
+    for wrong in ("--keep-prefix", "--cors-origin a.test", "--cors-origin https://a.test/page", "--request-timeout 0",
+                  "--token-secret OTHER --secret COVEY_HTTP_TOKEN"):
+        assert wrong.split()[0] in deploy(*wrong.split(), code=2)
+    peerd("app", "remove", "web")
+    until(lambda: not os.listdir("state/access-logs"))
+
+
+def gateways():
+    daemons = start("abc")
+    deploy("--on", "b=0,c=0")
+    assert daemons["b"].stop() == 0
+    Process(PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--name", "b", "--state-dir", "new", "--join", daemons["a"].address).wait_for("up")
+    until(lambda: status_of("web")["warnings"], lambda warnings: "was replaced" in warnings[0])
+    app = status_of("web")
+    assert [each["serves"] for each in app["gateways"]] == [False, True] and get(app["url"])["kind"] == "good"
+    assert "b(down),c" in peerd("app", "list") and "the gateway b does not serve" in deploy()
+    assert "warning" not in deploy("--on", "b=0,c")
+    assert [get(each["url"])["kind"] for each in status_of("web")["gateways"]] == ["good", "good"]
+
+
+def gpus():
+    os.environ["CUDA_VISIBLE_DEVICES"] = "4,7"
+    start("ab")
+
+    def seen():
+        running("web", 3)
+        assert {each["machine"] for each in status_of("web")["replicas"]} == {"a"}
+        return {get(status_of("web")["url"])["variables"]["CUDA_VISIBLE_DEVICES"] for _ in range(3)}
+
+    deploy("--on", "a")
+    assert get(status_of("web")["url"])["variables"]["CUDA_VISIBLE_DEVICES"] == "4,7"
+    peerd("app", "scale", "web", "--min", "3")
+    assert seen() == {"4,7"}
+    deploy("--keep-options")
+    assert seen() == {"4,7"}
+    assert "its gateway's GPUs" in deploy("--min", "3")
+
+
+def tokens():
+    start_daemon()
+    own = "the-token-of-one-app"
+    peerd("secret", "set", "OWN", stdin=f"{own}\n{own}-before")
+    assert "warning" not in deploy(*GUARDED, name="common") + deploy("--token-secret", "OWN")
+    urls = [status_of(name)["url"] for name in ("common", "web")]
+    assert [get(urls[0], Authorization=f"Bearer {own}"), get(urls[1], Authorization=f"Bearer {TOKEN}")] == [401, 401]
+    assert get(urls[1], Authorization=f"Bearer {own}-before")["variables"]["COVEY_HTTP_TOKEN"] == own
+    peerd("secret", "remove", "OWN")
+    assert get(urls[1], Authorization=f"Bearer {own}") == 503 and "no secret OWN" in status_of("web")["failure"]
+    peerd("secret", "set", "OWN", stdin="short")
+    assert get(urls[1], Authorization="Bearer short")["kind"] == "good"
+    assert "the token is short" in deploy("--keep-options")
+
+
+def guard():
+    """It runs in a network namespace, where a second one stands for another machine."""
+    if sys.argv[2:] != ["inside"]:
+        namespace = ["unshare", "--map-root-user", "--net"]
+        if not all(map(shutil.which, ("unshare", "nsenter", "ip", "setpriv"))) or subprocess.call([*namespace, "ip", "link", "add", "type", "veth"]):
+            skip("it needs unshare, nsenter, setpriv, ip, and user and network namespaces")
+        sys.exit(subprocess.call([*namespace, sys.executable, "-B", __file__, "guard", "inside"]))
+    other = Process("unshare", "--net", "sh", "-c", "echo ready; exec sleep 600")
+    other.expect("(ready)")
+    outside = ["nsenter", "--net", "--target", str(other.child.pid)]
+    for line in ("link set lo up", f"link add near type veth peer name far netns {other.child.pid}", "address add 10.9.0.1/24 dev near",
+                 "link set near up"):
+        subprocess.check_call(["ip", *line.split()])
+    subprocess.check_call([*outside, "sh", "-c", "ip address add 10.9.0.2/24 dev far && ip link set far up"])
+
+    def is_reachable(timeout):
+        port = get(status_of("web")["url"], Authorization=f"Bearer {TOKEN}")["variables"]["PORT"]
+        script = f"import socket; socket.create_connection(('10.9.0.1', {port}), {timeout})"
+        return subprocess.run([*outside, sys.executable, "-c", script], capture_output=True, check=False).returncode == 0
+
+    # Some kernels give a daemon without privileges no socket filters.
+    for wrapper in ("", "setpriv --bounding-set -all --inh-caps -all"):
+        daemon = start_daemon(*wrapper.split())
+        deploy(host="0.0.0.0")
+        assert is_reachable(100)
+        for host in ("0.0.0.0", "::") if socket.has_ipv6 and Path("/proc/net/if_inet6").exists() else ("0.0.0.0",):
+            assert "warning" not in deploy(*GUARDED, host=host)
+            assert not is_reachable(1)
+        if wrapper:  # it cannot take the descriptors of a process that is not dumpable
+            hidden = f"import ctypes, runpy; ctypes.CDLL(None).prctl(4, 0, 0, 0, 0); runpy.run_path({APP!r})"
+            said = attempt("deploy", "--name", "web", *GUARDED, "--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, "-c", hidden, "good", "0.0.0.0")
+            assert "other machines can reach it without the token" in said.stderr and is_reachable(100), said
+        peerd("app", "remove", "web")
+        assert daemon.stop() == 0
+
+
+def sessions():
+    """Sessions without an open connection keep their replica through scaling and a roll, until it is time for that to end."""
+    start("ab")
+    deploy("--on", "a=0,b=0", "--min", "1", "--max", "3", "--route-by", "cookie:session", "--drain-timeout", "1h")
+    urls = [each["url"] for each in status_of("web")["gateways"]]
+    holders: dict[str, int] = {}
+
+    def check():
+        holders.update((answer["cookie"], answer["pid"]) for answer in map(get, urls * 4))
+        for url in urls:
+            assert {cookie: get(url, Cookie=cookie)["pid"] for cookie in holders} == holders
+
+    check()
+    peerd("app", "scale", "web", "--min", "3")
+    running("web", 3)
+    check()
+    peerd("app", "scale", "web", "--min", "2", "--max", "2")
+    until(lambda: status_of("web")["replicas"], lambda replicas: any(each["state"] == "stopping" for each in replicas))
+    check()
+    deploy("--keep-options", "--drain-timeout", "1", kind="next")
+    check()
+    newest = until(lambda: get(urls[0]), lambda answer: answer["kind"] == "next")
+    deploy("--keep-options", kind="last")
+    until(lambda: get(urls[1], Cookie=newest["cookie"]), lambda answer: answer["kind"] == "last")
+    peerd("app", "remove", "web")
+    until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in holders.values()))
+
+
+if __name__ == "__main__":
+    run_case({case.__name__: case for case in (builds, options, gateways, gpus, tokens, guard, sessions)}[sys.argv[1]])

@@ -1,0 +1,32 @@
+// Keeps other machines from a replica's own port, where nobody checks the app's token.
+//
+// A program may listen on all addresses. The guard finds such a socket, takes a copy of its descriptor, and limits it to loopback. That
+// needs no privilege, and changes nothing else on the host.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <mutex>
+#include <string>
+
+namespace peerd {
+
+/// Thread-safe. It changes only the sockets of this process's descendants.
+class port_guard {
+public:
+    /// Limits the sockets that have begun to listen at the port since the last call, and ends the connections that other machines have
+    /// made meanwhile. Returns why the port may be open to them, or an empty text. Blocks briefly.
+    std::string check(std::uint16_t port);
+
+private:
+    struct listener {
+        unsigned attempts = 0;
+        std::string failure;
+    };
+
+    std::mutex m_mutex;
+    std::map<std::uint32_t, listener> m_listeners;  // by inode
+    bool m_may_have_intruders = false;
+};
+
+}  // namespace peerd

@@ -1,0 +1,29 @@
+// The options of `peerd deploy`, and what a deployment takes from the one before it.
+#pragma once
+
+#include <peerd/apps/app_host.hpp>
+#include <peerd/cli/submit.hpp>
+#include <peerd/launch/process.hpp>
+
+namespace peerd {
+
+struct app_options {
+    submit_options job;  // only the mesh, the environment, the bundle, labels and resources
+    std::string name;
+    std::string listen;
+    std::vector<std::string> machines;  // "NAME" or "NAME=IP:PORT"
+    app_build build;
+    replica_options replicas;
+    std::uint32_t drain_timeout_s = default_replica_drain_s;
+    std::uint32_t stop_grace_s = static_cast<std::uint32_t>(grace.count());
+    bool allow_unauthenticated = false;
+    bool keeps_options = false;
+};
+
+/// Finds the settings of the previous version that the command does not give again. With `keeps_options` it adds them to `options`.
+/// Returns the others, as they would be written. `gateways`: how many the app will have.
+std::vector<std::string> carry_over(app_options& options, const CLI::App& command, const app_version& previous, std::size_t gateways);
+/// Gives the volumes that `carry_over` has added their previous versions. `given`: the settings from before that call.
+void keep_volume_versions(job_settings& settings, const job_settings& given, const app_version& previous);
+
+}  // namespace peerd
