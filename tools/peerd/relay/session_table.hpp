@@ -32,14 +32,13 @@ public:
                 m_by_key.erase(m_sessions.front().key);
                 m_sessions.pop_front();
             }
-            found = m_by_key.emplace(key, m_sessions.insert(m_sessions.end(), {key, now, false})).first;
+            found = m_by_key.emplace(key, m_sessions.insert(m_sessions.end(), {key, new_rank(false)})).first;
         }
         session& known = *found->second;
-        if (event == session_event::issued) known = {key, now, true};
+        if (event == session_event::issued) known.rank = new_rank(true);
         m_sessions.splice(m_sessions.end(), m_sessions, found->second);
         m_last_use = now;
-        const auto age = static_cast<std::uint64_t>(std::chrono::duration_cast<std::chrono::microseconds>(now - known.since).count());
-        return known.is_issued ? ~age : age + 1;
+        return known.rank;
     }
 
     /// Returns nothing if it has never had one.
@@ -48,9 +47,16 @@ public:
 private:
     struct session {
         std::uint64_t key;
-        time_point since;
-        bool is_issued;
+        std::uint64_t rank;
     };
+
+    /// A rank is fixed, so that all gateways agree whenever they ask. Only the wall clock can be compared between machines.
+    static std::uint64_t new_rank(bool is_issued) noexcept {
+        constexpr std::uint64_t middle = std::uint64_t{1} << 62;
+        const auto since_1970 = std::chrono::duration_cast<std::chrono::microseconds>(std::chrono::system_clock::now().time_since_epoch());
+        const auto time = static_cast<std::uint64_t>(since_1970.count());
+        return is_issued ? middle + time : middle - time;
+    }
 
     std::list<session> m_sessions;  // in the order of their last use
     std::unordered_map<std::uint64_t, std::list<session>::iterator> m_by_key;
