@@ -67,7 +67,7 @@ replica_health::verdict replica_health::judge_root(health_result found) {
 }
 
 replica_health::verdict replica_health::judge(health_result found) {
-    if (m_is_on_trial && m_check.path == m_root) return judge_root(std::move(found));
+    if (asks_root()) return judge_root(std::move(found));
     if (m_check.protocol == program_protocol::unknown) m_check.protocol = m_answered = found.protocol;
     // One slow answer may come from a burst, which would withdraw all replicas at once.
     const bool is_excused = m_last.complaint.empty() && found.has_timed_out;
@@ -83,6 +83,7 @@ replica_health::verdict replica_health::judge(health_result found) {
     // So far the program has given only an error, for a path that it need not have.
     if (m_is_on_trial && m_last.status != 0 && m_answered == program_protocol::http1) {
         m_check.path = m_root;
+        if (m_mode == mode::once) m_check.timeout = std::max(m_check.timeout, max_check_time);
         return verdict::unchanged;
     }
     m_is_on_trial = false;

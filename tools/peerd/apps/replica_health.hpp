@@ -28,6 +28,8 @@ public:
     bool is_advisory() const noexcept { return m_mode == mode::once && !(m_is_on_trial && m_has_predecessor && m_last.status == 0); }
     /// Returns how a new build has failed to answer although it counts as healthy, or an empty text.
     const std::string& doubt() const noexcept { return m_doubt; }
+    /// Returns true while a new build that has answered is asked for its first page.
+    bool asks_root() const noexcept { return m_is_on_trial && m_check.path == m_root; }
     bool has_own_path() const noexcept { return m_mode == mode::path; }
     /// Returns what its gateways are told.
     replica_facts facts() const;

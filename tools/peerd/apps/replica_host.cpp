@@ -286,6 +286,10 @@ std::string replica_host::check_deadline(replica& each, time now) {
     if (now < each.deadline) return {};
     if (each.lacks_mesh)
         return "the program started no peer within --ready-limit; -n is for covey programs, and --min gives replicas of any other";
+    if (health.asks_root()) {
+        enter(each, replica_state::ready);
+        return {};
+    }
     if (!health.last().has_connected || health.last().complaint.empty())
         return "the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT";
     if (!health.is_advisory()) return "the program did not pass its health check within --ready-limit; " + complaint;
