@@ -1,6 +1,7 @@
 import faulthandler
 import os
 import re
+import signal
 
 import covey
 import pytest
@@ -8,6 +9,7 @@ from support import IS_SANITIZED, PYTHON_FOR_CPP, program, sanitizer_options
 
 os.environ["COVEY_MEMBERSHIP"] = "suspicion_floor=10min"  # nobody is declared dead when a busy machine pauses a process
 os.environ["HF_HUB_DISABLE_TELEMETRY"] = "1"
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background job ignores it, and scripts would inherit that
 
 
 @pytest.fixture(autouse=True, scope="session")

@@ -66,7 +66,9 @@ def test_a_thousand_actors(kind):
         print(len(set(pids)))
     """)
     processes, has_warned = int(done.stdout), "share processes" in done.stderr
-    has_memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") > 20 << 30
+    # Actors get an eighth of the memory, and each needs more with conda's interpreter.
+    needed_gib = 32 if os.path.isdir(f"{sys.base_prefix}/conda-meta") else 20
+    has_memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGESIZE") > needed_gib << 30
     # On a busy host, so many processes can take longer to exit than the launcher waits.
     errors = done.stderr.replace("peerd: killing the processes that have not ended within --stop-grace\n", "")
     if kind == "shared":

@@ -333,7 +333,8 @@ def test_the_public_names_have_docstrings_whose_examples_work():
         modules = {each: __import__(each) for each in ("covey", "collections", "itertools", "threading", "time")}
         for name, value in public.items():
             for test in doctest.DocTestFinder().find(value, name, module=False, globs=modules) if name != "shutdown" else ():
-                runner.run(test)
+                if not test.name.startswith(f"{name}.") or test.name.split(".")[1] in getattr(value, "__all__", dir(value)):
+                    runner.run(test)  # not those of what a module has imported
     finally:
         covey.shutdown()
     assert runner.failures == 0 and runner.tries > 25
