@@ -86,10 +86,11 @@ class Person:
 
     def insist(self, *arguments, stdin=None):
         """Repeats a command that must succeed now."""
-        results = []
-        eventually(lambda: results.append(self(*arguments, stdin=stdin, limit=60)) or results[-1].code == 0)
-        assert results[-1].code == 0, results[-1]
-        return results[-1]
+        deadline = now() + LONG_S
+        while (result := self(*arguments, stdin=stdin, limit=60)).code != 0:
+            assert now() < deadline, result
+            time.sleep(0.5)
+        return result
 
 
 class Host:
@@ -178,7 +179,7 @@ class Cluster:
 
     def wait_until_whole(self):
         """Three daemons vote for one store, and none has a fault."""
-        seen = []
+        seen: list[dict] = []
 
         def is_whole():
             seen[:] = self.state(self.hosts[0]).json() or []

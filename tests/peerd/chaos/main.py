@@ -1,4 +1,4 @@
-"""Tries peerd's features together under faults, and checks the history against a model. docs/contributing.md describes it.
+"""Tries peerd's features together under faults, and checks the history against a model.
 
 main.py options      every option is drawn or excused
 main.py SEED         one run
@@ -140,7 +140,7 @@ def one_seed(seed):
         run.play()
         run.settle()
         run.check_daemons()
-    except Exception:
+    except Exception:  # noqa: BLE001 (the history explains it)
         history.expect(False, "run", traceback.format_exc())
     print("PAIRS", *sorted(run.pairs if run else ()), sep=",")
     if not history.findings:

@@ -11,12 +11,14 @@ INSTALLS = "it installs software, which takes longer than a fault; see tests/pee
 EXCUSED = {
     "--help": "it starts nothing",
     **dict.fromkeys(["--key-file", "--certificate", "--private-key", "--authority", "--cluster"], LOGIN),
-    **dict.fromkeys(["--image", "--conda", "--pip", "--rebuild"], INSTALLS),
+    **dict.fromkeys(["--image", "--use-entrypoint", "--conda", "--pip", "--rebuild"], INSTALLS),
     "--library": "the programs load no library",
     "--tty": "it needs a terminal, and otherwise takes the path of --interactive",
     "--attach": "it is the socket protocol of the Python package; see tests/python/test_cluster.py",
     "--ready-limit run": "a busy machine would exceed any value that is worth drawing",
     **dict.fromkeys(["--tls-cert", "--tls-key", "--model"], "only the relay reads it; see tests/peerd/relay"),
+    "--keep-options": "the model judges each build by its own options; see tests/peerd/apps",
+    "--token-secret": "it takes the path of --secret COVEY_HTTP_TOKEN, under another name",
     "--peers deploy": "the app is no covey program",
 }
 # These are given to every command that has them, or by operations of their own.
@@ -24,7 +26,7 @@ ALWAYS = {"--id", "--address", "--name", "--cron", "--listen", "--on", "--allow-
 
 
 class Table:
-    """`excludes` and `needs` have the constraints that the help states, and three that the commands check later."""
+    """`excludes` and `needs` have the constraints that the help states, and some that the commands check later."""
 
     def __init__(self, peerd, command, drawn):
         text = subprocess.run([peerd, *command.split(), "--help"], capture_output=True, text=True, check=True).stdout
@@ -35,7 +37,7 @@ class Table:
         self.needs = {name: self._listed(about, "needs") - ALWAYS for name, about in entries}
         if command == "run":
             self.excludes["--ranks"] |= {"--peers", "--isolate"}
-        self.needs |= {"--parallel": {"--array"}, "--public": {"--secret"}}
+        self.needs |= {"--parallel": {"--array"}, "--public": {"--secret"}, "--keep-prefix": {"--prefix"}}
         is_excused = {name for name in self.all if name in EXCUSED or f"{name} {command}" in EXCUSED}
         self.unknown = sorted(self.all - is_excused - ALWAYS - set(drawn))
         self.options = sorted(self.all & set(drawn) - is_excused - ALWAYS)

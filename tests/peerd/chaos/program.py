@@ -58,8 +58,8 @@ def work(orders, stem):
 
 
 def serve(orders, key):
-    from http.server import BaseHTTPRequestHandler, HTTPServer  # noqa: PLC0415 (jobs start faster without it)
-    from socketserver import TCPServer, ThreadingMixIn  # noqa: PLC0415
+    from http.server import BaseHTTPRequestHandler, HTTPServer  # jobs start faster without it
+    from socketserver import TCPServer, ThreadingMixIn
 
     path = orders["folder"] and os.path.expanduser(orders["folder"]) + "/rows"
 

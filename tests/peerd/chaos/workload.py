@@ -281,7 +281,7 @@ class Workload:
             self.history.expect(eventually(self.get_files, 60), "lost upload", f"{self.owner} has no volume")
 
     def finish_jobs(self):
-        records = {}
+        records: dict[str, dict] = {}
 
         def have_ended():
             found = self.records()
