@@ -1,6 +1,7 @@
 """Each actor and running task has a process, with its own state, cores and GPUs."""
 
 import os
+import sys
 
 import pytest
 from support import RUN, script
