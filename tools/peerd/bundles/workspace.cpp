@@ -66,8 +66,6 @@ workspace::workspace(program_store& store, const std::string& hash, const worksp
         manifest->program = hash;
     }
     if (!manifest) return;
-    if (store.directory().find_first_of(":;$") != std::string::npos)
-        throw std::runtime_error("the loader cannot use a program cache with ':', ';' or '$' in its path; change peerd up --programs");
     m_folder.emplace(store.workspaces());
     if (!manifest->layers.empty()) use_image(unpack_image(store, manifest->layers), manifest->has_base, manifest->environment);
     fill(store, *manifest);
@@ -240,6 +238,8 @@ void workspace::place_libraries(program_store& store, const bundle_manifest& man
     std::map<std::string, fs::path> placed;  // all names of a library must lead to one file, or it is loaded twice
     for (const bundle_manifest::library& each : manifest.libraries) {
         if (each.is_fallback && !launching::find_system_library(has_base() ? m_image->root : "", each.name).empty()) continue;
+        if (store.directory().find_first_of(":;$") != std::string::npos)
+            throw std::runtime_error("the loader cannot use a program cache with ':', ';' or '$' in its path; change peerd up --programs");
         const std::string folder = each.is_fallback ? "spare" : "lib";
         if (std::string& path = each.is_fallback ? m_spare_libraries : m_libraries; path.empty()) {
             fs::create_directory(root / folder);
