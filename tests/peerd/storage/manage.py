@@ -324,7 +324,7 @@ def lost_host():
     assert fetch("v")["checkpoint"] == b"epoch 1"
 
 
-def start_s3():
+def start_s3(attempts=5):
     """Starts SeaweedFS on loopback, and returns the variables for it."""
     if not os.path.isfile(os.environ["COVEY_TEST_WEED"]) or not shutil.which("curl"):
         skip("it needs a build with S3, curl and SeaweedFS (tools/deps seaweedfs)")
@@ -336,13 +336,18 @@ def start_s3():
         cleanup.callback(Path(f"/tmp/seaweedfs-{service}-grpc-{ports[service + '.port.grpc']}.sock").unlink, missing_ok=True)
     user = {"name": "test", "actions": ["Admin"], "credentials": [{"accessKey": "test", "secretKey": "test"}]}
     write_tree("weed", {"users.json": json.dumps({"identities": [user]}).encode()})
-    Process(os.environ["COVEY_TEST_WEED"], "-logtostderr", "server", "-dir=weed", "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
+    server = Process(
+            os.environ["COVEY_TEST_WEED"], "-logtostderr", "server", "-dir=weed", "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
             "-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=64", "-volume.max=100", "-volume.minFreeSpace=0",
             "-s3", "-s3.port.iceberg=0", "-s3.config=weed/users.json", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock",
             *(f"-{name}={port}" for name, port in ports.items()))
     url = f"http://127.0.0.1:{ports['s3.port']}"
     create = ["curl", "-fsm30", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "test:test", "-X", "PUT", url + "/bucket"]
-    until(lambda: subprocess.run(create, check=False).returncode == 0, pause=1)
+    until(lambda: server.child.poll() is not None or subprocess.run(create, check=False).returncode == 0, pause=1)
+    if server.child.poll() is not None:  # another process can take a port before the server does
+        assert attempts > 1 and "address already in use" in server.output()
+        shutil.rmtree("weed")
+        return start_s3(attempts - 1)
     return {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}
 
 
