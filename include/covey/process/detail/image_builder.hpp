@@ -49,7 +49,7 @@ public:
     /// Creates the cache.
     explicit build_context(prepare_options options, bool needs_entry_point = false);
 
-    /// Returns true if cached results from before entry points were stored must be made again.
+    /// Returns true if cached results from before entry points were stored must be rebuilt.
     bool needs_entry_point() const noexcept { return m_needs_entry_point; }
     const prepare_options& options() const noexcept { return m_options; }
     const std::string& cache() const noexcept { return m_options.cache_directory; }
