@@ -20,8 +20,19 @@ std::string pins_of(const gateway_address& gateway, const record_map& records) {
 
 }  // namespace
 
+gateways_by_app functions_served_elsewhere(const app_catalog& apps, daemon_id own) {
+    gateways_by_app all;
+    for (const auto& [name, entry] : apps) {
+        const app_definition* const app = entry.current ? &*entry.current : entry.next();
+        if (app == nullptr || app->gateway_on(own) != nullptr) continue;
+        if (find_token_secret(app->versions[0].build.secrets, functions_key_secret).empty()) continue;
+        for (const gateway_address& each : app->gateways) all[name].push_back(each.daemon);
+    }
+    return all;
+}
+
 std::string describe_addresses(const app_catalog& apps, const record_map& records, const std::vector<covey::member>& daemons, daemon_id own,
-                               const std::string& user) {
+                               const forwarded_addresses& forwarded, const std::string& user) {
     std::map<daemon_id, covey::endpoint> hosts;
     for (const covey::member& each : daemons) hosts[daemon_id_of(each)] = each.address();
     std::string text;
@@ -38,6 +49,7 @@ std::string describe_addresses(const app_catalog& apps, const record_map& record
             std::string word = (has_tls ? " https://" : " ") + to_string(address);
             line.insert(each.daemon == own ? 0 : line.size(), has_tls ? word.append(pins_of(each, records)) : word);
         }
+        if (const auto found = forwarded.find(name); found != forwarded.end() && !has_tls) line.insert(0, " " + found->second);
         text.append(user.empty() ? name : without_owner(name)).append(line).append("\n");
     }
     return text;

@@ -5,10 +5,16 @@
 
 namespace peerd {
 
+using gateways_by_app = std::map<std::string, std::vector<daemon_id>>;
+using forwarded_addresses = std::map<std::string, std::string>;
+
+/// Returns the Python functions that have no gateway on this daemon. They call each other on loopback, wherever their replicas run.
+gateways_by_app functions_served_elsewhere(const app_catalog& apps, daemon_id own);
+
 /// Returns a line "NAME ADDRESS..." for each app, with the addresses that work from this machine and its own first. An address is
 /// "IP:PORT" or "https://IP:PORT#PIN+PIN". `records`: those with gateway_keys_prefix among them give the pins. `user`: not empty for
 /// the apps of that user alone, with that user's names.
 std::string describe_addresses(const app_catalog& apps, const record_map& records, const std::vector<covey::member>& daemons, daemon_id own,
-                               const std::string& user = {});
+                               const forwarded_addresses& forwarded, const std::string& user);
 
 }  // namespace peerd

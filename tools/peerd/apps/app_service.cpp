@@ -1,6 +1,5 @@
 #include <peerd/apps/app_service.hpp>
 
-#include <peerd/apps/app_addresses.hpp>
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/jobs/job_service.hpp>
 
@@ -346,6 +345,7 @@ covey::task<void> app_service::check_credentials(app_version version) {
 void app_service::adopt(app_catalog apps, const record_map& records, std::optional<record_map> sealed) {
     gateway_credentials credentials = m_credentials;
     credentials.refresh(served_versions(apps), std::move(sealed), m_secrets);
+    const forwarded_addresses forwarded = m_setup.forward(functions_served_elsewhere(apps, m_records.id()));
     std::unique_lock lock(m_mutex);
     m_catalog = std::move(apps);
     m_credentials = std::move(credentials);
@@ -358,7 +358,8 @@ void app_service::adopt(app_catalog apps, const record_map& records, std::option
     std::map<std::string, std::string> addresses = m_addresses;
     addresses.try_emplace("");
     for (const auto& each : m_catalog) addresses.try_emplace(owner_in(each.first));
-    for (auto& [user, text] : addresses) text = describe_addresses(m_catalog, records, m_records.daemons(), m_records.id(), user);
+    for (auto& [user, text] : addresses)
+        text = describe_addresses(m_catalog, records, m_records.daemons(), m_records.id(), forwarded, user);
     lock.unlock();
     m_replicas.keep_workspaces(versions);
     write_addresses(addresses);

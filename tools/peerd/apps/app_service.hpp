@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/apps/access_files.hpp>
+#include <peerd/apps/app_addresses.hpp>
 #include <peerd/apps/app_controller.hpp>
 #include <peerd/apps/app_gateway.hpp>
 #include <peerd/apps/app_host.hpp>
@@ -25,6 +26,7 @@ public:
         covey::event& changed;          ///< `update` should be called
         covey::event& records_changed;  ///< `synchronize` should be called
         covey::event& jobs_changed;     ///< the scheduler should plan
+        std::function<forwarded_addresses(const gateways_by_app&)> forward;
     };
 
     app_service(job_files& files, job_runner& runner, const secret_store& secrets, covey::scope& tasks, setup how);

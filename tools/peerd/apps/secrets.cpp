@@ -171,10 +171,27 @@ covey::task<bool> remove_secret(covey::context& ctx, std::string name) {
     co_return has_existed;
 }
 
+covey::task<std::string> tell_functions_key(covey::context& ctx) {
+    const caller who = require_submitter(ctx);
+    auto& records = state_service<record_store>();
+    const auto& secrets = state_service<secret_store>();
+    const std::string name = who.own(functions_key_secret), key = secret_key_of(name);
+    record stored = co_await records.get(key);
+    if (stored.version == 0) {
+        const std::string made = covey::net::cluster_key::generate().to_text();
+        const std::string sealed = seal_secret(secrets.keys().front(), name, made.substr(0, made.find('\n')));
+        const bool is_first = co_await records.put(key, 0, sealed);
+        if (is_first) audit(who, "secret set", name);
+        stored = co_await records.get(key);
+    }
+    co_return secrets.open(name, {{key, stored}});
+}
+
 }  // namespace peerd
 
 template struct covey::expose<peerd::list_secrets>;
 template struct covey::expose<peerd::list_secret_users>;
 template struct covey::expose<peerd::set_secret>;
 template struct covey::expose<peerd::remove_secret>;
+template struct covey::expose<peerd::tell_functions_key>;
 template struct covey::expose<peerd::tell_secrets_key_path>;

@@ -33,7 +33,7 @@ private:
     std::string m_key_file;
 };
 
-// ---- Remote functions. They need the deploy role, or are limited to a user's own. None returns a secret's value.
+// ---- Remote functions. They need the deploy role, or are limited to a user's own.
 
 covey::task<std::vector<std::string>> list_secrets(covey::context& ctx);
 covey::task<void> set_secret(covey::context& ctx, std::string name, std::string value);
@@ -41,5 +41,7 @@ covey::task<void> set_secret(covey::context& ctx, std::string name, std::string 
 covey::task<std::vector<std::string>> list_secret_users(covey::context& ctx, std::string name);
 covey::task<std::string> tell_secrets_key_path(covey::context& ctx);
 covey::task<bool> remove_secret(covey::context& ctx, std::string name);
+/// Returns the caller's own functions_key_secret, which it makes if there is none. No other secret's value is ever returned.
+covey::task<std::string> tell_functions_key(covey::context& ctx);
 
 }  // namespace peerd

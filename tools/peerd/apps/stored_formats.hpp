@@ -30,6 +30,8 @@ std::string open_secret(const std::vector<covey::net::cluster_key>& keys, const 
 
 /// The secret with the tokens of apps that name no other, and the variable in which every app gets its token.
 inline constexpr const char* token_secret = "COVEY_HTTP_TOKEN";
+/// The secret with which an owner's Python programs sign pickles. Each Python function has it.
+inline constexpr const char* functions_key_secret = "COVEY_FUNCTIONS_KEY";
 /// Returns the name among these that is that variable of any owner, or an empty text.
 std::string find_token_secret(const std::vector<std::string>& secrets, const std::string& variable = token_secret);
 /// Returns the tokens in its value, one for each line. Gateways accept all, and programs get the first.

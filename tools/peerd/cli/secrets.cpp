@@ -48,6 +48,16 @@ int run_secret_list(const secret_options& options) {
     return worked;
 }
 
+int run_functions_key(const secret_options& options) {
+    if (isatty(STDOUT_FILENO) != 0) throw std::runtime_error("the terminal would show the key; it is for the Python package");
+    observer looking(options.mesh, "peerd-secret");
+    std::string key;
+    with_fallback([&] { key = looking.call(covey::on(find_state_daemon(looking)), tell_functions_key); },
+                  [] { throw std::runtime_error("Python functions need a newer peerd on all daemons"); });
+    std::fputs(key.c_str(), stdout);
+    return worked;
+}
+
 int run_secret_remove(const secret_options& options) {
     observer looking(options.mesh, "peerd-secret");
     const covey::peer_id daemon = find_state_daemon(looking);
@@ -77,6 +87,9 @@ void add_secrets(command_line& line) {
     }
     auto [list, listed] = line.add<secret_options>(group, "list", "List the names of the secrets", run_secret_list);
     add_mesh_options(list, listed.mesh, "a JSON array");
+    auto [key, asked] = line.add<secret_options>(group, "functions-key", "Print the key with which your Python programs sign their calls",
+                                                 run_functions_key);
+    add_mesh_options(key, asked.mesh);
     add_share_commands(line, group);
 }
 

@@ -5,6 +5,7 @@
 #include <peerd/apps/app_service.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/apps/secrets.hpp>
+#include <peerd/attach/app_forwarder.hpp>
 #include <peerd/autoscale/autoscale_service.hpp>
 #include <peerd/autoscale/autoscaler.hpp>
 #include <peerd/bundles/workspace.hpp>
@@ -170,10 +171,11 @@ public:
         const std::filesystem::path addresses_file = std::filesystem::absolute(m_options.state.directory + app_addresses_file);
         std::error_code full_disk;  // which the daemon reports itself
         std::filesystem::create_directory(addresses_file.parent_path(), full_disk);
-        m_apps.emplace(
-            m_files, runner, m_secrets, tasks,
-            app_service::setup{self.members().front().name(), bound.substr(0, bound.rfind(':')), address.substr(0, address.rfind(':')),
-                               addresses_file, m_apps_changed, m_app_records_changed, m_leader.has_news()});
+        app_forwarder& forwarder = m_forwarder.emplace(m_records, tasks);
+        m_apps.emplace(m_files, runner, m_secrets, tasks,
+                       app_service::setup{self.members().front().name(), bound.substr(0, bound.rfind(':')),
+                                          address.substr(0, address.rfind(':')), addresses_file, m_apps_changed, m_app_records_changed,
+                                          m_leader.has_news(), std::bind_front(&app_forwarder::update, &forwarder)});
         m_sharing.start(self);
         mesh_options own_mesh = m_options.mesh;
         own_mesh.address = address;
@@ -235,6 +237,7 @@ private:
         co_await m_volumes.close();
         co_await m_agent->hand_back();
         co_await m_leader.close();
+        m_forwarder->close();
         m_tasks->request_stop();
         try {
             co_await m_tasks->join();
@@ -264,6 +267,7 @@ private:
     std::optional<covey::scope> m_tasks;  // it and the rest exist after `start`
     std::optional<job_runner> m_runner;
     std::optional<job_agent> m_agent;
+    std::optional<app_forwarder> m_forwarder;
     std::optional<app_service> m_apps;
     std::optional<job_logins> m_logins;
 };

@@ -136,6 +136,7 @@ struct probe {
         use("peerd::tell_app_details", tell_app_details, mine);
         use("peerd::tell_app_version", tell_app_version, mine);
         use("peerd::tell_app_warnings", tell_app_warnings, mine);
+        use("peerd::tell_functions_key", tell_functions_key);
         use("peerd::tell_job_log", tell_job_log, mine, log_cursor());
         use("peerd::tell_job_log_end", tell_job_log_end, mine, std::uint64_t{0});
         use("peerd::tell_kept_logs", tell_kept_logs, mine, std::map<daemon_id, log_cursor>());
