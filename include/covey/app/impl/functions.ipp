@@ -1,4 +1,5 @@
 // The routes of an app's functions.
+#include <covey/app/detail/spawned_calls.hpp>
 #include <covey/app/functions.hpp>
 #include <covey/app/impl/runner.hpp>
 #include <covey/call/service.hpp>
@@ -57,6 +58,8 @@ public:
     }
 
 private:
+    friend spawned_calls;
+
     static constexpr duration hold_time = std::chrono::seconds(1);
 
     /// Another app may have taken over the port that a caller knows.
@@ -148,6 +151,32 @@ task<void> listen(handlers all, spawn_options options, http::server_options serv
 }
 
 }  // namespace
+
+struct spawned_calls::state : replica {
+    using replica::replica;
+};
+
+spawned_calls::spawned_calls(handlers all, environment& env, const spawn_options& options)
+    : m_state(std::make_shared<state>(std::move(all), env, options, client_options())) {}
+
+task<void> spawned_calls::run() const { return m_state->run(); }
+
+task<json> spawned_calls::spawn(std::string key, invocation what) const {
+    co_return co_await m_state->with_store(m_state->m_name, m_state->spawn(key, &what));
+}
+
+task<json> spawned_calls::wait(std::string handle) const { return m_state->with_store(m_state->m_name, m_state->wait(std::move(handle))); }
+
+task<json> spawned_calls::is_done(std::string handle) const {
+    return m_state->with_store(m_state->m_name, m_state->is_done(std::move(handle)));
+}
+
+task<json> spawned_calls::cancel(std::string handle) const {
+    return m_state->with_store(m_state->m_name, m_state->cancel(std::move(handle)));
+}
+
+task<void> spawned_calls::drain() const { return starts_on(io_thread(), m_state->drain(false)); }
+
 }  // namespace detail
 
 functions::functions(const spawn_options& options) : m_options(options) {
