@@ -4,14 +4,16 @@ import contextlib
 import http.client
 import json
 import os
+import socket
 import subprocess
 import sys
+import time
 import urllib.parse
 import zipfile
 from pathlib import Path
 
 import pytest
-from support import LIMIT_S, PEERD, run, until
+from support import LIMIT_S, PEERD, TOP, run, started, until, write
 
 
 @pytest.fixture
@@ -53,6 +55,36 @@ def cluster(home):
         yield
         while routes:
             routes.popitem()[1].close()
+
+
+@contextlib.contextmanager
+def s3_storage():
+    """Yields a storage on a new SeaweedFS on loopback, for which it sets the variables."""
+    weed = TOP / "build/tools/seaweedfs/bin/weed"
+    if not weed.exists():
+        pytest.skip("it needs SeaweedFS (tools/deps seaweedfs)")
+    with contextlib.ExitStack() as held:
+        names = [f"{service}.{kind}" for service in ("master", "volume", "filer", "s3") for kind in ("port", "port.grpc")]
+        ports = {name: held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in names}
+    user = {"name": "test", "actions": ["Admin"], "credentials": [{"accessKey": "test", "secretKey": "test"}]}
+    write("weed/users.json", json.dumps({"identities": [user]}))
+    options = "-dir=weed -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=64"
+    options += " -volume.max=100 -volume.minFreeSpace=0 -s3 -s3.port.iceberg=0 -s3.config=weed/users.json"
+    options += " -filer.localSocket=filer.sock -s3.localSocket=s3.sock" + "".join(f" -{name}={port}" for name, port in ports.items())
+    url = f"http://127.0.0.1:{ports['s3.port']}"
+    create = ["curl", "-fsm30", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "test:test", "-X", "PUT", url + "/bucket"]
+    with started(weed, "-logtostderr", "server", *options.split(), stderr=subprocess.DEVNULL), pytest.MonkeyPatch.context() as patch:
+        for name in [each for each in os.environ if each.startswith("AWS_")]:
+            patch.delenv(name)
+        own = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_EC2_METADATA_DISABLED": "true"}
+        for name, value in (own | {"HOME": os.getcwd(), "no_proxy": "127.0.0.1"}).items():
+            patch.setenv(name, value)
+        try:
+            until(lambda: subprocess.run(create, check=False).returncode == 0 or time.sleep(1))
+            yield "s3://bucket/covey"
+        finally:
+            for name, port in ports.items():
+                Path(f"/tmp/seaweedfs-{name.partition('.')[0]}-grpc-{port}.sock").unlink(missing_ok=True)
 
 
 def apps():

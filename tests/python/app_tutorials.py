@@ -16,7 +16,7 @@ import covey
 import numpy as np
 from app_support import apps, deploy, request
 from hosts import ip, make_host, running
-from support import PEERD, TOP, run, started, until
+from support import PEERD, TOP, run, started, until, write
 
 TEXTS = [f"document {number} is about {'rain ' * (number % 7)}" for number in range(200)]
 
@@ -33,12 +33,13 @@ def invitation(*words):
 
 
 def start_three_hosts():
-    """Makes this process the laptop of an invited user. Returns the function that takes a host away."""
+    """Makes this process the laptop of an invited user. Returns the functions that take a host away, and that add a worker."""
     daemons = {1: start_daemon(make_host(1), 1, "init", "--storage", os.path.abspath("storage"))}
     for number in (2, 3):
         daemons[number] = start_daemon(make_host(number), number, "join", invitation("--machines", "1"))
     until(lambda: run(PEERD, "state").stdout.count("voter") + run(PEERD, "state").stdout.count("leader") >= 3)
     invited = invitation("alice")
+    worker = invitation("--machines", "1")
     os.environ["XDG_CONFIG_HOME"] = os.path.abspath("alice")
     run(PEERD, "login", invited)
 
@@ -46,7 +47,26 @@ def start_three_hosts():
         ip(f"link set port{name[-1]} nomaster")
         daemons[int(name[-1])].kill()
 
-    return lose
+    return lose, lambda: start_daemon(make_host(4), 4, "join", worker, "--worker", "--label", "kind=worker")
+
+
+def call_from_a_worker(start_worker):
+    """The worker joins after the deployment of the function that is called."""
+    text = """
+        import covey
+        app = covey.App({0!r})
+
+        @app.function({1})
+        def work(value):
+            return {2}
+    """
+    deploy(write("near.py", text.format("near", "", "2 * value")))
+    worker = start_worker()
+    deploy(write("far.py", text.format("far", "where={'kind': 'worker'}", "covey.lookup('near', 'work').call(value)")))
+    assert covey.lookup("far", "work").spawn((1,)).result() == (1, 1)
+    for name in ("near.work", "far.work"):
+        run(PEERD, "app", "remove", name)
+    worker.terminate()
 
 
 def embed(expected):
@@ -115,7 +135,8 @@ def main():
     ip("link set lo up", "link add bridge0 type bridge", "link set bridge0 up", "address add 10.77.0.100/24 dev bridge0")
     with running:
         if sys.argv[1] == "three":
-            lose_host = start_three_hosts()
+            lose_host, start_worker = start_three_hosts()
+            call_from_a_worker(start_worker)
         else:
             start_daemon([], 100, "init")
         run(PEERD, "volume", "put", "minilm", sys.argv[2])

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import covey
 import pytest
-from app_support import apps, cluster, deploy, home, request  # noqa: F401
+from app_support import apps, cluster, daemon, deploy, home, request  # noqa: F401
 from support import BIN, PEERD, program, run, script, until, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
@@ -43,6 +43,7 @@ def test_a_deployment_replaces_all_functions_or_none():
     assert "app pair.first serves build 1 at http://127.0.0.1:" in deploy(app(1)).stdout
     for options, cause in [
         ("secrets=['MISSING']", "there is no secret MISSING"),
+        ("token_secret='MISSING'", "there is no secret MISSING"),
         ("schedule_typo=1", "there is no option"),
         ("listen='nowhere'", "--listen: bad address"),
         ("listen='0.0.0.0:8000'", "other machines can reach"),
@@ -68,6 +69,13 @@ class Touches:
         return open, (os.path.abspath("touched"), "w")
 
 
+def bytes_in(path):
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:  # the daemon is running
+        return b""
+
+
 def test_pickles_need_the_login_or_the_token():
     text = """
         import covey
@@ -77,12 +85,17 @@ def test_pickles_need_the_login_or_the_token():
         def open_one(value):
             return type(value).__name__
 
-        @app.function(secrets=["COVEY_HTTP_TOKEN"])
+        @app.function(token_secret="OWN_TOKEN")
         def with_token(value):
             return type(value).__name__
+
+        @app.function(secrets=["OWN_TOKEN"])
+        def sibling():
+            import os
+            return with_token.call({1}), os.environ["COVEY_FUNCTIONS_KEY"]
     """
     token = "0123456789abcdef0123"
-    covey.Secret("COVEY_HTTP_TOKEN").set(token)
+    covey.Secret("OWN_TOKEN").set(token + "\nan-older-token-456789")
     deploy(write("app.py", text))
     urls = {name: each["url"] for name, each in apps().items()}
     body = {"function": "open_one", "pickle": base64.b64encode(pickle.dumps(((Touches(),), {}))).decode()}
@@ -92,6 +105,11 @@ def test_pickles_need_the_login_or_the_token():
     assert covey.lookup("guarded", "open_one").call({1}) == "set"
     with pytest.raises(covey.Error, match="set COVEY_HTTP_TOKEN"):
         covey.lookup("guarded", "with_token").call(1)
+    assert covey.lookup("guarded", "with_token", token=token).spawn({1}).result() == "set"
+    kind, key = covey.lookup("guarded", "sibling").call()
+    assert kind == "set" and len(key) == 64
+    stored = [each for each in Path().rglob("*") if each.is_file()]
+    assert not [each for each in stored if key.encode() in bytes_in(each)]
 
     Path("apps.txt").write_text("\ufeff" + "".join(f"{name} {url}\r\n" for name, url in urls.items()))
     outside = {"XDG_CONFIG_HOME": os.path.abspath("nobody"), "COVEY_APPS_FILE": "apps.txt"}
@@ -239,6 +257,31 @@ def test_cpp_and_python_call_each_other_and_share_the_records_of_spawned_calls()
     assert by_cpp.result()["bytes"] == 1000
     run(PEERD, "app", "rollback", name)
     assert by_cpp.result()["bytes"] == 1000
+
+
+def test_a_replica_on_a_worker_calls_other_functions():
+    text = """
+        import os
+        import covey
+        app = covey.App("far")
+
+        @app.function()
+        def near(value):
+            return value * 2
+
+        @app.function(where={"kind": "worker"})
+        def far(value):
+            (line,) = [each for each in open(os.environ["COVEY_APPS_FILE"]) if each.startswith("far.near ")]
+            return near.call(value), line.split()[1]
+    """
+    deploy(write("app.py", text.replace('where={"kind": "worker"}', "")))
+    invitation = json.loads(run(PEERD, "invite", "--json", "--machines", "1").stdout)["invitation"]
+    options = ["--worker", "--name", "two", "--label", "kind=worker", "--state-dir", "two", "--programs", "programs"]
+    with daemon(PEERD, "join", invitation, "--bind", "127.0.0.1:0", *options):
+        deploy(write("app.py", text))
+        doubled, address = covey.lookup("far", "far").call(b"x" * (1 << 20))
+        assert doubled == b"x" * (2 << 20) and [each["machine"] for each in apps()["far.far"]["replicas"]] == ["two"]
+        assert f"http://{address}" != apps()["far.near"]["url"]  # which another machine could not reach
 
 
 def test_a_schedule_runs_its_function_as_a_job():

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import covey
 import pytest
-from app_support import cluster, deploy, home, make_wheel, request  # noqa: F401
-from support import PEERD, run, script, write
+from app_support import apps, cluster, daemon, deploy, home, make_wheel, request, s3_storage  # noqa: F401
+from support import PEERD, run, script, until, write
 
 
 @pytest.fixture(autouse=True)
@@ -106,17 +106,58 @@ def test_a_function_in_an_image_with_a_base(root):
     assert script(text).stdout == "False False\n['file']\n"
 
 
-def test_a_sandbox(root, monkeypatch):
-    image, text = covey.Image(root), 'cat - given; echo "$A$SECRET" > result; echo "peerd: no" >&2; exit 1'
-    monkeypatch.setenv("SECRET", "seen")
-    done = covey.run_sandboxed("sh", "-c", text, image=image, input=b"\0", files=[write("given", "x")], outputs=["result"], env={"A": "a"})
-    assert (done.returncode, done.stdout, done.stderr, Path("result").read_text()) == (1, b"\0x", b"peerd: no\n", "a\n")
-    assert covey.run_sandboxed("python3", "-c", "import time; time.sleep(600)", image=image, time_limit=3).returncode == 124
-    assert covey.run_sandboxed("missing", image=image).returncode == 127
-    with pytest.raises(covey.ResourceError, match="64 MiB"):
-        covey.run_sandboxed("cat", "/dev/zero", image=image)
-    with pytest.raises(covey.Error, match="cannot start the sandbox: .*missing"):
-        covey.run_sandboxed("cat", image=image, files=["missing"])
+def test_a_sandbox_lasts_on_a_worker(root):
+    text = f"""
+        import os, subprocess, urllib.request
+        import covey, pytest
+
+        covey.init(1, env={{"SECRET": "seen"}}, labels={{"kind": "untrusted"}})
+        with covey.Sandbox(covey.Image({root!r}), where={{"kind": "untrusted"}}) as box:
+            box.upload({write("given", "x")!r}, "given")
+            box.write("bin/task", b'#!/bin/sh\\ncat - given; echo "$A$SECRET" > result; echo no >&2; exit 3', executable=True)
+            done = box.run("bin/task", input=b"\\0\\n", env={{"A": "a"}})
+            assert (done.returncode, done.stdout, done.stderr, box.read("result")) == (3, b"\\0\\nx", b"no\\n", b"a\\n")
+            box.download("result", "copy")
+            assert open("copy").read() == "a\\n"
+            with pytest.raises(subprocess.TimeoutExpired):
+                box.run("python3", "-c", "import time; time.sleep(600)", timeout=0.5)
+            with pytest.raises(covey.ResourceError, match="16 MiB"):
+                box.run("cat", "/dev/zero")
+            for operation in (box.run, box.read):
+                with pytest.raises(covey.Error, match="missing"):
+                    operation("missing")
+            server = "import http.server as h, os; s = h.HTTPServer(('127.0.0.1', 8000), h.SimpleHTTPRequestHandler)"
+            assert box.run("python3", "-c", server + "; os.fork() or s.serve_forever()").returncode == 0
+            direct = urllib.request.build_opener(urllib.request.ProxyHandler({{}}))
+            assert direct.open(f"http://{{box.publish(8000)}}/given").read() == b"x"
+        with pytest.raises(covey.Error):
+            box.run("cat")
+        with pytest.raises(covey.ResourceError):
+            covey.Sandbox(covey.Image({root!r}), where={{"kind": "other"}})
+        with pytest.raises(TypeError, match="needs an image with a base"):
+            covey.Sandbox(covey.Image())
+    """
+    script(text)
+
+
+def test_spawned_calls_and_collections_on_s3(tmp_path):
+    text = """
+        import covey
+        app = covey.App("bucket")
+
+        @app.function(idle_timeout=1)
+        def count(word):
+            seen = covey.durable.Dict("seen")
+            seen[word] = True
+            return set(seen)
+    """
+    with s3_storage() as storage, daemon(PEERD, "init", "--bind", "127.0.0.1:0", "--storage", storage):
+        deploy(write("app.py", text))
+        first = covey.lookup("bucket", "count").spawn("a")
+        assert first.result() == {"a"}
+        until(lambda: not apps()["bucket.count"]["replicas"])
+        assert covey.lookup("bucket", "count").spawn("b").result() == {"a", "b"} and covey.SpawnedCall(first.id).result() == {"a"}
+        assert not list(tmp_path.rglob("outcomes"))
 
 
 @pytest.mark.parametrize("hosts", ["one", "three"])

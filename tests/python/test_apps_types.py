@@ -41,6 +41,12 @@ async def only_checked() -> tuple[str, list[str], covey.SpawnedCall[str], int, f
     return repeat.call("a"), repeat.map("a"), repeat.spawn("a"), size, Model.scale.call(1, by=3), Model.lengths.call("a")
 
 
+def only_checked_steps(workflow: covey.durable.Workflow) -> tuple[str, int, str]:
+    workflow.step("wrong", repeat.call, 1)  # type: ignore[arg-type]
+    covey.durable.Queue[str]("words").push(1)  # type: ignore[arg-type]
+    return workflow.step("one", repeat.call, "a"), covey.durable.Dict[int]("seen")["a"], covey.durable.Queue[str]("words").pop().value
+
+
 def test_a_direct_call_runs_here_and_has_the_functions_own_signature() -> None:
     results: tuple[str, int, float, list[int]] = repeat("a", count=3), asyncio.run(length("ab")), Model().scale(2), Model().lengths(["a"])
     assert results == ("aaa", 2, 4, [1])

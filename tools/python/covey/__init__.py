@@ -17,12 +17,14 @@ from ._exceptions import (
     DeadlockError,
     DeploymentError,
     Error,
+    FencedError,
     GroupBrokenError,
     NameTakenError,
     ObjectLostError,
     RemoteTraceback,
     ResourceError,
     ShutdownError,
+    SuspendedError,
     TimedOutError,
     WorkerLostError,
 )
@@ -40,16 +42,20 @@ from ._streams import Stream
 from ._waiting import wait
 
 if TYPE_CHECKING:
-    from ._apps import App, Function, Image, Job, Secret, SpawnedCall, Volume, batched, lookup, method, run_sandboxed, submit
+    from . import durable
+    from ._apps import App, Function, Image, Job, Secret, SpawnedCall, Volume, batched, lookup, method, submit
+    from ._sandbox import Sandbox
 else:
 
     def __getattr__(name: str) -> object:
-        """Imports the names for apps at their first use, so that workers do not wait for them."""
+        """Imports these names at their first use, so that workers do not wait for them."""
         if name not in __all__:
             raise AttributeError(f"module 'covey' has no attribute {name!r}")
-        from . import _apps
+        from importlib import import_module
 
-        return getattr(_apps, name)
+        if name == "durable":
+            return import_module(".durable", __name__)
+        return getattr(import_module("._sandbox" if name == "Sandbox" else "._apps", __name__), name)
 
     def __dir__() -> list[str]:
         return sorted({*globals(), *__all__})
@@ -68,6 +74,7 @@ __all__ = [
     "DeploymentError",
     "Error",
     "Executor",
+    "FencedError",
     "Function",
     "Future",
     "Gang",
@@ -85,10 +92,12 @@ __all__ = [
     "RemoteTraceback",
     "Reservation",
     "ResourceError",
+    "Sandbox",
     "Secret",
     "ShutdownError",
     "SpawnedCall",
     "Stream",
+    "SuspendedError",
     "TimedOutError",
     "Volume",
     "WorkerLostError",
@@ -97,6 +106,7 @@ __all__ = [
     "cancel",
     "collective",
     "context",
+    "durable",
     "get",
     "get_actor",
     "get_or_create",
@@ -107,7 +117,6 @@ __all__ = [
     "method",
     "put",
     "remote",
-    "run_sandboxed",
     "shutdown",
     "stop",
     "submit",

@@ -77,6 +77,14 @@ class DeploymentError(Error):
     """A function of a `covey.App` could not be built or started. The message begins with its file and line."""
 
 
+class SuspendedError(Error):
+    """A durable step differs from its record, or a durable collection holds the values of a C++ program."""
+
+
+class FencedError(Error):
+    """Another process has taken over a journal, so this one can record nothing more."""
+
+
 class RemoteTraceback(Exception):
     """The `__cause__` of a task's exception, which is never raised. Its text is the traceback in the worker."""
 

@@ -66,6 +66,7 @@ struct py_session {
 void bind_memory(nb::module_& m);
 void bind_messages(nb::module_& m);
 void bind_calls(nb::module_& m);
+void bind_sandboxes(nb::module_& m);
 void bind_session(nb::module_& m);
 void bind_worker(nb::module_& m);
 

@@ -47,5 +47,6 @@ NB_MODULE(_native, m) {  // NOLINT(performance-unnecessary-value-param, readabil
     bind_messages(m);
     bind_calls(m);
     bind_session(m);
+    bind_sandboxes(m);
     bind_worker(m);
 }

@@ -72,6 +72,9 @@ public:
     payload_ptr published(std::uint64_t key);
     call_ptr fetch_code(covey::peer_id from, std::uint64_t key);
 
+    /// For an operation that needs nothing else of the session.
+    call_ptr run(covey::task<result> body) { return start(std::make_shared<call>(), std::move(body)); }
+
 private:
     class in_flight;
 

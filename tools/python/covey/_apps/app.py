@@ -15,7 +15,7 @@ from .function import Function, Method, check_callable
 from .image import Image
 from .loading import end_if_loading, main_name
 from .options import Needs, Serving, check_name
-from .routes import Route, route_to
+from .routes import Route, route_to, token_in
 from .storage import Secret, Volume
 
 if TYPE_CHECKING:
@@ -77,6 +77,9 @@ class Definition:
             advice = f"call it inside `with app.run():`, or find the deployed one with covey.lookup({self.app.name!r}, ...)"
             raise Error(f"{self.name} is not running; {advice}", "shut_down")
         return route_to(f"{prefix}.{self.name}")
+
+    def token(self) -> str:
+        return token_in(self.serving.token_secret or "") or token_in()
 
     def capacity(self) -> int:
         return self.slots * self.serving.replicas
@@ -151,6 +154,7 @@ class App:
         start_timeout: float = 600,
         retries: int = 0,
         listen: int | str | None = None,
+        token_secret: str | None = None,
         allow_unauthenticated: bool = False,
         asgi: bool = False,
         schedule: str | None = None,
@@ -180,7 +184,8 @@ class App:
             start_timeout: The seconds that a replica may take to import its file and make its instance.
             retries: How often a call is repeated if its replica is lost.
             listen: Makes it a web endpoint at this port or "IP:PORT". 0 is any free port.
-            allow_unauthenticated: Lets it listen beyond loopback without the secret COVEY_HTTP_TOKEN.
+            token_secret: The secret with the token that all its callers need once it is deployed.
+            allow_unauthenticated: Lets it listen beyond loopback without a token.
             asgi: The function returns an ASGI app, which uvicorn serves. Its image must have uvicorn.
             schedule: A cron expression, by which the deployed function runs as a job.
             zone: The time zone of the schedule, by default UTC.
@@ -248,7 +253,8 @@ class App:
 
 
 _DEFAULTS: dict[str, Any] = {
-    **dict.fromkeys(("name", "image", "resources", "where", "volumes", "env", "max_replicas", "listen", "schedule", "zone")),
+    **dict.fromkeys(("name", "image", "resources", "where", "volumes", "env", "max_replicas")),
+    **dict.fromkeys(("listen", "token_secret", "schedule", "zone")),
     **dict.fromkeys(("cpus", "gpus", "memory_mib", "min_replicas", "retries"), 0),
     **dict.fromkeys(("secrets", "files"), ()),
     **dict.fromkeys(("allow_unauthenticated", "asgi"), False),

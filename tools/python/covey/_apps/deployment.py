@@ -16,8 +16,9 @@ from .cluster import Cluster
 from .options import TOKEN_SECRET
 from .own_daemon import count_gpus
 from .routes import Route, routes
+from .sidecar import find_sidecar
 from .sources import RUNTIME, copy_modules, root_of, write_runtime
-from .storage import KEY_SECRET, provide_key, set_secret
+from .storage import KEY_SECRET, read_key, set_secret
 
 _PARALLEL = 8
 _DRAIN_S = 3600
@@ -68,6 +69,8 @@ class _Plan:
             flags.append(f"--max-requests={slots}")  # other clients than ours cannot be told to try another replica
         if serving.listen is not None and not self._is_run:
             flags += [f"--listen={serving.listen}", *(["--allow-unauthenticated"] if serving.allow_unauthenticated else [])]
+        if serving.token_secret is not None and not self._is_run:
+            flags.append(f"--token-secret={serving.token_secret}")
         return flags + self._shared_flags(is_app=True)
 
     def schedule_flags(self) -> list[str]:
@@ -77,15 +80,17 @@ class _Plan:
     def program(self, mode: str) -> list[str]:
         definition = self.definition
         file = definition.path.relative_to(root_of(definition.module, definition.path))
-        words = [mode, definition.module, str(file), definition.app.name, definition.name, self._prefix]
-        return [definition.needs.image._python(), RUNTIME, *words, str(definition.needs.counts["gpus"])]
+        words = [mode, definition.module, str(file), definition.app.name, definition.name, self._prefix, definition.needs.counts["gpus"]]
+        python = [] if definition.needs.image._flags() else [f"--env=COVEY_SIDECAR_PYTHON={sys.executable}"]
+        return [*python, find_sidecar(), RUNTIME, json.dumps(words)]  # peerd would send the files that separate words happen to name
 
     def check(self, cluster: Cluster, secrets: Sequence[str]) -> None:
         serving, needs = self.definition.serving, self.definition.needs
         cluster.run(*self.app_flags(), "--help")  # peerd checks the options first
         if serving.schedule is not None:
             cluster.run(*self.schedule_flags(), "--help")
-        for name in needs.secrets:
+        own_token = [] if serving.token_secret is None or self._is_run else [serving.token_secret]
+        for name in needs.secrets + own_token:
             if cluster.is_own and name in os.environ:
                 set_secret(cluster, name, os.environ[name])
             elif name not in secrets and name.isidentifier():  # only the daemon knows those of other owners
@@ -95,8 +100,8 @@ class _Plan:
             raise Error(f"it has gpus={needs.counts['gpus']}, but this machine has {count_gpus()}, and there is no cluster", "no_gpu")
         host = str(serving.listen).rpartition(":")[0]
         is_open = host and not host.startswith(("127.", "[::1]", "localhost")) and not self._is_run
-        if is_open and not serving.allow_unauthenticated and not any(TOKEN_SECRET in each for each in needs.secrets):
-            advice = f'add secrets=["{TOKEN_SECRET}"], or allow_unauthenticated=True'
+        if is_open and not serving.allow_unauthenticated and not own_token and not any(TOKEN_SECRET in each for each in needs.secrets):
+            advice = 'add token_secret="NAME", or allow_unauthenticated=True'
             raise Error(f"other machines can reach {serving.listen}; {advice}", "insecure_bind")
 
 
@@ -108,6 +113,7 @@ def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition]) 
     with tempfile.TemporaryDirectory(prefix="covey-") as top:
         folders = {path: Path(top, str(index)) for index, path in enumerate({each.path: None for each in definitions})}
         plans = [_Plan(each, prefix, folders[each.path]) for each in definitions]
+        find_sidecar()
         secrets = cluster.listing("secret")
         for plan in plans:
             with _blaming(plan.definition):
@@ -166,7 +172,7 @@ def running(cluster: Cluster, app: str, definitions: Sequence[Definition]) -> It
 
     with contextlib.ExitStack() as stack:
         with _prepared(cluster, prefix, definitions) as plans:
-            key = provide_key(cluster)
+            key = read_key(cluster)
             guard = cluster.start_shell(_REMOVE_IF_ORPHANED, *names)
             stack.callback(end)
             _start(cluster, plans, "run", started)
@@ -180,7 +186,7 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition]) -> lis
     started: dict[str, Any] = {}
     with _prepared(cluster, app, definitions) as plans:
         old_apps, old_schedules = ({each["name"] for each in cluster.listing(kind)} for kind in ("app", "schedule"))
-        provide_key(cluster)
+        read_key(cluster)  # so that it exists
         try:
             _check_zones(cluster, plans)
             _start(cluster, plans, "serve", started)

@@ -14,7 +14,7 @@ from .._exceptions import CodeMismatchError, CppError, Error, RemoteTraceback, W
 from .cluster import shared_cluster
 from .loading import main_name
 from .options import check_count
-from .routes import Route, Stopper, can_ask_daemons, listed_apps, own_token, route_to
+from .routes import Route, Stopper, can_ask_daemons, listed_apps, route_to, token_in
 from .values import dump_json, dump_pickle, is_same_secret, load_pickle, sign
 
 P = ParamSpec("P")
@@ -34,17 +34,24 @@ class Target(Protocol):
     retries: int
 
     def route(self) -> Route: ...
+    def token(self) -> str: ...
     def capacity(self) -> int: ...
     def web_path(self, name: str) -> str: ...
 
 
-def _value_of(route: Route, outcome: Any) -> Any:
+def _token_of(given: str | None) -> str:
+    if given is not None and not (isinstance(given, str) and re.fullmatch("[!-~]*", given.strip())):
+        raise ValueError("a token is a text of visible ASCII characters")
+    return token_in() if given is None else given.strip()
+
+
+def _value_of(route: Route, outcome: Any, token: str) -> Any:
     if not isinstance(outcome, dict) or "status" not in outcome:
         raise Error(f"app {route.name} does not serve functions: its answer is no outcome", "protocol_error")
     status, value = outcome["status"], outcome.get("value")
     if "pickle" in outcome:
         key = route.key()
-        if not (is_same_secret(outcome.get("signature"), sign(key, "outcome", outcome["pickle"])) if key else own_token()):
+        if not (is_same_secret(outcome.get("signature"), sign(key, "outcome", outcome["pickle"])) if key else token):
             raise Error(f"app {route.name}: the result is a pickle, which needs the owner's login or the app's token", "auth_failed")
         if status == 200:
             return load_pickle(outcome["pickle"])
@@ -67,12 +74,13 @@ class SpawnedCall(Generic[R]):
 
     Args:
         id: The attribute `id` of what `Function.spawn` has returned, in any program.
+        token: The app's token, if it has one. The default is COVEY_HTTP_TOKEN.
     """
 
-    def __init__(self, id: str) -> None:
+    def __init__(self, id: str, *, token: str | None = None) -> None:
         if not isinstance(id, str) or not re.fullmatch(_NAME + "/[0-9a-f]{40}", id):
             raise ValueError(f"this is not the id of a spawned call: {id!r}")
-        self.id = id
+        self.id, self._token = id, _token_of(token)
         self._app, _, handle = id.partition("/")
         self._path = f"/calls/{handle}"
 
@@ -81,7 +89,7 @@ class SpawnedCall(Generic[R]):
 
     def done(self) -> bool:
         """Returns whether it has an outcome. Raises `covey.ObjectLostError` if it is unknown or has expired."""
-        return route_to(self._app).request("GET", self._path + "/done") is True
+        return route_to(self._app).request("GET", self._path + "/done", self._token) is True
 
     def result(self, timeout: float | None = None) -> R:
         """Waits for its result, or raises its exception. Raises TimeoutError after `timeout` seconds, and the call goes on."""
@@ -93,12 +101,12 @@ class SpawnedCall(Generic[R]):
             time.sleep(min(pause, left))
             pause = min(1.5 * pause, 1)
         route = route_to(self._app)
-        value: R = _value_of(route, route.request("GET", self._path))
+        value: R = _value_of(route, route.request("GET", self._path, self._token), self._token)
         return value
 
     def cancel(self) -> None:
         """Cancels it unless it has ended. `result` then raises `concurrent.futures.CancelledError`."""
-        route_to(self._app).request("DELETE", self._path)
+        route_to(self._app).request("DELETE", self._path, self._token)
 
 
 class Function(Generic[P, R]):
@@ -124,7 +132,7 @@ class Function(Generic[P, R]):
 
     def _encode(self, route: Route, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
         key = route.key() if self._target.is_python else None
-        if key or (self._target.is_python and own_token()):
+        if key or (self._target.is_python and self._target.token()):
             text, main = dump_pickle((args, kwargs), f"the arguments of {self._name}"), main_name()
             signature = sign(key, "call", route.name, self._name, main, text) if key else None
             return dump_json({"function": self._name, "main": main, "pickle": text, "signature": signature})
@@ -134,17 +142,17 @@ class Function(Generic[P, R]):
 
     def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any], stopper: Stopper | None) -> R:
         route = self._target.route()
-        body, retries = self._encode(route, args, kwargs), self._target.retries
+        body, retries, token = self._encode(route, args, kwargs), self._target.retries, self._target.token()
         while True:
             try:
-                outcome = route.request("POST", "/call", body, stopper)
+                outcome = route.request("POST", "/call", token, body, stopper)
             except WorkerLostError:
                 if retries == 0:
                     raise
                 retries -= 1
-                route.request("GET", "/hold?load=false", None, stopper)  # waits for a gateway and a replica
+                route.request("GET", "/hold?load=false", token, None, stopper)  # waits for a gateway and a replica
             else:
-                value: R = _value_of(route, outcome)
+                value: R = _value_of(route, outcome, token)
                 return value
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -212,9 +220,9 @@ class Function(Generic[P, R]):
 
     def spawn(self, /, *args: P.args, **kwargs: P.kwargs) -> SpawnedCall[R]:
         """Stores a call and returns. It outlives this process, and runs again if its replica is lost, up to four times in all."""
-        route = self._target.route()
-        handle = route.request("PUT", f"/spawn/{os.urandom(16).hex()}", self._encode(route, args, kwargs))
-        return SpawnedCall(f"{route.name}/{handle}")
+        route, token = self._target.route(), self._target.token()
+        handle = route.request("PUT", f"/spawn/{os.urandom(16).hex()}", token, self._encode(route, args, kwargs))
+        return SpawnedCall(f"{route.name}/{handle}", token=token)
 
     @property
     def url(self) -> str:
@@ -327,18 +335,21 @@ def batched(*, max_size: int = 32, max_wait: float = 0.01) -> _Batcher:
 class _Deployed:
     """A function that was found by its name."""
 
-    def __init__(self, app: str, is_python: bool, retries: int) -> None:
-        self._app, self.is_python, self.retries = app, is_python, retries
+    def __init__(self, app: str, is_python: bool, retries: int, token: str) -> None:
+        self._app, self.is_python, self.retries, self._token = app, is_python, retries, token
+
+    def token(self) -> str:
+        return self._token
 
     def route(self) -> Route:
         return route_to(self._app)
 
     def capacity(self) -> int:
-        return int(self.route().request("GET", "/about")["capacity"]) if self.is_python else 8
+        return int(self.route().request("GET", "/about", self._token)["capacity"]) if self.is_python else 8
 
     def web_path(self, name: str) -> str:
         try:
-            paths = self.route().request("GET", "/about")["paths"] if self.is_python else {}
+            paths = self.route().request("GET", "/about", self._token)["paths"] if self.is_python else {}
         except CodeMismatchError:  # an ASGI app has no such route
             return "/"
         if name not in paths:
@@ -346,7 +357,7 @@ class _Deployed:
         return str(paths[name])
 
 
-def lookup(app: str, name: str, *, retries: int = 0) -> "Function[..., Any]":
+def lookup(app: str, name: str, *, retries: int = 0, token: str | None = None) -> "Function[..., Any]":
     """Finds a function of a deployed app, which may be a C++ program. It starts no replica.
 
     It needs the cluster's login, or COVEY_APPS_FILE, which daemons give to jobs and apps.
@@ -355,6 +366,7 @@ def lookup(app: str, name: str, *, retries: int = 0) -> "Function[..., Any]":
         app: The name of the app.
         name: The name of the function, or "Class.method".
         retries: How often a call is repeated if its replica is lost.
+        token: The app's token, if it has one. The default is COVEY_HTTP_TOKEN.
 
     Raises:
         covey.CodeMismatchError: There is no such app or function.
@@ -372,9 +384,9 @@ def lookup(app: str, name: str, *, retries: int = 0) -> "Function[..., Any]":
     if own_name not in known and (can_ask_daemons() or "COVEY_APPS_FILE" not in os.environ):
         known |= {each["name"] for each in shared_cluster(f"find the app {app}").listing("app")}
     if own_name in known:
-        return Function(member or owner, _Deployed(own_name, True, retries), None)
+        return Function(member or owner, _Deployed(own_name, True, retries, _token_of(token)), None)
     if app in known:
-        return Function(name, _Deployed(app, False, retries), None)
+        return Function(name, _Deployed(app, False, retries, _token_of(token)), None)
     others = sorted(each.removeprefix(f"{app}.") for each in known if each.startswith(f"{app}."))
     cause = f"the app {app} has no function {owner}, only {', '.join(others)}" if others else f"there is no app {app}"
     raise CodeMismatchError(f"{cause}; see `peerd app list`", "unknown_function")

@@ -3,7 +3,6 @@
 import copy
 import hashlib
 import os
-import sys
 import tempfile
 
 from .cluster import user_folder
@@ -48,9 +47,6 @@ class Image:
         if requirements is not None:
             result._requirements += ('-r "' + os.path.abspath(requirements) + '"',)
         return result
-
-    def _python(self) -> str:
-        return "python3" if self._base or self._requirements else sys.executable
 
     def _flags(self) -> list[str]:
         flags = [f"--image={self._base}"] if self._base else []

@@ -94,6 +94,7 @@ class Serving:
     start_timeout: float
     retries: int
     listen: int | str | None
+    token_secret: str | None
     allow_unauthenticated: bool
     asgi: bool
     schedule: str | None
@@ -108,7 +109,7 @@ class Serving:
         self.start_timeout = check_seconds("start_timeout", self.start_timeout, 3600)
         if isinstance(self.listen, bool) or not isinstance(self.listen, int | str | None):
             raise TypeError(f'listen must be a port or "IP:PORT", not {self.listen!r}')
-        for name, kind in (("allow_unauthenticated", bool), ("asgi", bool), ("schedule", str), ("zone", str)):
+        for name, kind in (("token_secret", str), ("allow_unauthenticated", bool), ("asgi", bool), ("schedule", str), ("zone", str)):
             if (value := getattr(self, name)) is not None and not isinstance(value, kind):
                 raise TypeError(f"{name} must be a {kind.__name__}, not {value!r}")
         if self.listen is None and (self.asgi or self.allow_unauthenticated):

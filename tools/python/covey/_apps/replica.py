@@ -1,6 +1,7 @@
 """The program of a replica, or of a schedule's job: it loads the user's file, and serves or runs one definition."""
 
 import inspect
+import json
 import os
 import sys
 import threading
@@ -12,7 +13,8 @@ from .calls import Calls
 from .loading import describe, load_module
 from .output import Output
 from .server import Server, Service
-from .spawned import Runner, open_records
+from .sidecar import sidecar
+from .spawned import SpawnedCalls
 from .workers import Handler, Workers
 
 
@@ -44,22 +46,20 @@ def _serve(definition: Definition, app: str, output: Output | None) -> None:
     else:
         handlers = [Handler(definition.name, definition.value)]
     serving = definition.serving
-    calls, workers, records = Calls(handlers), Workers(serving.concurrency), open_records(app)
-    runner = None if records is None else Runner(app, records, calls, workers, definition.slots)
+    calls, workers = Calls(handlers), Workers(serving.concurrency)
+    spawned = SpawnedCalls(calls, workers, definition.slots)
     paths = {name: definition.web_path(name) for name in calls.handlers if serving.listen is not None}
-    service = Service(app, calls, workers, runner, output, paths, definition.capacity(), serving.replicas > 1)
+    service = Service(app, calls, workers, spawned, output, paths, definition.capacity(), serving.replicas > 1)
     threading.Thread(target=Server(int(os.environ["PORT"]), service).serve_forever, args=(3600,), daemon=True).start()
-    if runner is not None:
-        runner.start()
     workers.serve()
-    if runner is not None:
-        runner.stop()
+    spawned.stop()
 
 
 def main() -> None:
     """The mode is "serve", "run" for `app.run()`, or "once" for a schedule."""
-    mode, module, file, app, name, prefix, gpus = sys.argv[1:]
-    if gpus == "0":
+    mode, module, file, app, name, prefix, gpus = json.loads(sys.argv[1])
+    sidecar()  # takes its socket before any child process can
+    if gpus == 0:
         os.environ["CUDA_VISIBLE_DEVICES"] = ""  # a local app would see all of its gateway's
     folder = os.getcwd()
     sys.argv = [file]

@@ -55,8 +55,9 @@ def listed_apps() -> dict[str, list[str]]:
     return {words[0]: words[1:] for words in reversed(lines) if words}
 
 
-def own_token() -> str:
-    return os.environ.get(TOKEN_SECRET, "").strip()
+def token_in(secret: str = TOKEN_SECRET) -> str:
+    """Returns the first token in the variable of a secret, or an empty text."""
+    return next(iter(os.environ.get(secret.rpartition("~")[2], "").split()), "")
 
 
 def can_ask_daemons() -> bool:
@@ -183,8 +184,10 @@ class Route:
                 failure = error
         raise failure
 
-    def _exchange(self, link: http.client.HTTPConnection, verb: str, path: str, body: bytes | None, stopper: Stopper) -> tuple[int, bytes]:
-        headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if (token := own_token()) else {})
+    def _exchange(
+        self, link: http.client.HTTPConnection, verb: str, path: str, token: str, body: bytes | None, stopper: Stopper
+    ) -> tuple[int, bytes]:
+        headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {})
         try:
             with stopper.watching(link.sock):
                 with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # a refusal may precede the end of the body
@@ -200,7 +203,7 @@ class Route:
             link.close()
         return response.status, data
 
-    def request(self, verb: str, path: str, body: bytes | None = None, stopper: Stopper | None = None) -> Any:
+    def request(self, verb: str, path: str, token: str, body: bytes | None = None, stopper: Stopper | None = None) -> Any:
         """Returns the JSON of a successful answer. Only POST is not repeated once it may have arrived."""
         stopper = stopper or Stopper()
         failing_since, pause = None, 0.02
@@ -212,7 +215,7 @@ class Route:
                 cause, limit = str(error), _RETRY_S if isinstance(error, OSError) else _LISTING_S
             else:
                 try:
-                    status, data = self._exchange(link, verb, path, body, stopper)
+                    status, data = self._exchange(link, verb, path, token, body, stopper)
                 except (OSError, http.client.HTTPException) as error:
                     status, cause = 502, f"the connection was lost ({error or type(error).__name__})"
                 else:
@@ -250,7 +253,7 @@ def _cause_of(status: int, data: bytes) -> str:
         text = str(json.loads(data)["error"])
     except (ValueError, LookupError, TypeError):
         text = data[:200].decode(errors="replace")
-    return f"{text} (status {status})" + (f"; set {TOKEN_SECRET} to the app's token" if status == 401 else "")
+    return f"{text} (status {status})" + (f"; give the app's token to covey.lookup, or set {TOKEN_SECRET}" if status == 401 else "")
 
 
 def _print_output(response: http.client.HTTPResponse) -> bytes:

@@ -7,16 +7,14 @@ import json
 import os
 import socket
 import socketserver
-import sys
 import time
 import urllib.parse
 from typing import Any
 
 from .calls import Calls, Refusal
 from .output import Output
-from .records import DamagedRecord
-from .routes import is_readable, own_token
-from .spawned import Runner
+from .routes import is_readable, token_in
+from .spawned import SpawnedCalls
 from .storage import KEY_SECRET
 from .values import MAX_BODY_BYTES, convert, from_text, is_same_secret, sign
 from .workers import Work, Workers
@@ -32,13 +30,13 @@ class Service:
     app: str
     calls: Calls
     workers: Workers
-    runner: Runner | None
+    spawned: SpawnedCalls
     output: Output | None
     paths: dict[str, str]
     capacity: int
     has_siblings: bool
     key: str = dataclasses.field(default_factory=lambda: os.environ[KEY_SECRET])
-    token: str = dataclasses.field(default_factory=own_token)
+    token: str = dataclasses.field(default_factory=token_in)
 
 
 def _refuse_constant(name: str) -> None:
@@ -56,7 +54,8 @@ class _Request(http.server.BaseHTTPRequestHandler):
     def _send(self, status: int, value: Any) -> None:
         body = json.dumps(value).encode()
         self.close_connection |= status != 200  # the request's body may be unread
-        head = f"HTTP/1.1 {status} {self.responses[status][0]}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+        reason = self.responses[status][0] if status in self.responses else "Refused"
+        head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
         head += "Connection: close\r\n\r\n" if self.close_connection else "\r\n"
         self.wfile.write(head.encode() + body)
 
@@ -95,6 +94,8 @@ class _Request(http.server.BaseHTTPRequestHandler):
 
     def _answer_caller(self, parts: list[str], query: str, body: Any) -> None:
         service = self.server.service
+        if service.token and not self._has_token():  # other users of this machine can go round the gateway
+            raise Refusal(401, "the request needs the app's token as `Authorization: Bearer TOKEN`")
         match self.command, parts:
             case (("POST" | "PUT"), ["call"]):
                 self._run_call(service.calls.prepare(self._checked(body)), "pickle" in body)
@@ -106,41 +107,22 @@ class _Request(http.server.BaseHTTPRequestHandler):
             case "GET", ["drain"]:
                 if "X-Forwarded-For" in self.headers:
                     raise Refusal(403, "only the replica's daemon may drain it")
-                if service.runner is not None and not service.runner.drain():
-                    raise Refusal(423, "spawned calls are running")
-                self._send(200, None)
-            case _, [("spawn" | "calls"), *_]:
-                try:
-                    value = self._use_records(parts, body)
-                except (OSError, DamagedRecord) as error:
-                    print(f"covey: warning: the storage of spawned calls has failed: {error}", file=sys.stderr, flush=True)
-                    status = 503 if isinstance(error, OSError) else 410
-                    raise Refusal(status, "the app's storage has failed; see `peerd app logs`") from None
-                self._send(200, value)
+                self._send(200, service.spawned.request("drain"))
+            case "PUT", ["spawn", key]:
+                self._send(200, service.spawned.add(key, self._checked(body)))
+            case "GET", ["calls", handle]:
+                outcome = service.spawned.wait(handle)
+                self._send(200, outcome and self._signed(outcome))
+            case "GET", ["calls", handle, "done"]:
+                self._send(200, service.spawned.request("done", handle))
+            case "DELETE", ["calls", handle]:
+                self._send(200, service.spawned.request("cancel", handle))
             case _:
                 raise Refusal(404, "there is no such route")
 
-    def _use_records(self, parts: list[str], body: Any) -> Any:
-        service = self.server.service
-        if service.runner is None:
-            raise Refusal(501, "the spawned calls of a Python function need a directory as the `--storage` of all daemons")
-        match self.command, parts:
-            case "PUT", ["spawn", key]:
-                call = self._checked(body)
-                if "pickle" in call:
-                    service.calls.find(call["function"])
-                else:
-                    service.calls.prepare(call)
-                return service.runner.add(key, call)
-            case "GET", ["calls", handle]:
-                outcome = service.runner.wait(handle)
-                return outcome and self._signed(outcome)
-            case "GET", ["calls", handle, "done"]:
-                return service.runner.is_done(handle)
-            case "DELETE", ["calls", handle]:
-                service.runner.cancel(handle)
-                return None
-        raise Refusal(404, "there is no such route")
+    def _has_token(self) -> bool:
+        token = self.server.service.token
+        return bool(token) and is_same_secret(self.headers["Authorization"], f"Bearer {token}")
 
     def _checked(self, body: Any) -> dict[str, Any]:
         """Returns the call in a body. Loading a pickle runs code, so it needs the owner's signature or the app's token."""
@@ -148,10 +130,9 @@ class _Request(http.server.BaseHTTPRequestHandler):
         if not isinstance(body, dict):
             raise Refusal(400, 'the body must be an object with "function" and "arguments"')
         if "pickle" not in body:
-            return {"function": body.get("function"), "types": None, "arguments": body.get("arguments")}
+            return {"function": body.get("function"), "arguments": body.get("arguments")}
         call = {name: str(body.get(name, "")) for name in ("function", "main", "pickle")}
-        has_token = service.token and is_same_secret(self.headers["Authorization"], f"Bearer {service.token}")
-        if not has_token and not is_same_secret(body.get("signature"), sign(service.key, "call", service.app, *call.values())):
+        if not self._has_token() and not is_same_secret(body.get("signature"), sign(service.key, "call", service.app, *call.values())):
             raise Refusal(403, "pickles are accepted only with the owner's login or the app's token; others send JSON")
         return call
 

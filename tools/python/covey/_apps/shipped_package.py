@@ -14,6 +14,8 @@ if _installed is not None and _installed.origin is not None:
 def __getattr__(name: str) -> object:
     if name[:1] == "_" and name not in ("__version__", "__all__"):
         raise AttributeError(name)  # a module of the package, which the import system looks for next
+    if name == "durable":
+        return importlib.import_module("covey.durable")
     for module in map(importlib.import_module, ("covey._apps", "covey._exceptions")):
         if name in vars(module) and name != "__all__":
             return getattr(module, name)

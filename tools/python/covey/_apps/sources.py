@@ -21,7 +21,7 @@ def write_runtime(path: Path) -> None:
     """Writes a program for Python. Its bytecode shortens each start, and another version of Python ignores it."""
     files = {f"covey/_apps/{each.name}": each.read_bytes() for each in sorted((PACKAGE / "_apps").glob("*.py"))}
     files["covey/__init__.py"] = files.pop("covey/_apps/shipped_package.py")
-    files |= {"covey/_exceptions.py": (PACKAGE / "_exceptions.py").read_bytes(), "__main__.py": _MAIN}
+    files |= {f"covey/{name}": (PACKAGE / name).read_bytes() for name in ("_exceptions.py", "durable.py")} | {"__main__.py": _MAIN}
     with zipfile.ZipFile(path, "w") as archive:
         for name, text in files.items():
             header = importlib.util.MAGIC_NUMBER + (1).to_bytes(4, "little") + bytes(8)  # PEP 552, with a hash that is not checked

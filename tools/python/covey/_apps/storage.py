@@ -5,24 +5,15 @@ import os
 import tempfile
 from pathlib import Path
 
-from .._exceptions import Error
 from .cluster import Cluster, any_cluster
 
 KEY_SECRET = "COVEY_FUNCTIONS_KEY"
-KEY_VOLUME = "covey-functions"
 
 
 def _check_name(name: str, kind: str) -> str:
     if not isinstance(name, str) or not name:
         raise TypeError(f"a {kind} needs a name, not {name!r}")
     return name
-
-
-def _write(cluster: Cluster, volume: str, path: str, data: bytes) -> None:
-    with tempfile.TemporaryDirectory(prefix="covey-") as folder:
-        source = Path(folder, os.path.basename(path))
-        source.write_bytes(data)
-        cluster.run("volume", "put", "--", volume, str(source), path)
 
 
 class Volume:
@@ -55,7 +46,10 @@ class Volume:
         """Stores one file."""
         if os.path.basename(path) in ("", ".", ".."):
             raise ValueError(f"{path!r} does not name a file")
-        _write(self._cluster(), self.name, path, data)
+        with tempfile.TemporaryDirectory(prefix="covey-") as folder:
+            source = Path(folder, os.path.basename(path))
+            source.write_bytes(data)
+            self.put(source, path)
 
     def read(self, path: str) -> bytes:
         """Returns the contents of one file."""
@@ -113,26 +107,6 @@ class Secret:
         self._cluster().run("secret", "remove", "--", self.name)
 
 
-def read_key(cluster: Cluster) -> str | None:
-    """No command reads a secret, so the owner's key is also in a volume, which takes the same login. Returns None if there is none."""
-    try:
-        return cluster.run("volume", "get", KEY_VOLUME, "key", "-").decode()
-    except Error:
-        if any(each["volume"] == KEY_VOLUME and each["files"] != 0 for each in cluster.listing("volume")):
-            return cluster.run("volume", "get", KEY_VOLUME, "key", "-").decode()
-    return None
-
-
-def provide_key(cluster: Cluster) -> str:
-    """Returns the owner's key, which it creates if need be, and stores it as the secret that replicas get."""
-    key = read_key(cluster)
-    if key is None:
-        own = os.urandom(32).hex()
-        _write(cluster, KEY_VOLUME, "key", own.encode())
-        # Of several first deployments at once, the earliest wins.
-        versions = (cluster.attempt("volume", "get", f"{KEY_VOLUME}@{number}", "key", "-") for number in (1, 2))
-        key = next((output.decode() for code, output, _ in versions if code == 0), own)
-        if key != own:
-            _write(cluster, KEY_VOLUME, "key", key.encode())
-    set_secret(cluster, KEY_SECRET, key)
-    return key
+def read_key(cluster: Cluster) -> str:
+    """Returns the value of the owner's KEY_SECRET, which a daemon makes if there is none."""
+    return cluster.run("secret", "functions-key").decode()

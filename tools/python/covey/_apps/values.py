@@ -7,6 +7,7 @@ import hmac
 import inspect
 import io
 import json
+import os
 import pickle
 import sys
 import types
@@ -33,11 +34,15 @@ def is_same_secret(given: object, wanted: str) -> bool:
     return isinstance(given, str) and hmac.compare_digest(given.encode(errors="replace"), wanted.encode(errors="replace"))
 
 
-def dump_pickle(value: object, what: str) -> str:
+def _dump(value: object, what: str) -> bytes:
     data = pickle.dumps(value, 5)
     if len(data) > MAX_BYTES:
         raise ValueError(f"{what} must not exceed 64 MiB; pass large data through a volume")
-    return base64.b64encode(data).decode()
+    return data
+
+
+def dump_pickle(value: object, what: str) -> str:
+    return base64.b64encode(_dump(value, what)).decode()
 
 
 class _Unpickler(pickle.Unpickler):
@@ -55,10 +60,25 @@ class _Unpickler(pickle.Unpickler):
         return super().find_class(module, name)
 
 
-def load_pickle(text: str, senders_main: str = "") -> Any:
-    reader = _Unpickler(io.BytesIO(base64.b64decode(text)))
+def _load(data: bytes, senders_main: str) -> Any:
+    reader = _Unpickler(io.BytesIO(data))
     reader.senders_main = senders_main
     return reader.load()
+
+
+def load_pickle(text: str, senders_main: str = "") -> Any:
+    return _load(base64.b64decode(text), senders_main)
+
+
+def dump_stored(value: object, what: str) -> bytes:
+    """Returns a value of covey.durable: the name of this process's script, a zero byte, and a pickle."""
+    return os.fsencode(main_name()) + b"\0" + _dump(value, what)
+
+
+def load_stored(data: bytes) -> Any:
+    name, _, pickled = data.partition(b"\0")
+    script = os.fsdecode(name)
+    return _load(pickled, script if script in sys.modules and script != main_name() else "__main__")
 
 
 def dump_exception(exception: BaseException) -> str:

@@ -1,0 +1,44 @@
+"""A digest that equal values share in every process, which their pickles do not."""
+
+import copyreg
+import functools
+import hashlib
+from collections.abc import Iterable
+from typing import Any
+
+
+def name_of(function: Any) -> str:
+    """Leaves out the module, which is `__main__` in one run and a file's name in another."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    owner = getattr(getattr(function, "__self__", None), "_name", None)  # of a covey.Function
+    return f"{getattr(function, '__qualname__', type(function).__qualname__)} {owner if isinstance(owner, str) else ''}"
+
+
+def _joined(kind: str, parts: Iterable[bytes]) -> bytes:
+    whole = hashlib.sha256(kind.encode() + b"\0")
+    for each in parts:
+        whole.update(each)
+    return whole.digest()
+
+
+def digest_of(value: Any) -> bytes:
+    """The order in a dict or set does not count. Raises TypeError for what cannot be pickled, and RecursionError for a cycle."""
+    kind = type(value)
+    if kind in (bytes, bytearray):
+        return _joined("bytes", [value])
+    if kind is str:
+        return _joined("str", [value.encode(errors="surrogatepass")])
+    if value is None or kind in (bool, int, float, complex):
+        return _joined(kind.__name__, [(hex(value) if kind is int else repr(value)).encode()])
+    if kind in (list, tuple):
+        return _joined(kind.__name__, map(digest_of, value))
+    if kind is dict or isinstance(value, set | frozenset):
+        return _joined(kind.__name__, sorted(map(digest_of, value.items() if kind is dict else value)))
+    if callable(value) and hasattr(value, "__qualname__"):
+        return _joined("name", [name_of(value).encode()])
+    recipe = copyreg.dispatch_table[kind](value) if kind in copyreg.dispatch_table else value.__reduce_ex__(4)
+    if isinstance(recipe, str):
+        return _joined("name", [recipe.encode()])
+    items = [list(each or ()) for each in recipe[3:5]]
+    return _joined("object", map(digest_of, [*recipe[:3], *items]))

@@ -1,0 +1,297 @@
+"""Durable steps, dictionaries and queues, which are those of covey::durable with pickles as values. Replicas of apps get this file."""
+
+import contextvars
+import dataclasses
+import functools
+import os
+import sys
+import threading
+from collections.abc import Callable, ItemsView, Iterator, MutableMapping, ValuesView
+from types import TracebackType
+from typing import Generic, ParamSpec, TypeVar
+
+from ._apps.app import replica_prefixes
+from ._apps.digest import digest_of, name_of
+from ._apps.options import check_count
+from ._apps.sidecar import Field, sidecar, values_of
+from ._apps.values import dump_stored, load_stored
+from ._exceptions import Error, ResourceError, SuspendedError
+
+__all__ = ["Dict", "Message", "Queue", "Workflow", "step_key"]
+
+P = ParamSpec("P")
+R = TypeVar("R")
+T = TypeVar("T")
+
+_EXIT_SUSPENDED = 75
+_MAX_SECONDS = 100 * 31_536_000
+_REPLACE_ATTEMPTS = 100
+_key: contextvars.ContextVar[str] = contextvars.ContextVar("covey.durable.step_key")
+
+
+def _text(name: str, value: object) -> str:
+    if not isinstance(value, str):
+        raise TypeError(f"{name} must be a str, not {type(value).__name__}")
+    return value
+
+
+def _nanoseconds(name: str, seconds: object) -> int:
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 <= seconds <= _MAX_SECONDS:
+        raise ValueError(f"{name} must be a number of seconds from 0 to {_MAX_SECONDS}, not {seconds!r}")
+    return round(seconds * 1e9)
+
+
+def _place(location: str | os.PathLike[str] | None) -> str:
+    """An empty result stands for the job's."""
+    if location is None:
+        return ""
+    if not (text := os.fspath(location)):
+        raise ValueError("the location is empty; leave it out for that of the job")
+    return text if "://" in text else os.path.abspath(text)
+
+
+def _owner_here() -> str:
+    """Describes whose collections those without a location are."""
+    if replica_prefixes:
+        return f"the app {next(iter(replica_prefixes))}"
+    return f"the job {os.environ['COVEY_JOB_ID']}" if "COVEY_JOB_ID" in os.environ else ""
+
+
+def step_key() -> str:
+    """Returns the idempotency key of the step that calls it, which is the same in every attempt and after every restart.
+
+    Example:
+        >>> covey.durable.step_key()  # doctest: +SKIP
+        '5f0c6e0a1b2c3d4e:charge'
+    """
+    if (key := _key.get(None)) is None:
+        raise Error("step_key() is for the function of a step", "bad_argument")
+    return key
+
+
+class Workflow:
+    """A journal of named steps. After a restart the script runs from its top, and recorded steps return their results without running.
+
+    Steps may run on several threads. Its methods raise `covey.SuspendedError` once a step differs from its record, and `covey.FencedError`
+    once another process has opened the journal. As a `with` block in a submitted job, it turns the first into the exit code 75.
+
+    Args:
+        location: A directory or "s3://bucket/prefix". By default it is the journal of this submitted job.
+
+    Example:
+        >>> with covey.durable.Workflow() as workflow:  # doctest: +SKIP
+        ...     parts = workflow.step("list", list_parts, "input")
+    """
+
+    def __init__(self, location: str | os.PathLike[str] | None = None) -> None:
+        self._sidecar = sidecar()
+        (self._handle,) = self._sidecar.request("workflow.open", _place(location))
+        self._is_closed = False
+
+    def __enter__(self) -> "Workflow":  # noqa: PYI034
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        try:
+            self.close()
+        except SuspendedError as suspension:
+            if "COVEY_JOB_ID" in os.environ and threading.current_thread() is threading.main_thread():
+                print(f"covey: the job is suspended: {suspension}", file=sys.stderr)
+                raise SystemExit(_EXIT_SUSPENDED) from None
+            if not isinstance(error, SuspendedError):
+                raise
+
+    def close(self) -> None:
+        """Frees its memory. Raises `covey.SuspendedError` if a step has, even if that was caught."""
+        if not self._is_closed:
+            self._is_closed = True
+            self._sidecar.request("workflow.close", self._handle)
+
+    def step(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Returns the recorded result of this name, or else calls the function here and returns its result once that is durable.
+
+        An exception is not recorded, so the step may be tried again. The function's name and the arguments must be those of the record.
+        """
+        given: object = function
+        bound = (given.args, given.keywords) if isinstance(given, functools.partial) else None
+        try:
+            digest = digest_of((args, kwargs, bound))
+        except (TypeError, RecursionError) as error:
+            raise TypeError(f"the arguments of the step {name!r} cannot be compared with those of a later run: {error}") from None
+        operation = self._sidecar.start("workflow.step", self._handle, _text("a step's name", name), name_of(function), digest)
+        if (message := operation.next())[0] == b"ask":
+            outer = _key.set(message[2].decode(errors="surrogateescape"))
+            try:
+                result = dump_stored(function(*args, **kwargs), f"the result of the step {name!r}")
+                load_stored(result)  # or every later run would fail here
+            except BaseException:
+                operation.cancel()
+                raise
+            finally:
+                _key.reset(outer)
+            self._sidecar.send(message[1], "answer", result)
+            message = operation.next()
+        value: R = load_stored(values_of(message)[0])
+        return value
+
+    def sleep(self, name: str, seconds: float) -> None:
+        """Waits until this long after the first run got here, by the system clock."""
+        self._sidecar.request("workflow.sleep", self._handle, _text("a step's name", name), _nanoseconds("seconds", seconds))
+
+
+class _Collection:
+    """It can be pickled, and is opened once in each process."""
+
+    def __init__(self, kind: str, name: str, location: str | os.PathLike[str] | None, *options: Field) -> None:
+        self.name = _text("name", name)
+        self._kind, self._location, self._options = kind, _place(location), options
+        self._owner = "" if self._location else _owner_here()
+
+    def _where(self) -> str:
+        if self._owner and self._owner != _owner_here():
+            raise Error(f"{self.name} belongs to {self._owner}; give it a location to use it elsewhere", "bad_argument")
+        if self._location or not replica_prefixes:
+            return self._location
+        storage = os.environ.get("COVEY_JOB_STORAGE", "")
+        if not storage or storage.startswith("/dev/null/"):
+            raise Error("no durable location: start all daemons with the same `--storage`, or give a location", "bad_argument")
+        return f"{storage.rstrip('/')}/apps/{next(iter(replica_prefixes))}/durable"
+
+    def _request(self, verb: str, *arguments: Field, timeout: float | None = None) -> list[bytes]:
+        own, place = sidecar(), (self._where(), self.name, *self._options)
+        if (key := (self._kind, *place)) not in own.handles:
+            (own.handles[key],) = own.request(f"{self._kind}.open", *place)
+        return own.request(f"{self._kind}.{verb}", own.handles[key], *arguments, timeout=timeout)
+
+    def __len__(self) -> int:
+        return int(self._request("size")[0])
+
+
+class Dict(_Collection, MutableMapping[str, T]):
+    """A dictionary with texts as keys. Each read or write is atomic, and durable when it returns. A value that it returns is a copy.
+
+    Args:
+        name: Its name at the location. The first use creates it.
+        location: A directory or "s3://bucket/prefix". By default it belongs to this submitted job, or to this function's `covey.App`.
+
+    Example:
+        >>> seen = covey.durable.Dict[int]("seen")  # doctest: +SKIP
+        >>> seen.insert("word", 1)  # doctest: +SKIP
+        True
+    """
+
+    def __init__(self, name: str, location: str | os.PathLike[str] | None = None) -> None:
+        super().__init__("dict", name, location)
+
+    def __getitem__(self, key: str) -> T:
+        if not (found := self._request("get", _text("a key", key))):
+            raise KeyError(key)
+        value: T = load_stored(found[0])
+        return value
+
+    def __setitem__(self, key: str, value: T) -> None:
+        self._request("put", _text("a key", key), dump_stored(value, "a value"))
+
+    def __delitem__(self, key: str) -> None:
+        if not self._request("erase", _text("a key", key)):
+            raise KeyError(key)
+
+    def __iter__(self) -> Iterator[str]:
+        return (each.decode(errors="surrogateescape") for each in self._request("items")[::2])
+
+    def _copy(self) -> dict[str, T]:
+        found = self._request("items")
+        return {key.decode(errors="surrogateescape"): load_stored(value) for key, value in zip(found[::2], found[1::2], strict=True)}
+
+    def items(self) -> ItemsView[str, T]:
+        """Returns those of a copy, in no particular order."""
+        return self._copy().items()
+
+    def values(self) -> ValuesView[T]:
+        """Returns those of a copy, in no particular order."""
+        return self._copy().values()
+
+    def clear(self) -> None:
+        """Removes the keys one by one."""
+        for key in self:
+            self._request("erase", key)
+
+    def setdefault(self, key: str, default: T) -> T:  # type: ignore[override]
+        """Returns the key's value, after it has inserted the default if there was none."""
+        return default if self.insert(key, default) else self[key]
+
+    def insert(self, key: str, value: T) -> bool:
+        """Sets the value if the key is absent, and returns whether it did."""
+        return bool(self._request("insert", _text("a key", key), dump_stored(value, "a value")))
+
+    def replace(self, key: str, expected: T, value: T) -> bool:
+        """Sets the value if it has the types and contents of `expected`, and returns whether it did."""
+        wanted, data = digest_of(expected), dump_stored(value, "a value")
+        for _ in range(_REPLACE_ATTEMPTS):
+            found = self._request("get", _text("a key", key))
+            if not found or digest_of(load_stored(found[0])) != wanted:
+                return False
+            if self._request("replace", key, found[0], data):
+                return True
+        raise ResourceError(f"cannot replace {key!r} in {self.name}: others keep rewriting it; try again", "overloaded")
+
+
+@dataclasses.dataclass(frozen=True)
+class Message(Generic[T]):
+    """One delivery of an item.
+
+    Args:
+        value: What was pushed.
+        id: The same in every delivery of the item.
+        delivery: 1 for the first delivery.
+    """
+
+    value: T
+    id: int
+    delivery: int
+
+
+class Queue(_Collection, Generic[T]):
+    """A queue that delivers each item at least once, the oldest visible one first. `len` counts the items that are not acknowledged.
+
+    Args:
+        name: Its name at the location. The first use creates it.
+        location: A directory or "s3://bucket/prefix". By default it belongs to this submitted job, or to this function's `covey.App`.
+        capacity: The number of items at which `push` raises `covey.ResourceError`.
+
+    Example:
+        >>> words = covey.durable.Queue[str]("words")  # doctest: +SKIP
+        >>> words.push("hello")  # doctest: +SKIP
+        >>> words.ack(words.pop())  # doctest: +SKIP
+        True
+    """
+
+    def __init__(self, name: str, location: str | os.PathLike[str] | None = None, *, capacity: int = 1_000_000) -> None:
+        super().__init__("queue", name, location, check_count("capacity", capacity, 1, 1 << 62))
+
+    def push(self, value: T) -> None:
+        """Appends an item."""
+        self._request("push", dump_stored(value, "an item"))
+
+    def pop(self, timeout: float | None = None, *, visibility: float = 30) -> Message[T]:
+        """Waits for an item, which is delivered again unless it is acknowledged within `visibility` seconds.
+
+        Raises TimeoutError if none is visible within `timeout` seconds, which may be 0.
+        """
+        hidden, found = _nanoseconds("visibility", visibility), []
+        if timeout is not None:
+            _nanoseconds("timeout", timeout)
+            found = self._request("try_pop", hidden)  # however long the storage takes
+        if not found and timeout != 0:
+            found = self._request("pop", hidden, timeout=timeout)
+        if not found:
+            raise TimeoutError(f"the queue {self.name} has had no item within {timeout} s")
+        return Message(load_stored(found[0]), int(found[1]), int(found[2]))
+
+    def ack(self, message: Message[T]) -> bool:
+        """Removes the item. Returns False if another acknowledgement has removed it."""
+        return bool(self._request("ack", message.id, message.delivery))
+
+    def postpone(self, message: Message[T], delay: float) -> bool:
+        """Makes the item visible `delay` seconds from now. Returns False if it has been acknowledged or delivered again."""
+        return bool(self._request("postpone", message.id, message.delivery, _nanoseconds("delay", delay)))

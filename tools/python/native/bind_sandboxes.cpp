@@ -1,0 +1,113 @@
+// covey::sandbox. Each operation is a call whose result is bytes, which _sandbox.py reads.
+#include <python/native/bindings.hpp>
+
+#include <covey/process/sandbox.hpp>
+
+#include <nanobind/stl/map.h>
+
+namespace pycovey {
+
+namespace {
+
+/// The handle is set before Python starts any other operation.
+using sandbox_ptr = std::shared_ptr<covey::sandbox>;
+
+struct py_sandbox {
+    owned<session> home;
+    owned<covey::sandbox> self;
+
+    py_call start(covey::task<result> body) const { return {owned<call>(home->run(std::move(body))), home}; }
+};
+
+result with_bytes(std::string bytes) {
+    result made;
+    made.data.bytes = std::move(bytes);
+    return made;
+}
+
+covey::duration seconds_of(double seconds) { return covey::time_span(std::chrono::duration<double>(seconds)); }
+
+covey::task<result> await_sandbox(covey::task<covey::sandbox> creating, sandbox_ptr to) {
+    *to = co_await std::move(creating);
+    co_return result();
+}
+
+/// The first line has the exit code, the reason and the size of the output. Both streams follow.
+covey::task<result> await_command(covey::task<covey::command_result> running) {
+    const covey::command_result ended = co_await std::move(running);
+    const std::string status = std::to_string(ended.status.code) + " " + std::to_string(static_cast<int>(ended.status.reason));
+    co_return with_bytes(status + " " + std::to_string(ended.output.size()) + "\n" + ended.output + ended.errors);
+}
+
+template <class T>
+covey::task<result> await_end(covey::task<T> work) {
+    static_cast<void>(co_await std::move(work));
+    co_return result();
+}
+
+covey::task<result> await_bytes(covey::task<std::string> reading) { co_return with_bytes(co_await std::move(reading)); }
+
+covey::task<result> await_address(covey::task<covey::endpoint> publishing) {
+    const covey::endpoint address = co_await std::move(publishing);
+    co_return with_bytes(to_string(address));
+}
+
+/// Keeps the handle while its operation runs.
+covey::task<result> holding(sandbox_ptr /*box*/, covey::task<result> body) { co_return co_await std::move(body); }
+
+template <class Start>
+py_call use_sandbox(const py_sandbox& self, Start start) {
+    return self.start(holding(self.self.get(), start(*self.self.get())));
+}
+
+py_call create_sandbox(const py_sandbox& self, const std::string& base, std::vector<std::string> packages, const py_options& needs,
+                       double timeout, std::uint32_t disk_mib, bool host_network) {
+    covey::image image = covey::image::from(base);
+    if (!packages.empty()) image = image.pip(std::move(packages));
+    const covey::call_options& given = needs.for_call;
+    const covey::sandbox_options options{.cores = given.cores,
+                                         .memory_mib = given.memory_mib,
+                                         .resources = given.resources,
+                                         .where = given.where,
+                                         .timeout = seconds_of(timeout),
+                                         .disk_mib = disk_mib,
+                                         .host_network = host_network};
+    return self.start(await_sandbox(covey::sandbox::create(std::move(image), options), self.self.get()));
+}
+
+py_call run_in_sandbox(const py_sandbox& self, const std::vector<std::string>& words, const std::map<std::string, std::string>& variables,
+                       nb::handle input, double timeout) {
+    covey::command what = covey::command(words).input(std::string(borrowed_bytes(input).text()));
+    for (const auto& [name, value] : variables) what = what.variable(name, value);
+    if (timeout > 0) what = what.timeout(seconds_of(timeout));
+    return use_sandbox(self, [&what](const covey::sandbox& box) { return await_command(box.try_run(what)); });
+}
+
+}  // namespace
+
+void bind_sandboxes(nb::module_& m) {
+    using box = const covey::sandbox&;
+    using text = const std::string&;
+    nb::class_<py_sandbox>(m, "Sandbox")
+        .def(nb::new_(
+            [](const py_session& home) { return py_sandbox{home.self, owned<covey::sandbox>(std::make_shared<covey::sandbox>())}; }))
+        .def("create", &create_sandbox)
+        .def("run", &run_in_sandbox)
+        .def("write",
+             [](const py_sandbox& self, text path, nb::handle bytes, bool is_executable) {
+                 const borrowed_bytes contents(bytes);
+                 return use_sandbox(self,
+                                    [&](box it) { return await_end(it.write_file(path, std::string(contents.text()), is_executable)); });
+             })
+        .def("read",
+             [](const py_sandbox& self, text path) { return use_sandbox(self, [&](box it) { return await_bytes(it.read_file(path)); }); })
+        .def("upload", [](const py_sandbox& self, text source,
+                          text path) { return use_sandbox(self, [&](box it) { return await_end(it.upload(source, path)); }); })
+        .def("download", [](const py_sandbox& self, text path,
+                            text target) { return use_sandbox(self, [&](box it) { return await_end(it.download(path, target)); }); })
+        .def("publish", [](const py_sandbox& self,
+                           std::uint16_t port) { return use_sandbox(self, [&](box it) { return await_address(it.publish(port)); }); })
+        .def("stop", [](const py_sandbox& self) { return use_sandbox(self, [](box it) { return await_end(it.stop()); }); });
+}
+
+}  // namespace pycovey
