@@ -149,6 +149,13 @@ struct channel_opening {
     }
 };
 
+/// A trusted daemon may reach the gateways of apps, for the replicas that it runs.
+caller require_submitter_or_daemon(const covey::context& ctx) {
+    if (ctx.caller_role() != covey::net::link_role::peer || !state_service<job_host>().wants_certificate()) return require_submitter(ctx);
+    state_service<record_store>().require_daemon(ctx);
+    return {};
+}
+
 covey::task<void> stop_abandoned_job(job_service* jobs, std::string id, std::uint64_t submission) {
     const std::optional<job_record> job = co_await jobs->find(id);
     if (!job || job->submission != submission || !job->spec.settings.attachment) co_return;
@@ -160,7 +167,7 @@ covey::task<void> stop_abandoned_job(job_service* jobs, std::string id, std::uin
 }  // namespace
 
 covey::stream<channel_item> open_channel(covey::context& ctx, channel_request request) {
-    const caller who = require_submitter(ctx);
+    const caller who = request.kind == channel_request::type::app ? require_submitter_or_daemon(ctx) : require_submitter(ctx);
     request.job = who.own(request.job);
     std::shared_ptr<channel_table> table = peer_services().get<channel_table>();
     channel_opening opening{who, ctx.caller(), std::move(request), state_service<job_host>()};
@@ -181,7 +188,7 @@ covey::stream<channel_item> open_channel(covey::context& ctx, channel_request re
 }
 
 covey::task<void> write_channel(covey::context& ctx, std::uint64_t channel, covey::stream<channel_item> items) {
-    require_submitter(ctx);
+    require_submitter_or_daemon(ctx);
     const std::shared_ptr<channel_end> end = peer_services().get<channel_table>()->find({ctx.caller(), channel});
     while (end) {
         std::optional<channel_item> next = co_await items.next();
