@@ -1,5 +1,7 @@
 """Functions with images, some of whose packages come from PyPI, and the tutorials."""
 
+import contextlib
+import json
 import os
 import re
 import shutil
@@ -158,6 +160,31 @@ def test_spawned_calls_and_collections_on_s3(tmp_path):
         until(lambda: not apps()["bucket.count"]["replicas"])
         assert covey.lookup("bucket", "count").spawn("b").result() == {"a", "b"} and covey.SpawnedCall(first.id).result() == {"a"}
         assert not list(tmp_path.rglob("outcomes"))
+
+
+def test_a_caller_outlives_the_daemon_of_its_login():
+    text = """
+        import os, sys
+        import covey
+        app = covey.App("moved")
+
+        @app.function(cpus=1, retries=3)
+        def double(number):
+            return 2 * number
+
+        with app.run():
+            print(double.call(1))
+            os.kill(int(sys.argv[1]), 9)
+            print(double.call(2))
+    """
+    with contextlib.ExitStack() as stack:
+        first = stack.enter_context(daemon(PEERD, "init", "--bind", "127.0.0.1:0", "--name", "a"))
+        for name in ("b", "c"):
+            invitation = json.loads(run(PEERD, "invite", "--json", "--machines", "1").stdout)["invitation"]
+            options = ["--bind", "127.0.0.1:0", "--name", name, "--state-dir", name, "--programs", f"programs-{name}"]
+            stack.enter_context(daemon(PEERD, "join", invitation, *options))
+        until(lambda: run(PEERD, "state").stdout.count(" voter ") == 2)
+        assert run(sys.executable, write("moved.py", text), str(first.pid)).stdout == "2\n4\n"
 
 
 @pytest.mark.parametrize("hosts", ["one", "three"])

@@ -1,6 +1,7 @@
 #include <peerd/attach/channel_finder.hpp>
 
 #include <peerd/common/text.hpp>
+#include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/records/record_store.hpp>
 
@@ -9,6 +10,18 @@
 #include <thread>
 
 namespace peerd {
+
+namespace {
+
+/// When the daemon at the command's address has gone, the observer still follows the others.
+std::vector<covey::member> machines_still_known(observer& looking) try { return machines_of(looking); } catch (const covey::error&) {
+    std::vector<covey::member> all = looking.self().mesh_members();
+    std::erase_if(all, [](const covey::member& each) { return !each.label(deploy_label); });
+    if (all.empty()) throw;
+    return all;
+}
+
+}  // namespace
 
 bool channel_finder::is_at(const covey::member& daemon, std::uint32_t process, std::string& excuse) try {
     const channel_request probe{m_is_app ? channel_request::type::app : channel_request::type::probe, m_job, process};
@@ -27,7 +40,7 @@ bool channel_finder::is_at(const covey::member& daemon, std::uint32_t process, s
 }
 
 bool channel_finder::search(std::uint32_t process, std::string& excuse) {
-    std::vector<covey::member> daemons = machines_of(m_looking);
+    std::vector<covey::member> daemons = machines_still_known(m_looking);
     std::unique_lock lock(m_mutex);
     std::ranges::partition(daemons, [this](const covey::member& each) { return each.id() == m_daemon; });
     lock.unlock();
