@@ -26,7 +26,7 @@ from bundles.environments import (
     write,
 )
 from bundles.projects import run
-from harness import peerd, run_case
+from harness import PEERD, peerd, run_case
 
 LIST = ["find", ".", "-mindepth", "1", "-printf", "%P|%y|%m|%T@|%l\\n"]
 
@@ -124,6 +124,16 @@ def arguments():
     assert output == "of the host\n" and "this host's count.awk is used, which differs" in errors, errors
     output, errors = run("submit", "--output", "result", "awk", "-f", "count.awk", "/dev/null")
     assert output == "0 /dev/null\n" and "differs" not in errors, errors
+
+    write("one.jar", "1\n")
+    write("two.jar", "2\n")
+    assert run("submit", "sh", "-c", 'IFS=:; cat $0', "one.jar:two.jar")[0] == "1\n2\n"
+    write("odd/.git/info/exclude", "local\n")
+    write("odd/local", "")
+    write(os.fsdecode(b"odd/bad\xff"), "")
+    said = subprocess.run([PEERD, "submit", "--working-dir", "odd", "ls"], capture_output=True, timeout=300, check=False).stderr
+    assert b"odd/bad" in said and b"not UTF-8" in said and b"--exclude" in said, said
+    assert run("submit", "--working-dir", "odd", "--exclude", "bad*", "ls")[0] == ""
 
     write("../beside", "beside\n")
     write("whole", "whole\n")
@@ -235,6 +245,13 @@ def python_projects():
         output, progress = submit(*job, "sh", "-c", "cd / && hello")
         assert output == f"{word} one\n" and bool(progress) == installs, (output, progress)
     assert submit("--pip", "top/p/pyproject.toml", "hello", command="run") == ("edited one\n", "")
+
+    write("top/p/src/my_app/__init__.py", '__version__ = "2.5"\n')
+    write("top/p/about.py", 'VERSION: str = "3.5"\n')
+    for settings, version in (("", "2.5"), ('[tool.hatch.version]\npath = "about.py"\n', "3.5"), ('[tool.flit.module]\nname = "none"\n', "0")):
+        write("top/p/pyproject.toml", '[project]\nname = "my-app"\ndynamic = ["version"]\n[build-system]\n' + settings)
+        output, progress = submit(*job, "python", "-c", "import importlib.metadata as m; print(m.version('my-app'))")
+        assert output == f"{version}\n" and ("the job sees 0" in progress) == (version == "0"), (output, progress)
 
     block = '# /// script\n# dependencies = [\n#   "upper",\n# ]\n# ///\n'
     for text, installs in ((block, True), ("\ufeff" + block.replace("\n", "\r\n"), False)):

@@ -75,6 +75,8 @@ public:
         for (const auto& [name, why] : m_refused) {
             if (!m_sources.contains(name)) throw std::runtime_error(why);
         }
+        // A job without any file starts in its daemon's folder, which an app might then serve.
+        if (m_sources.empty() && (!options.working_directory.empty() || !options.files.empty())) m_sources[".covey-empty"] = {"."};
         report_left_out();
         report_links();
         for (const exclusion& each : m_excluded) {
@@ -145,6 +147,7 @@ private:
             top = top.parent_path();
         }
         std::vector<folder_rules> found;
+        found.push_back({"", 0, read_rules(top / ".git/info/exclude")});
         for (const fs::path& name : directory.lexically_relative(top)) {
             if (name == ".") break;
             found.push_back({"", 0, read_rules(top / ".gitignore")});
@@ -193,6 +196,8 @@ private:
         is_copy = is_copy || (is_link && m_copied.contains(name));
         if (const char* const cause = depth != 0 ? why_left_out(source, name, is_directory(type)) : nullptr) {
             m_left_out[cause].insert(name);
+        } else if (!is_utf8_name(name)) {
+            refuse(source, name, "its name is not UTF-8; rename it");
         } else if (std::string target = is_link && !is_copy ? target_in_copy(source, root) : ""; !target.empty()) {
             add_source(name, {source, std::move(target)});
             m_links.insert(name);
@@ -219,7 +224,8 @@ private:
 
     static ignore_rules read_rules(const fs::path& file) {
         constexpr std::size_t max_bytes = 1 << 20;
-        const std::string text = fs::is_regular_file(file) ? covey::detail::images::read_text(file, max_bytes + 1) : "";
+        std::error_code unreadable;
+        const std::string text = fs::is_regular_file(file, unreadable) ? covey::detail::images::read_text(file, max_bytes + 1) : "";
         if (text.size() > max_bytes) throw std::runtime_error("cannot use " + file.string() + ": it is larger than 1 MiB");
         if (text.find('\0') != std::string::npos)
             throw std::runtime_error("cannot use " + file.string() + ": it has NUL bytes, as UTF-16 does; save it as UTF-8");

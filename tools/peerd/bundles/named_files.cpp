@@ -8,6 +8,7 @@
 #include <cstdio>
 #include <filesystem>
 #include <set>
+#include <sstream>
 
 #include <unistd.h>
 
@@ -18,11 +19,6 @@ namespace {
 namespace fs = std::filesystem;
 
 bool is_below_folder(const std::string& path, const std::string& folder) { return folder == "." || (path + "/").starts_with(folder + "/"); }
-
-/// A manifest can hold no other names.
-bool is_utf8_name(const std::string& name) try { return !nlohmann::json(name).dump().empty(); } catch (const nlohmann::json::exception&) {
-    return false;
-}
 
 bool is_file_to_send(const std::string& word, const bundle_options& options, const job_outline& job) {
     namespace images = covey::detail::images;
@@ -37,12 +33,21 @@ bool is_file_to_send(const std::string& word, const bundle_options& options, con
 
 }  // namespace
 
+bool is_utf8_name(const std::string& name) try { return !nlohmann::json(name).dump().empty(); } catch (const nlohmann::json::exception&) {
+    return false;
+}
+
 std::vector<std::string> find_named_files(const std::vector<std::string>& argv, std::size_t skipped, const bundle_options& options,
                                           const job_outline& job) {
     std::set<std::string> found;
     for (std::size_t i = 1; i < argv.size(); ++i) {
         if (i == skipped) continue;
-        for (const std::string& word : {argv[i], argv[i].substr(argv[i].find('=') + 1)}) {
+        std::vector<std::string> words{argv[i], argv[i].substr(argv[i].find('=') + 1)};
+        // A search path, such as Java's class path.
+        std::istringstream parts(words[1].find(':') != std::string::npos && words[1].find_first_of(" \n") == std::string::npos ? words[1]
+                                                                                                                               : "");
+        for (std::string each; std::getline(parts, each, ':');) words.push_back(each);
+        for (const std::string& word : words) {
             if (!found.contains(word) && is_file_to_send(word, options, job)) found.insert(word);
         }
     }

@@ -100,9 +100,10 @@ std::size_t stamp_of_file(const std::string& root, const std::string& name) {
 
 void make_mount_point(const std::string& root, const std::string& path) {
     const std::string failure = "cannot put a volume at " + path + ": ";
-    const auto require_no_files = [&failure](const std::string& folder) {
+    const auto require_no_files = [&](const std::string& folder) {
         if (fs::exists(folder) && !(fs::is_directory(folder) && fs::is_empty(folder)))
-            throw std::runtime_error(failure + "--files or --working-dir has files there; choose another path");
+            throw std::runtime_error(failure + "--files or --working-dir has files there; add --exclude /" + path +
+                                     ", or choose another path");
     };
     std::error_code missing;
     fs::path folder = root;

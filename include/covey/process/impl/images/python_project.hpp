@@ -18,7 +18,7 @@ struct python_project {
 /// Prints the fields of python_project for a file. With a second argument, it may choose another Python.
 inline constexpr const char* read_project_script = R"py(import sys
 del sys.path[0]
-import json, os, re, shutil, subprocess
+import glob, json, os, re, shutil, subprocess
 try:
     import tomllib
 except ImportError:
@@ -65,6 +65,22 @@ def is_too_old(wanted):
     except (ImportError, ValueError):
         return False
 
+def dynamic_version(place, whole, roots):
+    """Reads it where the common backends do, or else from the project's own environment. It runs none of the project's code."""
+    module, setting = re.sub(r"\W+", "_", whole["project"]["name"]).lower(), get(whole, "tool.setuptools.dynamic.version", dict)
+    stem, _, variable = (get(setting, "attr", str) or f"{get(whole, 'tool.flit.module.name', str) or module}.__version__").rpartition(".")
+    assigned = rf"(?m)^(?:{re.escape(variable)}|VERSION) *(?::[^=]*)?= *['\"]v?(\d[^'\"]*)"
+    places = [(get(whole, f"tool.{backend}.version.path", str), assigned) for backend in ("hatch", "pdm")]
+    places += [(setting["file"], r"(\S+)")] if isinstance(setting.get("file"), str) else []
+    places += [(os.path.join(root, stem.replace(".", "/") + end), assigned) for root in roots for end in ("/__init__.py", ".py")]
+    places += [(path, r"(?m)^Version: (\S+)") for path in glob.glob(f"{glob.escape(top)}/.venv/lib/*/site-packages/{module}-*.dist-info/METADATA")]
+    for path, pattern in places:
+        if os.path.isfile(os.path.join(place, path)):
+            with open(os.path.join(place, path), errors="replace") as opened:
+                if found := re.search(pattern, opened.read(1 << 20)):
+                    return found[1]
+    return ""
+
 def describe_code(place, whole):
     """Returns what an editable install would add."""
     if not get(whole, "project.name", str) or not get(whole, "tool.uv", dict).get("package", "build-system" in whole):
@@ -74,7 +90,7 @@ def describe_code(place, whole):
              get(whole, "tool.uv.build-backend", dict).get("module-root"),
              *map(os.path.dirname, get(whole, "tool.hatch.build.targets.wheel.packages", list))]
     roots = [each for each in roots if each is not None] or ["src" if os.path.isdir(f"{place}/src") else "."]
-    return [{"name": whole["project"]["name"], "version": get(whole, "project.version", str),
+    return [{"name": whole["project"]["name"], "version": get(whole, "project.version", str) or dynamic_version(place, whole, roots),
              "roots": [os.path.relpath(os.path.join(place, each), folder) for each in roots],
              "entries": {**get(whole, "project.entry-points", dict), "console_scripts": get(whole, "project.scripts", dict)}}]
 
@@ -151,6 +167,8 @@ for each in project.get("code", []):
         call = f"operator.attrgetter({function.strip()!a})(importlib.import_module({module.strip()!a}))()"
         write(f"bin/{os.path.basename(command)}", f"#!{python}\nimport importlib, operator, sys\n"
               f"if __name__ == '__main__':\n    sys.exit({call})\n", 0o755)
+    if not each["version"]:
+        print(f"warning: the version of {each['name']} is computed by its build, so the job sees 0; set project.version", flush=True)
     info = "site/%s-%s.dist-info" % (name, re.sub(r"[^\w.!+]", "_", each["version"] or "0"))
     write(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {each['name']}\nVersion: {each['version'] or 0}\n")
     write(f"{info}/RECORD", "")
