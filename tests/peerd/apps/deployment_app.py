@@ -25,7 +25,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.send_header("Set-Cookie", f"session={uuid.uuid4().hex}")
         self.end_headers()
         self.wfile.write(json.dumps({"kind": KIND, "pid": os.getpid(), "path": self.path, "variables": dict(os.environ),
-                                     "files": [each.name for each in Path("data").glob("*")]}).encode())
+                                     "authorization": self.headers["Authorization"], "files": [each.name for each in Path("data").glob("*")]}).encode())
 
 
 class Server(http.server.ThreadingHTTPServer):

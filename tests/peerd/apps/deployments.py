@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import time
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -44,7 +45,8 @@ def builds():
     url = status_of("web")["url"]
     for options in ([], ["--min", "2"], GUARDED):
         assert "cannot load the application" in deploy(*options, kind="crashing", code=1)
-    assert "within --ready-limit" in deploy("--ready-limit", "3", kind="silent", code=1)
+    for options in ([], ["--min", "2"]):
+        assert "within --ready-limit" in deploy(*options, "--ready-limit", "4", kind="silent", code=1)
     assert until(lambda: get(url), lambda answer: answer != 401)["kind"] == "good"
     assert "GET / got status 500" in deploy(kind="failing") and "status 500" in status_of("web")["warnings"][0]
     assert "closed without a response" in deploy(kind="closing")
@@ -76,6 +78,12 @@ def options():
     [dropped] = [line.partition(" drops ")[2].partition(";")[0].split(", ") for line in said.splitlines() if " drops " in line]
     assert set(dropped) == {each.removesuffix("=private") for each in given} | {"--min 2", "--max 2", "--concurrency 3"}
     assert "drops" not in deploy("--env", "B=3")
+    Path("files/first").write_text("text")
+    for sent in ("--working-dir", "--files"):
+        assert "previous build" not in deploy(sent, "files")
+        assert "previous build had --files or --working-dir" in deploy("--keep-options")
+    assert "keeps nothing" in deploy("--keep-options", name="typo")
+    peerd("app", "remove", "typo")
     for wrong in ("--keep-prefix", "--cors-origin a.test", "--cors-origin https://a.test/page", "--request-timeout 0",
                   "--token-secret OTHER --secret COVEY_HTTP_TOKEN"):
         assert wrong.split()[0] in deploy(*wrong.split(), code=2)
@@ -122,8 +130,10 @@ def tokens():
     urls = [status_of(name)["url"] for name in ("common", "web")]
     assert [get(urls[0], Authorization=f"Bearer {own}"), get(urls[1], Authorization=f"Bearer {TOKEN}")] == [401, 401]
     assert get(urls[1], Authorization=f"Bearer {own}-before")["variables"]["COVEY_HTTP_TOKEN"] == own
+    assert get(f"{urls[1]}/?token={own}", Accept="text/html")["authorization"] == f"Bearer {own}"
     peerd("secret", "remove", "OWN")
     assert get(urls[1], Authorization=f"Bearer {own}") == 503 and "no secret OWN" in status_of("web")["failure"]
+    assert not status_of("web")["gateways"][0]["serves"]
     peerd("secret", "set", "OWN", stdin="short")
     assert get(urls[1], Authorization="Bearer short")["kind"] == "good"
     assert "the token is short" in deploy("--keep-options")
@@ -193,5 +203,19 @@ def sessions():
     until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in holders.values()))
 
 
+def reserved():
+    """A replaced replica keeps its reservation for idle sessions, unless a successor needs it."""
+    start("a", "--resource", "slot=2")
+    deploy("--min", "1", "--resource", "slot=1", "--route-by", "cookie:session", "--drain-timeout", "1h")
+    url = status_of("web")["url"]
+    first = get(url)
+    deploy("--keep-options", kind="next")
+    second = until(lambda: get(url), lambda answer: answer["kind"] == "next")
+    time.sleep(3)  # in which a replica without sessions would end
+    assert get(url, Cookie=first["cookie"])["pid"] == first["pid"]
+    deploy("--keep-options", "--ready-limit", "200", kind="last")
+    assert get(url, Cookie=first["cookie"])["pid"] != first["pid"] and second["pid"] != first["pid"]
+
+
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (builds, options, gateways, gpus, tokens, guard, sessions)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (builds, options, gateways, gpus, tokens, guard, sessions, reserved)}[sys.argv[1]])

@@ -105,8 +105,9 @@ app_controller::changes app_controller::step(const app_entry& entry, const std::
     changes made;
     const auto is_ready = [](const auto& each) { return each.state == replica_state::ready; };
     const auto is_blocked = [](const auto& each) { return each.state == replica_state::queued && !each.reason.empty(); };
-    const bool lacks_room = std::none_of(seen.replicas.begin(), seen.replicas.end(), is_ready) &&
-                            std::any_of(seen.replicas.begin(), seen.replicas.end(), is_blocked);
+    const bool has_blocked = std::any_of(seen.replicas.begin(), seen.replicas.end(), is_blocked);
+    const bool lacks_room = has_blocked && std::none_of(seen.replicas.begin(), seen.replicas.end(), is_ready);
+    const auto replaced_by = [&](const auto& each) { return has_blocked && each.holds_resources ? stopped_for_room : stopped_by_app; };
     const auto is_steady = [&](const auto& each) {
         return !seen.next && !lacks_room && seen.current && seen.current->version == each.version;
     };
@@ -114,11 +115,13 @@ app_controller::changes app_controller::step(const app_entry& entry, const std::
         const replica_policy::replica& each = seen.replicas[i];
         const bool is_surplus =
             is_steady(each) && (is_ready(each) || each.state == replica_state::unhealthy) && !each.is_leaving && !each.is_degraded;
-        if (own.contains(i)) made.stops[each.id] = is_surplus ? stopped_by_scaling : stopped_by_app;
+        if (own.contains(i)) made.stops[each.id] = is_surplus ? stopped_by_scaling : replaced_by(each);
     }
     // A roll, a removal or an outage does not wait long for a replica that scaling has stopped earlier.
     for (std::size_t i = 0; i < jobs.size(); ++i) {
-        if (jobs[i].stopped_by == stopped_by_scaling && !is_steady(seen.replicas[i])) made.stops[jobs[i].spec.id] = stopped_by_app;
+        const std::string& before = jobs[i].stopped_by;
+        const bool may_change = before == stopped_by_app || (before == stopped_by_scaling && !is_steady(seen.replicas[i]));
+        if (may_change && before != replaced_by(seen.replicas[i])) made.stops[jobs[i].spec.id] = replaced_by(seen.replicas[i]);
     }
     // The lowest free slots are used again, which bounds the number of logs.
     const std::string stem = std::string(app_job_prefix) + m_name + (m_home != 0 ? ":local" : ":");

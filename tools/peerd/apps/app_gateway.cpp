@@ -95,6 +95,7 @@ route_options app_gateway::options_for(const app_definition& app, const app_entr
 
 void app_gateway::note_warning(const app_version& version, const gateway_credentials& credentials) {
     std::string warning = credentials.failure_of(version);
+    m_lacks_token = !warning.empty() && version.has_token() && credentials.rules_of(version).tokens.empty();
     const bool has_key = !version.options.route_by.empty() && version.options.route_by != "client";
     if (warning.empty() && (has_key || version.has_token()) && m_port->load().is_opaque) {
         warning = "the gateway cannot read this program's connections, such as its own TLS";

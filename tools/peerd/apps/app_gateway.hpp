@@ -35,6 +35,8 @@ public:
     const std::string& failure() const noexcept { return m_failure; }
     /// Returns what is wrong with a port that serves, or an empty text.
     const std::string& warning() const noexcept { return m_warning; }
+    /// Returns true while it refuses requests because it has no token to compare; `warning` says why.
+    bool lacks_token() const noexcept { return m_lacks_token; }
 
 private:
     route_options options_for(const app_definition& app, const app_entry& entry, const gateway_credentials& credentials) const;
@@ -52,6 +54,7 @@ private:
     time m_reserved_until{};
     std::string m_failure;
     std::string m_warning;
+    bool m_lacks_token = false;
     std::string m_access_log;
     time m_measured{};  // the rest is as of then
     double m_request_seconds = 0;

@@ -8,6 +8,7 @@
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/sched/blocking.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/schedule.hpp>
 
@@ -391,6 +392,14 @@ covey::task<std::optional<app_version>> tell_app_version(covey::context& ctx, st
     co_return version;
 }
 
+covey::task<std::vector<std::string>> tell_app_contents(covey::context& ctx, std::string name) {
+    const std::optional<app_version> version = co_await tell_app_version(ctx, std::move(name));
+    if (!version) co_return std::vector<std::string>();
+    const replica_host& replicas = state_service<app_service>().replicas();
+    const auto read = [&] { return replicas.contents_of(version->build); };
+    co_return co_await covey::blocking(read);
+}
+
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name) {
     if (name.empty()) return {};
     const std::string stored = require_submitter(ctx).own(name);
@@ -437,6 +446,7 @@ template struct covey::expose<peerd::remove_app>;
 template struct covey::expose<peerd::list_app_definitions>;
 template struct covey::expose<peerd::tell_app_details>;
 template struct covey::expose<peerd::tell_app_version>;
+template struct covey::expose<peerd::tell_app_contents>;
 template struct covey::expose<peerd::tell_app_warnings>;
 template struct covey::expose<peerd::deploy_app>;
 template struct covey::expose<peerd::roll_back_app>;

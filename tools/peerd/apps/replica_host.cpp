@@ -37,7 +37,8 @@ bool is_suspended(std::int32_t pid) {
 
 std::string with_last_errors(const std::string& cause, std::string errors) {
     errors.erase(errors.find_last_not_of('\n') + 1);
-    return errors.empty() || cause.find(errors) != std::string::npos ? cause : cause + ": " + errors;
+    if (errors.empty() || cause.find(errors) != std::string::npos) return cause;
+    return cause + (errors.find('\n') == std::string::npos ? ": " : "; its error output ends with: ...") + errors;
 }
 
 }  // namespace
@@ -99,8 +100,7 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     const gateway_settings& gateway = spec.settings.gateway;
     each->health = replica_health(own, (gateway.keeps_prefix ? gateway.prefix.value_or("") : "") + "/");
     each->has_sessions = own.has_sessions;
-    const job_resources& needs = spec.needs;
-    each->may_linger = !own.is_sole && needs.cpus == 0 && needs.gpus == 0 && needs.memory_mib == 0 && needs.custom.empty();
+    each->may_linger = !own.is_sole;
     if (!find_token_secret(spec.settings.secrets, gateway.token_secret.value_or(token_secret)).empty())
         each->guard = std::make_unique<port_guard>();
     return each;
@@ -203,6 +203,10 @@ covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
             pause = each->report.was_ready ? each->health.period().value_or(1s) : std::clamp<time>((steady_ms() - began) / 25, 2ms, 250ms);
         }
         co_await covey::schedule_after(pause);
+        {
+            const std::lock_guard lock(m_mutex);
+            each->checked_since = steady_ms();
+        }
         health_result found = co_await m_relay.probe(check);
         if (each->guard && found.has_connected) co_await guard_port(each, check.port);
         if (!note_check(*each, std::move(found))) co_return;
@@ -212,6 +216,7 @@ covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
 /// Returns false if no further check is needed.
 bool replica_host::note_check(replica& each, health_result found) {
     const std::lock_guard lock(m_mutex);
+    each.checked_since = time::max();
     if (each.report.state >= replica_state::stopping) return false;
     const replica_health::verdict verdict = each.health.judge(std::move(found));
     if (each.needs_http && each.health.is_opaque()) {
@@ -290,6 +295,8 @@ std::string replica_host::check_deadline(replica& each, time now) {
         enter(each, replica_state::ready);
         return {};
     }
+    // A refusal is immediate, so the first check that has connected may still be waiting for its answer.
+    if (!health.last().has_connected && each.checked_since < each.deadline) return {};
     if (!health.last().has_connected || health.last().complaint.empty())
         return "the program did not listen within --ready-limit; it must listen at 127.0.0.1 on the port given by {port} or $PORT";
     if (!health.is_advisory()) return "the program did not pass its health check within --ready-limit; " + complaint;
@@ -375,10 +382,23 @@ std::set<std::string> replica_host::warnings(const std::string& app) const {
     for (const auto& [key, each] : m_replicas) {
         if (app_of_replica(key.first) != app || each->report.state >= replica_state::stopping) continue;
         if (!each->exposure.empty()) all.insert(each->exposure);
-        if (!each->doubt.empty())
-            all.insert("build " + std::to_string(each->report.build) + " gave only errors at its start: " + each->doubt);
+        if (!each->doubt.empty()) all.insert("build " + std::to_string(each->report.build) + " may not work; at its start, " + each->doubt);
     }
     return all;
+}
+
+std::vector<std::string> replica_host::contents_of(const app_build& build) const {
+    const std::optional<std::string> path = m_programs.peek(build.program);
+    const std::optional<bundle_manifest> manifest = path ? read_manifest(*path) : std::nullopt;
+    if (!manifest) return {};
+    const auto is_extra = [&build](const bundle_manifest::file& file) {
+        const auto names_it = [&file](const std::string& word) { return word.ends_with(file.path); };
+        return !file.blob.empty() && std::ranges::none_of(build.argv, names_it);
+    };
+    std::vector<std::string> contents;
+    if (std::ranges::any_of(manifest->files, is_extra)) contents.emplace_back(build_has_files);
+    if (!manifest->layers.empty()) contents.emplace_back(build_has_image);
+    return contents;
 }
 
 void replica_host::start_local(job_spec spec) {

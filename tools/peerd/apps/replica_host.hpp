@@ -12,7 +12,12 @@
 namespace peerd {
 
 /// Values of job_record::stopped_by. The second means that nothing waits for the replica to end. @{
+/// What a build has beside its program. @{
+inline constexpr const char* build_has_files = "files";
+inline constexpr const char* build_has_image = "image";
+/// @}
 inline constexpr const char* stopped_by_app = "its app";
+inline constexpr const char* stopped_for_room = "its app, to make room";  ///< it does not wait for idle sessions
 inline constexpr const char* stopped_by_scaling = "its app's scaling";
 /// @}
 
@@ -38,6 +43,8 @@ public:
     void start_local(job_spec spec);
     /// The chosen replicas get no more requests, and end after their last one.
     void retire(const std::function<bool(const replica_report&)>& is_chosen);
+    /// See tell_app_contents. Blocks.
+    std::vector<std::string> contents_of(const app_build& build) const;
     /// The workspace of a local version outlasts its processes, so that a start after idleness costs only the exec.
     void keep_workspaces(const std::set<std::pair<std::string, std::uint64_t>>& versions);
 
@@ -50,14 +57,15 @@ private:
         time ready_limit{};
         time health_timeout{};
         time drain_timeout{};
-        time deadline = time::max();    // of its state; while stopping, when that began
-        time seen_running{};            // when it was last not suspended
-        bool lacks_mesh = false;        // its workers have nothing to join yet
-        bool needs_http = false;        // its app has gateway_settings
-        std::optional<bool> has_calls;  // spawned ones; nothing until it has been asked
+        time deadline = time::max();       // of its state; while stopping, when that began
+        time seen_running{};               // when it was last not suspended
+        time checked_since = time::max();  // by a check that has not ended
+        bool lacks_mesh = false;           // its workers have nothing to join yet
+        bool needs_http = false;           // its app has gateway_settings
+        std::optional<bool> has_calls;     // spawned ones; nothing until it has been asked
         bool is_ending = false;
         bool has_sessions = false;
-        bool may_linger = false;            // no successor waits for its resources or volumes
+        bool may_linger = false;            // no successor waits for its volumes
         std::optional<time> unready_since;  // while it is offered only for its sessions
         std::unique_ptr<port_guard> guard;  // if its app has a token
         std::string exposure;               // what that last said

@@ -1,6 +1,7 @@
 // `peerd deploy` and `peerd app`.
 #include <peerd/apps/app_logs.hpp>
 #include <peerd/apps/gateway_credentials.hpp>
+#include <peerd/apps/replica_host.hpp>
 #include <peerd/cli/app_directory.hpp>
 #include <peerd/cli/app_options.hpp>
 #include <peerd/cli/gateway_options.hpp>
@@ -48,8 +49,10 @@ void print_app_warnings(const std::string& name, const app_survey& survey) {
 
 nlohmann::json app_json(const std::string& name, const app_definition& app, const app_survey& survey) {
     nlohmann::json gateways = nlohmann::json::array();
-    for (const gateway_address& each : app.gateways)
-        gateways.push_back({{"machine", each.machine}, {"url", url_of(app, each)}, {"serves", !survey.failures.contains(each.daemon)}});
+    for (const gateway_address& each : app.gateways) {
+        const bool serves = !survey.failures.contains(each.daemon) && survey.details.status.state != "failed";
+        gateways.push_back({{"machine", each.machine}, {"url", url_of(app, each)}, {"serves", serves}});
+    }
     const app_version& current = app.versions.at(0);
     nlohmann::json all{{"machine", shown_gateway(app, survey).machine}, {"url", url_of(app, shown_gateway(app, survey))}};
     all.update({{"name", name},
@@ -78,8 +81,10 @@ int report_deployment(const app_options& options, const app_definition& app, con
     if (!relay_reads_http())
         std::fputs("peerd: warning: this peerd was built without Boost, so it routes whole connections and retries no request\n", stderr);
     if (app.versions.size() > 1 && app.versions[1].has_token() && !app.versions[0].has_token())
-        std::fputs("peerd: warning: the previous build had --secret COVEY_HTTP_TOKEN, and this one does not; it may serve anyone\n",
-                   stderr);
+        std::fputs(
+            "peerd: warning: the previous build had --secret COVEY_HTTP_TOKEN or --token-secret, and this one has no token; "
+            "it may serve anyone\n",
+            stderr);
     if (app.versions.size() > 1 && declared_rules(app.versions[1]).needs_tls && !declared_rules(app.versions[0]).needs_tls)
         std::fputs("peerd: warning: the previous build had --tls-cert, and this one does not; its requests are not encrypted\n", stderr);
     if (options.job.mesh.json) {
@@ -179,6 +184,12 @@ bool check_deploy_options(const app_options& options, const CLI::App& command) {
         std::fprintf(stderr, "peerd: %s\n", text);
         return false;
     }
+    for (const std::string& each : gateway.keeps_prefix ? gateway.public_paths : std::vector<std::string>()) {
+        const std::string folder = each.ends_with("/*") ? each.substr(0, each.size() - 2) : each;
+        if (!relaying::is_within(folder, *gateway.prefix) && !relaying::is_within(*gateway.prefix, folder))
+            std::fprintf(stderr, "peerd: warning: --public %s has no effect, because the kept prefix is part of every path\n",
+                         printable(each).c_str());
+    }
     const auto sets_token = [](const std::string& each) { return variable_name(each) == token_secret; };
     if (std::ranges::any_of(options.job.environment, sets_token) && !has_token)
         std::fputs("peerd: warning: the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env\n", stderr);
@@ -209,6 +220,22 @@ void take_previous_options(app_options& options, const CLI::App& command, const 
     if (options.keeps_options && !previous.has_token() && chosen.empty()) options.allow_unauthenticated = true;
 }
 
+/// Files and packages belong to a build, so --keep-options cannot keep them.
+void warn_of_dropped_contents(app_directory& mesh, covey::peer_id daemon, const app_options& options) {
+    const bundle_options& given = options.job.bundle;
+    const std::vector<std::string> before =
+        with_fallback([&] { return ask_daemon(mesh.looking, daemon, records_deadline, tell_app_contents, options.name); },
+                      [] { return std::vector<std::string>(); });
+    for (const std::string& each : before) {
+        const char* const dropped = each == build_has_files && given.files.empty() && given.working_directory.empty()
+                                        ? "--files or --working-dir"
+                                    : each == build_has_image && !given.has_image() ? "--image, --conda or --pip"
+                                                                                    : nullptr;
+        if (dropped != nullptr)
+            std::fprintf(stderr, "peerd: warning: the previous build had %s, and this one does not; each build needs its own\n", dropped);
+    }
+}
+
 int run_deploy(const app_options& given, const CLI::App& command) {
     const std::optional<std::vector<std::string>> argv = program_arguments(command);
     app_options options = given;
@@ -221,6 +248,9 @@ int run_deploy(const app_options& given, const CLI::App& command) {
         daemon = mesh.require_gateway(chosen.empty() ? mesh.app(options.name).gateways : chosen);
     const std::optional<app_version> previous = previous_version(mesh, daemon, options);
     if (previous) take_previous_options(options, command, *previous, mesh.app(options.name).gateways, chosen);
+    if (previous) warn_of_dropped_contents(mesh, daemon, options);
+    if (!previous && options.keeps_options)
+        std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", options.name.c_str());
     if (options.keeps_options && !check_deploy_options(options, command)) return misused;
     app_request request{options.name, options.listen, chosen, {}, options.allow_unauthenticated};
     job_spec spec;

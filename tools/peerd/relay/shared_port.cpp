@@ -36,7 +36,8 @@ struct shared_port::request {
     admission accept_token(admission passed, const std::string& token) const {
         const route_options& options = passed.app->options();
         if (is_login(head)) return {.response = empty_response(200, login_field(options.app, token, options.access)), .status = 200};
-        if (!query.empty() && is_navigation(head)) passed.added_fields = login_field(options.app, token, options.access);
+        passed.has_login = !query.empty() && is_navigation(head);
+        if (passed.has_login) passed.added_fields = login_field(options.app, token, options.access);
         passed.token = token;
         return passed;
     }

@@ -21,7 +21,7 @@ struct admission {
     bool is_guarded = false;     ///< the next request of this connection may be refused, or be another app's
     std::string prefix{};        ///< to remove from its path
     int status = 0;              ///< of `response`
-    bool has_login = false;      ///< it has shown a browser's cookie in place of the token
+    bool has_login = false;      ///< it comes from a browser, with a cookie or a link that has the token
     std::string added_fields{};  ///< whole lines for the head of the replica's response
 };
 
