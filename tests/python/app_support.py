@@ -73,6 +73,11 @@ def s3_storage():
     options += " -filer.localSocket=filer.sock -s3.localSocket=s3.sock" + "".join(f" -{name}={port}" for name, port in ports.items())
     url = f"http://127.0.0.1:{ports['s3.port']}"
     create = ["curl", "-fsm30", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "test:test", "-X", "PUT", url + "/bucket"]
+
+    def has_bucket():
+        time.sleep(1)
+        return subprocess.run(create, check=False).returncode == 0
+
     with started(weed, "-logtostderr", "server", *options.split(), stderr=subprocess.DEVNULL), pytest.MonkeyPatch.context() as patch:
         for name in [each for each in os.environ if each.startswith("AWS_")]:
             patch.delenv(name)
@@ -80,7 +85,7 @@ def s3_storage():
         for name, value in (own | {"HOME": os.getcwd(), "no_proxy": "127.0.0.1"}).items():
             patch.setenv(name, value)
         try:
-            until(lambda: subprocess.run(create, check=False).returncode == 0 or time.sleep(1))
+            until(has_bucket)
             yield "s3://bucket/covey"
         finally:
             for name, port in ports.items():
