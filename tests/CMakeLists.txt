@@ -291,7 +291,7 @@ set_tests_properties(deploy.launchers PROPERTIES LABELS unit TIMEOUT 60)
 if(COVEY_SANITIZE STREQUAL "none")
   add_test(NAME docs.reference
     COMMAND ${CMAKE_COMMAND} -DFOLDER=${CMAKE_CURRENT_BINARY_DIR}/reference -DVERSION=${PROJECT_VERSION} -DCHECK=ON
-      -P ${PROJECT_SOURCE_DIR}/cmake/reference.cmake)
+      -P ${PROJECT_SOURCE_DIR}/docs/site/doxygen/reference.cmake)
   set_tests_properties(docs.reference PROPERTIES LABELS docs TIMEOUT 240 SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endif()
 
