@@ -1,4 +1,4 @@
-"""Renders stored benchmark results as docs/benchmarks.md and as the README's headline figures. Used by all.py."""
+"""Renders stored benchmark results as docs/reference/benchmarks.md and as the README's headline figures. Used by all.py."""
 
 import csv
 import re
@@ -200,7 +200,7 @@ def section(rows: list[Row], program: str, plots: list[str]) -> str:
     if not own:
         return "Not measured."
     commands = ", ".join(f"`{command}`" for (command,) in grouped(own, "command"))
-    images = [f"![Plot of the {program} results](../bench/plots/{program}_{plot}.svg)" for plot in plots]
+    images = [f"![Plot of the {program} results](../../bench/plots/{program}_{plot}.svg)" for plot in plots]
     return "\n\n".join([f"{commands}:", table(own), *images])
 
 
@@ -245,6 +245,6 @@ def generated(rows: list[Row]) -> dict[Path, str]:
     readme = BENCH.parent / "README.md"
     block = re.compile(r"(?<=<!-- figures -->\n).*?(?=<!-- /figures -->)", re.DOTALL)
     return {
-        BENCH.parent / "docs/benchmarks.md": placeholder.sub(lambda match: section(rows, match[1], match[2].split()), template),
+        BENCH.parent / "docs/reference/benchmarks.md": placeholder.sub(lambda match: section(rows, match[1], match[2].split()), template),
         readme: block.sub(lambda _: f"\n{summary(rows, for_readme=True)}\n\n", readme.read_text("utf-8")),
     }

@@ -1,4 +1,4 @@
-// An app with a function that other programs call by name, and such a program. See docs/app-calls.md.
+// An app with a function that other programs call by name, and such a program. See docs/how-to/app-calls.md.
 #include <covey/app.hpp>
 #include <covey/covey.hpp>
 

@@ -220,7 +220,7 @@ configure() {
         die "cmake --preset $preset failed"
     fi
     grep -E '^-- covey:' "$log" | sed 's/^-- covey: /    /' || true
-    if grep -q 'miscompiles' "$log"; then say "warning: this compiler miscompiles some coroutine code; see docs/compilers.md"; fi
+    if grep -q 'miscompiles' "$log"; then say "warning: this compiler miscompiles some coroutine code; see docs/reference/compilers.md"; fi
 }
 
 # build PRESET [TARGETS]: with progress, one line a step or one line in all on a terminal.

@@ -1,4 +1,4 @@
-// The code of docs/crashes.md.
+// The code of docs/concepts/crashes.md.
 #include <covey/covey.hpp>
 
 #include <cstdio>

@@ -1,4 +1,4 @@
-// The examples of docs/data.md.
+// The examples of docs/tutorials/data.md.
 #include <covey/covey.hpp>
 #include <covey/data.hpp>
 

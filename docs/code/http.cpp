@@ -1,4 +1,4 @@
-// The program of docs/http.md. tests/http/clients.py sends it requests.
+// The program of docs/how-to/http.md. tests/http/clients.py sends it requests.
 #include <covey/covey.hpp>
 #include <covey/http.hpp>
 

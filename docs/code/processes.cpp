@@ -1,4 +1,5 @@
-// The code of docs/processes.md and docs/sandboxes.md. Takes a folder with a root file system that has BusyBox, and one for files.
+// The code of docs/how-to/processes.md and docs/how-to/sandboxes.md.
+// Takes a folder with a root file system that has BusyBox, and one for files.
 #include "expect.hpp"
 
 #include <covey/covey.hpp>

@@ -1,4 +1,4 @@
-"""The code of docs/python.md, which tests/python runs."""
+"""The code of docs/how-to/python.md, which tests/python runs."""
 
 # [executor]
 import covey

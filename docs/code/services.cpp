@@ -1,4 +1,4 @@
-// The code of docs/extending.md, and the metrics of docs/observability.md.
+// The code of docs/how-to/extending.md, and the metrics of docs/how-to/observability.md.
 #include <covey/covey.hpp>
 
 #include <atomic>

@@ -91,7 +91,7 @@ class Selection(unittest.TestCase):
         self.assertEqual([call for call in calls if "san " in call or "gcc12" in call], [])
 
     def test_the_manual_runs_only_lint_and_the_readme_commands(self):
-        self.change("docs/actors.md")
+        self.change("docs/concepts/actors.md")
         self.change("include/covey/sched/README.md")
         calls, unchecked = self.ci("run")
         self.assertEqual([call for call in calls if not call.startswith("lint")], ["demo", "test --build", "docs-check", "test"])

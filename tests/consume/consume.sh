@@ -122,7 +122,7 @@ case $way in
         install_covey
         "$cmake" --install "$binary_dir" --prefix "$work_dir/moved" --component peerd >> "$work_dir/install.log"
         CXX=$compiler CMAKE_PREFIX_PATH=$work_dir/moved PATH=$work_dir/moved/bin:$PATH CMAKE_CXX_COMPILER_LAUNCHER=${LAUNCHER:-} \
-            python3 -B "$here/tutorial.py" "$source_dir/docs/simulation.md" "$binary_dir/bin/docs_payroll"
+            python3 -B "$here/tutorial.py" "$source_dir/docs/tutorials/simulation.md" "$binary_dir/bin/docs_payroll"
         ;;
     *)
         echo "consume.sh: unknown way \"$way\"" >&2

@@ -117,7 +117,7 @@ class BenchmarkPage(InTemporaryTree):
     def update(self, program, rows, status=0, options=()):
         shutil.copytree(TOP / "bench", self.root / "bench")
         self.write("README.md", "<!-- figures -->\n<!-- /figures -->\n")
-        self.write("docs/benchmarks.md", "")
+        self.write("docs/reference/benchmarks.md", "")
         header = "program,benchmark,threads,unit,covey,covey_min,peer,peer_min,peer_name,goal,met,compiler"
         self.write("rows", "\n".join([header, *(f"{program},{row},cc" for row in rows), ""]))
         self.write(f"out/bin/bench_{program}", f'#!/bin/sh\nfor csv; do :; done\ncat rows >> "$csv"\nexit {status}\n').chmod(0o755)
@@ -128,7 +128,7 @@ class BenchmarkPage(InTemporaryTree):
 
     def test_a_rerun_replaces_one_program(self):
         self.update_actor(0)
-        page = self.read("docs/benchmarks.md")
+        page = self.read("docs/reference/benchmarks.md")
         self.assertIn("|ask|7 µs (baseline not measured)|", page)
         self.assertIn("|1 process each|covey|CAF|Ratio|Goal|\n|---|---|---|---|---|\n|tell|**4 M/s**|2 M/s|2.00x|≥3.00x|", page)
         self.assertIn("- actor: `", page)
@@ -136,19 +136,19 @@ class BenchmarkPage(InTemporaryTree):
         self.assertIn("bench_call", page)
         self.assertIn("|Local actor call|7 µs|none|", page)
         self.script(0, "bench/all.py", "--check")
-        self.write("docs/benchmarks.md", page.replace("7 µs", "1 µs"))
+        self.write("docs/reference/benchmarks.md", page.replace("7 µs", "1 µs"))
         self.script(1, "bench/all.py", "--check")
 
     def test_a_headline_shows_a_loss_with_its_rival_setup_and_runs(self):
         self.update("train", ["step with two hidden layers of 2048,2,ms,30,30,20,20,PyTorch DDP,<= 1.00 x,NO"], options=["--short"])
-        page = self.read("docs/benchmarks.md")
+        page = self.read("docs/reference/benchmarks.md")
         self.assertIn("|Training step|30 ms|PyTorch DDP: 20 ms|1.50x, worse|2 processes each, TCP; 1 run|", page)
         self.assertIn("|width 2048; 1 run|**30 ms**|20 ms|1.50x|", page)
         self.assertIn("|Training step|30 ms|PyTorch DDP: 20 ms|1.50x, worse|2 processes each, TCP; 1 run|", self.read("README.md"))
 
     def test_a_negative_baseline_and_one_without_a_goal_are_shown(self):
         self.update("tune", ['"Hartmann-6, best value",1,,-3.1,0,-3.3,0,Optuna,,', "trials in one process,1,trials/s,5,5,10,10,Optuna,,"])
-        page = self.read("docs/benchmarks.md")
+        page = self.read("docs/reference/benchmarks.md")
         self.assertIn("|Hartmann-6, best value|-3.1|-3.3|worse|none|", page)
         self.assertIn("|Trial rate|5 trials/s|Optuna: 10 trials/s|0.50x, worse|", page)
 

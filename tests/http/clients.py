@@ -1,4 +1,4 @@
-"""Tests the program of docs/http.md with independent clients: clients.py curl|triton|schemas PROGRAM
+"""Tests the program of docs/how-to/http.md with independent clients: clients.py curl|triton|schemas PROGRAM
 
 `schemas` needs COVEY_TEST_INFERENCE_SPEC, the folder specification/protocol of github.com/kserve/open-inference-protocol.
 """

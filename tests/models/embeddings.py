@@ -24,7 +24,7 @@ ANSWER = "Sourdough bread rises because wild yeast ferments the flour."
 def write_documents():
     """Returns the text of each file. Most are passages of the manual, and some are longer than the model takes."""
     chance = random.Random(1)
-    words = " ".join(page.read_text() for page in sorted(TOP.glob("docs/*.md"))).split()
+    words = " ".join(page.read_text() for page in sorted(TOP.glob("docs/*/*.md"))).split()
     texts = [*ODD, f"Notes from the kitchen.\n\n{ANSWER}\n\nThe oven needs cleaning."]
     while len(texts) < COUNT:
         start = chance.randrange(len(words) - 500)

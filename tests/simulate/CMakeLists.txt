@@ -21,7 +21,7 @@ endfunction()
 
 covey_simulate_test(flag ${CMAKE_CURRENT_SOURCE_DIR}/flag.py $<TARGET_FILE_DIR:simulate_traps>)
 
-# The tutorial of docs/simulation.md, before and after its fix.
+# The tutorial of docs/tutorials/simulation.md, before and after its fix.
 set(tutorial ${PROJECT_SOURCE_DIR}/docs/code/payroll)
 configure_file(${tutorial}/payroll.cpp payroll_fixed.cpp COPYONLY)
 add_executable(docs_payroll ${tutorial}/payroll.cpp)

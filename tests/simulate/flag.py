@@ -48,7 +48,7 @@ class Flag(unittest.TestCase):
         self.expect(0, "20 seeds passed on 4 peers", BIN / "docs_payroll_fixed", "--covey-simulate=20")
 
     def test_the_replay_in_the_manual_is_current(self):
-        page = (Path(__file__).parents[2] / "docs/simulation.md").read_text()
+        page = (Path(__file__).parents[2] / "docs/tutorials/simulation.md").read_text()
         self.assertIn(self.expect(1, "fails", BIN / "docs_payroll", "--covey-simulate").replace(str(BIN / "docs_"), "build/"), page)
 
     def test_a_seed_alone_replays_its_drawn_faults(self):

@@ -12,7 +12,7 @@ from apps.hosts import enter_network_namespace, ip
 from harness import PEERD, Process, need_state_directories, peerd, run_case, until
 from shared_cluster import Cluster, Person
 
-MANUAL = Path(__file__).parents[3] / "docs/shared-cluster.md"
+MANUAL = Path(__file__).parents[3] / "docs/how-to/shared-cluster.md"
 
 
 def make_host(number, name):

@@ -1,7 +1,7 @@
 """The dashboard of a cluster that several people share, with plain programs, arrays, apps and volumes.
 
 With COVEY_TEST_SCREENSHOTS=FOLDER, the cases `pages` and `faults` save each view at both widths.
-The picture in docs/observability.md is the top of overview-desktop.png.
+The picture in docs/how-to/observability.md is the top of overview-desktop.png.
 """
 
 import contextlib

@@ -24,7 +24,7 @@ LIMIT_S = 900
 
 
 def manual_command(name):
-    manual = (HERE.parents[2] / "docs/tune-scripts.md").read_text()
+    manual = (HERE.parents[2] / "docs/how-to/tune-scripts.md").read_text()
     (block,) = (each for each in re.findall(r"```sh\n(.*?)```", manual, re.DOTALL) if f"{name}_script.py" in each)
     program, *words = shlex.split(block.replace("\\\n", " "))
     return [program, f"--trials={TRIALS}", "--json", *words]

@@ -80,7 +80,7 @@ std::vector<covey::member> check_machine_removal(const record_store& records, co
     }
     if (std::ranges::any_of(own, [](const covey::member& each) { return each.label(authority_label).has_value(); }))
         throw std::runtime_error(name +
-                                 " has the authority's key, which invitations need; move that first, as docs/shared-cluster.md says");
+                                 " has the authority's key, which invitations need; move that first: see docs/how-to/shared-cluster.md");
     if (!own.empty() && 2 * other_voters.size() <= voters.size())
         throw std::runtime_error("without " + name + ", no majority of the voters would be left; add a machine first");
     return own;

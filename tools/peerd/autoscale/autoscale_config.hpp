@@ -1,4 +1,4 @@
-// The configuration file of `peerd autoscale`; see docs/autoscaling.md.
+// The configuration file of `peerd autoscale`; see docs/how-to/autoscaling.md.
 #pragma once
 
 #include <peerd/autoscale/autoscale_policy.hpp>

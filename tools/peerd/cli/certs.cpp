@@ -78,7 +78,7 @@ int issue_certificate(const certs_options& options) {
 void add_certs(command_line& line) {
     CLI::App& certs = *line.app.add_subcommand("certs", "Create a certificate authority and issue certificates");
     certs.require_subcommand(1);
-    certs.footer("See docs/security.md. To renew a certificate, replace its files.");
+    certs.footer("See docs/concepts/security.md. To renew a certificate, replace its files.");
     const auto add = [&](const char* name, const char* help, int (*run)(const certs_options&)) {
         const auto added = line.add<certs_options>(certs, name, help, run);
         added.syntax.add_option("DIRECTORY", added.options.directory, "Directory of the authority")->required();

@@ -1,4 +1,4 @@
-// Ranks: copies of any program that find each other through the variables of torchrun. docs/ranks.md lists those.
+// Ranks: copies of any program that find each other through the variables of torchrun. docs/how-to/ranks.md lists those.
 #pragma once
 
 #include <peerd/launch/process.hpp>

@@ -1,4 +1,4 @@
-"""Runs Python functions and classes on local workers or on a cluster. See docs/python.md in covey's repository."""
+"""Runs Python functions and classes on local workers or on a cluster. See docs/how-to/python.md in covey's repository."""
 
 from . import _bootstrap
 

@@ -1,4 +1,4 @@
-"""Hyperparameter search for a Python function. See docs/tune-scripts.md in covey's repository.
+"""Hyperparameter search for a Python function. See docs/how-to/tune-scripts.md in covey's repository.
 
 The program covey-tune runs the study. Each trial is a new interpreter, which runs in the trial's own folder.
 """
