@@ -1,6 +1,7 @@
 # The reference of the C++ API: Doxygen's pages of the headers and their READMEs. The target `docs` and tools/site build it with
 #   cmake -DFOLDER=... -DVERSION=... [-DCHECK=ON] [-DMANUAL=URL] -P docs/site/doxygen/reference.cmake
 # CHECK fails for a public name without a comment, and for a broken reference. MANUAL is the address of the site, relative to these pages.
+# It adds the XML that the site reads, and also makes warnings fatal.
 cmake_policy(VERSION 3.22)
 find_program(COVEY_DOXYGEN doxygen)
 mark_as_advanced(COVEY_DOXYGEN)
@@ -27,6 +28,9 @@ WARN_LOGFILE = \"${FOLDER}/warnings.txt\"
 if(NOT CHECK)
   # The types of what is awaited. Where these are hidden there is no warning of others.
   string(APPEND options "HIDE_UNDOC_CLASSES = YES\n")
+endif()
+if(MANUAL)
+  string(APPEND options "GENERATE_XML = YES\nXML_PROGRAMLISTING = NO\n")
 endif()
 execute_process(COMMAND ${COVEY_DOXYGEN} --version OUTPUT_VARIABLE version COMMAND_ERROR_IS_FATAL ANY)
 if(version MATCHES "^1\\.9\\.")
@@ -59,7 +63,7 @@ foreach(line IN LISTS warnings)
 endforeach()
 list(REMOVE_DUPLICATES faults)
 list(JOIN faults "\n  " faults)
-if(faults AND CHECK)
+if(faults AND (CHECK OR MANUAL))
   message(FATAL_ERROR "\n  ${faults}\n")
 elseif(faults)
   message("${faults}")
