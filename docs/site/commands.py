@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pages import escaped
 
-SECTION = re.compile(r"^([A-Z]\w+):\n((?:  .*\n)+)", re.MULTILINE)
+SECTION = re.compile(r"^([A-Z]\w+|Options .*):\n((?:  .*\n)+)", re.MULTILINE)
 ENTRY = re.compile(r"^  (\S+(?: \S+)?)(.*\n(?:   .*\n)*)", re.MULTILINE)
 NOTE = re.compile(r" ?\[(required|-?[\d.]+ to [^]]+|(?:one of|default|variable|needs|not with|alias): [^]]+)\]")
 
@@ -21,6 +21,7 @@ class Option:
     name: str
     text: str
     notes: tuple[str, ...]
+    heading: str  # empty unless it stands under a heading of its own
 
 
 @dataclass
@@ -53,10 +54,10 @@ def read(peerd: Path, *path: str) -> Command:
     for heading, body in SECTION.findall(rest):
         for name, words in ENTRY.findall(body):
             words = " ".join(words.split())
-            if heading not in ("Options", "Arguments"):
+            if not heading.startswith(("Options", "Arguments")):
                 command.groups.setdefault(heading, []).append(read(peerd, *path, name))
             elif name != "-h,--help":
-                command.options.append(Option(name, NOTE.sub("", words), tuple(NOTE.findall(words))))
+                command.options.append(Option(name, NOTE.sub("", words), tuple(NOTE.findall(words)), heading if " " in heading else ""))
     return command
 
 
@@ -74,7 +75,11 @@ def prose(text: str) -> str:
 
 
 def definitions(options: list[Option]) -> Iterator[str]:
+    heading = ""
     for option in options:
+        if option.heading != heading:
+            heading = option.heading
+            yield f"**{prose(heading)}:**"
         notes = f" *({prose('; '.join(option.notes))})*" if option.notes else ""
         yield f"`{option.name.replace(',--', ', --')}`\n:   {prose(option.text)}{notes}"
 

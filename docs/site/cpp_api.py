@@ -59,9 +59,8 @@ def prose(element: Element | None) -> str:
     return "" if element is None else " ".join("".join(pieces(element)).split())
 
 
-def link(name: str, identifier: str, root: str, is_member: bool = False) -> str:
-    page, anchor = identifier.rsplit("_1", 1) if is_member else (identifier, "")
-    return f'<a href="{root}{ADDRESS}/{page}.html{anchor and "#" + anchor}"><code>{escaped(name)}</code></a>'
+def link(name: str, target: str, root: str) -> str:
+    return f'<a href="{root}{ADDRESS}/{target}"><code>{escaped(name)}</code></a>'
 
 
 def fields(name: str, root: str) -> str:
@@ -81,16 +80,20 @@ def fields(name: str, root: str) -> str:
         else:
             rows.append(([f"`{code}`"], text))
     entries = [f"{', '.join(codes)}\n:   {text[:1].upper()}{text[1:]}" for codes, text in rows]
-    return "\n\n".join([f"The fields of {link(name, identifier, root)}, in order:", *entries])
+    return "\n\n".join([f"The fields of {link(name, identifier + '.html', root)}, in order:", *entries])
 
 
 def names(group: Element, root: str) -> Iterator[str]:
-    """Yields a link to each class, concept and other name of a module. Overloads count once."""
-    found = {plain(each): link(plain(each), each.attrib["refid"], root) for each in group if each.tag in ("innerclass", "innerconcept")}
+    """Yields a link to each class, concept and other name of a module that Doxygen shows. Overloads count once."""
+    page = f"{group.attrib['id']}.html"
+    text = (FOLDER / "html" / page).read_text("utf-8")
+    targets = {plain(each): f"{each.attrib['refid']}.html" for each in group if each.tag in ("innerclass", "innerconcept")}
+    targets = {name: target for name, target in targets.items() if (FOLDER / "html" / target).is_file()}
     for member in group.iter("memberdef"):
-        name = member.findtext("qualifiedname") or member.findtext("name", "")
-        found.setdefault(name, link(name, member.attrib["id"], root, is_member=True))
-    yield from (found[name] for name in sorted(found) if "operator" not in name and "<" not in name)
+        anchor = member.attrib["id"].rsplit("_1", 1)[1]
+        if f' id="{anchor}"' in text:
+            targets.setdefault(member.findtext("qualifiedname") or member.findtext("name", ""), f"{page}#{anchor}")
+    yield from (link(name, targets[name], root) for name in sorted(targets) if "operator" not in name and "<" not in name)
 
 
 def index(root: str) -> str:

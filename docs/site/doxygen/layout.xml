@@ -1,7 +1,7 @@
 <doxygenlayout version="1.0">
   <navindex>
     <tab type="mainpage" visible="yes" title=""/>
-    <tab type="modules" visible="yes" title="Rooms" intro="Each folder under include/covey is a room, which includes only those above it."/>
+    <tab type="modules" visible="yes" title="Modules" intro="Each folder under include/covey is a module, which includes only those above it."/>
     <tab type="pages" visible="yes" title="" intro=""/>
     <tab type="examples" visible="yes" title="Sources of the examples" intro=""/>
     <tab type="classes" visible="yes" title="">
