@@ -92,7 +92,7 @@ def names(group: Element, root: str) -> Iterator[str]:
     for member in group.iter("memberdef"):
         anchor = member.attrib["id"].rsplit("_1", 1)[1]
         if f' id="{anchor}"' in text:
-            targets.setdefault(member.findtext("qualifiedname") or member.findtext("name", ""), f"{page}#{anchor}")
+            targets.setdefault(plain(member.find("qualifiedname")) or plain(member.find("name")), f"{page}#{anchor}")
     yield from (link(name, targets[name], root) for name in sorted(targets) if "operator" not in name and "<" not in name)
 
 

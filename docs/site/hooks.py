@@ -56,6 +56,7 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
         return markdown
     root = "../" * address.count("/")
     try:
-        return re.sub(r"(?m)^<!-- generate: (.*) -->$", lambda line: generated(line[1].split(), root), pages.relinked(source, markdown))
+        markdown = pages.unescaped_pipes(pages.relinked(source, markdown))
+        return re.sub(r"(?m)^<!-- generate: (.*) -->$", lambda line: generated(line[1].split(), root), markdown)
     except LookupError as error:
         raise PluginError(f"{address}: {error}") from error

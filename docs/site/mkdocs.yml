@@ -46,8 +46,9 @@ plugins:
             allow_inspection: false
             # Docstrings list the keys of `**options` as arguments, and describe `args, kwargs` together.
             docstring_options: { warn_unknown_params: false, warn_missing_types: false }
+            docstring_section_style: list # tables are too wide for a phone
             filters: ["!^_", "^__(call|enter|iter|aiter|await)__$"]
-            members_order: source
+            members_order: [__all__, source]
             merge_init_into_class: true
             separate_signature: true
             show_if_no_docstring: true

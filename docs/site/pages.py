@@ -55,6 +55,11 @@ def relinked(source: Path, text: str) -> str:
     return replace_links(source, text, lambda file: os.path.relpath(address(file), os.path.dirname(address(source)) or "."))
 
 
+def unescaped_pipes(text: str) -> str:
+    """GitHub needs a backslash before a `|` in the code of a table's cell, which MkDocs would show."""
+    return re.sub(r"(?m)^\|.*", lambda row: re.sub(r"`[^`]*`", lambda code: code[0].replace("\\|", "|"), row[0]), text)
+
+
 def markdown(file: Path) -> str:
     """Returns the page of a Markdown file, a folder or a source file."""
     if file.suffix == ".md":

@@ -14,7 +14,7 @@ from unittest import mock
 TOP = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(TOP / "docs/site"))
 check_site, commands, cpp_api, pages = map(import_module, ("check_site", "commands", "cpp_api", "pages"))
-PEERD = sys.argv.pop() if len(sys.argv) > 1 else None
+PEERD = sys.argv.pop() if len(sys.argv) > 1 else ""
 
 
 class Pages(unittest.TestCase):
@@ -27,6 +27,9 @@ class Pages(unittest.TestCase):
     def test_code_has_no_links(self):
         text = "`[&](int)`\n```cpp\n[](auto)\n```\n"
         self.assertEqual(pages.relinked(TOP / "docs/README.md", text), text)
+
+    def test_only_code_in_a_table_loses_its_backslashes(self):
+        self.assertEqual(pages.unescaped_pipes("| `a \\| b` \\| `c` |\n`\\|`"), "| `a | b` \\| `c` |\n`\\|`")
 
     def test_a_link_must_stay_in_the_repository(self):
         for target in ("missing.md", "../.."):
@@ -107,9 +110,8 @@ def unknown_word(top, words):
 
 @unittest.skipUnless(PEERD, "needs a peerd")
 class Commands(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.top = commands.read(PEERD)
+    def setUp(self):
+        self.top = commands.read(PEERD)
 
     def test_the_reference_has_what_help_prints(self):
         sections = dict(re.findall(r"(?ms)^###? ([^\n]*)\n(.*?)(?=^##|\Z)", commands.markdown(self.top)))

@@ -71,6 +71,21 @@ class DocsCheck(InTemporaryTree):
         self.write("docs/a.md", "")
         self.assertIn("docs/a.md: not listed in docs/README.md", self.check(1))
 
+    def test_a_page_that_the_source_names_must_exist(self):
+        self.write("README.md", "[a](docs/how-to/a.md)\n")
+        self.write("docs/how-to/a.md", "")
+        self.write("tools/a.cpp", "// See docs/how-to/a.md and https://example.org/docs/b.md.\n")
+        self.check(0)
+        self.write("tools/a.cpp", "\n// See docs/a.md.\n")
+        self.assertIn("tools/a.cpp:2: names the missing page docs/a.md", self.check(1))
+
+    def test_only_generated_pages_may_lack_a_heading(self):
+        self.write("README.md", "[a](docs/a.md#peerd-run)\n")
+        self.write("docs/a.md", "<!-- generate: commands -->\n")
+        self.check(0)
+        self.write("docs/a.md", "<!-- generate: fields covey::options -->\n")
+        self.assertIn("no heading #peerd-run", self.check(1))
+
     def test_fixes_a_stale_snippet(self):
         self.write("a.cpp", "void f() {\n    // [x]\n    g();\n    // [/x]\n}\n")
         self.write("README.md", "<!-- snippet: a.cpp#x -->\n```cpp\nh();\n```\n")
