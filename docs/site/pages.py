@@ -57,7 +57,9 @@ def relinked(source: Path, text: str) -> str:
 
 def unescaped_pipes(text: str) -> str:
     """GitHub needs a backslash before a `|` in the code of a table's cell, which MkDocs would show."""
-    return re.sub(r"(?m)^\|.*", lambda row: re.sub(r"`[^`]*`", lambda code: code[0].replace("\\|", "|"), row[0]), text)
+    lines = text.split("\n")
+    code = re.compile(r"`[^`]*`")
+    return "\n".join(code.sub(lambda found: found[0].replace("\\|", "|"), line) if line.startswith("|") else line for line in lines)
 
 
 def markdown(file: Path) -> str:
