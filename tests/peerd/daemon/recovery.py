@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from harness import run_case, until
-from shared_cluster import Cluster, write
+from shared_cluster import Cluster, Person, write
 
 
 def start_cluster(machines=1):
@@ -56,6 +56,40 @@ def restore():
     assert Path("runs").read_text().split() == ["1", "2", "3"]
 
 
+def restored_people():
+    """The backup knows nothing of those who came later, and so nothing of their removal."""
+    cluster = start_cluster()
+    admin = cluster.admin
+    bob, gone = cluster.add("bob"), cluster.add("gone")
+    admin("remove", "gone")
+    admin("backup", "saved")
+    [used] = admin.invite("carol")
+    carol, dave = Person("carol"), cluster.add("dave", "--admin")
+    carol("login", used)
+    for name in ("carol", "dave"):
+        admin("remove", name)
+    cluster.daemons["one"].stop()
+    Path("one").rename("lost")
+    Path("saved").rename("one")
+    shutil.copytree("lost/cluster", "one/cluster")
+    for options in (["--recover"], []):
+        daemon = cluster.start("one", "up", *options)
+        assert not options or "need a new invitation" in daemon.output()
+        assert "was removed" in gone("ps", code=1)
+        for each in (carol, dave):
+            assert f"has no account for {each.name}" in each("ps", code=1)
+        until(lambda: bob.attempt("secret", "list").returncode == 0)
+        if options:
+            daemon.stop()
+    again = Person("carol-again")
+    assert "void, because the cluster was restored" in again("login", used, code=1)
+    again("login", admin.invite("carol")[0])
+    again("secret", "list")
+    assert "was removed" in carol("ps", code=1)
+    assert [each["name"] for each in admin.json("accounts") if not each["removed"]] == ["admin", "bob", "carol", "one"]
+    assert [each["name"] for each in admin.json("accounts") if each["removed"]] == ["gone"]
+
+
 def other_storage():
     cluster = start_cluster()
     admin = cluster.admin
@@ -97,4 +131,4 @@ def reports():
     assert [each["action"] for each in admin.json("audit") if each["object"] == "web"][-2:] == ["app deploy", "app deploy failed"]
 
 
-run_case({each.__name__: each for each in (first_machine, restore, other_storage, absent_daemons, reports)}[sys.argv[1]])
+run_case({each.__name__: each for each in (first_machine, restore, restored_people, other_storage, absent_daemons, reports)}[sys.argv[1]])

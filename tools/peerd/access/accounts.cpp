@@ -39,6 +39,7 @@ constexpr const char* removal_notice = "this machine was removed from its cluste
 using namespace std::chrono_literals;
 
 constexpr std::string_view account_format = "covey-account 1\n";
+constexpr const char* known_accounts_file = "/removed.json";
 
 /// A record that cannot be read counts as removed.
 account_table decode_accounts(const record_map& records) {
@@ -52,6 +53,30 @@ account_table decode_accounts(const record_map& records) {
         }
     }
     return all;
+}
+
+/// Returns the accounts that decide whether a certificate is accepted.
+account_table deciding_accounts(const record_map& records) {
+    account_table all = decode_accounts(records);
+    if (!all.contains(unknown_people)) std::erase_if(all, [](const auto& each) { return each.second.removed_ms == 0; });
+    return all;
+}
+
+std::string text_of_known(const account_table& accounts) {
+    nlohmann::json stored = nlohmann::json::object();
+    for (const auto& [name, each] : accounts) stored[accounts_prefix + name] = encode_account(each);
+    return stored.dump();
+}
+
+std::string refusal_of_certificate(const account_table& accounts, const covey::net::certified_name& who, const std::string& fingerprint) {
+    const auto found = accounts.find(who.name);
+    if (found == accounts.end()) {
+        const bool is_person = who.role == covey::net::link_role::user || who.role == covey::net::link_role::deploy;
+        if (!is_person || !accounts.contains(unknown_people)) return "";
+        return "this cluster was restored from a backup that has no account for " + who.name + "; ask for a new invitation";
+    }
+    const bool is_accepted = found->second.removed_ms == 0 || std::ranges::count(found->second.certificates, fingerprint) != 0;
+    return is_accepted ? "" : "the certificate of " + who.name + " was removed from this cluster; ask for a new invitation";
 }
 
 covey::task<void> ask_to_refresh(covey::peer_id daemon, char& has_failed) {
@@ -125,9 +150,13 @@ account decode_account(std::string_view value) try {
     throw std::runtime_error("the stored account is damaged, or needs a newer peerd");
 }
 
+void save_known_accounts(const std::string& directory, const record_map& accounts) {
+    covey::util::replacement(directory + known_accounts_file).write(text_of_known(deciding_accounts(accounts))).commit();
+}
+
 account_service::account_service(record_store& records, const std::string& directory, std::string own,
                                  std::map<std::string, std::string> founders)
-    : m_records(records), m_file(directory + "/removed.json"), m_own(std::move(own)), m_founders(std::move(founders)) {}
+    : m_records(records), m_file(directory + known_accounts_file), m_own(std::move(own)), m_founders(std::move(founders)) {}
 
 void account_service::attach(covey::service_host& services) {
     m_services = &services;
@@ -147,23 +176,18 @@ void account_service::attach(covey::service_host& services) {
 
 /// The file is written before a removed daemon stops, so that it does not start again.
 void account_service::apply(const record_map& records) {
-    account_table restricted = decode_accounts(records);
-    std::erase_if(restricted, [](const auto& each) { return each.second.removed_ms == 0; });
-    nlohmann::json stored = nlohmann::json::object();
+    const account_table restricted = deciding_accounts(records);
     std::vector<std::string> removed;
     for (const auto& [name, each] : restricted) {
-        stored[accounts_prefix + name] = encode_account(each);
-        if (each.is_removed()) removed.push_back(name);
+        if (each.is_removed() && name != unknown_people) removed.push_back(name);
     }
-    const std::string text = stored.dump();
+    const std::string text = text_of_known(restricted);
     if (text == m_applied || (m_applied.empty() && restricted.empty())) return;
     const bool is_removed = std::ranges::count(removed, m_own) != 0;
     m_records.distrust(std::move(removed));
     m_services->get<covey::detail::certificate_rules>()->set_link_rule(
         [restricted](const covey::net::certified_name& who, const std::string& fingerprint) {
-            const auto found = restricted.find(who.name);
-            const bool is_accepted = found == restricted.end() || std::ranges::count(found->second.certificates, fingerprint) != 0;
-            return is_accepted ? "" : "the certificate of " + who.name + " was removed from this cluster; ask for a new invitation";
+            return refusal_of_certificate(restricted, who, fingerprint);
         });
     covey::util::replacement(m_file, {.single_writer = true}).write(text).commit();
     m_applied = text;
@@ -207,7 +231,9 @@ covey::task<std::vector<std::string>> refresh_all_accounts(record_store& records
 covey::task<account_table> list_accounts(covey::context& ctx) {
     const std::string prefix = accounts_prefix;
     const record_map records = co_await for_deployer<record_store>(ctx).list(prefix);
-    co_return decode_accounts(records);
+    account_table all = decode_accounts(records);
+    all.erase(unknown_people);
+    co_return all;
 }
 
 covey::task<bool> lacks_account(covey::context& ctx, std::string name) {

@@ -13,6 +13,9 @@ namespace peerd {
 
 /// A record below this prefix is named as the certificate is, in any role.
 inline constexpr const char* accounts_prefix = "account/";
+/// After a restore, the account with this name stands for all people who have none. They may have been invited and removed since the
+/// backup, so they count as removed at the time of the restore.
+inline constexpr const char* unknown_people = "*";
 /// In the labels of the daemon that has the authority's key.
 inline constexpr const char* authority_label = "authority";
 
@@ -30,6 +33,9 @@ using account_table = std::map<std::string, account>;
 std::string encode_account(const account& each);
 /// Throws std::runtime_error for damage and for a newer version.
 account decode_account(std::string_view value);
+
+/// Makes the daemon of that state directory apply these accounts from its start, before it can read the records.
+void save_known_accounts(const std::string& directory, const record_map& accounts);
 
 /// Keeps this daemon from accepting removed certificates. Thread-safe.
 class account_service {

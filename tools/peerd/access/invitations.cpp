@@ -74,6 +74,12 @@ record_request plan_redemption(record_map known, const std::string& key, const i
     account holder = stored.version != 0 ? decode_account(stored.value) : account();
     if (terms.issued_ms < holder.removed_ms && terms.what != invited::machine)
         throw std::runtime_error("this invitation is void, because " + made.name + " was removed after it was made; ask for a new one");
+    if (const record& others = known[std::string(accounts_prefix) + unknown_people]; others.version != 0) {
+        const std::int64_t restored_ms = decode_account(others.value).removed_ms;
+        if (terms.issued_ms < restored_ms)
+            throw std::runtime_error("this invitation is void, because the cluster was restored after it was made; ask for a new one");
+        if (stored.version == 0 && terms.what != invited::machine) holder.removed_ms = restored_ms;
+    }
     if (holder.added_ms == 0 || holder.is_removed()) holder.added_ms = wall_clock_ms();
     holder.role = role_for(terms.what);
     if (holder.certificates.size() >= max_certificates) holder.certificates.erase(holder.certificates.begin());
@@ -194,7 +200,7 @@ covey::task<credentials> redeem_invitation(covey::context& ctx, std::string mach
     co_await state_service<account_service>().refresh(true);
     const std::string key = used_invitations_prefix + holder->name;
     record_request reads;
-    reads.keys.push_back(accounts_prefix + made.name);
+    reads.keys = {accounts_prefix + made.name, std::string(accounts_prefix) + unknown_people};
     reads.prefixes.emplace_back(used_invitations_prefix);
     for (int attempt = 0;; ++attempt) {
         record_result known = co_await records.execute(reads);

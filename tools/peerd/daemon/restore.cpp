@@ -25,8 +25,7 @@ record_map records_below(const record_map& records, std::string_view prefix) {
     return found;
 }
 
-void warn_of_restored(const char* what, const std::vector<std::string>& names) {
-    constexpr std::size_t max_named = 100;
+void warn_of_restored(const char* what, const std::vector<std::string>& names, std::size_t max_named = 100) {
     std::string list;
     for (std::size_t i = 0; i < std::min(names.size(), max_named); ++i) list.append(i == 0 ? "" : ", ").append(printable(names[i]));
     if (names.size() > max_named) list += " and " + std::to_string(names.size() - max_named) + " more";
@@ -35,6 +34,14 @@ void warn_of_restored(const char* what, const std::vector<std::string>& names) {
 
 bool has_access(const record& of_account) try { return !decode_account(of_account.value).is_removed(); } catch (const std::runtime_error&) {
     return false;  // as the daemons see it
+}
+
+std::vector<std::string> names_with_access(const record_map& records) {
+    std::vector<std::string> names;
+    for (const auto& [key, stored] : records_below(records, accounts_prefix)) {
+        if (has_access(stored)) names.push_back(key.substr(std::string_view(accounts_prefix).size()));
+    }
+    return names;
 }
 
 /// Returns their ids. The tasks of running batches wait again.
@@ -66,12 +73,17 @@ std::vector<std::string> suspend_restored_jobs(const record_map& active, std::ve
 
 }  // namespace
 
-void prepare_restore(const std::string& directory, bool has_credentials) {
+void prepare_restore(const std::string& directory, bool has_key, bool has_certificates) {
     if (!std::filesystem::exists(directory + "/state.db")) return;
     record_database database(directory + "/state.db", 0);
     const replica_header header = database.load_header();
-    if (header.last.index == 0 || !header.voters.empty()) return;
-    if (!has_credentials)
+    if (header.last.index == 0) return;
+    if (!header.voters.empty()) {
+        if (header.voters.size() == 1) return;
+        return warn_of_restored("these have access even if the other voters have removed them; repeat `peerd remove` for any that were",
+                                names_with_access(database.load_records()), SIZE_MAX);
+    }
+    if (!has_key && !has_certificates)
         throw std::runtime_error("a backup has no keys; for a cluster of `peerd init`, copy the first machine's `cluster` folder into " +
                                  directory + ", and otherwise give the cluster's --key-file or certificates");
     const record_map records = database.load_records();
@@ -79,18 +91,30 @@ void prepare_restore(const std::string& directory, bool has_credentials) {
     const std::vector<std::string> jobs = suspend_restored_jobs(records_below(records, active_jobs_prefix), changes);
     // The storage may have been lost too.
     for (const auto& each : records_below(records, storage_ids_prefix)) changes.push_back({each.first, 0, {}});
+    // Elsewhere, certificates are issued by hand and have no accounts.
+    record_map accounts = records_below(records, accounts_prefix);
+    const bool invites_everybody = !accounts.empty() && std::filesystem::exists(directory + "/cluster/authority.key");
+    if (invites_everybody) {
+        const std::string key = std::string(accounts_prefix) + unknown_people;
+        accounts[key] = {header.last.index, encode_account({{}, {}, 0, wall_clock_ms()})};
+        changes.push_back({key, accounts[key].version, accounts[key].value});
+    }
+    if (!accounts.empty()) save_known_accounts(directory, accounts);
     if (!database.save(header, changes, false)) throw std::runtime_error("cannot write to " + directory + ": " + database.last_error());
 
-    std::vector<std::string> accounts, started;
+    std::vector<std::string> started;
     for (const auto& [key, stored] : records) {
         const std::string name = key.substr(key.find('/') + 1);
-        if (key.starts_with(accounts_prefix) && has_access(stored)) accounts.push_back(name);
         if (key.starts_with(schedules_prefix)) started.push_back("schedule " + name);
         if (key.starts_with(apps_prefix)) started.push_back("app " + name);
     }
     warn_of_restored("these jobs may have ended since the backup, and are held until `peerd rerun ID`", jobs);
     warn_of_restored("these have access again even if they were removed since the backup; repeat `peerd remove` for any that were",
-                     accounts);
+                     names_with_access(records), SIZE_MAX);
+    const char* const others = invites_everybody
+                                   ? "people who were invited since the backup need a new invitation"
+                                   : "certificates without an account are accepted; repeat any `peerd remove --force` since the backup";
+    if (invites_everybody || has_certificates) std::fprintf(stderr, "peerd: warning: %s\n", others);
     warn_of_restored("these are active again even if they were removed since the backup", started);
 }
 

@@ -5,8 +5,8 @@
 
 namespace peerd {
 
-/// Suspends the backup's jobs, which may have ended since, and says what else may be out of date. Does nothing for another state
-/// directory. Throws std::runtime_error.
-void prepare_restore(const std::string& directory, bool has_credentials);
+/// Suspends the backup's jobs, which may have ended since, shuts out the people whom it does not know, and says what else may be out
+/// of date. A surviving voter's state directory is not changed. Throws std::runtime_error.
+void prepare_restore(const std::string& directory, bool has_key, bool has_certificates);
 
 }  // namespace peerd
