@@ -78,23 +78,48 @@ long_simulations() {
     tools/test --only sim,simulate,place
 }
 
+# build_release COMMIT: sets `old` to the peerd of that commit, or to COVEY_OLD_PEERD.
+build_release() {
+    local copy=$top/build/releases/$1
+    old=${COVEY_OLD_PEERD:-$copy/build/release/bin/peerd}
+    [[ ! -x $old ]] || return 0
+    mkdir -p "$copy" && git archive "$1" | tar -x -C "$copy" || return
+    (cd "$copy" && cmake --preset release && cmake --build build/release -j "$(parallel_jobs)" --target peerd)
+}
+
 mixed_releases() {
-    local release copy old
+    local release old
     need_to_build
     need_to_test
     need git "has the sources of earlier releases" have git
     install_missing
     configure release && build release peerd || return
     for release in b5e6f32 ecad3f18 22a8d5b8; do
-        copy=$top/build/releases/$release
-        old=${COVEY_OLD_PEERD:-$copy/build/release/bin/peerd}
-        if [[ ! -x $old ]]; then
-            mkdir -p "$copy" && git archive "$release" | tar -x -C "$copy" || return
-            (cd "$copy" && cmake --preset release && cmake --build build/release -j "$(parallel_jobs)" --target peerd) || return
-        fi
+        build_release "$release" || return
         PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/release/bin/peerd python3 -B tests/peerd/daemon/upgrade.py "$old" || return
         [[ -z ${COVEY_OLD_PEERD:-} ]] || break
     done
+}
+
+# chaos_seeds PRESET FIRST-LAST
+chaos_seeds() {
+    PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/$1/bin/peerd COVEY_TEST_HELLO=$top/build/release/bin/hello COVEY_TEST_HAS_SQLITE=1 \
+        python3 -B tests/peerd/chaos/main.py "$2"
+}
+
+chaos_with_upgrades() {
+    local old
+    need git "has the sources of an earlier release" have git
+    build_targets peerd hello && build_release 22a8d5b8 && COVEY_OLD_PEERD=$old chaos_seeds release 1-100
+}
+
+# sanitized_chaos PRESET
+sanitized_chaos() {
+    need clang-19,libclang-rt-19-dev "the sanitizers" have_sanitizers
+    build_targets hello && configure "$1" && build "$1" peerd || return
+    ASAN_OPTIONS=detect_stack_use_after_return=1:strict_string_checks=1 UBSAN_OPTIONS=print_stacktrace=1 \
+        TSAN_OPTIONS=second_deadlock_stack=1:suppressions=$top/tests/support/tsan.supp \
+        COVEY_TEST_AT_ONCE=$(parallel_jobs) chaos_seeds "$1" 1-5
 }
 
 soak() {

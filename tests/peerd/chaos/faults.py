@@ -57,7 +57,7 @@ class Faults:
         send(signal.SIGSTOP)
         time.sleep(seconds)
         if seconds > LEASE_S:
-            has_answered = eventually(lambda: self.admin("members", limit=60).code == 0, 30)
+            has_answered = eventually(lambda: self.admin("members", limit=60).code == 0)
             self.history.expect(has_answered, "hung daemon", f"a login does not pass over {host.name}")
         send(signal.SIGCONT)
 
@@ -102,7 +102,7 @@ class Faults:
             result = self.cluster.state(host)
             return result.code != 0 or "majority" in result.err
 
-        self.history.expect(eventually(says_so, 30), "untrue status", "`state` does not say that there is no majority")
+        self.history.expect(eventually(says_so), "untrue status", "`state` does not say that there is no majority")
         for each in others:
             each.start()
 

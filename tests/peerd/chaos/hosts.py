@@ -25,8 +25,8 @@ def name_at(address):
     return "laptop" if address == LAPTOP else NAMES[int(address.rsplit(".", 1)[1]) - 1]
 
 
-def eventually(holds, limit=LONG_S):
-    deadline = now() + limit
+def eventually(holds):
+    deadline = now() + LONG_S
     while not (value := holds()) and now() < deadline:
         time.sleep(0.5)
     return value
@@ -100,6 +100,7 @@ class Host:
         self.address = self.ip + ":7400"
         self.keeper = Process("unshare", "-n", "sh", "-c", "echo made; exec sleep infinity")
         self.keeper.expect("(made)")
+        self.network = os.open(f"/proc/{self.keeper.child.pid}/ns/net", os.O_RDONLY)  # while it is open, no other gets its number
         self.enter = ["nsenter", "-t", str(self.keeper.child.pid), "-n"]
         ip(f"link add {name} type veth peer name eth0 netns {self.keeper.child.pid}; link set {name} master switch up")
         ip(f"link set lo up; link set eth0 up; address add {self.ip}/24 dev eth0", self.enter)
@@ -132,7 +133,7 @@ class Host:
 
     def processes(self):
         """All of them descend from its daemons."""
-        network = os.readlink(f"/proc/{self.keeper.child.pid}/ns/net")
+        network = os.readlink(f"/proc/self/fd/{self.network}")
         found = []
         for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
             with contextlib.suppress(OSError):
@@ -187,7 +188,7 @@ class Cluster:
             is_right = all(sorted(each["voters"]) == ids and not each["fault"] for each in seen)
             return is_right and sorted(each["role"] for each in seen) == ["leader", "voter", "voter"]
 
-        return self.history.expect(eventually(is_whole, 120), "unsettled", f"the daemons are not three healthy voters: {seen}")
+        return self.history.expect(eventually(is_whole), "unsettled", f"the daemons are not three healthy voters: {seen}")
 
     def invite(self, name):
         person = Person(self, name)

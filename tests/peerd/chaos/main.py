@@ -9,6 +9,7 @@ import collections
 import os
 import random
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -18,16 +19,17 @@ from pathlib import Path
 
 from chaos.faults import Faults
 from chaos.history import History, now
-from chaos.hosts import CPUS, NAMES, Cluster, Person
+from chaos.hosts import CPUS, LONG_S, NAMES, Cluster, Person
 from chaos.options import COMMANDS, Table
 from chaos.plans import APP, JOB, make_files
 from chaos.witness import Witness
 from chaos.workload import Workload
-from harness import PEERD, need_state_directories, run_case, skip
+from harness import PEERD, cleanup, need_state_directories, run_case, skip
 
 OLD_PEERD = os.environ.get("COVEY_OLD_PEERD") and os.path.abspath(os.environ["COVEY_OLD_PEERD"])
 HELLO = os.environ.get("COVEY_TEST_HELLO", str(Path(PEERD).with_name("hello")))
 PROGRAM = Path(__file__).resolve().with_name("program.py")
+MAX_SEED_S = 1200
 
 
 def read_tables(peerd):
@@ -45,7 +47,7 @@ class Run:
         Path("program").mkdir()
         self.program, self.hello = shutil.copy(PROGRAM, "./program/program"), HELLO
         self.cluster = Cluster(history, PEERD if self.is_current else OLD_PEERD)
-        if limits := self.cluster.state(self.cluster.hosts[0]).json()[0]["limits"]:
+        if limits := self.cluster.admin.insist("state", "--json").json()[0]["limits"]:
             skip(limits[0])
         self.tables = read_tables(self.cluster.peerd)
         self.witness = Witness(history)
@@ -80,6 +82,7 @@ class Run:
     def restore(self, guest):
         backup_begin = now()
         self.faults.back_up()
+        self.remove_somebody(self.cluster.invite("dave"))  # whom the backup does not know
         self.work_during(lambda: self.remove_somebody(guest))
         with self.faults.during("restore"):
             for host in self.cluster.hosts:
@@ -88,8 +91,9 @@ class Run:
                 each.note_restore(backup_begin, now())
             said = self.faults.restore()
         time.sleep(3)
-        if guest.name in said:
-            self.cluster.admin.insist("remove", guest.name)
+        for each, _ in self.removed:
+            if each.name in said:
+                self.cluster.admin.insist("remove", each.name)
         self.for_each_person(Workload.release)
 
     def play(self):
@@ -116,13 +120,13 @@ class Run:
                 self.history.expect(result.code != 0, "removed person", f"{guest.name} can submit through {host.name}")
         # Nothing is still reserved, and the cluster takes new work.
         for name in NAMES:
-            result = self.cluster.admin("submit", "--where", f"name={name}", "--cpus", CPUS, "--gpus", 3, "--resource", "slot=4", "true", limit=90)
+            result = self.cluster.admin("submit", "--where", f"name={name}", "--cpus", CPUS, "--gpus", 3, "--resource", "slot=4", "true", limit=LONG_S)
             self.history.expect(result.code == 0, "unsettled", f"{name} takes no job that needs all of it: {result.err}")
         self.for_each_person(Workload.check_runs)
         last = self.random.choice(self.workloads)
         last.deploy(is_last=True)
         for host in last.gateways:
-            self.history.expect(last.ask(host)[0] == 200, "lost app", f"{host.name} does not serve a new app")
+            self.history.expect(last.ask(host, limit=LONG_S)[0] == 200, "lost app", f"{host.name} does not serve a new app")
 
     def check_daemons(self):
         for host in self.cluster.hosts:
@@ -132,26 +136,42 @@ class Run:
                 self.history.expect(not reports, "crash", f"{host.name}: {output[min(reports, default=0):][:6000]}")
 
 
-def one_seed(seed):
-    del os.environ["COVEY_MEMBERSHIP"]
-    history, run = History(), None
-    try:
-        run = Run(seed, history)
-        run.play()
-        run.settle()
-        run.check_daemons()
-    except Exception:  # noqa: BLE001 (the history explains it)
-        history.expect(False, "run", traceback.format_exc())
-    print("PAIRS", *sorted(run.pairs if run else ()), sep=",")
-    if not history.findings:
-        return print(f"seed {seed} has passed, with {', '.join(each.what for each in history.faults)}")
+def report_failure(seed, history, run):
     print(history.text())
     for host in run.cluster.hosts if run else ():
         print(f"---- {host.name}\n" + "".join(each.output()[-4000:] for each in host.daemons))
     for kind, texts in history.findings.items():
         print(f"FINDING {kind}: {texts[0]} ({len(texts)} times)")
-    print(f"seed {seed} has failed")
-    return sys.exit(1)
+    print(f"seed {seed} has failed", flush=True)
+
+
+def one_seed(seed):
+    del os.environ["COVEY_MEMBERSHIP"]
+    history, run = History(), None
+
+    def give_up(*_):
+        """The people's threads may be waiting, so it does not join them."""
+        history.expect(False, "run", "it was ended, or has taken too long")
+        report_failure(seed, history, run)
+        cleanup.close()
+        os._exit(1)
+
+    for number in (signal.SIGALRM, signal.SIGTERM):
+        signal.signal(number, give_up)
+    signal.alarm(MAX_SEED_S)
+    try:
+        run = Run(seed, history)
+        run.play()
+        run.settle()
+    except Exception:  # noqa: BLE001 (the history explains it)
+        history.expect(False, "run", traceback.format_exc())
+    if run:
+        run.check_daemons()
+    print("PAIRS", *sorted(run.pairs if run else ()), sep=",")
+    if history.findings:
+        report_failure(seed, history, run)
+        sys.exit(1)
+    print(f"seed {seed} has passed, with {', '.join(each.what for each in history.faults)}")
 
 
 def many_seeds(first, last):
@@ -179,7 +199,9 @@ def check_options():
 def enter_namespaces():
     need_state_directories()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
-    trial = ["unshare", "-nm", "sh", "-c", "ip link add switch type bridge && ip link add type veth"]
+    trial = ["unshare", "-nm", "sh", "-c", "ip link add switch type bridge && ip link add type veth && mount -t tmpfs none /tmp"]
+    if not os.access("/usr/bin/python3", os.X_OK):
+        skip("its jobs need /usr/bin/python3")
     if not all(map(shutil.which, ("ip", "unshare", "nsenter"))) or subprocess.run(trial, capture_output=True, check=False).returncode != 0:
         skip("it needs iproute2, util-linux and root's right to make network and mount namespaces")
     os.execvp("unshare", ["unshare", "-nm", sys.executable, "-B", *sys.argv, "inside"])

@@ -203,9 +203,9 @@ class Workload:
         if not build.folder() or "--max" in build.names:
             self.rows.clear()
 
-    def ask(self, host, row=None, has_token=True):
+    def ask(self, host, row=None, has_token=True, limit=10):
         """Returns the status and the app's answer. The request suits every build."""
-        connection = http.client.HTTPConnection(host.ip, self.port, timeout=10)
+        connection = http.client.HTTPConnection(host.ip, self.port, timeout=limit)
         headers = {"Host": "app.test"} | ({"Authorization": f"Bearer {self.token}"} if has_token else {})
         try:
             connection.request("POST" if row else "GET", "/site/page", row, headers)
@@ -273,12 +273,12 @@ class Workload:
         keeps_gateways = not any(self.history.had_fault(0, what=what) for what in ("reinstall", "restore"))
         if has_app and keeps_gateways and not any(key is None or self.builds[key].fault for key in self.app.possible(begin)[-1:]):
             for host in self.gateways:
-                is_served = eventually(lambda host=host: (self.ask(host)[1] or {}).get("build") in possible, 90)
+                is_served = eventually(lambda host=host: (self.ask(host)[1] or {}).get("build") in possible)
                 self.history.expect(is_served, "lost app", f"{host.name} serves none of {possible}")
         if has_app:
             self.peerd.insist("app", "remove", "web")
         if None not in self.files.possible(begin):
-            self.history.expect(eventually(self.get_files, 60), "lost upload", f"{self.owner} has no volume")
+            self.history.expect(eventually(self.get_files), "lost upload", f"{self.owner} has no volume")
 
     def finish_jobs(self):
         records: dict[str, dict] = {}
@@ -293,7 +293,7 @@ class Workload:
                     self.stop(job)
             return found is not None and not waiting
 
-        if not eventually(have_ended, 180):
+        if not eventually(have_ended):
             left = {name: (each.get("state"), each.get("reason")) for name, each in records.items() if each.get("state") not in model.ENDED}
             self.history.expect(False, "unsettled", f"the jobs of {self.owner}: {left}")
         for job in self.jobs:
@@ -325,6 +325,6 @@ class Workload:
         def left():
             return [(plan.key, run.host) for plan in plans for run in plan.runs if run.end == math.inf]
 
-        eventually(lambda: not left(), 60)
+        eventually(lambda: not left())
         self.history.expect(not left(), "process left", f"{left()} still run")
         shutil.rmtree(f"download-{self.owner}", ignore_errors=True)
