@@ -119,6 +119,9 @@ def absent_daemons():
     hung.kill()
     next(each for each in cluster.daemons.values() if each is not hung).kill()
     until(lambda: admin.attempt("state").stderr, lambda text: "no majority, because only 1 of 3 voters answer" in text)
+    [survivor] = [name for name, each in cluster.daemons.items() if each.child.poll() is None]
+    cluster.daemons[survivor].kill()
+    assert "for any that were: admin, one, three, two\n" in cluster.start(survivor, "up", "--recover").output()
 
 
 def reports():
