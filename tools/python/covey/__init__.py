@@ -4,22 +4,27 @@ from . import _bootstrap
 
 _bootstrap.become_worker_if_asked()
 
+from typing import TYPE_CHECKING
+
 from . import _session, collective, tune
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
 from ._context import Context, context
-from ._errors import (
+from ._exceptions import (
     ActorLostError,
     ActorNotFoundError,
     CodeMismatchError,
     CppError,
     DeadlockError,
+    DeploymentError,
     Error,
+    FencedError,
     GroupBrokenError,
     NameTakenError,
     ObjectLostError,
     RemoteTraceback,
     ResourceError,
     ShutdownError,
+    SuspendedError,
     TimedOutError,
     WorkerLostError,
 )
@@ -36,20 +41,46 @@ from ._session import gpus, init, shutdown, workers
 from ._streams import Stream
 from ._waiting import wait
 
+if TYPE_CHECKING:
+    from . import durable
+    from ._apps import App, Function, Image, Job, Secret, SpawnedCall, Volume, batched, lookup, method, submit
+    from ._sandbox import Sandbox
+else:
+
+    def __getattr__(name: str) -> object:
+        """Imports these names at their first use, so that workers do not wait for them."""
+        if name not in __all__:
+            raise AttributeError(f"module 'covey' has no attribute {name!r}")
+        from importlib import import_module
+
+        if name == "durable":
+            return import_module(".durable", __name__)
+        return getattr(import_module("._sandbox" if name == "Sandbox" else "._apps", __name__), name)
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})
+
+
 __all__ = [
     "ActorClass",
     "ActorHandle",
     "ActorLostError",
     "ActorNotFoundError",
+    "App",
     "CodeMismatchError",
     "Context",
     "CppError",
     "DeadlockError",
+    "DeploymentError",
     "Error",
     "Executor",
+    "FencedError",
+    "Function",
     "Future",
     "Gang",
     "GroupBrokenError",
+    "Image",
+    "Job",
     "NameTakenError",
     "ObjectLostError",
     "Pool",
@@ -61,24 +92,34 @@ __all__ = [
     "RemoteTraceback",
     "Reservation",
     "ResourceError",
+    "Sandbox",
+    "Secret",
     "ShutdownError",
+    "SpawnedCall",
     "Stream",
+    "SuspendedError",
     "TimedOutError",
+    "Volume",
     "WorkerLostError",
     "__version__",
+    "batched",
     "cancel",
     "collective",
     "context",
+    "durable",
     "get",
     "get_actor",
     "get_or_create",
     "gpus",
     "init",
     "kill",
+    "lookup",
+    "method",
     "put",
     "remote",
     "shutdown",
     "stop",
+    "submit",
     "tune",
     "wait",
     "workers",
