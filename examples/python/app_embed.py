@@ -1,4 +1,4 @@
-"""Embeds the lines of a file with a pretrained model, on up to four replicas. See docs/python-apps-tutorials.md.
+"""Embeds the lines of a file with a pretrained model, on up to four replicas. See docs/tutorials/python-apps-tutorials.md.
 
 usage: python app_embed.py DOCUMENTS.txt VECTORS.json
 """

@@ -1,4 +1,4 @@
-"""Trains a classifier on top of a pretrained encoder, and resumes from a volume if its host is lost. See docs/python-apps-tutorials.md.
+"""Trains a classifier on top of a pretrained encoder, and resumes from a volume if its host is lost. See docs/tutorials/python-apps-tutorials.md.
 
 usage: python app_finetune.py EPOCHS
 """

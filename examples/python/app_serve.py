@@ -1,4 +1,4 @@
-"""A batched model behind a web endpoint, which scales from zero. See docs/python-apps-tutorials.md.
+"""A batched model behind a web endpoint, which scales from zero. See docs/tutorials/python-apps-tutorials.md.
 
 usage: peerd deploy app_serve.py
 """

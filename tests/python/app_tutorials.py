@@ -1,4 +1,4 @@
-"""Runs the tutorials of docs/python-apps-tutorials.md in a network namespace of its own, where their image must be cached.
+"""Runs the tutorials of docs/tutorials/python-apps-tutorials.md in a network namespace of its own, where their image must be cached.
 
 usage: app_tutorials.py one|three MODEL_FOLDER
 """

@@ -1,4 +1,4 @@
-"""Finds an app's gateway, and sends it requests. docs/app-calls.md has the protocol."""
+"""Finds an app's gateway, and sends it requests. docs/how-to/app-calls.md has the protocol."""
 
 import atexit
 import contextlib

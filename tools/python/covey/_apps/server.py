@@ -1,4 +1,4 @@
-"""A replica's routes: those of docs/app-calls.md, and its web endpoints."""
+"""A replica's routes: those of docs/how-to/app-calls.md, and its web endpoints."""
 
 import contextlib
 import dataclasses
