@@ -1,0 +1,58 @@
+"""What earlier releases have stored keeps opening. The samples are frozen; `record` and APP made them."""
+
+import dataclasses
+import shutil
+from pathlib import Path
+
+import covey
+import pytest
+from app_support import cluster, deploy, home  # noqa: F401
+from support import write
+
+pytestmark = pytest.mark.unsanitized
+
+SAMPLES = Path(__file__).resolve().parent / "samples"
+
+
+@dataclasses.dataclass
+class Part:
+    words: set[str]
+
+
+ARGUMENTS = [None, True, 2**70, 0.5, "é", b"\0", (1, [2]), {"b": 1, "a": 2}, frozenset("xyz"), Part({"w"})]
+APP = """
+    import os, time
+    import covey
+    app = covey.App("stored")
+
+    @app.function()
+    def join(words, separator):
+        while "HOLD" in os.environ:
+            time.sleep(1)
+        return separator.join(sorted(words))
+"""
+calls = []
+
+
+def echo(value, *, position):
+    calls.append(position)
+    return value
+
+
+def record(location):
+    with covey.durable.Workflow(f"{location}/steps") as workflow:
+        return [workflow.step(f"echo {i}", echo, each, position=i) for i, each in enumerate(ARGUMENTS)]
+
+
+def test_durable_values_and_the_digests_of_arguments_of_version_1():
+    location = Path(shutil.copytree(SAMPLES / "durable-1", "copy")).absolute()
+    assert record(location) == ARGUMENTS and not calls
+    assert dict(covey.durable.Dict("parts", str(location))) == {"one": Part({"a", "b"})}
+    assert covey.durable.Queue("numbers", str(location)).pop(timeout=0).value == (1, 2.5)
+
+
+@pytest.mark.usefixtures("cluster")
+def test_a_pending_call_with_a_pickle_of_version_1():
+    shutil.copytree(SAMPLES / "spawn-1", "state/covey/daemon/storage/apps/stored.join/calls")
+    deploy(write("app.py", APP))
+    assert covey.SpawnedCall("stored.join/c2e0c28a469afa9f9e757027cb5d91e59eae138d").result(timeout=200) == "a-b"
