@@ -24,19 +24,24 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.path == "/add":
             with open("v/rows", "a") as rows:
                 rows.write("x")
+        if self.path == "/slow":
+            open(os.environ["SIGNAL"] + "-waits", "w").close()
+            while not os.path.exists(os.environ["SIGNAL"]):
+                time.sleep(0.05)
+            open("v/slow", "w").close()
         self.send_response(200)
         self.end_headers()
-        self.wfile.write(f"{sys.argv[1]} {os.path.getsize('v/rows') if os.listdir('v') else 0}".encode())
+        self.wfile.write(f"{sys.argv[1]} {os.path.getsize('v/rows') if os.path.exists('v/rows') else 0}".encode())
     def log_message(self, *_):
         pass
 http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
 """
 
 
-def deployment(*arguments, options=(), volume="v"):
+def deployment(*arguments, options=(), volume="v", commit_every="1h"):
     Path("server.py").write_text(SERVER)
-    return ["deploy", "--name", "web", "--volume", volume + "=v", "--commit-every", "1h", "--ready-limit", "4m", "--health", "none", *options,
-            PYTHON, "server.py", *arguments]
+    return ["deploy", "--name", "web", "--volume", volume + "=v", "--commit-every", commit_every, "--ready-limit", "4m", "--health", "none",
+            *options, PYTHON, "server.py", *arguments]
 
 
 def ask(url, path=""):
@@ -107,6 +112,24 @@ def reader():
         Path(new).touch()
         assert rolling.child.wait(240) == 0, rolling.output()
         assert ask(url) == (new, rows)
+
+
+def late_writer():
+    """A request of the old replica makes the app's first write there after the new one has committed. Both writes stay."""
+    start("a")
+    options = ["--min", "1", "--drain-timeout", "1h", "--env", f"SIGNAL={os.path.abspath('go')}"]
+    peerd(*deployment("one", options=options))
+    url, answers = url_of_app(), []
+    slow = threading.Thread(target=lambda: answers.append(ask(url, "slow")), daemon=True)
+    slow.start()
+    until(Path("go-waits").exists)
+    peerd(*deployment("two", options=options, commit_every="1"))
+    assert ask(url, "add") == ("two", 1)
+    until(lambda: "rows" in peerd("volume", "list", "v"))
+    Path("go").touch()
+    slow.join()
+    until(lambda: "slow" in peerd("volume", "list", "v"))
+    assert answers == [("one", 0)] and ask(url, "add") == ("two", 2) and not listing("volume", "kept")
 
 
 def cut_off(builds=("one", "two")):

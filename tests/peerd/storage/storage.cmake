@@ -11,7 +11,7 @@ set(volume_cases versions builds sharing open_files busy_folders writers outputs
 covey_add_peerd_script(volumes storage/volumes.py test_manage ${volume_cases})
 covey_add_peerd_script(disk storage/disk.py test_manage directory s3)
 set(moments_cases programs programs_unprivileged mappings signals confined failures)
-set(handover_cases writer reader cut_off cut_off_at_first)
+set(handover_cases writer reader late_writer cut_off cut_off_at_first)
 set(space_cases too_large records image memory full_storage)
 foreach(script moments handover space)
   covey_add_peerd_script(${script} storage/${script}.py test_manage ${${script}_cases})

@@ -165,6 +165,10 @@ covey::task<void> job_volumes::share::release(const release_request& request, re
                 m_volumes, [&](mounted_volume& each) { return each.tracker() != nullptr && each.tracker()->is_written(find_mapped); });
         };
         co_await covey::blocking(look);
+        // A request that it has accepted may write long after the successor's first commit.
+        for (mounted_volume& each : m_volumes) {
+            if (!writes && m_replica.is_sole && request.is_sole) each.store().overlap_with(request.token);
+        }
     }
     // A reader that ends is about to show whether it was one.
     if (!writes && m_has_ended.is_set()) co_await m_result->is_done.wait();
@@ -218,7 +222,7 @@ covey::task<std::string> job_volumes::share::check_still_assigned(bool is_last) 
 
 std::string job_volumes::share::find_objection(mounted_volume& volume, const std::vector<std::string>& conflicts) {
     if (m_is_replaced) return "this replica was cut off, and has been replaced";
-    return is_outdated(volume) && !conflicts.empty() ? "the replica before this one has written " + conflicts[0] + " meanwhile" : "";
+    return is_outdated(volume) && !conflicts.empty() ? "another replica of this app has written " + conflicts[0] + " meanwhile" : "";
 }
 
 covey::task<void> job_volumes::share::retire_if_outdated() {

@@ -202,6 +202,8 @@ task<void> volume_store::wait_for_turn(unsigned attempt) const {
 task<bool> volume_store::commit(const file_changes* changes, bool always, const std::function<void()>* inspect) {
     for (unsigned attempt = 1;; ++attempt) {
         co_await refresh();
+        if (m_overlapping_token > m_writer.token && m_latest.token_of(m_writer.job) == m_overlapping_token)
+            m_writer.token = m_overlapping_token;
         if (!m_latest.admits(m_writer.job, m_writer.token))
             throw fenced("cannot commit to " + m_store.location() + ": a later start of this job has committed");
         if (changes->empty() && !always) co_return true;
