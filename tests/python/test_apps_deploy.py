@@ -19,8 +19,8 @@ pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 def test_a_deployment_replaces_all_functions_or_none():
     def app(version, options="", body="pass"):
         text = f"""
-            import covey
-            app = covey.App("pair")
+            import covey, covey._apps.cluster as commands
+            app, commands._HOLD_S = covey.App("pair"), 600
 
             @app.function()
             def first():
@@ -55,6 +55,7 @@ def test_a_deployment_replaces_all_functions_or_none():
     assert [each["build"] for each in apps().values()] == [1, 1]
     errors = deploy(app(2, body="1 / 0"), code=1).stderr
     assert "peerd: app.py:9: Second: " in errors and 'File "app.py", line 12, in __init__' in errors
+    assert errors.count("ZeroDivisionError") == 1
     assert covey.lookup("pair", "first").call() == covey.lookup("pair", "Second.version").call() == 1
     with pytest.raises(covey.CodeMismatchError, match="no function third, only Second, first"):
         covey.lookup("pair", "third")
@@ -192,6 +193,17 @@ def test_a_batched_endpoint_rolls_without_losing_a_request():
                 @covey.method
                 def describe(self, name: str, count: int = 1, size: Size | None = None):
                     return [{version}, name * count, size and 1 / size.width]
+
+                @covey.method
+                def lists(self, words: list[str] | None = None, pair: tuple[str, int] = ("", 0)):
+                    return words, pair
+
+                @covey.method
+                def foreign(self):
+                    import sys, types
+                    module = sys.modules["only_there"] = types.ModuleType("only_there")
+                    module.Thing = type("Thing", (), dict(__module__="only_there"))
+                    return module.Thing()
         """
         return write("app.py", text)
 
@@ -206,6 +218,12 @@ def test_a_batched_endpoint_rolls_without_losing_a_request():
     with pytest.raises(RuntimeError, match="0 results for a batch of 1"):
         covey.lookup("web", "Model.short").call(1)
     assert request(url + "/describe?name=7&count=2") == (200, [1, "77", None])
+    assert request(url + "/describe?name=a&name=b") == (400, {"error": "describe: name is given 2 times, but is no list"})
+    assert request(url + "/describe?name=a", {"name": "b"})[0] == request(url + "/lists?pair=a&pair=1&pair=2")[0] == 400
+    assert request(url + "/lists?words=a&words=2&pair=1&pair=2") == (200, [["a", "2"], ["1", 2]])
+    assert request(url + "/lists?words=a") == request(url + "/lists?words=%5B%22a%22%5D") == (200, [["a"], ["", 0]])
+    with pytest.raises(covey.Error, match="cannot be loaded here: No module named 'only_there'; install"):
+        covey.lookup("web", "Model.foreign").call()
     assert request(url + "/describe", {"name": "é", "size": {"width": 2, "tags": []}}) == (200, [1, "é", 0.5])
     failed = request(url + "/describe", {"name": "", "size": {"width": 0, "tags": []}})
     assert failed == (500, {"error": "describe failed; see `peerd app logs`"})

@@ -4,11 +4,13 @@ import codecs
 import contextlib
 import json
 import os
+import select
 import shutil
 import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -25,6 +27,7 @@ MESH_VARIABLES = {
     "--cluster": "COVEY_CLUSTER",
 }
 _MAX_CAUSE = 8192
+_HOLD_S = 1
 
 
 def user_folder(variable: str, usual: str) -> Path:
@@ -75,6 +78,30 @@ def pipe_with(data: bytes) -> Iterator[int]:
         os.close(reader)
 
 
+def _read_errors(child: "subprocess.Popen[bytes]", shows_progress: bool) -> str:
+    """Returns the end of its standard error. Each message is shown a moment late, so that the cause of a failure is only raised."""
+    assert child.stderr is not None
+    errors, held, due = "", "", 0.0
+    decoder, poller = codecs.getincrementaldecoder("utf-8")("replace"), select.poll()
+    poller.register(child.stderr, select.POLLIN)
+    while True:
+        if poller.poll(1000 * max(due - time.monotonic(), 0) if held else None):
+            if not (piece := os.read(child.stderr.fileno(), 1 << 16)):
+                break
+            text = decoder.decode(piece)
+            errors, held = (errors + text)[-_MAX_CAUSE:], held + text if shows_progress else ""
+        start = ("\n" + held).rfind("\npeerd: ")
+        if start > 0 or due == 0:
+            due = time.monotonic() + _HOLD_S
+        if start < 0 or len(held) - start > _MAX_CAUSE or time.monotonic() >= due:
+            start, due = len(held), 0
+        print(held[:start], end="", file=sys.stderr, flush=True)
+        held = held[start:]
+    if child.wait() == 0:
+        print(held, end="", file=sys.stderr, flush=True)
+    return errors
+
+
 class Cluster:
     """The daemons that commands go to. `own` has the variables for this machine's daemon, and `lock` keeps that running."""
 
@@ -100,14 +127,8 @@ class Cluster:
         with tempfile.TemporaryFile() as output, pipe_with(data) as source:
             command = [self.program, *words]
             with subprocess.Popen(command, stdin=source, stdout=output, stderr=subprocess.PIPE, env=self.variables()) as child:
-                assert child.stderr is not None
-                errors, decoder = "", codecs.getincrementaldecoder("utf-8")("replace")
                 try:
-                    while piece := os.read(child.stderr.fileno(), 1 << 16):
-                        text = decoder.decode(piece)
-                        errors = (errors + text)[-_MAX_CAUSE:]
-                        if shows_progress:
-                            print(text, end="", file=sys.stderr, flush=True)
+                    errors = _read_errors(child, shows_progress)
                 except BaseException:
                     child.terminate()
                     raise

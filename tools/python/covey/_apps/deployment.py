@@ -133,19 +133,27 @@ def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition]) 
 
 def _start(cluster: Cluster, plans: Sequence[_Plan], mode: str, started: dict[str, Any]) -> None:
     """Adds peerd's description of each app to `started`, also if it raises for another."""
+    failures: dict[str, DeploymentError] = {}
 
     def start(plan: _Plan) -> None:
-        with _blaming(plan.definition):
-            started[plan.name] = json.loads(cluster.run(*plan.app_flags(), *plan.program(mode), shows_progress=True))
+        try:
+            with _blaming(plan.definition):
+                if not failures:
+                    started[plan.name] = json.loads(cluster.run(*plan.app_flags(), *plan.program(mode), shows_progress=True))
+        except DeploymentError as error:
+            failures[plan.name] = error
 
     pool = ThreadPoolExecutor(_PARALLEL)
     try:
         list(pool.map(start, plans))
-    except DeploymentError as error:
-        pool.shutdown(cancel_futures=True)
-        raise error.with_traceback(None) from None
     finally:
         pool.shutdown(wait=False, cancel_futures=True)
+    causes: dict[str, DeploymentError] = {}  # a file that cannot be imported fails all its functions alike
+    for plan in plans:
+        if error := failures.get(plan.name):
+            causes.setdefault(str(error).partition(f": {plan.definition.name}: ")[2], error)
+    if errors := list(causes.values()):
+        raise DeploymentError("\n".join(map(str, errors)), errors[0].code)
 
 
 def _remove(cluster: Cluster, name: str) -> None:

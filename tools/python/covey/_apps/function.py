@@ -54,7 +54,11 @@ def _value_of(route: Route, outcome: Any, token: str) -> Any:
         if not (is_same_secret(outcome.get("signature"), sign(key, "outcome", outcome["pickle"])) if key else token):
             raise Error(f"app {route.name}: the result is a pickle, which needs the owner's login or the app's token", "auth_failed")
         if status == 200:
-            return load_pickle(outcome["pickle"])
+            try:
+                return load_pickle(outcome["pickle"])
+            except (ImportError, AttributeError) as error:
+                advice = "install the package of its class here, or return plain values such as lists and dicts"
+                raise Error(f"app {route.name} has returned a result that cannot be loaded here: {error}; {advice}") from error
         try:
             exception: BaseException = load_pickle(outcome["pickle"])
         except Exception:  # noqa: BLE001

@@ -16,7 +16,7 @@ from .output import Output
 from .routes import is_readable, token_in
 from .spawned import SpawnedCalls
 from .storage import KEY_SECRET
-from .values import MAX_BODY_BYTES, convert, from_text, is_same_secret, sign
+from .values import MAX_BODY_BYTES, convert, from_query, is_same_secret, sign
 from .workers import Work, Workers
 
 _POLL_S = 0.05
@@ -184,7 +184,9 @@ class _Request(http.server.BaseHTTPRequestHandler):
         if handler.max_size:
             work = service.calls.prepare_json(handler, [body], {}, convert, 400)
         elif isinstance(body, dict):
-            given = {key: (from_text, text) for key, text in urllib.parse.parse_qsl(query, keep_blank_values=True)}
+            given = {key: (from_query, texts) for key, texts in urllib.parse.parse_qs(query, keep_blank_values=True).items()}
+            if twice := given.keys() & body.keys():
+                raise Refusal(400, f"{min(twice)} is given in both the query and the body")
             given |= {key: (convert, value) for key, value in body.items()}
             work = service.calls.prepare_json(handler, [], given, lambda pair, hint, where: pair[0](pair[1], hint, where), 400)
         else:

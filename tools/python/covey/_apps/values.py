@@ -162,6 +162,27 @@ def from_text(text: str, hint: Any, where: str) -> Any:
             raise error from None
 
 
+def from_query(texts: Sequence[str], hint: Any, where: str) -> Any:
+    """Converts all values of one key of a URL's query. Only a list or tuple takes several."""
+    choices = typing.get_args(hint) if typing.get_origin(hint) in (typing.Union, types.UnionType) else (hint,)
+    listed = next((each for each in choices if (typing.get_origin(each) or each) in (list, Sequence, tuple)), None)
+    if len(texts) == 1:
+        try:
+            return from_text(texts[0], hint, where)
+        except TypeError:
+            if listed is None:
+                raise
+    if listed is None:
+        raise TypeError(f"{where} is given {len(texts)} times, but is no list")
+    is_tuple, parts = (typing.get_origin(listed) or listed) is tuple, typing.get_args(listed)
+    if not is_tuple or not parts or parts[-1] is ...:
+        parts = (parts or (Any,))[:1] * len(texts)
+    if len(parts) != len(texts):
+        raise TypeError(f"{where} must have {len(parts)} values, not {len(texts)}")
+    items = [from_text(each, part, f"{where}[{index}]") for index, (each, part) in enumerate(zip(texts, parts, strict=True))]
+    return tuple(items) if is_tuple else items
+
+
 class Parameters:
     """Checks the arguments of one function. A batched method takes one item of its list."""
 
