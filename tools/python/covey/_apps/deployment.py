@@ -138,7 +138,7 @@ def _start(cluster: Cluster, plans: Sequence[_Plan], mode: str, started: dict[st
     def start(plan: _Plan) -> None:
         try:
             with _blaming(plan.definition):
-                if not failures:
+                if not failures or plan in plans[:_PARALLEL]:
                     started[plan.name] = json.loads(cluster.run(*plan.app_flags(), *plan.program(mode), shows_progress=True))
         except DeploymentError as error:
             failures[plan.name] = error
@@ -198,12 +198,8 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition]) -> lis
         try:
             _check_zones(cluster, plans)
             _start(cluster, plans, "serve", started)
-        except DeploymentError:
-            for name in started:
-                code, _, errors = cluster.attempt("app", "rollback" if name in old_apps else "remove", name)
-                if code != 0:
-                    _warn(f"the app {name} keeps its new build. {errors.strip()}")
-            raise
+        except DeploymentError as error:
+            raise DeploymentError(f"{error}{_undo(cluster, sorted(started), old_apps)}", error.code) from None
         for plan in plans:
             with _blaming(plan.definition):
                 if plan.has_schedule:
@@ -214,6 +210,21 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition]) -> lis
         for name in sorted(each for each in names - started.keys() if each.startswith(f"{app}.")):
             _warn(f"{name} is no longer defined, and stays until `peerd {kind} remove {name}`")
     return [started[plan.name] for plan in plans]
+
+
+def _undo(cluster: Cluster, names: Sequence[str], old_apps: set[str]) -> str:
+    """Returns the lines to add to the failure's message. A rollback exchanges two builds, and peerd cannot drop one."""
+    text, restored = "", []
+    for name in names:
+        code, _, errors = cluster.attempt("app", "rollback" if name in old_apps else "remove", name)
+        if code != 0:
+            text += f"\nThe app {name} keeps its new build. {errors.strip()}"
+        elif name in old_apps:
+            restored.append(name)
+    if restored:
+        text += f"\nRolled back: {', '.join(restored)}. The previous build of each is now that of this failed deployment, "
+        text += "so `peerd app rollback` would install it."
+    return text
 
 
 def _check_zones(cluster: Cluster, plans: Sequence[_Plan]) -> None:
