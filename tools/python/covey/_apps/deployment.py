@@ -105,6 +105,23 @@ class _Plan:
             raise Error(f"other machines can reach {serving.listen}; {advice}", "insecure_bind")
 
 
+def _prepare_shared_volumes(cluster: Cluster, definitions: Sequence[Definition], empty: Path) -> None:
+    """Creates each new volume that one function writes and another mounts, because a read-only mount needs it to exist."""
+    empty.mkdir()
+    known: set[str] | None = None
+    for reader in definitions:
+        for name in sorted(reader.needs.latest_volumes()):
+            writers = [each.name for each in definitions if each is not reader and name in each.needs.written_volumes()]
+            if not writers:
+                continue
+            with _blaming(reader):
+                known = known or {each["name"] for each in cluster.listing("volume")}
+                if name not in known and "~" not in name:  # that of another owner exists
+                    cluster.run("volume", "put", "--", name, str(empty))
+                    print(f"covey: the volume {name} is new, and starts empty", file=sys.stderr, flush=True)
+                    known.add(name)
+
+
 @contextlib.contextmanager
 def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition]) -> Iterator[list[_Plan]]:
     """Checks the options and secrets, builds the images, and copies the code. It changes no app."""
@@ -128,6 +145,7 @@ def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition]) 
                 if (flags := each.needs.image._flags()) not in built:
                     cluster.run("run", "-n", "1", *flags, "python3", "-c", _CHECK_VERSION, shows_progress=True)
                     built.append(flags)
+        _prepare_shared_volumes(cluster, definitions, Path(top, "empty"))
         yield plans
 
 

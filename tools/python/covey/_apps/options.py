@@ -71,6 +71,13 @@ class Needs:
             "--env": check_mapping("env", given["env"], (str,)),
         }
 
+    def latest_volumes(self) -> set[str]:
+        """Returns the names of the volumes that it mounts without a fixed version."""
+        return {name for each in self.volumes.values() if "@" not in (name := each.partition("/")[0].removesuffix("@latest"))}
+
+    def written_volumes(self) -> set[str]:
+        return {each.partition("/")[0].partition("@")[0] for path, each in self.volumes.items() if not path.endswith(":ro")}
+
     def flags(self, is_app: bool) -> list[str]:
         """Returns all but those for the image and the files."""
         flags = [f"--{name.replace('_', '-')}={count}" for name, count in self.counts.items() if count]
