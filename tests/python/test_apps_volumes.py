@@ -3,7 +3,7 @@
 import covey
 import pytest
 from app_support import cluster, deploy, home  # noqa: F401
-from support import write
+from support import script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -24,4 +24,23 @@ def reader(_=None):
 
 def test_a_reader_can_be_deployed_with_the_writer_of_a_new_volume():
     deploy(write("app.py", APP.replace("OPTIONS", "")))
-    assert covey.lookup("files", "reader").call() == []
+    covey.Volume("vol").write("later", b"")
+    assert covey.lookup("files", "reader").spawn().result() == ["later"]
+
+
+@pytest.mark.parametrize("options", ["", "max_replicas=2"], ids=["local", "scheduled"])
+def test_a_reader_sees_what_is_committed_at_its_first_call_and_after_a_reload(options):
+    text = """
+with app.run():
+    writer.call("a")
+    writer.commit()
+    assert covey.Volume("vol").list() == ["a"]
+    assert reader.map(range(4)) == [["a"]] * 4
+    writer.spawn("b").result()
+    writer.commit()
+    reader.reload()
+    assert reader.call() == ["a", "b"]
+"""
+    errors = script(APP.lstrip().replace("OPTIONS", options) + text).stderr
+    assert "script.py:9: a running reader does not see what writer writes to the volume vol" in errors
+    assert errors.count("does not see") == 1

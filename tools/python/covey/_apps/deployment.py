@@ -15,6 +15,7 @@ from .app import Definition
 from .cluster import Cluster
 from .options import TOKEN_SECRET
 from .own_daemon import count_gpus
+from .restarting import order
 from .routes import Route, routes
 from .sidecar import find_sidecar
 from .sources import RUNTIME, copy_modules, root_of, write_runtime
@@ -84,6 +85,20 @@ class _Plan:
         python = [] if definition.needs.image._flags() else [f"--env=COVEY_SIDECAR_PYTHON={sys.executable}"]
         return [*python, find_sidecar(), RUNTIME, json.dumps(words)]  # peerd would send the files that separate words happen to name
 
+    def expire_trial(self, route: Route) -> None:
+        """Makes the replica that has proved the build give way to a new one at its first call, which then gets the latest volumes.
+
+        Ending it now would not do, because peerd replaces a scheduled replica at once.
+        """
+        serving, token = self.definition.serving, self.definition.token()
+        if not self.definition.needs.latest_volumes() or serving.asgi or (serving.min_replicas and not self._is_run):
+            return
+        try:
+            order(route, "expire", token)
+        except Error as error:
+            cause = f"its token is not in {TOKEN_SECRET}" if error.code == "auth_failed" else error
+            _warn(f"{self.definition.place}: the first call of {self.definition.name} may get its volumes as they are now: {cause}")
+
     def check(self, cluster: Cluster, secrets: Sequence[str]) -> None:
         serving, needs = self.definition.serving, self.definition.needs
         cluster.run(*self.app_flags(), "--help")  # peerd checks the options first
@@ -106,7 +121,7 @@ class _Plan:
 
 
 def _prepare_shared_volumes(cluster: Cluster, definitions: Sequence[Definition], empty: Path) -> None:
-    """Creates each new volume that one function writes and another mounts, because a read-only mount needs it to exist."""
+    """Warns of each volume that one function writes and another mounts. Creates a new one, because a read-only mount needs it."""
     empty.mkdir()
     known: set[str] | None = None
     for reader in definitions:
@@ -114,6 +129,8 @@ def _prepare_shared_volumes(cluster: Cluster, definitions: Sequence[Definition],
             writers = [each.name for each in definitions if each is not reader and name in each.needs.written_volumes()]
             if not writers:
                 continue
+            advice = f"after {writers[0]} has written, use {writers[0]}.commit() and then {reader.name}.reload()"
+            _warn(f"{reader.place}: a running {reader.name} does not see what {writers[0]} writes to the volume {name}; {advice}")
             with _blaming(reader):
                 known = known or {each["name"] for each in cluster.listing("volume")}
                 if name not in known and "~" not in name:  # that of another owner exists
@@ -204,6 +221,8 @@ def running(cluster: Cluster, app: str, definitions: Sequence[Definition]) -> It
             _start(cluster, plans, "run", started)
         for name, about in started.items():
             routes[name] = Route(name, cluster, about["url"] if cluster.is_own else None, key)
+        for plan in plans:
+            plan.expire_trial(routes[plan.name])
         yield prefix
 
 
@@ -212,13 +231,15 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition]) -> lis
     started: dict[str, Any] = {}
     with _prepared(cluster, app, definitions) as plans:
         old_apps, old_schedules = ({each["name"] for each in cluster.listing(kind)} for kind in ("app", "schedule"))
-        read_key(cluster)  # so that it exists
+        key = read_key(cluster)
         try:
             _check_zones(cluster, plans)
             _start(cluster, plans, "serve", started)
         except DeploymentError as error:
             raise DeploymentError(f"{error}{_undo(cluster, sorted(started), old_apps)}", error.code) from None
         for plan in plans:
+            with contextlib.closing(Route(plan.name, cluster, key=key)) as route:
+                plan.expire_trial(route)
             with _blaming(plan.definition):
                 if plan.has_schedule:
                     cluster.run(*plan.schedule_flags(), *plan.program("once"))

@@ -14,6 +14,7 @@ from .._exceptions import CodeMismatchError, CppError, Error, RemoteTraceback, W
 from .cluster import shared_cluster
 from .loading import main_name
 from .options import check_count
+from .restarting import end_replicas
 from .routes import Route, Stopper, can_ask_daemons, listed_apps, route_to, token_in
 from .values import dump_json, dump_pickle, is_same_secret, load_pickle, sign
 
@@ -227,6 +228,23 @@ class Function(Generic[P, R]):
         route, token = self._target.route(), self._target.token()
         handle = route.request("PUT", f"/spawn/{os.urandom(16).hex()}", token, self._encode(route, args, kwargs))
         return SpawnedCall(f"{route.name}/{handle}", token=token)
+
+    def commit(self) -> None:
+        """Returns when its volumes have all that its calls have written. For that, its replicas finish their calls and end.
+
+        It needs the login, so another function cannot use it.
+        """
+        self._end_replicas("commit")
+
+    def reload(self) -> None:
+        """Makes later calls see the latest version of its volumes. For that, its replicas finish their calls and end, as in `commit`."""
+        self._end_replicas("reload")
+
+    def _end_replicas(self, verb: str) -> None:
+        if not self._target.is_python:
+            raise TypeError(f"{verb} is for Python's functions, and {self._name} is not one")
+        route = self._target.route()
+        end_replicas(route.cluster(f"{verb} the volumes of {self._name}"), route, self._target.token())
 
     @property
     def url(self) -> str:

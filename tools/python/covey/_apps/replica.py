@@ -50,7 +50,7 @@ def _serve(definition: Definition, app: str, output: Output | None) -> None:
     spawned = SpawnedCalls(calls, workers, definition.slots)
     paths = {name: definition.web_path(name) for name in calls.handlers if serving.listen is not None}
     service = Service(app, calls, workers, spawned, output, paths, definition.capacity(), serving.replicas > 1)
-    threading.Thread(target=Server(int(os.environ["PORT"]), service).serve_forever, args=(3600,), daemon=True).start()
+    threading.Thread(target=Server(int(os.environ["PORT"]), service).serve, daemon=True).start()
     workers.serve()
     spawned.stop()
 

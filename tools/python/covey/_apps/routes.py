@@ -118,6 +118,9 @@ class Route:
                 self._has_key = True
         return self._key
 
+    def cluster(self, action: str) -> Cluster:
+        return self._cluster or shared_cluster(action)
+
     def close(self) -> None:
         self._is_closed = True
         with self._mutex:

@@ -1,12 +1,16 @@
 """A replica's routes: those of docs/how-to/app-calls.md, and its web endpoints."""
 
+import array
 import contextlib
 import dataclasses
 import http.server
 import json
 import os
+import select
+import signal
 import socket
 import socketserver
+import struct
 import time
 import urllib.parse
 from typing import Any
@@ -21,6 +25,10 @@ from .workers import Work, Workers
 
 _POLL_S = 0.05
 _HOLD_S = 1
+_DRAIN_S = 3600
+_EXIT_S = 3
+_SO_ATTACH_FILTER = 26
+_DROP_SYN = ((0x30, 0, 0, 13), (0x45, 0, 1, 2), (0x06, 0, 0, 0), (0x06, 0, 0, 0xFFFFFFFF))  # classic BPF, on the flags of a TCP header
 
 
 @dataclasses.dataclass
@@ -53,7 +61,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
 
     def _send(self, status: int, value: Any) -> None:
         body = json.dumps(value).encode()
-        self.close_connection |= status != 200  # the request's body may be unread
+        self.close_connection |= status != 200 or self.server.is_retiring  # a refused request's body may be unread
         reason = self.responses[status][0] if status in self.responses else "Refused"
         head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
         head += "Connection: close\r\n\r\n" if self.close_connection else "\r\n"
@@ -98,7 +106,14 @@ class _Request(http.server.BaseHTTPRequestHandler):
             raise Refusal(401, "the request needs the app's token as `Authorization: Bearer TOKEN`")
         match self.command, parts:
             case (("POST" | "PUT"), ["call"]):
-                self._run_call(service.calls.prepare(self._checked(body)), "pickle" in body)
+                self._run_call(service.calls.prepare(self._admitted(body)), "pickle" in body)
+            case "PUT", [("expire" | "retire") as verb]:
+                if not isinstance(body, dict) or not is_same_secret(body.get("signature"), sign(service.key, verb, service.app)):
+                    raise Refusal(403, "only the owner may end a replica")
+                self.server.is_expired = True
+                if verb == "retire":
+                    self.server.retire()
+                self._send(200, None)
             case "GET", ["about"]:
                 self._send(200, {"capacity": service.capacity, "paths": service.paths})
             case "GET", ["hold"]:
@@ -109,7 +124,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
                     raise Refusal(403, "only the replica's daemon may drain it")
                 self._send(200, service.spawned.request("drain"))
             case "PUT", ["spawn", key]:
-                self._send(200, service.spawned.add(key, self._checked(body)))
+                self._send(200, service.spawned.add(key, self._admitted(body)))
             case "GET", ["calls", handle]:
                 outcome = service.spawned.wait(handle)
                 self._send(200, outcome and self._signed(outcome))
@@ -134,6 +149,14 @@ class _Request(http.server.BaseHTTPRequestHandler):
         call = {name: str(body.get(name, "")) for name in ("function", "main", "pickle")}
         if not self._has_token() and not is_same_secret(body.get("signature"), sign(service.key, "call", service.app, *call.values())):
             raise Refusal(403, "pickles are accepted only with the owner's login or the app's token; others send JSON")
+        return call
+
+    def _admitted(self, body: Any) -> dict[str, Any]:
+        """Returns the call in a body, unless it must go to a new replica, which has the latest volumes."""
+        call = self._checked(body)
+        if self.server.is_retiring or (self.server.is_expired and not self.server.service.workers.has_had_work):
+            self.server.retire()
+            raise Refusal(429, "the replica is ending; repeat the call")
         return call
 
     def _signed(self, outcome: dict[str, Any]) -> dict[str, Any]:
@@ -214,6 +237,54 @@ class Server(socketserver.ThreadingTCPServer):
     def __init__(self, port: int, service: Service) -> None:
         super().__init__(("127.0.0.1", port), _Request)
         self.service = service
+        self.is_expired = self.is_retiring = False
+        self._alarm, self._ring = os.pipe()
+        self._open: set[Any] = set()
+
+    def retire(self) -> None:
+        """Ends the replica once its requests and spawned calls have ended. Gateways keep new requests for its successor."""
+        if not self.is_retiring:
+            self.is_retiring = True
+            os.write(self._ring, b"!")
+
+    def serve(self) -> None:
+        poller = select.poll()
+        for each in (self.fileno(), self._alarm):
+            poller.register(each, select.POLLIN)
+        while self._alarm not in dict(poller.poll()):
+            self.handle_request()
+        self._stop_listening()
+        give_up = time.monotonic() + _DRAIN_S
+        while (self._has_spawned_calls() or self._open) and time.monotonic() < give_up:
+            time.sleep(_POLL_S)
+        os.kill(os.getpid(), signal.SIGTERM)
+        time.sleep(_EXIT_S)
+        os._exit(0)
+
+    def _stop_listening(self) -> None:
+        """Closing would reset the connections in the backlog, and lose their calls. So it first lets no more in, and accepts those."""
+        program = array.array("B", b"".join(struct.pack("HBBI", *each) for each in _DROP_SYN))
+        with contextlib.suppress(OSError):
+            self.socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", len(_DROP_SYN), program.buffer_info()[0]))
+        time.sleep(0.01)  # for handshakes that have begun
+        while is_readable(self.socket):
+            self.handle_request()
+        self.socket.shutdown(socket.SHUT_RDWR)  # unlike `close`, it also applies to the copies in forked children
+
+    def _has_spawned_calls(self) -> bool:
+        try:
+            self.service.spawned.request("drain")
+        except Refusal as refusal:
+            return refusal.status == 423
+        return False
+
+    def process_request(self, request: Any, client_address: Any) -> None:
+        self._open.add(request)
+        super().process_request(request, client_address)
+
+    def shutdown_request(self, request: Any) -> None:
+        super().shutdown_request(request)
+        self._open.discard(request)
 
     def finish_request(self, request: Any, client_address: Any) -> None:
         with contextlib.suppress(ConnectionError):

@@ -60,9 +60,11 @@ class Workers:
         self._loop: Any = None
         self._on_main: Work | None = None
         self.is_stopping = False
+        self.has_had_work = False
 
     def add(self, work: Work) -> None:
         with self._changed:
+            self.has_had_work = True
             work.arrived = time.monotonic()
             self._waiting.append(work)
             self._changed.notify()
