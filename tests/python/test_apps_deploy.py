@@ -303,8 +303,8 @@ def test_a_replica_on_a_worker_calls_other_functions():
         assert f"http://{address}" != apps()["far.near"]["url"]  # which another machine could not reach
 
 
-def test_a_schedule_runs_its_function_as_a_job():
-    def app(options):
+def test_a_schedule_calls_the_deployed_function():
+    def app(options, end="return lambda: 0"):
         text = f"""
             import os
             import covey
@@ -313,6 +313,7 @@ def test_a_schedule_runs_its_function_as_a_job():
             @app.function({options})
             def nightly():
                 print("has", repr(os.environ["CUDA_VISIBLE_DEVICES"]), device.call())
+                {end}
 
             @app.function(gpus=1)
             def device():
@@ -320,9 +321,25 @@ def test_a_schedule_runs_its_function_as_a_job():
         """
         return write("app.py", text)
 
+    def fire(code):
+        return run(PEERD, "schedule", "run", "--force", "timed.nightly", code=code)
+
+    def schedules():
+        return json.loads(run(PEERD, "schedule", "list", "--json").stdout)
+
     assert "app.py:6: nightly: --cron: invalid" in deploy(app("schedule='often'"), code=1).stderr
     assert "app.py:6: nightly: " in deploy(app("schedule='@yearly', zone='Nowhere/City'"), code=1).stderr and not apps()
     deploy(app("schedule='@yearly'"))
     assert "has '' 0\n" in run(PEERD, "schedule", "run", "timed.nightly").stdout
+    covey.Secret("OWN_TOKEN").set("0123456789abcdef0123")
+    deploy(app("schedule='@yearly', token_secret='OWN_TOKEN'", "raise SystemExit(7)"))
+    assert "has '' 0\n" in fire(7).stdout
+    deploy(app("schedule='@yearly', token_secret='OWN_TOKEN'", "1 / 0"))
+    assert 'File "app.py", line 9, in nightly' in fire(1).stderr
+    run(PEERD, "app", "rollback", "timed.nightly")
+    fire(7)
+    run(PEERD, "app", "remove", "timed.nightly")
+    assert "the app timed.nightly was removed; its schedule is removed too" in fire(1).stderr and schedules() == []
+    deploy(app("schedule='@yearly'"))
     deploy(app(""))
-    assert json.loads(run(PEERD, "schedule", "list", "--json").stdout) == []
+    assert schedules() == []

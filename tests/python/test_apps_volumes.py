@@ -3,7 +3,7 @@
 import covey
 import pytest
 from app_support import cluster, deploy, home  # noqa: F401
-from support import script, write
+from support import PEERD, run, script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -44,3 +44,20 @@ with app.run():
     errors = script(APP.lstrip().replace("OPTIONS", options) + text).stderr
     assert "script.py:9: a running reader does not see what writer writes to the volume vol" in errors
     assert errors.count("does not see") == 1
+
+
+def test_each_firing_of_a_schedule_sees_the_latest_version():
+    text = """
+        import os
+        import covey
+        app = covey.App("timed")
+
+        @app.function(volumes={"data:ro": "vol"}, schedule="@yearly")
+        def report():
+            print(*sorted(os.listdir("data")))
+    """
+    covey.Volume("vol").write("a", b"")
+    deploy(write("app.py", text))
+    for name, seen in (("b", "a b\n"), ("c", "a b c\n")):
+        covey.Volume("vol").write(name, b"")
+        assert seen in run(PEERD, "schedule", "run", "--force", "timed.report").stdout

@@ -187,7 +187,7 @@ class App:
             token_secret: The secret with the token that all its callers need once it is deployed.
             allow_unauthenticated: Lets it listen beyond loopback without a token.
             asgi: The function returns an ASGI app, which uvicorn serves. Its image must have uvicorn.
-            schedule: A cron expression, by which the deployed function runs as a job.
+            schedule: A cron expression, by which a job calls the deployed function.
             zone: The time zone of the schedule, by default UTC.
 
         Raises:

@@ -48,9 +48,9 @@ class _Plan:
         self._is_run = prefix != definition.app.name
         self.has_schedule = definition.serving.schedule is not None and not self._is_run
 
-    def _shared_flags(self, is_app: bool) -> list[str]:
+    def _replica_flags(self) -> list[str]:
         needs = self.definition.needs
-        flags = [f"--name={self.name}", *needs.flags(is_app), *needs.image._flags(), f"--secret={KEY_SECRET}", f"--files={self._folder}=."]
+        flags = [f"--name={self.name}", *needs.flags(is_app=True), *needs.image._flags(), f"--secret={KEY_SECRET}", f"--files={self._folder}=."]
         for each in needs.files:
             source = self.definition.path.parent / each
             if not source.exists():
@@ -72,17 +72,33 @@ class _Plan:
             flags += [f"--listen={serving.listen}", *(["--allow-unauthenticated"] if serving.allow_unauthenticated else [])]
         if serving.token_secret is not None and not self._is_run:
             flags.append(f"--token-secret={serving.token_secret}")
-        return flags + self._shared_flags(is_app=True)
+        return flags + self._replica_flags()
 
     def schedule_flags(self) -> list[str]:
-        serving = self.definition.serving
-        return ["schedule", "add", f"--cron={serving.schedule}", f"--zone={serving.zone or 'UTC'}", *self._shared_flags(is_app=False)]
+        """The job only calls the function. It has the image and the labels because they lead to a Python."""
+        serving, needs = self.definition.serving, self.definition.needs
+        flags = ["schedule", "add", f"--name={self.name}", f"--cron={serving.schedule}", f"--zone={serving.zone or 'UTC'}"]
+        flags += [*needs.image._flags(), *(each for each in needs.flags(is_app=False) if each.startswith("--where="))]
+        secrets = [KEY_SECRET, *filter(None, [self._token_secret()])]
+        return [*flags, *(f"--secret={each}" for each in secrets), f"--files={self._folder / RUNTIME}={RUNTIME}"]
+
+    def _token_secret(self) -> str:
+        shared = (each for each in self.definition.needs.secrets if each.rpartition("~")[2] == TOKEN_SECRET)
+        return self.definition.serving.token_secret or next(shared, "")
+
+    def schedule_program(self, cluster: Cluster) -> list[str]:
+        definition = self.definition
+        peerd_folder = os.path.dirname(os.path.abspath(cluster.program))
+        return self._python_with(["call", self.name, definition.name, definition.retries, self._token_secret(), peerd_folder])
 
     def program(self, mode: str) -> list[str]:
         definition = self.definition
         file = definition.path.relative_to(root_of(definition.module, definition.path))
         words = [mode, definition.module, str(file), definition.app.name, definition.name, self._prefix, definition.needs.counts["gpus"]]
-        python = [] if definition.needs.image._flags() else [f"--env=COVEY_SIDECAR_PYTHON={sys.executable}"]
+        return self._python_with(words)
+
+    def _python_with(self, words: Sequence[object]) -> list[str]:
+        python = [] if self.definition.needs.image._flags() else [f"--env=COVEY_SIDECAR_PYTHON={sys.executable}"]
         return [*python, find_sidecar(), RUNTIME, json.dumps(words)]  # peerd would send the files that separate words happen to name
 
     def expire_trial(self, route: Route) -> None:
@@ -242,7 +258,7 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition]) -> lis
                 plan.expire_trial(route)
             with _blaming(plan.definition):
                 if plan.has_schedule:
-                    cluster.run(*plan.schedule_flags(), *plan.program("once"))
+                    cluster.run(*plan.schedule_flags(), *plan.schedule_program(cluster))
                 elif plan.name in old_schedules:
                     cluster.run("schedule", "remove", plan.name)
     for kind, names in (("app", old_apps), ("schedule", old_schedules)):

@@ -1,4 +1,4 @@
-"""Copies a replica's output for the terminal of `app.run()`. It still reaches the replica's log."""
+"""Copies a replica's output for the terminal of `app.run()`, or for a schedule's job. It still reaches the replica's log."""
 
 import codecs
 import contextlib

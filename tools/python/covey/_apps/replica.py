@@ -1,4 +1,4 @@
-"""The program of a replica, or of a schedule's job: it loads the user's file, and serves or runs one definition."""
+"""The program of a replica, which loads the user's file and serves one definition, or of a schedule's job."""
 
 import inspect
 import json
@@ -8,6 +8,7 @@ import threading
 from pathlib import Path
 from typing import Any
 
+from . import scheduled
 from .app import Definition, replica_definitions, replica_prefixes
 from .calls import Calls
 from .loading import describe, load_module
@@ -39,7 +40,7 @@ def _serve_asgi(definition: Definition) -> None:
     uvicorn.run(application, host="127.0.0.1", port=int(os.environ["PORT"]), log_level="warning", proxy_headers=False)
 
 
-def _serve(definition: Definition, app: str, output: Output | None) -> None:
+def _serve(definition: Definition, app: str, output: Output | None, is_run: bool) -> None:
     if definition.is_class:
         instance = definition.value()
         handlers = [Handler(name, getattr(instance, name), each.max_size, each.max_wait) for name, each in definition.methods.items()]
@@ -49,16 +50,20 @@ def _serve(definition: Definition, app: str, output: Output | None) -> None:
     calls, workers = Calls(handlers), Workers(serving.concurrency)
     spawned = SpawnedCalls(calls, workers, definition.slots)
     paths = {name: definition.web_path(name) for name in calls.handlers if serving.listen is not None}
-    service = Service(app, calls, workers, spawned, output, paths, definition.capacity(), serving.replicas > 1)
+    follows_volumes = bool(definition.needs.latest_volumes()) and serving.min_replicas == 0
+    service = Service(app, calls, workers, spawned, output, paths, definition.capacity(), serving.replicas > 1, is_run, follows_volumes)
     threading.Thread(target=Server(int(os.environ["PORT"]), service).serve, daemon=True).start()
     workers.serve()
     spawned.stop()
 
 
 def main() -> None:
-    """The mode is "serve", "run" for `app.run()`, or "once" for a schedule."""
-    mode, module, file, app, name, prefix, gpus = json.loads(sys.argv[1])
+    """The mode is "serve", "run" for `app.run()`, or "call" for a schedule."""
+    mode, *words = json.loads(sys.argv[1])
     sidecar()  # takes its socket before any child process can
+    if mode == "call":
+        sys.exit(scheduled.run(*words))
+    module, file, app, name, prefix, gpus = words
     if gpus == 0:
         os.environ["CUDA_VISIBLE_DEVICES"] = ""  # a local app would see all of its gateway's
     folder = os.getcwd()
@@ -71,12 +76,12 @@ def main() -> None:
         definition = replica_definitions.get((app, name))
         if definition is None:
             sys.exit(f'importing {file} does not define {name}; move it out of `if __name__ == "__main__"`, and above app.run()')
-        if mode == "once":
-            _result_of(definition)
-        elif definition.serving.asgi:
+        if output is None and definition.serving.schedule is not None:
+            output = Output()
+        if definition.serving.asgi:
             _serve_asgi(definition)
         else:
-            _serve(definition, f"{prefix}.{name}", output)
+            _serve(definition, f"{prefix}.{name}", output, mode == "run")
     except Exception as error:  # noqa: BLE001
         sys.exit(describe(error, folder))
     finally:

@@ -6,6 +6,7 @@ import dataclasses
 import http.server
 import json
 import os
+import re
 import select
 import signal
 import socket
@@ -43,6 +44,9 @@ class Service:
     paths: dict[str, str]
     capacity: int
     has_siblings: bool
+    is_run: bool
+    follows_volumes: bool  # each firing of its schedule needs their latest version
+    began: float = dataclasses.field(default_factory=time.time)
     key: str = dataclasses.field(default_factory=lambda: os.environ[KEY_SECRET])
     token: str = dataclasses.field(default_factory=token_in)
 
@@ -105,8 +109,10 @@ class _Request(http.server.BaseHTTPRequestHandler):
         if service.token and not self._has_token():  # other users of this machine can go round the gateway
             raise Refusal(401, "the request needs the app's token as `Authorization: Bearer TOKEN`")
         match self.command, parts:
+            case "POST", ["call"] if fired := re.fullmatch("fired=([0-9]{1,18})", query):
+                self._run_firing(body, int(fired[1]))
             case (("POST" | "PUT"), ["call"]):
-                self._run_call(service.calls.prepare(self._admitted(body)), "pickle" in body)
+                self._run_call(service.calls.prepare(self._admitted(body)), service.is_run and "pickle" in body)
             case "PUT", [("expire" | "retire") as verb]:
                 if not isinstance(body, dict) or not is_same_secret(body.get("signature"), sign(service.key, verb, service.app)):
                     raise Refusal(403, "only the owner may end a replica")
@@ -162,10 +168,30 @@ class _Request(http.server.BaseHTTPRequestHandler):
     def _signed(self, outcome: dict[str, Any]) -> dict[str, Any]:
         return outcome | {"signature": sign(self.server.service.key, "outcome", outcome["pickle"])} if "pickle" in outcome else outcome
 
-    def _run_call(self, work: Work, is_pickled: bool) -> None:
-        """Under `app.run()`, the replica's output precedes the outcome, as lines of JSON."""
+    def _run_firing(self, body: Any, fired_ms: int) -> None:
+        """Runs the call of a schedule's job, which takes the output and an exit code, but no result."""
         service = self.server.service
-        output = service.output if is_pickled else None
+        if "pickle" not in self._checked(body):
+            raise Refusal(403, "only the owner's schedule gets the output of a call")
+        if service.follows_volumes and service.workers.has_had_work and 1000 * service.began < fired_ms:
+            self.server.retire()
+        work = service.calls.prepare(self._admitted(body))
+        encode = work.encode
+
+        def without_result(_: Any, error: BaseException | None) -> dict[str, Any]:
+            if isinstance(error, SystemExit) and isinstance(error.code, int | None):
+                return encode(None, None) | {"exit_code": int(error.code or 0)}
+            return encode(None, error)
+
+        work.encode = without_result
+        if service.output is not None:
+            service.output.take()  # that of earlier calls
+        self._run_call(work, True)
+
+    def _run_call(self, work: Work, sends_output: bool) -> None:
+        """The replica's output precedes the outcome, as lines of JSON."""
+        service = self.server.service
+        output = service.output if sends_output else None
         is_streaming = False
 
         def send_chunk(data: bytes, end: bytes = b"") -> None:

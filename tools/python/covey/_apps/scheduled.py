@@ -1,0 +1,54 @@
+"""The job of a schedule. It calls the deployed function, so it follows a rollback, and has that call's output and exit code."""
+
+import os
+import sys
+import time
+
+from .._exceptions import Error, WorkerLostError
+from .cluster import Cluster
+from .routes import can_ask_daemons, listed_apps, route_to, token_in
+from .values import dump_json, dump_pickle, sign
+
+
+def _check_deployed(app: str) -> None:
+    """Only the records can tell that an app is gone, because a daemon's list may be behind them."""
+    if app in listed_apps():
+        return
+    if not can_ask_daemons():
+        raise Error(f"this machine knows no app {app}; if it was removed, use `peerd schedule remove {app}`")
+    cluster = Cluster()
+    if all(each["name"] != app for each in cluster.listing("app")):
+        code, _, errors = cluster.attempt("schedule", "remove", app)
+        fate = "its schedule is removed too" if code == 0 else f"use `peerd schedule remove {app}`. {errors.strip()}"
+        raise Error(f"the app {app} was removed; {fate}")
+
+
+def _call(app: str, name: str, retries: int, token: str) -> int:
+    route, text = route_to(app), dump_pickle(((), {}), "no arguments")
+    body = dump_json({"function": name, "main": "", "pickle": text, "signature": sign(route.key() or "", "call", app, name, "", text)})
+    path = f"/call?fired={time.time_ns() // 1_000_000}"
+    while True:
+        try:
+            outcome = route.request("POST", path, token, body)
+        except WorkerLostError:
+            if retries == 0:
+                raise
+            retries -= 1
+            route.request("GET", "/hold?load=false", token)
+            continue
+        if "exit_code" in outcome:
+            return int(outcome["exit_code"])
+        if outcome["status"] != 200:
+            print(outcome.get("traceback", outcome["value"]), file=sys.stderr)
+        return int(outcome["status"] != 200)
+
+
+def run(app: str, name: str, retries: int, token_secret: str, peerd_folder: str) -> int:
+    """Returns the job's exit code. `peerd_folder` is where the deployer had peerd, which this host may lack."""
+    os.environ["PATH"] = f"{os.environ.get('PATH', os.defpath)}:{peerd_folder}"
+    try:
+        _check_deployed(app)
+        return _call(app, name, retries, token_in(token_secret))
+    except Error as error:
+        print(f"covey: {error}", file=sys.stderr)
+        return 1
