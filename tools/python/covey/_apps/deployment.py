@@ -83,8 +83,8 @@ class _Plan:
         return [*flags, *(f"--secret={each}" for each in secrets), f"--files={self._folder / RUNTIME}={RUNTIME}"]
 
     def _token_secret(self) -> str:
-        shared = (each for each in self.definition.needs.secrets if each.rpartition("~")[2] == TOKEN_SECRET)
-        return self.definition.serving.token_secret or next(shared, "")
+        shared = [each for each in self.definition.needs.secrets if each.rpartition("~")[2] == TOKEN_SECRET]
+        return self.definition.serving.token_secret or (shared[0] if shared else "")
 
     def schedule_program(self, cluster: Cluster) -> list[str]:
         definition = self.definition
