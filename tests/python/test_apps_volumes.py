@@ -22,9 +22,10 @@ def reader(_=None):
 """
 
 
-def test_a_reader_can_be_deployed_with_the_writer_of_a_new_volume():
-    deploy(write("app.py", APP.replace("OPTIONS", "")))
-    covey.Volume("vol").write("later", b"")
+@pytest.mark.parametrize("folder", ["", "/inner"], ids=["whole", "folder"])
+def test_a_reader_can_be_deployed_with_the_writer_of_a_new_volume(folder):
+    deploy(write("app.py", APP.replace("OPTIONS", "").replace(':ro": "vol', f':ro": "vol{folder}')))
+    covey.Volume("vol").write(f"{folder}/later".lstrip("/"), b"")
     assert covey.lookup("files", "reader").spawn().result() == ["later"]
 
 

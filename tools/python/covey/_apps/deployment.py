@@ -136,9 +136,18 @@ class _Plan:
             raise Error(f"other machines can reach {serving.listen}; {advice}", "insecure_bind")
 
 
-def _prepare_shared_volumes(cluster: Cluster, definitions: Sequence[Definition], empty: Path) -> None:
+def _create_volume(cluster: Cluster, name: str, definitions: Sequence[Definition]) -> None:
+    """It has only the folders that the definitions mount."""
+    with tempfile.TemporaryDirectory(prefix="covey-") as top:
+        for source in (source for each in definitions for source in each.needs.volumes.values()):
+            volume, _, folder = source.partition("/")
+            if volume.removesuffix("@latest") == name:
+                Path(top, "files", os.path.normpath(f"/{folder}").lstrip("/")).mkdir(parents=True, exist_ok=True)
+        cluster.run("volume", "put", "--", name, f"{top}/files")
+
+
+def _prepare_shared_volumes(cluster: Cluster, definitions: Sequence[Definition]) -> None:
     """Warns of each volume that one function writes and another mounts. Creates a new one, because a read-only mount needs it."""
-    empty.mkdir()
     known: set[str] | None = None
     for reader in definitions:
         for name in sorted(reader.needs.latest_volumes()):
@@ -150,7 +159,7 @@ def _prepare_shared_volumes(cluster: Cluster, definitions: Sequence[Definition],
             with _blaming(reader):
                 known = known or {each["name"] for each in cluster.listing("volume")}
                 if name not in known and "~" not in name:  # that of another owner exists
-                    cluster.run("volume", "put", "--", name, str(empty))
+                    _create_volume(cluster, name, definitions)
                     print(f"covey: the volume {name} is new, and starts empty", file=sys.stderr, flush=True)
                     known.add(name)
 
@@ -178,7 +187,7 @@ def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition]) 
                 if (flags := each.needs.image._flags()) not in built:
                     cluster.run("run", "-n", "1", *flags, "python3", "-c", _CHECK_VERSION, shows_progress=True)
                     built.append(flags)
-        _prepare_shared_volumes(cluster, definitions, Path(top, "empty"))
+        _prepare_shared_volumes(cluster, definitions)
         yield plans
 
 
