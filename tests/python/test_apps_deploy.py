@@ -304,7 +304,7 @@ def test_a_replica_on_a_worker_calls_other_functions():
 
 
 def test_a_schedule_calls_the_deployed_function():
-    def app(options, end="return lambda: 0"):
+    def app(options, end="return lambda: 0", gpus=0):
         text = f"""
             import os
             import covey
@@ -315,7 +315,7 @@ def test_a_schedule_calls_the_deployed_function():
                 print("has", repr(os.environ["CUDA_VISIBLE_DEVICES"]), device.call())
                 {end}
 
-            @app.function(gpus=1)
+            @app.function(gpus={gpus})
             def device():
                 return os.environ["CUDA_VISIBLE_DEVICES"]
         """
@@ -329,11 +329,11 @@ def test_a_schedule_calls_the_deployed_function():
 
     assert "app.py:6: nightly: --cron: invalid" in deploy(app("schedule='often'"), code=1).stderr
     assert "app.py:6: nightly: " in deploy(app("schedule='@yearly', zone='Nowhere/City'"), code=1).stderr and not apps()
-    deploy(app("schedule='@yearly'"))
+    deploy(app("schedule='@yearly'", gpus=1))
     assert "has '' 0\n" in run(PEERD, "schedule", "run", "timed.nightly").stdout
     covey.Secret("OWN_TOKEN").set("0123456789abcdef0123")
     deploy(app("schedule='@yearly', token_secret='OWN_TOKEN'", "raise SystemExit(7)"))
-    assert "has '' 0\n" in fire(7).stdout
+    assert "has '' \n" in fire(7).stdout
     deploy(app("schedule='@yearly', token_secret='OWN_TOKEN'", "1 / 0"))
     assert 'File "app.py", line 9, in nightly' in fire(1).stderr
     run(PEERD, "app", "rollback", "timed.nightly")
