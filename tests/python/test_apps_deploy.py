@@ -19,8 +19,8 @@ pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 def test_a_deployment_replaces_all_functions_or_none():
     def app(version, options="", body="pass"):
         text = f"""
-            import covey
-            app = covey.App("pair")
+            import covey, covey._apps.cluster as commands
+            app, commands._HOLD_S = covey.App("pair"), 600
 
             @app.function()
             def first():
@@ -55,6 +55,8 @@ def test_a_deployment_replaces_all_functions_or_none():
     assert [each["build"] for each in apps().values()] == [1, 1]
     errors = deploy(app(2, body="1 / 0"), code=1).stderr
     assert "peerd: app.py:9: Second: " in errors and 'File "app.py", line 12, in __init__' in errors
+    assert errors.count("ZeroDivisionError") == 1
+    assert "Rolled back: pair.first. The previous build of each is now that of this failed deployment" in errors
     assert covey.lookup("pair", "first").call() == covey.lookup("pair", "Second.version").call() == 1
     with pytest.raises(covey.CodeMismatchError, match="no function third, only Second, first"):
         covey.lookup("pair", "third")
@@ -192,6 +194,17 @@ def test_a_batched_endpoint_rolls_without_losing_a_request():
                 @covey.method
                 def describe(self, name: str, count: int = 1, size: Size | None = None):
                     return [{version}, name * count, size and 1 / size.width]
+
+                @covey.method
+                def lists(self, words: list[str] | None = None, pair: tuple[str, int] = ("", 0)):
+                    return words, pair
+
+                @covey.method
+                def foreign(self):
+                    import sys, types
+                    module = sys.modules["only_there"] = types.ModuleType("only_there")
+                    module.Thing = type("Thing", (), dict(__module__="only_there"))
+                    return module.Thing()
         """
         return write("app.py", text)
 
@@ -206,6 +219,12 @@ def test_a_batched_endpoint_rolls_without_losing_a_request():
     with pytest.raises(RuntimeError, match="0 results for a batch of 1"):
         covey.lookup("web", "Model.short").call(1)
     assert request(url + "/describe?name=7&count=2") == (200, [1, "77", None])
+    assert request(url + "/describe?name=a&name=b") == (400, {"error": "describe: name is given 2 times, but is no list"})
+    assert request(url + "/describe?name=a", {"name": "b"})[0] == request(url + "/lists?pair=a&pair=1&pair=2")[0] == 400
+    assert request(url + "/lists?words=a&words=2&pair=1&pair=2") == (200, [["a", "2"], ["1", 2]])
+    assert request(url + "/lists?words=a") == request(url + "/lists?words=%5B%22a%22%5D") == (200, [["a"], ["", 0]])
+    with pytest.raises(covey.Error, match="cannot be loaded here: No module named 'only_there'; install"):
+        covey.lookup("web", "Model.foreign").call()
     assert request(url + "/describe", {"name": "é", "size": {"width": 2, "tags": []}}) == (200, [1, "é", 0.5])
     failed = request(url + "/describe", {"name": "", "size": {"width": 0, "tags": []}})
     assert failed == (500, {"error": "describe failed; see `peerd app logs`"})
@@ -284,8 +303,8 @@ def test_a_replica_on_a_worker_calls_other_functions():
         assert f"http://{address}" != apps()["far.near"]["url"]  # which another machine could not reach
 
 
-def test_a_schedule_runs_its_function_as_a_job():
-    def app(options):
+def test_a_schedule_calls_the_deployed_function():
+    def app(options, end="return lambda: 0", gpus=0):
         text = f"""
             import os
             import covey
@@ -294,16 +313,33 @@ def test_a_schedule_runs_its_function_as_a_job():
             @app.function({options})
             def nightly():
                 print("has", repr(os.environ["CUDA_VISIBLE_DEVICES"]), device.call())
+                {end}
 
-            @app.function(gpus=1)
+            @app.function(gpus={gpus})
             def device():
                 return os.environ["CUDA_VISIBLE_DEVICES"]
         """
         return write("app.py", text)
 
+    def fire(code):
+        return run(PEERD, "schedule", "run", "--force", "timed.nightly", code=code)
+
+    def schedules():
+        return json.loads(run(PEERD, "schedule", "list", "--json").stdout)
+
     assert "app.py:6: nightly: --cron: invalid" in deploy(app("schedule='often'"), code=1).stderr
     assert "app.py:6: nightly: " in deploy(app("schedule='@yearly', zone='Nowhere/City'"), code=1).stderr and not apps()
-    deploy(app("schedule='@yearly'"))
+    deploy(app("schedule='@yearly'", gpus=1))
     assert "has '' 0\n" in run(PEERD, "schedule", "run", "timed.nightly").stdout
+    covey.Secret("OWN_TOKEN").set("0123456789abcdef0123")
+    deploy(app("schedule='@yearly', token_secret='OWN_TOKEN'", "raise SystemExit(7)"))
+    assert "has '' \n" in fire(7).stdout
+    deploy(app("schedule='@yearly', token_secret='OWN_TOKEN'", "1 / 0"))
+    assert 'File "app.py", line 9, in nightly' in fire(1).stderr
+    run(PEERD, "app", "rollback", "timed.nightly")
+    fire(7)
+    run(PEERD, "app", "remove", "timed.nightly")
+    assert "the app timed.nightly was removed; its schedule is removed too" in fire(1).stderr and schedules() == []
+    deploy(app("schedule='@yearly'"))
     deploy(app(""))
-    assert json.loads(run(PEERD, "schedule", "list", "--json").stdout) == []
+    assert schedules() == []
