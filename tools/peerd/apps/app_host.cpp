@@ -405,6 +405,7 @@ std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::strin
     const std::string stored = require_submitter(ctx).own(name);
     app_service& apps = state_service<app_service>();
     std::set<std::string> all = apps.replicas().warnings(stored);
+    if (apps.lacks_token(stored)) all.insert(missing_token_warning);
     if (apps.has_short_token(stored))
         all.insert("the token is short, and could be guessed; use at least 16 random characters, as from `openssl rand -hex 24`");
     return {all.begin(), all.end()};

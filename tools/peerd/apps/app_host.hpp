@@ -70,6 +70,7 @@ app_details tell_app_details(covey::context& ctx, const std::string& name);
 covey::task<std::optional<app_version>> tell_app_version(covey::context& ctx, std::string name);
 /// Returns `build_has_files` if the current build has files that its command does not name, and `build_has_image` for an image or packages.
 covey::task<std::vector<std::string>> tell_app_contents(covey::context& ctx, std::string name);
+inline constexpr const char* missing_token_warning = "the gateway cannot read the app's token, so it refuses requests";
 /// Returns what is wrong with the app's token and replicas on this daemon. Without a name, it only shows that the daemon reads version 4.
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name);
 

@@ -234,7 +234,6 @@ app_details app_service::details(const std::string& name) const {
             all.status.pid = each.pid;
         }
     }
-    if (served.gateway.lacks_token()) all.status = {"down", 0, served.starts, served.gateway.warning()};
     return all;
 }
 

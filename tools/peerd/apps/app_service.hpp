@@ -53,6 +53,11 @@ public:
         const std::lock_guard lock(m_mutex);
         return entry_of(name).current && m_credentials.has_short_token(entry_of(name).current->versions[0]);
     }
+    bool lacks_token(const std::string& name) const {
+        const std::lock_guard lock(m_mutex);
+        const auto found = m_apps.find(name);
+        return found != m_apps.end() && found->second.gateway.lacks_token();
+    }
     const access_files& access_logs() const noexcept { return m_access_files; }
 
     /// Has the scheduled replicas replaced on other daemons.

@@ -94,6 +94,7 @@ void add_daemon_warnings(app_survey& survey, app_directory& mesh, const std::str
         } catch (const std::exception& e) {
             said.push_back("it cannot report on the app: " + words_of(e));
         }
+        if (std::ranges::count(said, missing_token_warning) != 0) survey.failures.emplace(daemon_id_of(daemon), missing_token_warning);
         for (const std::string& each : said) machines[each].append(machines[each].empty() ? "" : ", ").append(daemon.name());
     }
     for (const auto& [warning, names] : machines) survey.warnings.push_back(std::string("on ").append(names).append(": ").append(warning));
