@@ -105,7 +105,7 @@ class Selection(unittest.TestCase):
 
     def test_the_python_package_runs_under_both_sanitizers(self):
         self.change("tools/python/covey/_future.py")
-        self.assertEqual(self.ask("stale"), ["tsan_python", "asan_python", "python"])
+        self.assertEqual(self.ask("stale"), ["tsan_python", "asan_python", "python", "docs"])
 
     def test_a_failing_suite_fails_the_run_and_stays_unchecked(self):
         self.change("tests/core/config.cpp")
