@@ -68,8 +68,8 @@ def all_commands(*path):
 
 
 def has_answer(state):
-    """A later look at the cluster may time out, and then has neither."""
-    return re.search('"schedules"|authentication failed', state)
+    """Any look at the cluster may time out, and then has neither."""
+    return re.search('"reached": ?true|authentication failed', state)
 
 
 @contextlib.contextmanager
