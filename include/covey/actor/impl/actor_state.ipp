@@ -69,9 +69,10 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> actors::all() const {
         found.clear();  // may destroy an actor, which takes the lock
         found.reserve(n);
         const std::lock_guard lock(m_lock);  // without allocations
-        const actor_state* each = m_first;
+        // Not const: converting to weak_ptr<const T> takes a strong reference, which may be the last one, and ends under the lock.
+        actor_state* each = m_first;
         for (; each != nullptr && found.size() < found.capacity(); each = each->m_link.next) {
-            if (auto alive = std::const_pointer_cast<actor_state>(each->weak_from_this().lock())) found.push_back(std::move(alive));
+            if (std::shared_ptr<actor_state> alive = each->weak_from_this().lock()) found.push_back(std::move(alive));
         }
         if (each == nullptr) return found;
     }
@@ -86,7 +87,7 @@ COVEY_INLINE void actors::for_each_turn(function_ref<void(const actor_state&, co
 COVEY_INLINE std::uint64_t actors::pending_stops() const noexcept {
     std::uint64_t released = 0;
     const std::lock_guard lock(m_lock);
-    for (const actor_state* each = m_first; each != nullptr; each = each->m_link.next) {
+    for (actor_state* each = m_first; each != nullptr; each = each->m_link.next) {  // not const, as in all()
         if (each->awaits_stop() && each->weak_from_this().expired()) ++released;
     }
     return released + m_pending_stops;
