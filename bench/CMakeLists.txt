@@ -79,11 +79,13 @@ foreach(source IN LISTS sources)
     target_link_libraries(${name} PRIVATE ${CAF_CORE_LIBRARY})
     target_compile_definitions(${name} PRIVATE COVEY_BENCH_CAF)
   endif()
-  if(source STREQUAL "group/collectives" AND TARGET PkgConfig::OPENMPI)
+  if(source MATCHES "^(group/collectives|path)$" AND TARGET PkgConfig::OPENMPI)
     target_link_libraries(${name} PRIVATE PkgConfig::OPENMPI)
     set_source_files_properties(${parts} PROPERTIES COMPILE_DEFINITIONS COVEY_BENCH_MPI)
   endif()
-  if(source STREQUAL "fabric.cpp")
+  if(source STREQUAL "path")
+    set_target_properties(${name} PROPERTIES OUTPUT_NAME latency_program)  # all.py runs whatever is named bench_*
+  elseif(source STREQUAL "fabric.cpp")
     target_link_libraries(${name} PRIVATE covey::fabric)
   elseif(source STREQUAL "mesh_sim.cpp")
     target_link_libraries(${name} PRIVATE covey::sim)
@@ -123,6 +125,7 @@ if(TARGET peerd AND TARGET serve_echo)
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/models.py $<TARGET_FILE_DIR:peerd>/bench_models
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/volumes.py $<TARGET_FILE_DIR:peerd>/bench_volumes
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/simulate.py $<TARGET_FILE_DIR:peerd>/bench_simulate
+    COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/latency.py $<TARGET_FILE_DIR:peerd>/bench_latency
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/relay.py $<TARGET_FILE_DIR:peerd>/bench_relay)
   add_dependencies(jobs_bench peerd serve_echo)
   get_target_property(has_toml covey_deps::toml INTERFACE_COMPILE_DEFINITIONS)

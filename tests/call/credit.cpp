@@ -85,7 +85,7 @@ TEST_CASE("a window takes what it granted, and grants again by halves", "[call][
 TEST_CASE("writer and reader never both wait, and the reader never keeps more than its window and one item", "[call][credit]") {
     random_source random(77);
     for (int round = 0; round < 300; ++round) {
-        const stream_credit whole{.items = static_cast<std::uint32_t>(1 + random.below(20)), .bytes = 1 + random.below(500)};
+        stream_credit whole{.items = static_cast<std::uint32_t>(1 + random.below(20)), .bytes = 1 + random.below(500)};
         const std::uint64_t size_most = 1 + random.below(random.chance(0.3) ? 2000 : 50);
         credit_account writer;
         credit_window reader(whole);
@@ -119,7 +119,10 @@ TEST_CASE("writer and reader never both wait, and the reader never keeps more th
                 case 2:
                     if (!kept.empty()) {
                         kept_bytes -= kept.front();
-                        const stream_credit again = reader.consumed(kept.front());
+                        stream_credit again = reader.consumed(kept.front());
+                        if (again.items != 0 && round % 2 == 1 && random.chance(0.1)) again = reader.widen(again, {50, 1500});
+                        whole = reader.size();
+                        REQUIRE((whole.items <= 50 && whole.bytes <= 1500));
                         kept.pop_front();
                         if (again.items != 0) coming_back.push_back(again);
                     }

@@ -123,6 +123,7 @@ TEST_CASE("ranks that agree all finish, and of ranks that disagree none does", "
         for (std::uint64_t& each : host_by_rank) each = random.below(host_count);
         topology hosts(host_by_rank);
         hosts.is_one_segment = hosts.hosts() == 1 && random.chance(0.7);
+        if (hosts.hosts() > 1 && round % 3 == 0) hosts.round_trip = std::chrono::milliseconds(1);
         const auto any_call = [&] {
             using enum collective;
             constexpr std::array kinds{barrier, all_reduce, all_reduce, reduce_scatter, broadcast, all_gather,

@@ -31,8 +31,8 @@ namespace covey {
 /// Options of a map: `map(files, f, {.in_flight = 64, .retries = 2})`.
 struct map_options {
     /// The maximum number of calls in flight, most of which are queued here. 0: 32 for each call that the mesh can run at a time, between 64
-    /// and 1024, but at least two each; with a deadline, one each. That number grows with the mesh. On more than 32 peers,
-    /// small inputs are handed out in ranges, up to 32 for each thread. There are fewer while inputs or results are large.
+    /// and 1024, but at least two each; with a deadline, one each. That number grows with the mesh, and with its round trips up to
+    /// 8192. On more than 32 peers, small inputs are handed out in ranges. There are fewer while inputs or results are large.
     std::size_t in_flight = 0;
     /// How often an input is tried again when a peer or a link was lost, or after another error of `retry_on`. A map is for many inputs on
     /// many peers, one of which may well be lost; the function may then run more than once for an input. 0: such a loss ends the map.

@@ -86,6 +86,10 @@ public:
     static peer_id sender() noexcept;
     /// How many more calls the link to a peer takes at once; 0 also when it is congested; 1 when there is none yet.
     std::size_t slots_to(peer_id peer) const;
+    /// Returns net::link::round_trip of the link to a peer; zero if there is none.
+    duration round_trip_to(peer_id peer) const;
+    /// Returns the longest round trip of the links to other members.
+    duration max_round_trip() const noexcept;
     /// How many links this peer has lost, to anybody. What it sends after that may overtake what such a link still delivers.
     std::uint32_t links_lost() const noexcept;
     /// The process of a peer to which there is a link that stays on this machine: one of the same user. 0: there is none.

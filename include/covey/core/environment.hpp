@@ -155,6 +155,8 @@ public:
     virtual endpoint local() const = 0;
     virtual endpoint remote() const = 0;
     /// @}
+    /// Returns the shortest round trip that the transport has measured, or zero if it measures none.
+    virtual duration round_trip() const noexcept { return {}; }
 };
 
 /// A listening socket. Destroying it stops listening.

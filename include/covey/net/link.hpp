@@ -178,6 +178,8 @@ public:
     const link_config& config() const noexcept { return m_setup.config; }
     /// What its bytes go through.
     stream_way way() const noexcept { return m_socket->way(); }
+    /// Returns the round trip of its path during the handshake, up to 200 ms; zero below 0.25 ms. Constant from on_link_up on.
+    duration round_trip() const noexcept { return m_round_trip; }
     /// See stream_socket::process.
     std::int32_t process() const noexcept { return m_socket->process(); }
     /// The side that dialled wants no calls on it. Constant from on_link_up on.
@@ -347,6 +349,7 @@ private:
 
     hello m_remote;                                 // written once, just before the state turns up
     link_role m_remote_role = link_role::peer;      // the same
+    duration m_round_trip{};                        // the same
     std::unique_ptr<link_attachment> m_attachment;  // written once, before on_link_up returns
 
     mutable std::mutex m_mutex;

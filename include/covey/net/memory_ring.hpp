@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/bytes.hpp>
+#include <covey/sched/detail/cpu_mark.hpp>
 #include <covey/task/deque.hpp>
 
 #include <algorithm>
@@ -17,6 +18,7 @@ namespace covey::net {
 /// side as a rule and has a cache line of its own.
 struct ring_words {
     alignas(64) std::atomic<std::uint64_t> written{0};       ///< bytes so far, by the writing side
+    std::atomic<std::uint32_t> writer_cpu{0};                ///< where that last ran, plus one; 0: unknown
     alignas(64) std::atomic<std::uint64_t> read{0};          ///< bytes so far, by the reading side
     alignas(64) std::atomic<std::uint32_t> nobody_reads{0};  ///< the reading side sleeps: ring when something is written
     alignas(64) std::atomic<std::uint32_t> room_wanted{0};   ///< the writing side waits: ring when half of the ring is free
@@ -85,6 +87,7 @@ public:
                 result.bytes += taken;
             }
             fence_for_tsan();
+            m_words.writer_cpu.store(covey::detail::cpu_mark(), std::memory_order_relaxed);
             m_words.written.store(m_place, std::memory_order_release);
             full_fence();
             if (take(m_words.nobody_reads)) result.is_to_ring = true;

@@ -49,7 +49,7 @@ public:
     /// Returns the counters of the peer that this runs on.
     static task<placement_statistics> tell_statistics();
 
-    /// How long a steal request may take before the next peer is asked as well.
+    /// How long a steal request may take before the next peer is asked as well, beyond two round trips.
     static constexpr duration patience = std::chrono::milliseconds(5);
     static constexpr duration look_interval = std::chrono::milliseconds(200);  ///< between a new peer's checks for busy members
 

@@ -26,8 +26,10 @@ public:
     /// What is looked at: a word that changes when something new is there, and one that says that nobody looks: whoever changes the
     /// first passes a full fence, looks at the second, and if it was set, clears it and causes an event for a socket of this pool.
     struct words {
-        const std::atomic<std::uint64_t>* changes = nullptr;  ///< changes when something is new
-        std::atomic<std::uint32_t>* nobody_looks = nullptr;   ///< not 0: nobody looks
+        const std::atomic<std::uint64_t>* changes = nullptr;     ///< changes when something is new
+        std::atomic<std::uint32_t>* nobody_looks = nullptr;      ///< not 0: nobody looks
+        const std::atomic<std::uint32_t>* writer_cpu = nullptr;  ///< optional: the writer's CPU plus one, on which a worker does not spin
+        bool may_move = false;  ///< a worker on that CPU moves to a free one; for one of the two processes only
     };
 
 private:

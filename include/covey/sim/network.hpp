@@ -97,6 +97,8 @@ public:
 
     /// A delay without loss, cuts or clogs: for answers that the simulation itself gives.
     duration delay(host_index from, host_index to);
+    /// Returns the shortest time in which a packet can get to the other host and back. It draws no random number.
+    duration min_round_trip(host_index a, host_index b) const noexcept;
 
 private:
     struct rule {

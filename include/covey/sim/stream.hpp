@@ -35,6 +35,7 @@ public:
     void end_writing(unsigned s);
     void close(unsigned s);
     const endpoint& local(unsigned s) const noexcept { return m_ends[s].local; }
+    duration round_trip() const noexcept;
 
     /// The process behind end s is gone; the other end gets a reset if the path is open. Returns the handler, for the
     /// caller to release when it is done.
@@ -105,6 +106,7 @@ public:
     void close() noexcept override { m_pair->close(m_side); }
     endpoint local() const override { return m_pair->local(m_side); }
     endpoint remote() const override { return m_pair->local(1 - m_side); }
+    duration round_trip() const noexcept override { return m_pair->round_trip(); }
 
 private:
     std::shared_ptr<stream_pair> m_pair;

@@ -10,6 +10,7 @@
 #include <cstdio>
 #include <cstring>
 #include <deque>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -20,6 +21,7 @@
 #include <net/ethernet.h>
 #include <net/if.h>
 #include <poll.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -36,7 +38,7 @@ struct frame {
 /// Of a struct virtio_net_hdr, whose own header <linux/virtio_net.h> is no C++.
 constexpr std::size_t front_bytes = 10;
 /// More frames under way are lost, as in a switch.
-constexpr std::size_t frames_max = 4096;
+constexpr std::size_t frames_max = 16384;
 
 int open_port(const char* name) {
     const int fd = socket(AF_PACKET, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, htons(ETH_P_ALL));
@@ -46,6 +48,8 @@ int open_port(const char* name) {
     const int on = 1;
     if (setsockopt(fd, SOL_PACKET, PACKET_VNET_HDR, &on, sizeof on) != 0) return -1;
     if (setsockopt(fd, SOL_PACKET, PACKET_IGNORE_OUTGOING, &on, sizeof on) != 0) return -1;
+    const int burst_bytes = 64 << 20;  // the second call needs root, and is not capped by rmem_max
+    for (const int option : {SO_RCVBUF, SO_RCVBUFFORCE}) setsockopt(fd, SOL_SOCKET, option, &burst_bytes, sizeof burst_bytes);
     sockaddr_ll address{};
     address.sll_family = AF_PACKET;
     address.sll_protocol = htons(ETH_P_ALL);
@@ -62,7 +66,8 @@ public:
         std::vector<pollfd> fds{{STDIN_FILENO, POLLIN, 0}};
         for (const int port : m_ports) fds.push_back({port, POLLIN, 0});
         for (;;) {
-            poll(fds.data(), fds.size(), deliver());
+            const std::optional<timespec> left = deliver();
+            ppoll(fds.data(), fds.size(), left ? &*left : nullptr, nullptr);
             if (fds[0].revents != 0 && !read_input()) return 0;
             for (std::size_t i = 0; i < m_ports.size(); ++i) {
                 if (fds[i + 1].revents != 0) receive(i);
@@ -71,16 +76,16 @@ public:
     }
 
 private:
-    /// Sends what is due; gives the milliseconds until the next is, or -1.
-    int deliver() {
+    /// Sends what is due; returns the time until the next frame is, if there is one.
+    std::optional<timespec> deliver() {
         for (; !m_under_way.empty(); m_under_way.pop_front()) {
             const frame& f = m_under_way.front();
-            const auto left = f.due - clock_type::now();
-            if (left > clock_type::duration::zero()) return static_cast<int>(std::chrono::ceil<std::chrono::milliseconds>(left).count());
+            const std::int64_t left = std::chrono::nanoseconds(f.due - clock_type::now()).count();
+            if (left > 0) return timespec{left / 1'000'000'000, left % 1'000'000'000};
             // A frame that the port does not take is lost.
             [[maybe_unused]] const ssize_t n = write(m_ports[f.to], f.bytes.data(), f.bytes.size());
         }
-        return -1;
+        return std::nullopt;
     }
 
     void receive(std::size_t from) {
@@ -112,10 +117,11 @@ private:
         if (n <= 0) return false;
         m_input.append(bytes, static_cast<std::size_t>(n));
         for (std::size_t end; (end = m_input.find('\n')) != std::string::npos; m_input.erase(0, end + 1)) {
-            unsigned loss_percent = 0, delay_ms = 0;
-            if (std::sscanf(m_input.c_str(), "%u %u", &loss_percent, &delay_ms) != 2) return false;
+            unsigned loss_percent = 0;
+            double delay_ms = 0;
+            if (std::sscanf(m_input.c_str(), "%u %lf", &loss_percent, &delay_ms) != 2) return false;
             m_loss = loss_percent / 100.0;
-            m_delay = std::chrono::milliseconds(delay_ms);
+            m_delay = std::chrono::microseconds(static_cast<std::int64_t>(1000 * delay_ms));
             std::printf("so be it %zu\n", m_lost);
             std::fflush(stdout);
         }
@@ -129,7 +135,7 @@ private:
     covey::random_source m_random{1};
     std::size_t m_lost = 0;
     double m_loss = 0;
-    std::chrono::milliseconds m_delay{0};
+    std::chrono::microseconds m_delay{0};
 };
 
 }  // namespace
@@ -142,5 +148,6 @@ int main(int argc, char** argv) {
         std::fprintf(stderr, "a packet socket on %s: %s\n", argv[i], std::strerror(errno));
         return errno == EPERM || errno == EAFNOSUPPORT || errno == EACCES ? 77 : 1;
     }
+    prctl(PR_SET_TIMERSLACK, 1);  // the default adds 50 microseconds to each delay
     return lossy_switch(std::move(ports)).run();
 }

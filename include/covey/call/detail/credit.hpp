@@ -1,6 +1,7 @@
 // How a stream is paced: the reader grants credit, in items and bytes, and the writer spends it. State machines, no I/O.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 
@@ -11,12 +12,15 @@ struct stream_credit {
     std::uint32_t items = 0;
     std::uint64_t bytes = 0;
 
-    /// What a reader of this library grants: about what a link takes without being written twice.
+    /// What a reader of this library grants first: about what a link takes without being written twice.
     static constexpr std::uint32_t items_usual = 64;
     static constexpr std::uint64_t bytes_usual = 256 * 1024;
     /// Nobody may hold more than this.
-    static constexpr std::uint32_t items_max = 16 * items_usual;
-    static constexpr std::uint64_t bytes_max = 16 * bytes_usual;
+    static constexpr std::uint32_t items_max = 1024 * items_usual;
+    static constexpr std::uint64_t bytes_max = 256 * bytes_usual;
+    /// The same for a writer without hello::takes_wide_credit.
+    static constexpr std::uint32_t items_max_narrow = 16 * items_usual;
+    static constexpr std::uint64_t bytes_max_narrow = 16 * bytes_usual;
 
     friend bool operator==(const stream_credit&, const stream_credit&) = default;
 };
@@ -73,9 +77,21 @@ public:
         static_cast<void>(m_granted.grant(again));
         return again;
     }
+    /// Doubles the part of the window that `renewal`, the last result of `consumed`, had half used. Returns what to grant in its place.
+    stream_credit widen(stream_credit renewal, stream_credit limit) noexcept {
+        stream_credit more;
+        if (2 * renewal.items >= m_whole.items && m_whole.items < limit.items)
+            more.items = std::min(m_whole.items, limit.items - m_whole.items);
+        if (2 * renewal.bytes >= m_whole.bytes && m_whole.bytes < limit.bytes)
+            more.bytes = std::min(m_whole.bytes, limit.bytes - m_whole.bytes);
+        if (!m_granted.grant(more)) return renewal;
+        m_whole = {m_whole.items + more.items, m_whole.bytes + more.bytes};
+        return {renewal.items + more.items, renewal.bytes + more.bytes};
+    }
+    stream_credit size() const noexcept { return m_whole; }
 
 private:
-    const stream_credit m_whole;
+    stream_credit m_whole;
     credit_account m_granted;  // as the writer has it, but for what is on its way
     stream_credit m_consumed;  // and not granted again
 };

@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/credit.hpp>
 #include <covey/core/bytes.hpp>
+#include <covey/core/environment.hpp>
 #include <covey/task/detail/waiters.hpp>
 #include <covey/wire/frame.hpp>
 
@@ -13,8 +14,15 @@
 
 namespace covey::detail {
 
-/// They wait as bytes, never more than the credit granted, so at most `bytes_usual` and one body. The thread that reads the link
-/// writes; one coroutine reads.
+/// The link that a stream's items come over.
+struct stream_path {
+    const scheduler* clock = nullptr;
+    duration round_trip{};  ///< zero: the first window is enough
+    stream_credit max_window;
+};
+
+/// They wait as bytes, never more than the credit granted and one body. The window doubles while the reader consumes half of it within
+/// two round trips, so a slow reader keeps the first one. The thread that reads the link writes; one coroutine reads.
 class item_queue {
 public:
     static constexpr stream_credit window{stream_credit::items_usual, stream_credit::bytes_usual};
@@ -76,7 +84,7 @@ public:
 
     enum class taken : unsigned char { good, no_credit, ended };
     /// An item; the reader, if it waits, is in `woken`. May throw std::bad_alloc.
-    [[nodiscard]] taken push(const wire::frame_header& h, bytes_view body, woken_list& woken);
+    [[nodiscard]] taken push(const wire::frame_header& h, bytes_view body, const stream_path& path, woken_list& woken);
     /// Nothing comes any more; null: that is all. Only the first end counts. False: it was not the first.
     bool end(std::exception_ptr why, woken_list& woken) noexcept;
 
@@ -89,6 +97,8 @@ private:
     mutable spin_lock m_lock;    // guards what follows
     bool m_has_arrived = false;  // m_arriving is not empty
     credit_window m_window{window};
+    stream_path m_path;
+    time_point m_renewed_at = never;
     std::uint32_t m_slot = 0;  // of the last item
     std::uint32_t m_generation = 0;
     bool m_ended = false;

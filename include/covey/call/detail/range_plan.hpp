@@ -3,6 +3,7 @@
 
 #include <covey/core/id.hpp>
 #include <covey/core/time.hpp>
+#include <covey/net/detail/path.hpp>
 
 #include <algorithm>
 #include <cmath>
@@ -69,13 +70,16 @@ public:
             own.threads += each.threads;
         }
     }
+    /// A longer path widens the windows of short calls.
+    void set_round_trip(duration round_trip) noexcept { m_round_trip = round_trip; }
     std::size_t groups() const noexcept { return m_groups.size(); }
     const std::vector<range_peer>& peers_of(std::size_t number) const noexcept { return m_groups[number].peers; }
 
     /// Returns how many inputs to send to a group now: none until a quarter of its window is free.
     std::size_t next_range(std::size_t number, time_point now) const noexcept {
         const group& g = m_groups[number];
-        const std::size_t window = std::min(min_window * g.threads + static_cast<std::size_t>(2 * g.recent(now)), max_window * g.threads);
+        const std::size_t ahead = std::min(static_cast<std::size_t>(2 * g.recent(now)), (max_window - min_window) * g.threads);
+        const std::size_t window = min_window * g.threads + calls_for_path(ahead, m_round_trip);
         const std::size_t free = std::min(window - std::min(window, g.unfinished), max_range);
         return free >= std::min(window / 4, max_range) ? free : 0;
     }
@@ -102,6 +106,7 @@ private:
         }
     };
     std::vector<group> m_groups;  // never shrinks, because unfinished inputs name their group
+    duration m_round_trip{};
 };
 
 }  // namespace covey::detail

@@ -37,6 +37,17 @@ struct call_service::state {
         return some;
     }
 
+    /// With the mutex held, after a link has been added or removed.
+    void update_max_round_trip(const net::link& changed) noexcept {
+        if (changed.round_trip() == duration::zero() || changed.round_trip() < max_round_trip.load(std::memory_order_relaxed)) return;
+        duration longest{};
+        for (const std::shared_ptr<call_channel>& each : channels) {
+            const net::link& link = each->link();
+            if (link.remote_role() == net::link_role::peer && !link.remote().observer) longest = std::max(longest, link.round_trip());
+        }
+        max_round_trip.store(longest, std::memory_order_relaxed);
+    }
+
     net::link_table& links;
     const std::uint32_t credit_given;
     const view_source view;
@@ -57,7 +68,8 @@ struct call_service::state {
     std::deque<std::pair<peer_id, time_point>> awaited;  // peers that were called before anybody told of them, and when first; the same
     std::shared_ptr<std::atomic<int>> own_load;
     std::atomic<std::uint32_t> links_lost{0};
-    std::atomic<bool> is_drained{false};  // the peer is being destroyed, and would not wait for a new task
+    std::atomic<duration> max_round_trip{};  // written with the mutex held
+    std::atomic<bool> is_drained{false};     // the peer is being destroyed, and would not wait for a new task
 };
 
 }  // namespace covey

@@ -8,12 +8,13 @@
 
 namespace covey::detail {
 
-COVEY_INLINE item_queue::taken item_queue::push(const wire::frame_header& h, bytes_view body, woken_list& woken) {
+COVEY_INLINE item_queue::taken item_queue::push(const wire::frame_header& h, bytes_view body, const stream_path& path, woken_list& woken) {
     const std::lock_guard arriving(m_arriving_mutex);
     {
         const std::lock_guard lock(m_lock);
         if (m_ended) return taken::ended;
         if (!m_window.arrived(body.size())) return taken::no_credit;
+        m_path = path;
         m_slot = h.slot;
         m_generation = h.generation;
     }
@@ -48,10 +49,15 @@ COVEY_INLINE item_queue::grant item_queue::consumed() {
     std::size_t size = 0;
     std::memcpy(&size, m_reading.data(), sizeof size);
     m_reading.consume(sizeof size + size);
-    m_reading.shrink(4 * window.bytes);  // frees the memory of a large item
+    m_reading.shrink(4 * m_window.size().bytes);  // frees the memory of a large item; only the reader changes that size
     const std::lock_guard lock(m_lock);
-    const stream_credit again = m_window.consumed(size);
-    return {m_ended ? stream_credit{} : again, m_slot, m_generation};
+    stream_credit again = m_window.consumed(size);
+    if (m_ended) again = {};
+    if (again.items != 0 && m_path.round_trip != duration::zero()) {
+        const time_point now = m_path.clock->now(), before = std::exchange(m_renewed_at, now);
+        if (before != never && now - before < 2 * m_path.round_trip) again = m_window.widen(again, m_path.max_window);
+    }
+    return {again, m_slot, m_generation};
 }
 
 COVEY_INLINE bool item_queue::has_ended() const noexcept {

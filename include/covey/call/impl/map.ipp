@@ -2,6 +2,7 @@
 
 #include <covey/call/map.hpp>
 #include <covey/call/service.hpp>
+#include <covey/net/detail/path.hpp>
 
 #include <algorithm>
 
@@ -12,7 +13,8 @@ COVEY_INLINE std::size_t map_options::lanes(const call_service& service, std::si
     std::size_t capacity = service.places_for(for_each());
     if (capacity == 0) capacity = service.threads_in_reach(any_of);
     if (deadline != duration::zero()) return std::min(inputs, capacity);  // time in the queue counts against it
-    return std::min(inputs, std::max(2 * capacity, std::clamp<std::size_t>(32 * capacity, 64, 1024)));
+    const std::size_t queued = detail::calls_for_path(std::clamp<std::size_t>(32 * capacity, 64, 1024), service.max_round_trip());
+    return std::min(inputs, std::max(2 * capacity, std::min<std::size_t>(queued, 8192)));
 }
 
 COVEY_INLINE detail::lasting_options::lasting_options(const map_options& how)

@@ -79,6 +79,7 @@ private:
         std::vector<range_peer> peers = range_peers(m_calls);
         std::erase_if(peers, [this](const range_peer& each) { return m_avoided_until.contains(each.id); });
         m_plan.set_peers(peers);
+        m_plan.set_round_trip(m_calls.max_round_trip());
         return peers.size() >= range_plan::min_peers / 2;
     }
 

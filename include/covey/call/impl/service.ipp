@@ -38,6 +38,7 @@ COVEY_INLINE void call_service::on_link_up(const std::shared_ptr<net::link>& lin
         std::make_unique<call_channel>(m_context, m_self, m_state->records, m_env, *link, m_state->credit_given, load_of(link->peer())));
     const std::lock_guard lock(m_state->mutex);
     m_state->channels.push_back(call_channel::of(*link));
+    m_state->update_max_round_trip(*link);
 }
 
 namespace detail {
@@ -81,6 +82,13 @@ COVEY_INLINE std::size_t call_service::slots_to(peer_id peer) const {
     const auto* const channel = link != nullptr ? static_cast<const call_channel*>(link->attachment()) : nullptr;
     if (channel == nullptr) return 1;
     return link->congested() ? 0 : channel->free_slots();
+}
+
+COVEY_INLINE duration call_service::max_round_trip() const noexcept { return m_state->max_round_trip.load(std::memory_order_relaxed); }
+
+COVEY_INLINE duration call_service::round_trip_to(peer_id peer) const {
+    const std::shared_ptr<net::link> link = m_state->links.find(peer);
+    return link != nullptr ? link->round_trip() : duration::zero();
 }
 
 COVEY_INLINE std::int32_t call_service::process_of(peer_id peer) const {
@@ -139,6 +147,7 @@ COVEY_INLINE void call_service::on_link_down(const std::shared_ptr<net::link>& l
         if (at == m_state->channels.end()) return;
         channel = std::move(*at);
         m_state->channels.erase(at);
+        m_state->update_max_round_trip(*link);
         m_state->links_lost.fetch_add(1, std::memory_order_relaxed);
         // The other side's goodbye: our own end has closed the channels before.
         if (why == errc::shut_down && !is_closed()) why = errc::peer_lost;

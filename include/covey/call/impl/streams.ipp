@@ -5,6 +5,7 @@
 #include <covey/call/detail/incoming_stream.hpp>
 #include <covey/call/detail/served.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/net/detail/path.hpp>
 #include <covey/wire/codec.hpp>
 
 #include <utility>
@@ -24,6 +25,15 @@ inline stream_credit read_credit(byte_reader& in) {
     credit.items = in.number<std::uint32_t>();
     credit.bytes = in.number<std::uint64_t>();
     return credit;
+}
+
+inline stream_path path_of(const net::link& link) noexcept {
+    if (link.round_trip() == duration::zero()) return {};
+    const stream_credit accepted = link.remote().takes_wide_credit
+                                       ? stream_credit{stream_credit::items_max, stream_credit::bytes_max}
+                                       : stream_credit{stream_credit::items_max_narrow, stream_credit::bytes_max_narrow};
+    return {
+        &link.control(), link.round_trip(), {accepted.items, path_window(link.round_trip(), stream_credit::bytes_usual, accepted.bytes)}};
 }
 
 }  // namespace detail
@@ -117,7 +127,7 @@ COVEY_INLINE void call_channel::on_item(const wire::frame_header& h, bytes_view 
     }
     const std::unique_ptr<incoming_stream, incoming_stream::let_go_of> held(reader);
     detail::woken_list woken;
-    const taken how = reader->items().push(h, body, woken);
+    const taken how = reader->items().push(h, body, detail::path_of(m_link), woken);
     woken.wake();
     // One that has ended meanwhile is no fault of the other side's.
     if (how == taken::no_credit) reject(call_rejection::item_over_credit, "an item of a stream beyond the credit granted");
@@ -235,7 +245,7 @@ COVEY_INLINE std::shared_ptr<detail::argument_items> served_call::begin_argument
 COVEY_INLINE detail::item_queue::taken served_call::take_item(const wire::frame_header& h, bytes_view body, detail::woken_list& woken) {
     using taken = detail::item_queue::taken;
     m_bytes_in += wire::frame_header::bytes + body.size();
-    if ((h.flags & wire::last_item) == 0) return m_argument->queue().push(h, body, woken);
+    if ((h.flags & wire::last_item) == 0) return m_argument->queue().push(h, body, detail::path_of(m_channel->link()), woken);
     return m_argument->queue().end(nullptr, woken) ? taken::good : taken::ended;
 }
 

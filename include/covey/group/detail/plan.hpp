@@ -1,6 +1,7 @@
 // The algorithms: each turns one rank's request into a list of transfers, without I/O.
 #pragma once
 
+#include <covey/core/time.hpp>
 #include <covey/group/detail/request.hpp>
 
 #include <cstddef>
@@ -34,6 +35,7 @@ public:
     std::span<const std::uint32_t> neighbours(std::uint32_t rank) const noexcept { return host(m_host_of[rank]); }
 
     bool is_one_segment = false;  ///< all ranks exchange data through shared memory
+    duration round_trip{};        ///< the longest between a rank and the next; see net::link::round_trip
 
 private:
     std::vector<std::uint32_t> m_order, m_host_of;

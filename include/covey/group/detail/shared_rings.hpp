@@ -35,6 +35,7 @@ class shared_rings {
     };
     struct alignas(128) sleep_flag {
         std::atomic<std::uint32_t> is_set;
+        std::atomic<std::uint32_t> cpu;  // the cpu_mark of that member when it last wrote or waited
     };
     /// This member's end of a ring. Its own position is private, and the other's is validated.
     struct ring_end {
@@ -96,10 +97,16 @@ public:
         bool m_returns_room = false;
     };
 
+    /// Returns true if that member last ran on the calling thread's CPU, so that it cannot run while this one polls.
+    bool shares_cpu_with(std::size_t member) const noexcept;
+    /// Returns true if any member does. Of the members on one CPU, all but the first move to a free one where they can.
+    bool shares_cpu() noexcept;
+
     /// Asks the next writer to wake this member.
     void announce_sleep() noexcept { m_sleeps[m_self].is_set.store(1); }
 
 private:
+    std::uint32_t publish_cpu() noexcept;
     static std::size_t capacity_for(std::size_t members) noexcept;
     static std::size_t bytes_for(std::size_t members) noexcept;
     static std::size_t record_bytes(std::size_t payload) noexcept {

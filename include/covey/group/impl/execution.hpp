@@ -5,6 +5,7 @@
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/detail/plan.hpp>
 #include <covey/group/detail/transport.hpp>
+#include <covey/net/detail/path.hpp>
 #include <covey/util/assert.hpp>
 
 #include <algorithm>
@@ -101,7 +102,7 @@ public:
 
 private:
     static constexpr std::uint32_t nobody = UINT32_MAX;
-    static constexpr std::size_t link_fragment = 256 << 10, rdma_fragment = 2 << 20;
+    static constexpr std::size_t link_fragment = 256 << 10, rdma_fragment = 2 << 20, max_path_window = 16 << 20;
 
     using progress = transfer::progress;
     using fragment_id = std::pair<std::size_t, std::uint64_t>;  // transfer and offset
@@ -115,7 +116,9 @@ private:
     progress& state_of(std::size_t i) noexcept { return m_plan.transfers[i].state; }
     bool is_by_ring(std::uint32_t rank) const noexcept { return m_uses_rings && m_links.member_of(rank) != transport::no_member; }
     std::size_t window(std::uint32_t rank) const noexcept {
-        return 4 * std::max<std::size_t>(m_links.has_rdma_to(rank) ? rdma_fragment : link_fragment, m_request.of.element_bytes);
+        const std::size_t fragment =
+            std::max<std::size_t>(m_links.has_rdma_to(rank) ? rdma_fragment : link_fragment, m_request.of.element_bytes);
+        return path_window(is_by_ring(rank) ? duration::zero() : m_links.hosts().round_trip, 4 * fragment, max_path_window);
     }
     std::size_t whole_elements(std::size_t bytes) const noexcept {
         const std::size_t each = m_request.of.element_bytes;

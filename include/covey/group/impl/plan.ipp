@@ -129,6 +129,11 @@ private:
         return size < std::clamp(8 * kib * c.size, 64 * kib, 512 * kib);
     }
 
+    /// On a long path, sending small data to every rank takes less time than a second round.
+    bool prefers_one_round(std::size_t size, const circle& c) const noexcept {
+        return m_hosts.round_trip != duration::zero() && c.size > 2 && c.size <= 16 && size * c.size <= 64 * kib;
+    }
+
     offsets even_parts(std::size_t size, std::size_t parts) const {
         offsets all(parts + 1, size);
         for (std::size_t i = 0; i < parts; ++i) all[i] = share_of(size / m_each, i, parts).first * m_each;
@@ -223,6 +228,17 @@ private:
             return true;
         };
         for_each_doubling_step(c.size, c.me, send_to, receive_from);
+    }
+
+    /// Every rank sends its data to all others, and combines all operands in the same order.
+    void exchange_and_reduce(const circle& c, bytes data) {
+        const bytes own = scratch(data.size());
+        std::uint32_t last = local(data, own);
+        for (std::size_t d = 1; d < c.size; ++d) send(c.ahead(d), own, last);
+        for (std::size_t i = 0; i < c.size; ++i) {
+            const action how = i == 0 ? action::copy : action::combine;
+            last = i == c.me ? local(own, data, how, last) : receive(c.ranks[i], data, how, last);
+        }
     }
 
     /// Part i belongs to the rank at position i, or with `by_rank` to rank i.
@@ -350,11 +366,20 @@ private:
     // ---- operations
 
     void barrier() {
-        m_plan.chosen = algorithm::dissemination;
-        disseminate(m_all);
+        const bool is_direct = prefers_one_round(0, m_all);
+        m_plan.chosen = is_direct ? algorithm::direct : algorithm::dissemination;
+        if (!is_direct) return disseminate(m_all);
+        for (std::size_t d = 1; d < m_all.size; ++d) {
+            send(m_all.ahead(d), {});
+            receive(m_all.behind(d), {});
+        }
     }
 
     algorithm flat_all_reduce(const circle& c, bytes data) {
+        if (prefers_one_round(data.size(), c)) {
+            exchange_and_reduce(c, data);
+            return algorithm::direct;
+        }
         if (is_small(data.size(), c)) {
             recursive_doubling(c, data);
             return algorithm::recursive_doubling;

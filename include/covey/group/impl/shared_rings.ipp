@@ -2,7 +2,9 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/error.hpp>
+#include <covey/group/detail/plan.hpp>
 #include <covey/group/detail/shared_rings.hpp>
+#include <covey/sched/detail/cpu_move.hpp>
 #include <covey/util/assert.hpp>
 
 #include <fcntl.h>
@@ -98,9 +100,38 @@ COVEY_INLINE segment_address shared_rings::address() const noexcept {
     return {m_file.get(), about.st_ino};
 }
 
+COVEY_INLINE std::uint32_t shared_rings::publish_cpu() noexcept {
+    const std::uint32_t mark = cpu_mark();
+    std::atomic<std::uint32_t>& shown = m_sleeps[m_self].cpu;
+    if (shown.load(std::memory_order_relaxed) != mark) shown.store(mark, std::memory_order_relaxed);
+    return mark;
+}
+
+COVEY_INLINE bool shared_rings::shares_cpu_with(std::size_t member) const noexcept {
+    const std::uint32_t mark = cpu_mark();
+    return mark != 0 && m_sleeps[member].cpu.load(std::memory_order_relaxed) == mark;
+}
+
+COVEY_INLINE bool shared_rings::shares_cpu() noexcept {
+    const std::uint32_t mark = publish_cpu();
+    std::array<std::uint32_t, topology::max_host_ranks> marks{};
+    const std::size_t members = std::min(m_in.size(), marks.size());
+    std::size_t first = members;
+    for (std::size_t i = members; i-- > 0;) {
+        marks[i] = m_sleeps[i].cpu.load(std::memory_order_relaxed);
+        if (i != m_self && marks[i] == mark) first = i;
+    }
+    if (mark == 0 || first == members) return false;
+    thread_local constinit cpu_mover mover;
+    if (first > m_self || !mover.is_due(cpu_mover::clock::now()) || !cpu_mover::move_if_host_has_room(marks)) return true;
+    publish_cpu();
+    return false;
+}
+
 COVEY_INLINE shared_rings::write_result shared_rings::write(std::size_t to, const parcel_header& header, std::span<const std::byte> payload,
                                                             bool asks_for_room) {
     COVEY_ASSERT(payload.size() == header.bytes && payload.size() <= max_payload());
+    publish_cpu();
     ring_end& out = m_out[to];
     const std::lock_guard lock(out.mutex);
     const std::uint64_t position = out.position.load(std::memory_order_relaxed);

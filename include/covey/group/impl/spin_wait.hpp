@@ -13,7 +13,7 @@
 namespace covey::detail::group_ops {
 
 /// How an operation waits for shared memory. It polls briefly, then offers its worker to other coroutines or its core to other threads,
-/// which helps where ranks outnumber cores, and then sleeps.
+/// and then sleeps. It does not poll on a CPU that another rank needs.
 class spin_wait {
 public:
     enum class next : std::uint8_t { poll, reschedule, sleep };
@@ -24,6 +24,10 @@ public:
 
     /// `has_reader`: the waiting operation is registered with the mailbox.
     next step(bool has_reader) noexcept {
+        if (m_polls == 0) {
+            m_shares_cpu = m_links.rings() != nullptr && m_links.rings()->shares_cpu();
+            if (m_shares_cpu) m_polls = polls_per_check - 1;
+        }
         if (++m_polls % polls_per_check != 0) {
             pause();
             return next::poll;
@@ -32,10 +36,10 @@ public:
         if (m_polls == polls_per_check) m_since = now;
         if (now - m_since > max_time) return next::sleep;
         if (worker_has_work() || others_are_awake(has_reader)) return next::reschedule;
-        if (now - m_since < poll_time) return next::poll;
+        if (!m_shares_cpu && now - m_since < poll_time) return next::poll;
         m_polls += polls_per_check - 1;
         if (const unsigned left = m_links.waits_without_yield.load(std::memory_order_relaxed); left != 0) {
-            if (now - m_since < poll_time_without_yield) return next::poll;
+            if (!m_shares_cpu && now - m_since < poll_time_without_yield) return next::poll;
             m_links.waits_without_yield.store(left - 1, std::memory_order_relaxed);
             return next::sleep;
         }
@@ -75,6 +79,7 @@ private:
 
     transport& m_links;
     unsigned m_polls = 0;
+    bool m_shares_cpu = false;
     clock::time_point m_since;
 };
 

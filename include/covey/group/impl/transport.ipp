@@ -12,6 +12,7 @@
 #include <covey/group/detail/group_state.hpp>
 #include <covey/group/detail/transport.hpp>
 #include <covey/mesh/view.hpp>
+#include <covey/net/detail/path.hpp>
 #include <covey/object/carrier.hpp>
 #include <covey/object/detail/rdma_service.hpp>
 #include <covey/task/frame_pool.hpp>
@@ -88,7 +89,7 @@ inline task<void> serve_parcel(served_call& call) {
 struct deliver_parcel {
     static const char* type_name() noexcept { return typeid(deliver_parcel).name(); }
 
-    static inline const function_entry entry{type_name(), 2, 0, true, nullptr, &serve_parcel};
+    static inline const function_entry entry{type_name(), 3, 0, true, nullptr, &serve_parcel};
     static inline const function_registration registration{entry};
     static inline const bool is_control = (function_table::instance().add_control(entry), true);
 
@@ -308,6 +309,7 @@ COVEY_INLINE task<void> transport::connect() {
     struct description {
         std::uint64_t host = 0;
         std::uint64_t rdma = 0;  // the hash of the transport's name; 0: none
+        duration round_trip{};   // to the next rank
     };
     std::vector<description> all(m_group.ranks());
     description& mine = all[m_group.rank()];
@@ -319,6 +321,10 @@ COVEY_INLINE task<void> transport::connect() {
     } else {
         mine.host = m_calls.self().value;
     }
+    if (const std::uint32_t next = (m_group.rank() + 1) % m_group.ranks(); next != m_group.rank()) {
+        co_await reach(next);
+        mine.round_trip = m_calls.round_trip_to(m_group.who().members[next]);
+    }
     co_await share_with_all(all);
 
     std::vector<std::uint64_t> host_by_rank(all.size());
@@ -327,6 +333,7 @@ COVEY_INLINE task<void> transport::connect() {
         m_routes[rank].knows_group = true;
     }
     m_hosts = topology(host_by_rank);
+    for (const description& each : all) m_hosts.round_trip = std::max(m_hosts.round_trip, significant_round_trip(each.round_trip));
     if (m_hosts.hosts() < all.size()) co_await map_segment();
     for (std::uint32_t rank = 0; rank < all.size(); ++rank)
         m_routes[rank].has_rdma = mine.rdma != 0 && all[rank].rdma == mine.rdma && rank != m_group.rank() && member_of(rank) == no_member;

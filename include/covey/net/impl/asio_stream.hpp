@@ -6,6 +6,8 @@
 #include <covey/net/impl/asio_sockets.hpp>
 #include <covey/sched/pool.hpp>
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 
@@ -73,6 +75,16 @@ public:
     stream_way way() const noexcept { return m_way; }
     endpoint local() const noexcept { return m_local; }
     endpoint remote() const noexcept { return m_remote; }
+
+    /// The kernel's minimum, which does not include the time that either process waits for a CPU.
+    duration round_trip() noexcept {
+        // The C library's tcp_info may end before this field, and the kernel's header conflicts with it.
+        constexpr std::size_t min_rtt_index = 148 / sizeof(std::uint32_t);
+        std::array<std::uint32_t, min_rtt_index + 1> info{};
+        socklen_t size = sizeof info;
+        if (::getsockopt(m_socket.native_handle(), IPPROTO_TCP, TCP_INFO, info.data(), &size) != 0 || info.back() == UINT32_MAX) return {};
+        return std::chrono::microseconds(info.back());
+    }
 
 private:
     ssize_t write_once(bytes_view first, bytes_view second) noexcept {
@@ -163,6 +175,7 @@ public:
     std::int32_t process() const noexcept override { return m_process; }
     endpoint local() const override { return m_impl->local(); }
     endpoint remote() const override { return m_impl->remote(); }
+    duration round_trip() const noexcept override { return m_impl->round_trip(); }
 
 private:
     std::shared_ptr<Stream> m_impl;

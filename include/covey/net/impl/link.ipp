@@ -3,6 +3,7 @@
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/net/detail/overload.hpp>
+#include <covey/net/detail/path.hpp>
 #include <covey/net/detail/tunnel_message.hpp>
 #include <covey/net/link.hpp>
 
@@ -263,6 +264,7 @@ COVEY_INLINE void link::handle_hello(bytes_view body) {
         const std::lock_guard lock(m_mutex);
         if (m_state.load(std::memory_order_relaxed) != state::handshaking) return;
         m_remote = std::move(theirs);
+        m_round_trip = covey::detail::significant_round_trip(m_socket->round_trip());
         m_state.store(state::up, std::memory_order_release);
         arm_timer();
     }

@@ -86,7 +86,10 @@ public:
 
     net::ring_writer writer() const noexcept { return {words(!m_is_maker), bytes(!m_is_maker)}; }
     net::ring_reader reader() const noexcept { return {words(m_is_maker), bytes(m_is_maker)}; }
-    memory_watch::words watched() const noexcept { return {&words(m_is_maker).written, &words(m_is_maker).nobody_reads}; }
+    memory_watch::words watched() const noexcept {
+        net::ring_words& in = words(m_is_maker);
+        return {&in.written, &in.nobody_reads, &in.writer_cpu, !m_is_maker};
+    }
 
 private:
     static constexpr std::size_t head_bytes = 4096;

@@ -86,6 +86,7 @@ public:
     stream_way way() const noexcept { return stream_way::memory; }
     endpoint local() const noexcept { return m_local; }
     endpoint remote() const noexcept { return m_remote; }
+    static duration round_trip() noexcept { return {}; }
 
 private:
     static constexpr std::size_t read_at_once = net::ring_step_bytes;  // so that the other side can write meanwhile

@@ -40,6 +40,8 @@ public:
     void close() noexcept override { m_tunnel->close(); }
     endpoint local() const override { return m_local; }
     endpoint remote() const override { return m_remote; }
+    /// Only the first of its two links is known here.
+    duration round_trip() const noexcept override { return 2 * m_tunnel->m_carrier->round_trip(); }
 
 private:
     std::shared_ptr<tunnel> m_tunnel;

@@ -4,6 +4,7 @@
 #include <covey/call/detail/exception_table.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
+#include <covey/net/detail/path.hpp>
 #include <covey/object/carrier.hpp>
 #include <covey/object/detail/landing.hpp>
 #include <covey/object/detail/neighbour.hpp>
@@ -139,7 +140,7 @@ inline task<landed> read_object(object_id id, std::uint64_t part, std::uint64_t 
 /// One object on its way here.
 class bringing {
 public:
-    static constexpr std::size_t parts_at_once = 4;
+    static constexpr std::size_t parts_at_once = 4, max_parts = 48;
     static constexpr int failures_max = 32;
 
     /// `elsewhere`: parts go there, not into this peer's own memory. Null: they do not.
@@ -362,7 +363,11 @@ private:
             co_await to.take(i, std::move(room));
         };
         // Those that go elsewhere are on their way there while the next ones come.
-        co_await for_parts(m_what.bytes(), m_elsewhere != nullptr ? 2 * parts_at_once : parts_at_once, bring);
+        const std::size_t min_parts = m_elsewhere != nullptr ? 2 * parts_at_once : parts_at_once;
+        // A source that is not the keeper may have no link yet.
+        const duration round_trip = std::max(m_calls.round_trip_to(source), m_calls.round_trip_to(m_keeper));
+        const std::size_t window = path_window(round_trip, min_parts * object_part::most_bytes, max_parts * object_part::most_bytes);
+        co_await for_parts(m_what.bytes(), window / object_part::most_bytes, bring);
     }
 
     call_service& m_calls;

@@ -3,6 +3,7 @@
 
 #include <covey/call/detail/serving_count.hpp>
 #include <covey/core/detail/spin_lock.hpp>
+#include <covey/net/detail/path.hpp>
 #include <covey/place/detail/admission.hpp>
 #include <covey/place/detail/call_group.hpp>
 #include <covey/place/detail/fair_queue.hpp>
@@ -36,8 +37,6 @@ protected:
 /// stolen from. Thread-safe. It is bounded by the coroutine frames that hold its calls.
 class pending_queue : work_item {
 public:
-    static constexpr duration return_after = std::chrono::milliseconds(25);   ///< the longest that a stolen call waits here
-    static constexpr duration prefetch_time = std::chrono::milliseconds(8);   ///< how much short work is stolen ahead
     static constexpr duration min_steal_time = std::chrono::microseconds(2);  ///< shorter calls cost more to send than to run
 
     /// The dispatcher counts in `serving` while it is posted.
@@ -74,6 +73,8 @@ public:
     steal_result steal(peer_id thief, const steal_request& request) noexcept;
     /// Returns how many calls this peer should steal now.
     steal_request capacity() const noexcept;
+    /// Sets the round trip to the peer whose calls this one steals, from which follows how much it takes ahead.
+    void set_round_trip(duration round_trip) noexcept;
     /// Removes the calls of a group for which `which` is true, and resumes them with that outcome.
     void resolve(std::uint64_t group, pending_call::state outcome, function_ref<bool(const pending_call&)> which) noexcept;
 
@@ -128,6 +129,8 @@ private:
     void set_outcome(pending_call& call, pending_call::state outcome) noexcept;
     void maintain_at(time_point when, time_point now) noexcept;
     double recent_completions(time_point now) const noexcept;
+    /// Returns the longest that a stolen call waits here.
+    duration return_after() const noexcept { return 2 * m_prefetch_time + std::chrono::milliseconds(9); }
 
     scheduler& m_workers;
     const peer_id m_self;
@@ -148,7 +151,8 @@ private:
     unsigned m_started = 0;
     std::size_t m_worth_stealing = 0;  // queued calls of at least min_steal_time
     int m_suspensions = 0;
-    double m_completions = 0;  // of short stolen calls, decaying over `prefetch_time`
+    duration m_prefetch_time = prefetch_horizon({});  // how much short work is stolen ahead
+    double m_completions = 0;                         // of short stolen calls, decaying over that time
     time_point m_completed_at{};
     time_point m_dispatched_at{};
     time_point m_maintain_at = never;

@@ -65,7 +65,7 @@ private:
     time_point m_next_check = never;
     std::uint64_t m_last_number = 0;
     std::uint64_t m_current = 0;  // the request whose reply continues the search; 0: there is no search
-    time_point m_asked_at{};
+    time_point m_ask_next_at{};
     std::vector<std::uint64_t> m_deferred;  // jobs to search for afterwards; bounded by job_shares::jobs_max
     std::vector<peer_id> m_announcing;      // peers to which an announcement is in flight
     maintenance_timer& m_timer;

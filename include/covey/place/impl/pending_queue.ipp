@@ -38,7 +38,7 @@ COVEY_INLINE void pending_queue::learn(const function_entry& entry, duration too
 
 COVEY_INLINE double pending_queue::recent_completions(time_point now) const noexcept {
     if (m_completions == 0 || now <= m_completed_at) return m_completions;
-    return m_completions * std::exp(-static_cast<double>((now - m_completed_at).count()) / static_cast<double>(prefetch_time.count()));
+    return m_completions * std::exp(-static_cast<double>((now - m_completed_at).count()) / static_cast<double>(m_prefetch_time.count()));
 }
 
 COVEY_INLINE steal_request pending_queue::capacity() const noexcept {
@@ -49,6 +49,11 @@ COVEY_INLINE steal_request pending_queue::capacity() const noexcept {
     const auto ahead = static_cast<std::size_t>(std::min<double>(recent_completions(now) + 0.25, steal_request::max_batch));
     const std::size_t ready = m_admission.free_tickets() - std::min(m_admission.free_tickets(), here);
     return {.ready = static_cast<std::uint32_t>(ready), .prefetch = static_cast<std::uint32_t>(ahead - std::min(ahead, here))};
+}
+
+COVEY_INLINE void pending_queue::set_round_trip(duration round_trip) noexcept {
+    const std::lock_guard lock(m_lock);
+    m_prefetch_time = prefetch_horizon(round_trip);
 }
 
 // ---- entering and leaving
@@ -69,7 +74,7 @@ COVEY_INLINE bool pending_queue::submit(pending_call& call) {
         if (std::exchange(call.is_expected, false)) --m_arriving;
         m_stolen.push(call);
         m_admission.release(std::exchange(m_turn_ticket, 0));
-        maintain_at(now + return_after, now);
+        maintain_at(now + return_after(), now);
     } else if (call.group != nullptr) {
         if (m_groups.push(call) && !call.group->is_invitation) m_listener.on_new_group(*call.group);
     } else {
@@ -136,7 +141,7 @@ COVEY_INLINE void pending_queue::finish(pending_call& call) noexcept {
     lock_type lock(m_lock);
     if (has_run) m_fair.on_end(now);
     // A call is worth prefetching only if the next one would start well before it is returned.
-    if (has_run && call.from == pending_call::origin::stolen && now - call.started_at < 2 * prefetch_time) {
+    if (has_run && call.from == pending_call::origin::stolen && now - call.started_at < 2 * m_prefetch_time) {
         m_completions = recent_completions(now) + 1;
         m_completed_at = now;
     }
@@ -228,7 +233,7 @@ COVEY_INLINE void pending_queue::maintain() noexcept {
     call_list returned;
     lock_type lock(m_lock);
     m_maintain_at = never;
-    while (m_stolen.oldest != nullptr && m_stolen.oldest->queued_at + return_after <= now) {
+    while (m_stolen.oldest != nullptr && m_stolen.oldest->queued_at + return_after() <= now) {
         pending_call& call = *m_stolen.oldest;
         m_stolen.remove(call);
         set_outcome(call, pending_call::state::returned);
@@ -242,7 +247,7 @@ COVEY_INLINE void pending_queue::maintain() noexcept {
     }
     const bool wakes = m_admission.probe(now) || m_wake_at <= now;
     if (wakes) m_wake_at = never;
-    const time_point next_return = m_stolen.oldest != nullptr ? m_stolen.oldest->queued_at + return_after : never;
+    const time_point next_return = m_stolen.oldest != nullptr ? m_stolen.oldest->queued_at + return_after() : never;
     maintain_at(std::min({next_return, m_announce_at, m_wake_at, m_admission.probe_time()}), now);
     lock.unlock();
 

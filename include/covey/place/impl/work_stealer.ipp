@@ -149,9 +149,10 @@ COVEY_INLINE void work_stealer::ask_next() noexcept {
         const std::optional<peer_id> victim = m_is_leaving ? std::nullopt : m_finder.next(m_calls.env().random());
         if (!victim) return end_search();
         m_current = ++m_last_number;
-        m_asked_at = m_calls.env().now();
+        const duration patience = place::placement::patience + 2 * m_calls.round_trip_to(*victim);
+        m_ask_next_at = m_calls.env().now() + patience;
         m_calls.services().spawn_control(ask(*victim, m_finder.wanted_job(), m_current, m_is_prefetching));
-        m_timer.schedule(place::placement::patience);
+        m_timer.schedule(patience);
     } catch (const std::bad_alloc&) {
         end_search();
     }
@@ -183,6 +184,7 @@ COVEY_INLINE task<place::answer> work_stealer::steal_from(peer_id victim, steal_
         throw;
     }
     m_in_flight.fetch_sub(1, std::memory_order_relaxed);
+    if (reply.given != 0) m_queue.set_round_trip(m_calls.round_trip_to(victim));
     m_taken.fetch_add(reply.given, std::memory_order_relaxed);
     co_return reply;
 }
@@ -240,7 +242,7 @@ COVEY_INLINE void work_stealer::maintain() {
     constexpr std::size_t max_searched_at_start = 16;
     const std::lock_guard lock(m_mutex);
     const time_point now = m_calls.env().now();
-    if (m_current != 0 && m_asked_at + place::placement::patience <= now) {
+    if (m_current != 0 && m_ask_next_at <= now) {
         if (m_is_prefetching) {
             m_finder.on_silence(m_finder.lead());  // no more prefetching until it replies
             end_search();
@@ -264,7 +266,7 @@ COVEY_INLINE void work_stealer::maintain() {
         }
         m_next_check = is_any_busy || --m_startup_checks == 0 ? never : now + place::placement::look_interval;
     }
-    if (m_current != 0) m_timer.schedule(m_asked_at + place::placement::patience - now);
+    if (m_current != 0) m_timer.schedule(m_ask_next_at - now);
     if (m_next_check != never) m_timer.schedule(m_next_check - now);
 }
 

@@ -66,7 +66,7 @@ COVEY_INLINE void pool::state::idle(worker& self) noexcept {
 }
 
 COVEY_INLINE bool pool::state::search(worker& self) noexcept {
-    if (most_spin_cycles == 0 && !busy_poll) return false;
+    if (!busy_poll && (most_spin_cycles == 0 || blocks_partner(self))) return false;
     std::uint64_t& limit = self.spin_cycles;
     // What has not paid off is tried again now and then.
     if (++self.idle_periods % 64 == 0) limit = std::max(limit, most_spin_cycles / 4);

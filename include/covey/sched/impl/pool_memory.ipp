@@ -29,6 +29,13 @@ COVEY_INLINE memory_watch* pool::state::changed_memory() noexcept {
     return nullptr;
 }
 
+COVEY_INLINE bool pool::state::blocks_partner(worker& self) noexcept {
+    const std::uint32_t mark = std::exchange(self.partner_cpu, 0);
+    if (mark == 0 || mark != detail::cpu_mark()) return false;
+    return !(self.may_leave_partner && self.mover.is_due(detail::cpu_mover::clock::now()) &&
+             detail::cpu_mover::move_if_host_has_room({&mark, 1}));
+}
+
 COVEY_INLINE bool pool::state::glance_at_memory(worker& self) noexcept {
     if (memories_used.load(std::memory_order_relaxed) == 0 || !take_baton(self)) return false;
     if (changed_memory() != nullptr) return true;
@@ -43,6 +50,10 @@ COVEY_INLINE bool pool::state::run_memory_event() noexcept {
     place->m_phase.store(memory_watch::phase::taken, std::memory_order_relaxed);  // for the next who has the baton
     place->m_is_called.store(false, std::memory_order_relaxed);
     place->look_again();
+    if (worker* const self = this_worker(); self != nullptr && place->m_words.writer_cpu != nullptr) {
+        self->partner_cpu = place->m_words.writer_cpu->load(std::memory_order_relaxed);
+        self->may_leave_partner = place->m_words.may_move;
+    }
     on_event();
     if (const std::optional<std::uint64_t> seen = place->m_handler->on_memory()) {
         place->m_seen = *seen;

@@ -6,6 +6,7 @@
 #include <covey/core/detail/spin_lock.hpp>
 #include <covey/core/random.hpp>
 #include <covey/sched/concurrency.hpp>
+#include <covey/sched/detail/cpu_move.hpp>
 #include <covey/sched/detail/open_hand.hpp>
 #include <covey/sched/detail/processor.hpp>
 #include <covey/sched/detail/running_clock.hpp>
@@ -69,6 +70,9 @@ struct pool::state {
         bool own_first = false;         // what it looks at first then
         std::uint64_t spin_cycles = 0;  // how long it searches before it sleeps: as long as that has paid off
         std::uint64_t idle_periods = 0;
+        std::uint32_t partner_cpu = 0;  // the cpu_mark of the process whose message it has handled since its last search
+        bool may_leave_partner = false;
+        detail::cpu_mover mover;
         std::uint64_t starved_at = 0;  // cycles; 0: it has found work since. Somebody had work then that he kept to himself
         std::uint64_t resumed_at = 0;  // cycles: when what it runs began
         bool runs_common = false;      // what it runs is from the common queue
@@ -208,6 +212,8 @@ struct pool::state {
 
     /// With the baton, or when no worker runs any more. Null: nothing has changed.
     memory_watch* changed_memory() noexcept;
+    /// Returns true if spinning would keep the process that this worker has last heard from off its CPU.
+    static bool blocks_partner(worker& self) noexcept;
     /// For a worker that has other work. True: something has changed, and it has the baton.
     bool glance_at_memory(worker& self) noexcept;
     /// With the baton: has what has changed handled, if anything has. As for any event, somebody else may take the baton meanwhile.

@@ -231,4 +231,8 @@ COVEY_SIM_INLINE duration network::delay(host_index from, host_index to) {
     return from == to ? detail::loopback_delay : draw_delay(between(from, to));
 }
 
+COVEY_SIM_INLINE duration network::min_round_trip(host_index a, host_index b) const noexcept {
+    return a == b ? 2 * detail::loopback_delay : between(a, b).delay_min + between(b, a).delay_min;
+}
+
 }  // namespace covey::sim
