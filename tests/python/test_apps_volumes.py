@@ -1,0 +1,64 @@
+"""Functions that pass files to each other through a volume."""
+
+import covey
+import pytest
+from app_support import cluster, deploy, home  # noqa: F401
+from support import PEERD, run, script, write
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
+
+APP = """
+import os
+import covey
+app = covey.App("files")
+
+@app.function(volumes={"data": "vol"}, OPTIONS)
+def writer(name):
+    open(f"data/{name}", "w").close()
+
+@app.function(volumes={"data:ro": "vol"}, OPTIONS)
+def reader(_=None):
+    return sorted(os.listdir("data"))
+"""
+
+
+@pytest.mark.parametrize("folder", ["", "/inner"], ids=["whole", "folder"])
+def test_a_reader_can_be_deployed_with_the_writer_of_a_new_volume(folder):
+    deploy(write("app.py", APP.replace("OPTIONS", "").replace(':ro": "vol', f':ro": "vol{folder}')))
+    covey.Volume("vol").write(f"{folder}/later".lstrip("/"), b"")
+    assert covey.lookup("files", "reader").spawn().result() == ["later"]
+
+
+@pytest.mark.parametrize("options", ["", "max_replicas=2"], ids=["local", "scheduled"])
+def test_a_reader_sees_what_is_committed_at_its_first_call_and_after_a_reload(options):
+    text = """
+with app.run():
+    writer.call("a")
+    writer.commit()
+    assert covey.Volume("vol").list() == ["a"]
+    assert reader.map(range(4)) == [["a"]] * 4
+    writer.spawn("b").result()
+    writer.commit()
+    reader.reload()
+    assert reader.call() == ["a", "b"]
+"""
+    errors = script(APP.lstrip().replace("OPTIONS", options) + text).stderr
+    assert "script.py:9: a running reader does not see what writer writes to the volume vol" in errors
+    assert errors.count("does not see") == 1
+
+
+def test_each_firing_of_a_schedule_sees_the_latest_version():
+    text = """
+        import os
+        import covey
+        app = covey.App("timed")
+
+        @app.function(volumes={"data:ro": "vol"}, schedule="@yearly")
+        def report():
+            print(*sorted(os.listdir("data")))
+    """
+    covey.Volume("vol").write("a", b"")
+    deploy(write("app.py", text))
+    for name, seen in (("b", "a b\n"), ("c", "a b c\n")):
+        covey.Volume("vol").write(name, b"")
+        assert seen in run(PEERD, "schedule", "run", "--force", "timed.report").stdout
