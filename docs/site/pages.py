@@ -36,8 +36,6 @@ def address(file: Path) -> str:
 
 def linked_file(source: Path, target: str) -> Path:
     file = ((source if source.is_dir() else source.parent) / unquote(target)).resolve()
-    if TOP / "include" in source.parents and file.parent == DOCS:  # these may name a page without its folder
-        file = next(DOCS.glob(f"*/{file.name}"), file) if file.name != "README.md" else file
     if not file.exists() or (file != TOP and TOP not in file.parents):
         raise LookupError(f"{source} links to {target}, which is not in the repository")
     return file / "README.md" if (file / "README.md").is_file() else file

@@ -123,7 +123,7 @@ struct peer_config {
     static peer_config from_environment(peer_config defaults);
 
     /// Sets a limit by its field's name, as `--covey-limit` and COVEY_LIMITS do: "message_bytes_max=8GiB", "silence_max=1min". Accepts the
-    /// fields of `links` and `link_limits`, the limits above, and the process limits in docs/configuration.md. Throws errc::bad_argument
+    /// fields of `links` and `link_limits`, the limits above, and the process limits in docs/reference/configuration.md. Throws errc::bad_argument
     /// with the valid names or range.
     void set_limit(std::string_view name_and_value);
     /// Returns `links` with the defaults that depend on this peer's memory.

@@ -1,4 +1,4 @@
-// Checks of whole jobs under simulated faults. Link covey::sim. See docs/simulation.md.
+// Checks of whole jobs under simulated faults. Link covey::sim. See docs/tutorials/simulation.md.
 #pragma once
 
 #include <covey/simulate/check.hpp>

@@ -42,7 +42,7 @@ public:
     /// Reads 64 hex digits; white space around them is ignored. Throws errc::bad_argument; the text is not quoted in it.
     static cluster_key parse(std::string_view text);
     /// Reads a key file. Throws errc::auth_failed, naming the path and the cure, when the file is missing, is no key, or can
-    /// be read by other users (docs/security.md has the rules); and when it holds several keys.
+    /// be read by other users (docs/concepts/security.md has the rules); and when it holds several keys.
     static cluster_key load(const std::string& path);
     /// Reads a file of one to `keys_max` different keys, one a line; empty lines and # comments are ignored. Throws as `load`.
     static std::vector<cluster_key> load_all(const std::string& path);

@@ -10,7 +10,7 @@ namespace covey {
 
 /// Transfers that used the peer's links instead of RDMA for one reason.
 struct rdma_fallback {
-    std::string reason;       ///< a fixed name such as "read_failed"; docs/gpu-rdma.md lists them
+    std::string reason;       ///< a fixed name such as "read_failed"; docs/concepts/gpu-rdma.md lists them
     std::uint64_t count = 0;  ///< transfers
     std::string message;      ///< the cause of the first one, as it was logged
 };

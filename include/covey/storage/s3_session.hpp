@@ -1,4 +1,4 @@
-// The S3 settings and credentials that covey::storage and covey::data share. docs/storage.md lists their sources.
+// The S3 settings and credentials that covey::storage and covey::data share. docs/reference/storage.md lists their sources.
 #pragma once
 
 #include <covey/storage/error.hpp>

@@ -16,7 +16,7 @@ public:
     /// Runs calls until it is asked to stop, and then gives them back.
     task<void> run() const;
 
-    /// Each returns the answer of its route; see docs/app-calls.md. @{
+    /// Each returns the answer of its route; see docs/how-to/app-calls.md. @{
     task<json> spawn(std::string key, invocation what) const;
     task<json> wait(std::string handle) const;
     task<json> is_done(std::string handle) const;

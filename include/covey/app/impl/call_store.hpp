@@ -1,4 +1,4 @@
-// The records of spawned calls, which all replicas of an app share. docs/app-calls.md has their format.
+// The records of spawned calls, which all replicas of an app share. docs/how-to/app-calls.md has their format.
 #pragma once
 
 #include <covey/app/impl/support.hpp>

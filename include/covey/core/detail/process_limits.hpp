@@ -1,4 +1,4 @@
-// Resource limits that all peers of a process share. peer_config::set_limit sets them; docs/configuration.md describes them.
+// Resource limits that all peers of a process share. peer_config::set_limit sets them; docs/reference/configuration.md describes them.
 #pragma once
 
 #include <covey/core/detail/concat.hpp>

@@ -1,4 +1,4 @@
-// The stored records of a journal, and the state that replaying them gives. No I/O. The layout is in docs/durable.md.
+// The stored records of a journal, and the state that replaying them gives. No I/O. The layout is in docs/how-to/durable.md.
 #pragma once
 
 #include <covey/durable/detail/table.hpp>

@@ -1,4 +1,4 @@
-// The stored form of a blob: a header, then the value. The layout is in docs/storage.md.
+// The stored form of a blob: a header, then the value. The layout is in docs/reference/storage.md.
 #pragma once
 
 #include <covey/storage/backend.hpp>
