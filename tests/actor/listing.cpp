@@ -15,15 +15,15 @@ using namespace covey;
 struct empty {};
 
 TEST_CASE("an actor can be listed while others are being made", "[actor]") {
-    constexpr std::size_t rounds = 3'000;
+    constexpr std::size_t rounds = 30'000;
     constexpr std::size_t lasting = 40;  // more than the first attempt at a list has room for
     covey_test_call::group peers(1);
     const std::shared_ptr<covey::detail::actors> home = covey::detail::actors_of(covey::detail::calls_of(peers[0].root_context()));
     std::vector<std::shared_ptr<covey::detail::actor_state>> kept(lasting);
     for (auto& each : kept) each = covey::detail::make_actor_cell<empty>(home, 1);
 
-    // TSan reports a race if an actor is in the list before a shared_ptr owns it. The list may also hold an actor's last reference.
-    // Neither thread loops until the other has finished: the lock is not fair, so that could take any time.
+    // TSan reports a race if an actor is in the list before a shared_ptr owns it. A reader hangs if it drops an actor's last reference
+    // under the list's lock.
     std::atomic<bool> has_started{false};
     std::thread maker([&] {
         has_started = true;
@@ -33,7 +33,7 @@ TEST_CASE("an actor can be listed while others are being made", "[actor]") {
     std::size_t incomplete = 0;
     for (std::size_t i = 0; i < rounds; ++i) {
         const auto listed = home->all();
-        if (listed.size() < lasting || listed.back() != kept.front()) ++incomplete;
+        if (listed.size() < lasting || listed.back() != kept.front() || home->pending_stops() != 0) ++incomplete;
     }
     maker.join();
     CHECK(incomplete == 0);
