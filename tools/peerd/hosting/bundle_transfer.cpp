@@ -7,10 +7,15 @@
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/task/when_all.hpp>
 
+#include <algorithm>
 #include <cstdio>
 #include <fstream>
+#include <set>
 #include <stdexcept>
+#include <string_view>
+#include <vector>
 
 namespace peerd {
 
@@ -34,6 +39,26 @@ covey::stream<std::string> pieces_of_blob(const bundle::blob& blob) {
     }
 }
 
+covey::task<bool> has_blob(covey::peer_id daemon, std::string hash) {
+    co_return co_await covey::remote(covey::on(daemon), has_program, hash);
+}
+
+/// Returns the blobs that a daemon lacks, in order. It asks about many at once, because each question takes a round trip.
+covey::task<std::vector<const bundle::blob*>> missing_blobs(covey::peer_id daemon, std::vector<const bundle::blob*> blobs) {
+    constexpr std::size_t max_questions = 32;
+    std::vector<const bundle::blob*> missing;
+    for (std::size_t first = 0; first < blobs.size(); first += max_questions) {
+        std::vector<covey::task<bool>> questions;
+        for (std::size_t i = first; i < std::min(blobs.size(), first + max_questions); ++i)
+            questions.push_back(has_blob(daemon, blobs[i]->hash));
+        const std::vector<bool> answers = co_await covey::when_all(std::move(questions));
+        for (std::size_t i = 0; i < answers.size(); ++i) {
+            if (!answers[i]) missing.push_back(blobs[first + i]);
+        }
+    }
+    co_return missing;
+}
+
 }  // namespace
 
 covey::task<std::uint32_t> bundle_format_of(covey::peer_id daemon) {
@@ -47,7 +72,13 @@ covey::task<std::uint32_t> bundle_format_of(covey::peer_id daemon) {
 
 covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
     constexpr std::uint64_t min_reported_bytes = 32 << 20;
-    const std::uint32_t format = co_await bundle_format_of(to);
+    std::vector<const bundle::blob*> distinct;
+    std::set<std::string_view> hashes;
+    for (const bundle::blob& each : what.blobs) {
+        if (hashes.insert(each.hash).second) distinct.push_back(&each);
+    }
+    covey::task<std::vector<const bundle::blob*>> asking = missing_blobs(to, std::move(distinct));
+    const auto [format, missing] = co_await covey::when_all(bundle_format_of(to), std::move(asking));
     const bool is_whole = format >= what.version;
     if (!is_whole && what.version > 2) {
         throw std::runtime_error(
@@ -58,10 +89,9 @@ covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
     if (!is_whole && what.has_files) throw std::runtime_error("this peerd is too old for --files, --working-dir and --image; upgrade it");
     sent_bundle sent;
     sent.hash = is_whole ? what.hash : what.program;
-    for (const bundle::blob& each : what.blobs) {
+    for (const bundle::blob* const blob : missing) {
+        const bundle::blob& each = *blob;
         if (!is_whole && each.hash != what.program) continue;
-        const bool is_there = co_await covey::remote(covey::on(to), has_program, each.hash);
-        if (is_there) continue;
         if (what.image && each.bytes >= min_reported_bytes)
             std::fprintf(stderr, "image: sending %.0f MiB\n", static_cast<double>(each.bytes) / (1 << 20));
         covey::stream<std::string> pieces = pieces_of_blob(each);
