@@ -9,6 +9,7 @@
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/rank_spread.hpp>
+#include <peerd/jobs/inline_scripts.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_ranks.hpp>
@@ -281,6 +282,11 @@ job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_opt
         hash.add(stored);
         spec.settings.array.lines = lines.hash = lines.program = hash.finish();
         lines.blobs.push_back({lines.hash, stored.size(), {}, stored});
+        if (const std::string interpreter = interpreter_of_lines(spec.argv); !interpreter.empty()) {
+            std::fprintf(stderr,
+                         "peerd: warning: %s reads each line that replaces {line} in its script as code; use $COVEY_TASK_LINE there\n",
+                         interpreter.c_str());
+        }
     }
     if (spec.settings.array.parallel && !is_array(spec)) throw start_failure{"--parallel needs --array or --each-line", misused};
     // An earlier version would run the program once, and at once.
