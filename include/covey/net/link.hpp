@@ -117,6 +117,8 @@ public:
         send(h, [body](byte_buffer& out) { out.append(body); });
     }
     /// @}
+    /// Sends a frame without a body that nobody is waiting for. It leaves with the next other frame, or after 4 ms. Throws as `send`.
+    void send_lazily(wire::frame_header h);
 
     /// False: all of these large values has been sent, or the link is down. True: `waiter` will be posted once when that is so;
     /// perhaps before this call returns.
@@ -268,6 +270,7 @@ private:
     void append_hello();
     void check_size(wire::frame_kind kind, std::uint64_t bytes) const;
     void set_size(wire::frame_header& h, std::size_t size, const lent_parts* parts) const;
+    void count_queued(const wire::frame_header& h) noexcept;
     void queued(lock_type lock, const wire::frame_header& h, lent_parts* parts);
     std::size_t buffered_bytes() const noexcept { return m_out.size() + m_urgent.size() + m_writing.size(); }
     std::size_t waiting_bytes() const noexcept { return buffered_bytes() + m_huge_bytes; }
@@ -391,6 +394,7 @@ private:
     time_point m_handshake_deadline{};
     time_point m_goodbye_deadline{};
     time_point m_last_ping{};
+    time_point m_flush_by = never;  // for send_lazily
     bool m_expects_silence = false;
 
     std::atomic<time_point::rep> m_last_heard{0};

@@ -133,6 +133,8 @@ public:
     /// there; then `sent` must be awaited. Throws what encoding throws, errc::message_too_large, ...: then it is not answered yet. A result
     /// that nobody waits for is not encoded.
     void reply(const detail::function_run* run, net::lent_parts* parts = nullptr);
+    /// Answers with nothing, for a caller that is not waiting; see link::send_lazily.
+    void reply_lazily();
 
     // A function that gives a stream: `begin_stream`, `arguments`, `begin`, [run], then for each item `may_send_item`, `room`, `item`.
 

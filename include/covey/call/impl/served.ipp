@@ -259,6 +259,17 @@ COVEY_INLINE void served_call::reply(const detail::function_run* run, net::lent_
     m_bytes_out += wire::frame_header::bytes + bytes + (parts != nullptr ? parts->values.bytes() : 0);
 }
 
+COVEY_INLINE void served_call::reply_lazily() {
+    if (m_is_told || m_once != nullptr) return reply(nullptr);
+    wire::frame_header h;
+    h.kind = wire::frame_kind::reply;
+    h.slot = m_slot;
+    h.generation = m_generation;
+    leave();
+    m_channel->link().send_lazily(h);
+    m_bytes_out += wire::frame_header::bytes;
+}
+
 COVEY_INLINE void served_call::item(function_ref<void(byte_buffer&)> encode) {
     wire::frame_header h;
     h.kind = wire::frame_kind::item;

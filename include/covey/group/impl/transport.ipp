@@ -53,7 +53,7 @@ public:
 
 /// Serves a call whose arguments are the group's token, a parcel_header and the payload. Unlike an exposed function it runs on the
 /// thread that reads the link, and it answers without waiting for the operation. So a small parcel costs no task switch, and its answer
-/// leaves in one write with the rank's next parcel.
+/// waits for the next frame to that rank instead of waking it.
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the call awaits this
 inline task<void> serve_parcel(served_call& call) {
     byte_reader in(call.arguments());
@@ -68,7 +68,8 @@ inline task<void> serve_parcel(served_call& call) {
     if (p.header.kind > parcel_kind::doorbell || (call.bytes_apart() != 0 && call.bytes_apart() != p.header.bytes))
         throw error(errc::bad_message, "a malformed parcel of a group");
     transport& links = group->links();
-    if (call.bytes_apart() == 0) {
+    const bool is_lent = call.bytes_apart() != 0;
+    if (!is_lent) {
         p.payload = links.buffers().copy(in.raw(p.header.bytes));
     } else {
         const auto parts = std::make_shared<incoming_payload>(links.buffers(), p.header.bytes);
@@ -82,7 +83,8 @@ inline task<void> serve_parcel(served_call& call) {
     } else {
         links.deliver(std::move(p));
     }
-    call.reply(nullptr);
+    if (is_lent) co_return call.reply(nullptr);
+    call.reply_lazily();
 }
 
 /// The function table's entry for serve_parcel. The schema is the version of the parcel format and of the algorithms.

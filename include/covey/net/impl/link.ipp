@@ -412,7 +412,7 @@ COVEY_INLINE time_point link::next_deadline() const noexcept {
 
 /// With the mutex held. A timer that fires too early looks again, so it is only ever moved forward.
 COVEY_INLINE void link::arm_timer() {
-    const time_point when = next_deadline();
+    const time_point when = std::min(next_deadline(), m_state.load(std::memory_order_relaxed) == state::up ? m_flush_by : never);
     if (when == never) return;
     if (m_timer_armed) {
         if (m_timer_when <= when || !m_env.cancel(m_timer)) return;  // not cancelled: it is firing, and will arm itself again
@@ -437,8 +437,11 @@ COVEY_INLINE void link::on_timer() noexcept {
         const time_point now = m_env.now();
         const time_point heard{duration(m_last_heard.load(std::memory_order_relaxed))};
         const state s = m_state.load(std::memory_order_relaxed);
+        const bool is_flush_due = now >= m_flush_by;
+        if (is_flush_due) m_flush_by = never;
         if (now < next_deadline()) {
             arm_timer();
+            if (is_flush_due && s == state::up) flush(std::move(lock));
         } else if (s == state::handshaking && now - heard < detail::max_overload_wait && detail::is_overloaded(m_env)) {
             m_handshake_deadline = after(now, covey::detail::overload_check_interval);
             arm_timer();

@@ -5,6 +5,7 @@
 #include <covey/net/link.hpp>
 
 #include <algorithm>
+#include <chrono>
 #include <new>
 #include <utility>
 
@@ -88,12 +89,32 @@ COVEY_INLINE void link::end_frame(lock_type lock, wire::frame_header h, byte_buf
     queued(std::move(lock), h, parts);
 }
 
-COVEY_INLINE void link::queued(lock_type lock, const wire::frame_header& h, lent_parts* parts) {
+COVEY_INLINE void link::send_lazily(wire::frame_header h) {
+    constexpr std::size_t max_held = 8;
+    constexpr std::chrono::milliseconds max_delay(4);
+    lock_type lock(m_mutex);
+    const std::size_t start = begin_frame(h, m_out);
+    h.size = 0;
+    wire::store(h, m_out.data() + start);
+    // Each reply that is held back occupies a part of the other side's credit.
+    if (start >= max_held * wire::frame_header::bytes || m_setup.self.call_credit < 8 * max_held)
+        return queued(std::move(lock), h, nullptr);
+    count_queued(h);
+    if (m_flush_by != never) return;
+    m_flush_by = after(m_env.now(), max_delay);
+    arm_timer();
+}
+
+COVEY_INLINE void link::count_queued(const wire::frame_header& h) noexcept {
     m_sent.frames.add(1);
     m_sent.work_frames.add(1);
     if (h.kind == wire::frame_kind::call) m_sent.calls.add(1);
     if (h.kind == wire::frame_kind::reply || h.kind == wire::frame_kind::failure) m_sent.answers.add(1);
     m_waiting.store(waiting_bytes(), std::memory_order_relaxed);
+}
+
+COVEY_INLINE void link::queued(lock_type lock, const wire::frame_header& h, lent_parts* parts) {
+    count_queued(h);
     if (parts != nullptr && parts->values.bytes() != 0) {
         lend(*parts, h);
         return flush(std::move(lock));
