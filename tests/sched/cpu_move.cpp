@@ -1,6 +1,7 @@
-// Leaving the CPU of another process.
+// Leaving CPU time to another process.
 #include <covey/sched/concurrency.hpp>
 #include <covey/sched/detail/cpu_move.hpp>
+#include <covey/sched/detail/spin_budget.hpp>
 
 #include <catch2/catch.hpp>
 
@@ -51,6 +52,27 @@ TEST_CASE("attempts to move become rare while a CPU stays shared", "[cpu_move]")
     now += 1s;
     CHECK(mover.is_due(now));
     CHECK(mover.is_due(now + 100us));
+}
+
+TEST_CASE("under a CPU limit, long spins take a twentieth of the time", "[cpu_move]") {
+    const std::chrono::microseconds wait = GENERATE(5us, 30us, 100us);
+    spin_budget budget;
+    auto now = spin_budget::clock::now();
+    int waits = 0, spins = 0;
+    for (const auto end = now + 10s; now < end; now += wait, ++waits) {
+        if (budget.is_spent(now)) continue;
+        ++spins;
+        budget.charge(wait - spin_budget::free_time, now + wait);
+    }
+    if (wait < spin_budget::free_time) {
+        CHECK(spins == waits);
+    } else {
+        CHECK(spins * (wait - spin_budget::free_time) / 1.0s == Approx(0.5).margin(0.01));
+    }
+    // A thread that was throttled in a spin does not pay for that time.
+    now += 1s;
+    budget.charge(50ms, now);
+    CHECK_FALSE(budget.is_spent(now));
 }
 
 }  // namespace covey_test_sched_cpu_move

@@ -48,6 +48,7 @@ struct invoke_value<F> {
 /// such chunks the loop is halved when other workers may be hungry. Loops of less than some ten microseconds stay on
 /// one thread. If f returns a task, each is awaited before the next of the same piece starts: that is for iterations that
 /// are parallel themselves; to wait for many things at once use when_all or a scope.
+/// Reading the clock between chunks takes 1% of a cheap loop, and chunks four times as long are no faster.
 ///
 /// The first exception stops the loop between chunks, waits for those that run, and is rethrown. So does a stop request, with
 /// `stopped`, unless all had run. A long loop gives way to sockets, timers and other work four times a

@@ -97,6 +97,7 @@ public:
         bool m_returns_room = false;
     };
 
+    std::size_t members() const noexcept { return m_in.size(); }
     /// Returns true if that member last ran on the calling thread's CPU, so that it cannot run while this one polls.
     bool shares_cpu_with(std::size_t member) const noexcept;
     /// Returns true if any member does. Of the members on one CPU, all but the first move to a free one where they can.

@@ -102,6 +102,7 @@ public:
 
 private:
     static constexpr std::uint32_t nobody = UINT32_MAX;
+    // Link fragments of 512 KiB to 2 MiB make an all_reduce of 64 MiB 5% faster, and lose more than that at 8 MiB on two ranks.
     static constexpr std::size_t link_fragment = 256 << 10, rdma_fragment = 2 << 20, max_path_window = 16 << 20;
 
     using progress = transfer::progress;

@@ -3,17 +3,19 @@
 
 #include <covey/group/detail/transport.hpp>
 #include <covey/sched/detail/processor.hpp>
+#include <covey/sched/detail/spin_budget.hpp>
 #include <covey/task/local_queue.hpp>
 
 #include <atomic>
 #include <chrono>
 #include <cstdint>
 #include <thread>
+#include <utility>
 
 namespace covey::detail::group_ops {
 
 /// How an operation waits for shared memory. It polls briefly, then offers its worker to other coroutines or its core to other threads,
-/// and then sleeps. It does not poll on a CPU that another rank needs.
+/// and then sleeps. It does not poll on a CPU that another rank needs, nor use up a CPU limit that the host's ranks exceed.
 class spin_wait {
 public:
     enum class next : std::uint8_t { poll, reschedule, sleep };
@@ -34,7 +36,8 @@ public:
         }
         const clock::time_point now = clock::now();
         if (m_polls == polls_per_check) m_since = now;
-        if (now - m_since > max_time) return next::sleep;
+        const bool is_over_budget = m_links.rings() != nullptr && exceeds_cpu_limit(m_links.rings()->members()) && charge(now);
+        if (now - m_since > (is_over_budget ? poll_time : max_time)) return next::sleep;
         if (worker_has_work() || others_are_awake(has_reader)) return next::reschedule;
         if (!m_shares_cpu && now - m_since < poll_time) return next::poll;
         m_polls += polls_per_check - 1;
@@ -68,6 +71,16 @@ private:
     static constexpr unsigned polls_per_check = 8, passes_per_check = 16, waits_after_long_yield = 100;
     static constexpr std::chrono::microseconds poll_time{2}, poll_time_without_yield{20}, max_time{100}, long_yield{1000}, max_hold{2000};
 
+    /// Returns true if the thread's budget was spent when this wait began.
+    bool charge(clock::time_point now) noexcept {
+        spin_budget& budget = spin_budget::of_thread();
+        if (m_polls == polls_per_check) {
+            m_is_over_budget = budget.is_spent(now);
+            m_charged_until = now + spin_budget::free_time;
+        }
+        if (now > m_charged_until) budget.charge(now - std::exchange(m_charged_until, now), now);
+        return m_is_over_budget;
+    }
     /// Returns true if another operation of the group is ready to run, for which the other rank may be waiting.
     bool others_are_awake(bool has_reader) const noexcept {
         return m_links.box().readers() > m_links.box().sleepers() + (has_reader ? 1 : 0);
@@ -79,8 +92,8 @@ private:
 
     transport& m_links;
     unsigned m_polls = 0;
-    bool m_shares_cpu = false;
-    clock::time_point m_since;
+    bool m_shares_cpu = false, m_is_over_budget = false;
+    clock::time_point m_since, m_charged_until;
 };
 
 }  // namespace covey::detail::group_ops

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/sched/detail/spin_budget.hpp>
 #include <covey/sched/impl/pool_state.hpp>
 
 #include <asio/post.hpp>
@@ -71,19 +72,27 @@ COVEY_INLINE bool pool::state::search(worker& self) noexcept {
     // What has not paid off is tried again now and then.
     if (++self.idle_periods % 64 == 0) limit = std::max(limit, most_spin_cycles / 4);
     if (limit < most_spin_cycles / 64 && !busy_poll) return false;
+    using budget = detail::spin_budget;
+    // Each link through memory leads to a process that probably has the same limit.
+    const bool is_limited = !busy_poll && detail::exceeds_cpu_limit(workers.size() + memories_used.load(std::memory_order_relaxed));
+    const auto began = is_limited ? budget::clock::now() : budget::clock::time_point{};
+    if (is_limited && budget::of_thread().is_spent(began)) return false;
     if (searching.fetch_add(1, std::memory_order_relaxed) >= most_searching) {
         searching.fetch_sub(1, std::memory_order_relaxed);
         return false;
     }
-    const std::uint64_t start = detail::cycle_count();
+    std::uint64_t start = detail::cycle_count();
     const bool opened = hand.open();
     self.own_hand.open();
     bool event = false;
     bool found = false;
+    auto spun_until = began;
     do {
+        if (is_limited) spun_until = budget::clock::now();  // the time that an event takes does not count
         // Who soon sleeps in the reactor need not look there for timers alone.
         const bool may_come = busy_poll || io_users.load(std::memory_order_relaxed) != 0;
-        if (self.has_baton || (may_come && take_baton(self))) {
+        const bool polls_events = self.has_baton || (may_come && take_baton(self));
+        if (polls_events) {
             found = event = run_event(self, true);
             // Memory is looked at all the time, and others would only get in the way of that.
             if (!event && memories_used.load(std::memory_order_relaxed) == 0) release_baton(self);
@@ -94,7 +103,9 @@ COVEY_INLINE bool pool::state::search(worker& self) noexcept {
             if (self.has_baton && changed_memory() != nullptr) break;
         }
         if (!found) found = has_work() || has_overdue();
+        if (!found && polls_events && !busy_poll && !self.memory_was_last && !offer_cpu(self, start)) break;
     } while (!found && (busy_poll || detail::cycle_count() - start < limit) && !stopping.load(std::memory_order_relaxed));
+    if (is_limited) budget::of_thread().charge(spun_until - began - budget::free_time, spun_until);
     if (close(self.own_hand, self)) found = true;
     if (opened && close(hand, self)) found = true;
     searching.fetch_sub(1, std::memory_order_relaxed);
@@ -105,6 +116,19 @@ COVEY_INLINE bool pool::state::search(worker& self) noexcept {
     }
     limit = found ? std::min(most_spin_cycles, limit * 2) : limit / 2;
     return found;
+}
+
+COVEY_INLINE bool pool::state::offer_cpu(worker& self, std::uint64_t& search_start) noexcept {
+    constexpr std::uint64_t idle_yield_cycles = 4000, long_yield_cycles = 2'000'000, periods_without_yield = 1000;
+    if (self.idle_periods < self.yields_from) return true;
+    const std::uint64_t before = detail::cycle_count();
+    detail::yield_thread();
+    const std::uint64_t away = detail::cycle_count() - before;
+    if (away > idle_yield_cycles) search_start += away;  // another thread has used that time
+    if (away < long_yield_cycles) return true;
+    // A thread that computes keeps the CPU for a whole time slice, whereas a sleeper would have been woken in time.
+    self.yields_from = self.idle_periods + periods_without_yield;
+    return false;
 }
 
 COVEY_INLINE bool pool::state::close(detail::open_hand& hand_of_self, worker& self) noexcept {

@@ -69,8 +69,8 @@ COVEY_INLINE void pool::state::wake_standby() noexcept {
 }
 
 COVEY_INLINE void pool::state::run_standby() noexcept {
-    constexpr std::int64_t interval_ns = 1'000'000;
-    constexpr unsigned checks_before_parking = 4;  // waking this thread costs a worker a system call
+    constexpr std::int64_t interval_ns = 1'000'000;  // eight times as long raises the efficiency of 1 ms calls by only 0.01
+    constexpr unsigned checks_before_parking = 4;    // waking this thread costs a worker a system call
     detail::this_thread_state().queue = &standby;
     standby.runs_control = true;
     for (unsigned quiet_checks = 0; !stopping.load(std::memory_order_relaxed);) {

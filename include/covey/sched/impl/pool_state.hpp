@@ -70,6 +70,7 @@ struct pool::state {
         bool own_first = false;         // what it looks at first then
         std::uint64_t spin_cycles = 0;  // how long it searches before it sleeps: as long as that has paid off
         std::uint64_t idle_periods = 0;
+        std::uint64_t yields_from = 0;  // the first idle period in which offer_cpu yields
         std::uint32_t partner_cpu = 0;  // the cpu_mark of the process whose message it has handled since its last search
         bool may_leave_partner = false;
         detail::cpu_mover mover;
@@ -212,6 +213,8 @@ struct pool::state {
 
     /// With the baton, or when no worker runs any more. Null: nothing has changed.
     memory_watch* changed_memory() noexcept;
+    /// A socket does not tell on which CPU its other end runs, so a worker that polls sockets yields. Returns false if that took long.
+    static bool offer_cpu(worker& self, std::uint64_t& search_start) noexcept;
     /// Returns true if spinning would keep the process that this worker has last heard from off its CPU.
     static bool blocks_partner(worker& self) noexcept;
     /// For a worker that has other work. True: something has changed, and it has the baton.
