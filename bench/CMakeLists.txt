@@ -127,7 +127,10 @@ if(TARGET peerd AND TARGET serve_echo)
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/simulate.py $<TARGET_FILE_DIR:peerd>/bench_simulate
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/latency.py $<TARGET_FILE_DIR:peerd>/bench_latency
     COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/relay.py $<TARGET_FILE_DIR:peerd>/bench_relay)
-  add_dependencies(jobs_bench peerd serve_echo)
+  add_dependencies(jobs_bench peerd serve_echo bench_path)
+  if(COVEY_BUILD_TESTS)
+    add_dependencies(jobs_bench hosts_lossy_switch)
+  endif()
   get_target_property(has_toml covey_deps::toml INTERFACE_COMPILE_DEFINITIONS)
   if(has_toml)
     add_custom_target(autoscale_bench ALL

@@ -58,6 +58,7 @@ SETUPS = [
     Setup("latency", "plain TCP", "2 processes each, TLS against plain TCP"),
     Setup("latency", "loopback", "2 processes each, TLS against shared memory", "^map"),
     Setup("latency", "loopback", "4 daemons and 4 processes each"),
+    Setup("latency", "no limit", MEMORY),
     Setup("latency", "Open MPI", MEMORY, "^first"),
     Setup("latency", "Open MPI", "4 processes each, TLS against plain TCP"),
     Setup("http", "nginx", "2 processes against 1, TCP", "another process"),

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures transfers, maps, collectives and the start of a job between hosts that are 1 ms and 20 ms apart, and a job's first collectives.
+"""Measures transfers, maps, collectives and the start of a job between hosts that are 1 ms and 20 ms apart, and on shared CPUs.
 
 The build links it as bin/bench_latency. The hosts are network namespaces behind a switch in user space, so it needs root. The sides take
 turns, and each figure is a median. covey encrypts between hosts, and the baselines do not.
@@ -15,7 +15,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from jobs import BIN, PEERD, Row, append_rows
@@ -53,6 +53,21 @@ def row(name: str, unit: str, ours: list[float], baseline_name: str = "", baseli
 def in_turn(repeat: int, *sides: Measurement) -> list[list[float]]:
     rounds = [[side() for side in sides] for _ in range(repeat)]
     return [list(each) for each in zip(*rounds, strict=True)]
+
+
+@contextlib.contextmanager
+def one_cpu() -> Iterator[list[str]]:
+    """Yields the words that run a command in a new control group with that limit."""
+    root = Path("/sys/fs/cgroup")
+    is_unified = (root / "cgroup.controllers").exists()
+    group = (root if is_unified else root / "cpu") / f"covey-bench-{os.getpid()}"
+    group.mkdir()
+    try:
+        (group / ("cpu.max" if is_unified else "cpu.cfs_quota_us")).write_text("100000")
+        yield ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', str(group)]
+    finally:
+        time.sleep(0.5)  # for the launcher's guard to end
+        group.rmdir()
 
 
 class Cases:
@@ -133,6 +148,19 @@ class Cases:
         print("covey:", *sorted(ours), "\nOpen MPI:", *sorted(theirs))
         return [row("first 5,000 all_reduces of 8 B, 9 runs of 10", "us", [sorted(ours)[8]], "Open MPI", theirs, "<= 1.50 x")]
 
+    def cpu_limit(self) -> list[Row]:
+        """One of two peers computes for 80 µs while the other waits, so a limit of one CPU should cost nothing."""
+
+        def measure(what: str, *wrapper: str) -> float:
+            return figures([*wrapper, *self.net.hosts[0].command(PEERD, "run", "-n", "2", "--threads", "1", PROGRAM, what, "80")])[0]
+
+        def compare(name: str, what: str, wrapper: list[str]) -> Row:
+            limited, free = in_turn(self.repeat, lambda: measure(what, *wrapper), lambda: measure(what))
+            return row(f"{name} under a limit of one CPU", "us", limited, "no limit", free)
+
+        with one_cpu() as wrapper:
+            return [compare("a call of 80 us", "uneven_calls", wrapper), compare("all_reduce after 80 us on one rank", "uneven_ranks", wrapper)]
+
     def start_ms(self, hosts: Sequence[Host], name: str) -> list[float]:
         """Times `peerd run` on the first of four daemons, from its second run on."""
         with contextlib.ExitStack() as running:
@@ -163,7 +191,7 @@ class Cases:
 
 
 def main() -> None:
-    names = ["delays", "transfers", "maps", "reductions", "first_reductions", "start"]
+    names = ["delays", "transfers", "maps", "reductions", "first_reductions", "cpu_limit", "start"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", nargs="+", choices=names, default=names)
     parser.add_argument("--repeat", type=int, default=3)

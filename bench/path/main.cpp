@@ -2,6 +2,7 @@
 //   path object|argument|stream MIB        MiB/s from one peer to the other, on a new link
 //   path map CALLS                         calls of 1 ms per second
 //   path all_reduce|mpi BYTES ROUNDS       microseconds for each
+//   path uneven_calls|uneven_ranks US      microseconds for each call or all_reduce while one of two peers computes so long
 //   path first                             the time of day at which every peer has answered a call
 #include "cases.hpp"
 
@@ -32,14 +33,37 @@ covey::stream<bytes> produce(std::size_t items) {
 }
 
 /// CPU time, so that a call which shares its core takes longer.
-std::uint32_t compute_1ms(std::uint32_t input) {
+void compute(std::int64_t microseconds) {
     const auto used_ns = [] {
         timespec now{};
         clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
         return now.tv_sec * 1'000'000'000 + now.tv_nsec;
     };
-    for (const auto end = used_ns() + 1'000'000; used_ns() < end;) {}
+    for (const auto end = used_ns() + 1000 * microseconds; used_ns() < end;) {}
+}
+
+std::uint32_t compute_1ms(std::uint32_t input) {
+    compute(1000);
     return input;
+}
+
+constexpr int uneven_rounds = 20'000;  // many periods of a CPU limit
+
+covey::task<double> reduce_unevenly(std::int64_t microseconds) {
+    const covey::cpu_group group = co_await covey::cpu_group::join("uneven", 2);
+    std::vector<float> values(2);
+    const stopwatch watch;
+    for (int i = 0; i < uneven_rounds; ++i) {
+        if (group.rank() == 0) compute(microseconds);
+        co_await group.all_reduce(values, covey::sum);
+    }
+    co_return watch.seconds() * 1e6 / uneven_rounds;
+}
+
+covey::task<double> call_in_turn(covey::peer_id other, std::int64_t microseconds) {
+    const stopwatch watch;
+    for (int i = 0; i < uneven_rounds; ++i) co_await covey::remote(covey::on(other), covey::fn<compute>, microseconds);
+    co_return watch.seconds() * 1e6 / uneven_rounds;
 }
 
 covey::task<double> reduce_as_rank(std::size_t ranks, std::size_t size, int rounds) {
@@ -83,6 +107,11 @@ covey::task<double> measure(std::vector<std::string> words, std::vector<covey::m
     const std::size_t size = std::stoul(words.at(1));
     if (what == "all_reduce") {
         const auto times = co_await covey::on_every(peers, covey::fn<reduce_as_rank>, peers.size(), size, std::stoi(words.at(2)));
+        co_return times.front().value();
+    }
+    if (what == "uneven_calls") co_return co_await call_in_turn(peers.at(1).id(), static_cast<std::int64_t>(size));
+    if (what == "uneven_ranks") {
+        const auto times = co_await covey::on_every(peers, covey::fn<reduce_unevenly>, static_cast<std::int64_t>(size));
         co_return times.front().value();
     }
     if (what != "map") co_return co_await transfer(what, peers.at(1).id(), size * mib);

@@ -68,7 +68,10 @@ command mpirun(const std::string& ranks, bool by_memory, bool has_cpus) {
 }
 
 goal goal_of(const test_case& c, const std::string& ranks, bool by_memory) {
-    if (c.what != operation::all_reduce || ranks != "2") return {};
+    if (c.what != operation::all_reduce) return {};
+    if (ranks == "4" && !by_memory && c.bytes == 8) return {goal::kind::ratio_at_most, 1.2};
+    if (ranks == "4" && !by_memory && c.bytes == 8 << 20) return {goal::kind::ratio_at_most, 1.0};
+    if (ranks != "2") return {};
     if (c.bytes <= 2048) return {goal::kind::ratio_at_most, by_memory ? 1.25 : 1.1};
     return {goal::kind::ratio_at_most, by_memory ? 1.0 : 1.15};
 }

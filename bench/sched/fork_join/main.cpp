@@ -134,7 +134,7 @@ void run_benchmark(const std::string& name, unsigned threads, const settings& ho
         const auto ours = [&](auto& s) { bench::require(s.run(covey_fib(n)) == right, "covey fib"); };
         const auto one_inline = [&](tbb_side& s) { bench::require(s.run([&] { return tbb_fib_half(n); }) == right, "oneTBB fib"); };
         const auto two_tasks = [&](tbb_side& s) { bench::require(s.run([&] { return tbb_fib(n); }) == right, "oneTBB fib, two tasks"); };
-        print(out.add(measure<peer_side>(label + " on a peer, oneTBB one branch inline", threads, how.repeat, 0.27, ours, one_inline)),
+        print(out.add(measure<peer_side>(label + " on a peer, oneTBB one branch inline", threads, how.repeat, 0.24, ours, one_inline)),
               calls);
         compare(label + " on a pool, oneTBB two tasks", calls, 0, ours, two_tasks);
     } else if (name == "queens") {
