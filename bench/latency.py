@@ -138,7 +138,7 @@ class Cases:
         return [compare("8 B", "8", "500"), compare("8 MiB", str(8 << 20), "20")]
 
     def first_reductions(self) -> list[Row]:
-        """The figure is the ninth of ten runs in order. Both sides have their defaults, with which Open MPI pins its ranks."""
+        """Each figure is the ninth of ten runs in order, since the CPUs that a run gets can double its time. Both sides have their defaults, with which Open MPI pins its ranks."""
         host = self.net.hosts[0]
         ours, theirs = in_turn(
             10,
@@ -146,7 +146,7 @@ class Cases:
             lambda: figures(host.command(*MPIRUN, "-n", "2", PROGRAM, "mpi", "8", "5000"))[0],
         )
         print("covey:", *sorted(ours), "\nOpen MPI:", *sorted(theirs))
-        return [row("first 5,000 all_reduces of 8 B, 9 runs of 10", "us", [sorted(ours)[8]], "Open MPI", theirs, "<= 1.50 x")]
+        return [row("first 5,000 all_reduces of 8 B, 9 runs of 10", "us", [sorted(ours)[8]], "Open MPI", [sorted(theirs)[8]], "<= 1.50 x")]
 
     def cpu_limit(self) -> list[Row]:
         """One of two peers computes for 80 µs while the other waits, so a limit of one CPU should cost nothing."""
