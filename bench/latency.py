@@ -84,7 +84,8 @@ class Cases:
                 running.enter_context(process(host.command(PROGRAM), {**common, "COVEY_ROLE": "serve", "COVEY_BIND": f"{host.address}:0"}))
             main = {**common, "COVEY_BIND": common.pop("COVEY_JOIN"), "COVEY_PEERS": str(len(hosts))}
             del main["COVEY_JOIN"]
-            return figures(hosts[0].command(PROGRAM, *words), main)[0]
+            printed = figures(hosts[0].command(PROGRAM, *words), main)
+        return printed[0]
 
     def mpi(self, *words: str) -> float:
         """The hosts outnumber the cores, so the ranks yield when idle."""
@@ -177,7 +178,7 @@ class Cases:
                 answered_at, peers = figures(command)
                 assert peers == len(hosts)
                 times.append((answered_at - begin) * 1000)
-            return times[1:]
+        return times[1:]
 
     def start(self) -> list[Row]:
         near = self.start_ms([Host(self.net.hosts[0].pid, f"127.0.0.{i}") for i in range(1, 5)], "near")

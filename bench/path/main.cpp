@@ -121,13 +121,16 @@ covey::task<double> measure(std::vector<std::string> words, std::vector<covey::m
     co_return static_cast<double>(size) / watch.seconds();
 }
 
+covey::task<int> measure_and_print(std::vector<std::string> words, std::vector<covey::member> peers) {
+    const double figure = co_await measure(std::move(words), std::move(peers));
+    print_figure(figure);
+    co_return 0;
+}
+
 }  // namespace bench
 
 int main(int argc, char** argv) {
     const std::vector<std::string> words(argv + 1, argv + argc);
     if (words.size() == 3 && words[0] == "mpi") return bench::run_mpi_reductions({std::stoul(words[1]), std::stoi(words[2])});
-    return covey::run(argc, argv, [&words](covey::peer& self) -> covey::task<int> {
-        bench::print_figure(co_await bench::measure(words, self.members()));
-        co_return 0;
-    });
+    return covey::run(argc, argv, [&words](covey::peer& self) { return bench::measure_and_print(words, self.members()); });
 }

@@ -38,7 +38,8 @@ inline shortcut_result try_shortcut(group_state& group, std::uint64_t number, co
     };
     const auto receive = [&](std::size_t from, transfer::action how) {
         for (unsigned polls = 0; !links.rings()->has_parcel(from); pause()) {
-            if (++polls == max_polls || (polls == 1 && links.rings()->shares_cpu_with(from))) return false;
+            if (polls == 0 && links.rings()->shares_cpu_with(from)) return false;
+            if (++polls == max_polls) return false;
         }
         shared_rings::oldest head(*links.rings(), from);
         if (!head || std::memcmp(&head.header(), &header, sizeof header) != 0) return false;
