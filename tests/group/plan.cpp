@@ -57,6 +57,11 @@ TEST_CASE("the algorithm depends on the size and the topology", "[group][plan]")
     CHECK(chosen(collective::broadcast, links) == std::pair(tree, chain));
     CHECK(chosen(collective::reduce, links) == std::pair(tree, chain));
     CHECK(chosen(collective::scan, links) == std::pair(dissemination, chain));
+
+    topology distant(6);
+    distant.round_trip = memory.round_trip = std::chrono::milliseconds(1);
+    CHECK(chosen(collective::all_reduce, distant) == std::pair(direct, ring));
+    CHECK(chosen(collective::all_reduce, memory) == std::pair(recursive_doubling, direct));
 }
 
 TEST_CASE("the hierarchy sends each byte across hosts as rarely as a ring of hosts", "[group][plan]") {
@@ -123,7 +128,7 @@ TEST_CASE("ranks that agree all finish, and of ranks that disagree none does", "
         for (std::uint64_t& each : host_by_rank) each = random.below(host_count);
         topology hosts(host_by_rank);
         hosts.is_one_segment = hosts.hosts() == 1 && random.chance(0.7);
-        if (hosts.hosts() > 1 && round % 3 == 0) hosts.round_trip = std::chrono::milliseconds(1);
+        if (round % 3 == 0) hosts.round_trip = std::chrono::milliseconds(1);
         const auto any_call = [&] {
             using enum collective;
             constexpr std::array kinds{barrier, all_reduce, all_reduce, reduce_scatter, broadcast, all_gather,

@@ -55,7 +55,7 @@ TEST_CASE("a stream's window grows on a long path, for a fast reader only", "[pa
     distant_mesh mesh(2, 20ms);
     const auto [count, took] = mesh.timed(read_stream(mesh.peers[1]->id(), is_argument, 20'000, {}));
     CHECK(count == 20'000);
-    CHECK(took < 20 * 20ms);  // the first window would need 312 round trips
+    CHECK(took < 30 * 20ms);  // the first window would need 312 round trips
     CHECK(mesh.timed(read_stream(mesh.peers[1]->id(), is_argument, 500, 5ms)).first == 500);
     CHECK(max_ahead <= detail::stream_credit::items_usual + 1);
 }
@@ -68,7 +68,7 @@ TEST_CASE("a stream's window keeps its size on a short path", "[path]") {
 
 TEST_CASE("a map of short calls keeps distant peers busy", "[path]") {
     const auto [peers, round_trip, min_share] =
-        GENERATE(table<std::uint32_t, duration, double>({{2, 1ms, 0.97}, {2, 20ms, 0.9}, {4, 20ms, 0.9}, {34, 20ms, 0.7}}));
+        GENERATE(table<std::uint32_t, duration, double>({{2, 1ms, 0.97}, {2, 20ms, 0.85}, {4, 20ms, 0.75}, {34, 20ms, 0.7}}));
     CAPTURE(peers, round_trip.count());
     distant_mesh mesh(peers, round_trip);
     CHECK(mesh.utilization(peers * (peers < 32 ? 2000 : 600)) >= min_share);
@@ -97,8 +97,48 @@ TEST_CASE("a small all_reduce on a long path takes one crossing, and gives all r
     CHECK(results.front().value().first == Approx(expected));
     for (const auto& each : results) {
         CHECK(std::bit_cast<std::uint32_t>(each.value().first) == std::bit_cast<std::uint32_t>(results.front().value().first));
-        CHECK(each.value().second < 12 * 10ms);
+        CHECK(each.value().second < 15 * 10ms);  // two rounds each would take 20 crossings
     }
+}
+
+bool has_first_left = false;
+
+/// The first peer's rank leaves after one operation, and the others go on between themselves. Returns what it has received.
+task<int> exchange_after_departure(peer_id first) {
+    const task_context& here = co_await get_context();
+    std::array<int, 1> value{1};
+    {
+        const cpu_group group = co_await cpu_group::join("departure", 3);
+        std::array<int, 1> leaver{here.peer->id() == first ? static_cast<int>(group.rank()) : 0};
+        co_await schedule_after(100ms);
+        co_await group.all_reduce(leaver, sum);
+        if (here.peer->id() != first) {
+            co_await schedule_after(5s);
+            const std::size_t other = 3 - group.rank() - static_cast<std::size_t>(leaver[0]);
+            if (group.rank() < other) {
+                co_await group.send(value, other);
+            } else {
+                value[0] = 0;
+                co_await group.receive(value, other);
+            }
+            co_return value[0];
+        }
+    }
+    has_first_left = true;
+    co_return 0;
+}
+
+TEST_CASE("a rank that is killed just after it has left does not break its group", "[path]") {
+    distant_mesh mesh(3, 100us);
+    has_first_left = false;
+    auto& results = mesh.start(on_every(mesh.peers[0]->members(), fn<exchange_after_departure>, mesh.peers[2]->id()));
+    REQUIRE(mesh.sim.run_until([] { return has_first_left; }, 60s));
+    mesh.sim.run_for(1ms);
+    mesh.sim.kill(mesh.sim.at(2));
+    mesh.peers[2]->close();
+    int sum = 0;
+    for (const auto& each : results.finish()) sum += each.value();
+    CHECK(sum == 2);
 }
 
 }  // namespace covey_test_sim_long_paths

@@ -92,6 +92,9 @@ public:
     /// Sends from where the payload is, and later tells `owner` that it has `arrived`.
     void lend(std::shared_ptr<call_channel> channel, std::uint32_t to, const parcel_header& header, std::span<const std::byte> payload,
               const operation_key& owner, std::shared_ptr<loans> of);
+    /// For a rank that leaves: sends the answers that its links hold back, and asks for those to its own parcels.
+    void settle_answers();
+    std::atomic<std::uint32_t>& unanswered(std::uint32_t to) noexcept { return m_routes[to].unanswered; }
 
     // ---- RDMA
 
@@ -117,6 +120,7 @@ private:
         std::uint8_t member = no_member;
         bool has_rdma = false;
         std::atomic<bool> knows_group{false};
+        std::atomic<std::uint32_t> unanswered{0};  // parcels to that rank
         std::atomic<time_point> rdma_paused_until{};
     };
 

@@ -272,7 +272,7 @@ COVEY_INLINE task<void> group_state::watch(std::shared_ptr<group_state> group, c
             if (!is_large || !group->has_left(next))
                 broken = co_await remote(on(there, {.idempotent = true}), control_fn<group_watch>(), group->m_who.token);
         } catch (const stopped&) {
-            co_return;
+            co_return group->links().settle_answers();
         } catch (const std::exception& e) {
             if (service.is_closed()) {
                 group->fail("this peer has left the mesh", service.self());  // operations in shared memory would not notice
@@ -292,7 +292,7 @@ COVEY_INLINE task<void> group_state::watch(std::shared_ptr<group_state> group, c
             try {
                 co_await schedule_after(delay);
             } catch (const stopped&) {
-                co_return;
+                co_return group->links().settle_answers();
             }
             next_delay = after(service.env().now(), delay);
         }

@@ -129,9 +129,10 @@ private:
         return size < std::clamp(8 * kib * c.size, 64 * kib, 512 * kib);
     }
 
-    /// On a long path, sending small data to every rank takes less time than a second round.
+    /// On a long path, sending small data to every rank takes less time than a second round. The shortcut in one segment needs
+    /// recursive doubling, whatever the links are.
     bool prefers_one_round(std::size_t size, const circle& c) const noexcept {
-        return m_hosts.round_trip != duration::zero() && c.size > 2 && c.size <= 16 && size * c.size <= 64 * kib;
+        return !m_hosts.is_one_segment && m_hosts.round_trip != duration::zero() && c.size > 2 && c.size <= 16 && size * c.size <= 64 * kib;
     }
 
     offsets even_parts(std::size_t size, std::size_t parts) const {

@@ -78,12 +78,13 @@ inline task<void> serve_parcel(served_call& call) {
         parts->check();
         p.payload = std::move(parts->payload);
     }
-    if (p.header.kind == parcel_kind::doorbell) {
+    const bool is_doorbell = p.header.kind == parcel_kind::doorbell;
+    if (is_doorbell) {
         links.box().ring_doorbell();
     } else {
         links.deliver(std::move(p));
     }
-    if (is_lent) co_return call.reply(nullptr);
+    if (is_lent || is_doorbell) co_return call.reply(nullptr);
     call.reply_lazily();
 }
 
@@ -230,6 +231,7 @@ public:
         flight* const self = owned.release();
         if (self->m_loans != nullptr) ++self->m_loans->count;
         self->m_group->begin_flight();
+        ++self->m_group->links().unanswered(self->m_to);
         self->use(std::move(channel));
         if (!self->start(self->handle(), self->m_task)) on_end(self);
     }
@@ -257,6 +259,7 @@ private:
         } catch (const std::bad_alloc&) {
             self->m_group->fail("out of memory", self->m_calls.self());
         }
+        --self->m_group->links().unanswered(self->m_to);
         self->m_group->end_flight();
     }
 
@@ -501,6 +504,16 @@ COVEY_INLINE void transport::lend(std::shared_ptr<call_channel> channel, std::ui
     auto call = std::make_unique<flight>(m_group, m_calls, to, header);
     call->borrow(payload, owner, std::move(of));
     flight::launch(std::move(call), std::move(channel));
+}
+
+/// A doorbell is answered at once, and the earlier answers go with that one.
+COVEY_INLINE void transport::settle_answers() {
+    for (std::uint32_t rank = 0; rank < m_group.ranks() && !m_calls.is_closed(); ++rank) {
+        const std::shared_ptr<call_channel> channel = rank != m_group.rank() ? channel_to(rank) : nullptr;
+        if (channel == nullptr) continue;
+        if (unanswered(rank) != 0) send(channel, rank, {.kind = parcel_kind::doorbell}, {});
+        channel->link().on_writable();
+    }
 }
 
 // ---- RDMA

@@ -17,11 +17,11 @@ COVEY_SIM_INLINE stream_pair::stream_pair(simulation& sim, host& client_host, co
     m_ends[server].local = server_local;
 }
 
-/// Runs a member function as an event of the host of end s.
 COVEY_SIM_INLINE duration stream_pair::round_trip() const noexcept {
     return m_sim.net().min_round_trip(m_ends[client].owner->machine(), m_ends[server].owner->machine());
 }
 
+/// Runs a member function as an event of the host of end s.
 COVEY_SIM_INLINE void stream_pair::on_host(unsigned s, duration delay, void (stream_pair::*what)(unsigned)) {
     event e;
     e.kind = event_kind::action;
