@@ -12,7 +12,7 @@ import types
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
-from . import _channel, _native, _pickling, _session
+from . import _assignments, _channel, _native, _pickling, _session
 from ._calls import dump_call, futures_of
 from ._code import Wrapper
 from ._errors import error
@@ -272,6 +272,7 @@ def dump_constructor(
     session: _session.Session, kind: ActorClass[Any], args: tuple[Any, ...], kwargs: dict[str, Any], gang: str = ""
 ) -> tuple[Description, bytes, _pickling.Links | None]:
     may_outlive_caller = kind._options.given.get("name") or kind._options.given.get("restarts")
+    _assignments.check(kind._original)
     data, links = dump_call(None if may_outlive_caller else session, kind._original, args, kwargs)
     description = _describe(kind.__wrapped__, kind._options, gang)
     return description, pickle.dumps((description, session.code.pickled_context(), data), _pickling.PROTOCOL), links

@@ -10,7 +10,7 @@ import types
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _globals, _modules, _native, _pickling, _settings
+from . import _assignments, _globals, _modules, _native, _pickling, _settings
 from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
@@ -124,6 +124,7 @@ class Publisher:
 
     def code_of(self, function: Callable[..., Any] | Published) -> _native.Code | None:
         """Returns None if the function is to be pickled with the arguments, as a lambda or closure is when it is used for the first time."""
+        _assignments.check(function)
         known = self._functions.get(id(function))
         if known is not None and known[1] is not None and known[1].is_current():
             return known[2]
@@ -147,10 +148,12 @@ class Publisher:
 
     def for_map(self, function: Callable[..., Any]) -> Published:
         _check_imported_generators(function)
+        _assignments.check(function)
         return Published(self._publish(*_globals.dump_code(function), REUSABLE if _Captured().add(function) else 0))
 
     def initializer(self, function: Callable[..., Any], args: tuple[Any, ...]) -> _native.Code:
         """Its key is new, so the interpreters that have run it serve no other executor."""
+        _assignments.note_initializer(function)
         return self._publish(*_globals.dump_code((function, args, os.urandom(8))), 0)
 
     def _publish(self, data: bytes, handles: list[Any] | None, reusable: int) -> _native.Code:

@@ -75,18 +75,22 @@ def check_generator(value: Any, title: str) -> None:
     """Warns once if the value is a random generator, which each interpreter gets a copy of."""
     if _classes.current is not None or not _is_generator(value):
         return
+    warn_once(
+        title,
+        f"covey copies the random generator {title} to each process, so calls can draw the same numbers; "
+        "pass each call a seed, or make the generator in the task or actor",
+    )
+
+
+def warn_once(title: str, message: str) -> None:
+    """Warns at the user's line."""
     if title in _warned or len(_warned) >= _MAX_WARNINGS:
         return
     _warned.add(title)
     frame, level = sys._getframe(), 1
     while frame.f_back is not None and frame.f_globals.get("__package__") in (__package__, "cloudpickle", "concurrent.futures"):
         frame, level = frame.f_back, level + 1
-    warnings.warn(
-        f"covey copies the random generator {title} to each process, so calls can draw the same numbers; "
-        "pass each call a seed, or make the generator in the task or actor",
-        RuntimeWarning,
-        stacklevel=level,
-    )
+    warnings.warn(message, RuntimeWarning, stacklevel=level)
 
 
 class _Attributes:

@@ -1,0 +1,184 @@
+"""Warns when a call reads a constant of one of the user's modules that this process has changed. Workers import the module for themselves.
+
+A constant is a name that the module sets once, to a literal. The comparison is with that literal, so values that each process computes
+or loads for itself cause no warning.
+"""
+
+import ast
+import collections
+import dis
+import functools
+import sys
+import types
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from . import _globals, _modules
+from ._pickling import is_by_value
+from ._protocol import ATOMS
+
+_MAX_KNOWN = 512
+_MAX_VISITS = 2000
+
+
+class _Constant(NamedTuple):
+    variables: dict[str, Any]
+    name: str
+    literal: Any
+
+
+_known: dict[int, tuple[Any, list[_Constant]]] = {}  # by the id of a code object or class, which the entry keeps alive
+_set_by_initializers: set[str] = set()
+
+
+def _module_level(node: ast.AST) -> Iterator[ast.AST]:
+    for child in ast.iter_child_nodes(node):
+        yield child
+        if not isinstance(child, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)):
+            yield from _module_level(child)
+
+
+@functools.lru_cache(maxsize=256)
+def _literals(path: str, fingerprint: str) -> dict[str, Any]:
+    try:
+        with open(path, "rb") as file:
+            tree = ast.parse(file.read())
+        nodes = list(_module_level(tree))
+    except (OSError, RecursionError, SyntaxError, ValueError):
+        return {}
+    if any(isinstance(each, ast.alias) and each.name == "*" for each in nodes):
+        return {}
+    names = [each for each in nodes if isinstance(each, ast.Name)]
+    stores = collections.Counter(each.id for each in names if not isinstance(each.ctx, ast.Load))
+    stores.update(each.asname or each.name for each in nodes if isinstance(each, ast.alias))
+    used = {each.id for each in names if isinstance(each.ctx, ast.Load)}
+    functions = {each.name for each in nodes if isinstance(each, ast.FunctionDef)}
+    runs_own_functions = bool(functions & used) or any(set(map(ast.unparse, getattr(each, "decorator_list", ()))) & functions for each in nodes)
+    if runs_own_functions:  # which may assign at the import
+        stores.update(name for each in ast.walk(tree) if isinstance(each, ast.Global) for name in each.names)
+    found = {}
+    for statement in tree.body:
+        if not isinstance(statement, (ast.Assign, ast.AnnAssign)) or statement.value is None:
+            continue
+        target = statement.targets[0] if isinstance(statement, ast.Assign) else statement.target
+        if not isinstance(target, ast.Name) or stores[target.id] != 1:
+            continue
+        try:
+            literal = ast.literal_eval(statement.value)
+        except (TypeError, ValueError):
+            continue
+        # An empty container is a cache or a registry, and the import may fill one that it names.
+        if type(literal) in ATOMS or (literal and target.id not in used and not runs_own_functions):
+            found[target.id] = literal
+    return found
+
+
+def _is_users(module: str) -> bool:
+    return _modules.fingerprint_of(module).startswith("hash")
+
+
+def _instructions(code: types.CodeType) -> Iterator[dis.Instruction]:
+    yield from dis.get_instructions(code)
+    for constant in code.co_consts:
+        if isinstance(constant, types.CodeType):
+            yield from _instructions(constant)
+
+
+class _Reach:
+    """The constants that the code behind a function or class reads, and the names that it assigns."""
+
+    def __init__(self, start: Any) -> None:
+        self.constants: list[_Constant] = []
+        self.assigned: set[str] = set()
+        self._open = [start]
+        seen: set[int] = set()
+        while self._open and len(seen) < _MAX_VISITS:
+            value = _unwrapped(self._open.pop())
+            if id(value) in seen or not issubclass(type(value), (type, types.FunctionType)):
+                continue
+            seen.add(id(value))
+            module = str(value.__module__)
+            if not is_by_value(module) and not _is_users(module):
+                continue
+            if isinstance(value, type):
+                self._open += [*value.__bases__, *vars(value).values()]
+            else:
+                self._visit(value)
+
+    def _visit(self, function: types.FunctionType) -> None:
+        value: Any = None  # of the chain of attributes so far
+        for each in _instructions(function.__code__):
+            if each.opname in ("STORE_GLOBAL", "STORE_ATTR"):
+                self.assigned.add(each.argval)
+            if each.opname == "LOAD_GLOBAL":
+                value = self._read(function.__globals__, each.argval)
+            elif each.opname in ("LOAD_ATTR", "LOAD_METHOD") and type(value) is types.ModuleType:
+                value = self._read(vars(value), each.argval)
+            elif each.opname != "EXTENDED_ARG":
+                value = None
+
+    def _read(self, variables: dict[str, Any], name: str) -> Any:
+        module = str(variables.get("__name__"))
+        if not is_by_value(module) and _is_users(module) and module in sys.modules:
+            literals = _literals(str(variables.get("__file__")), _modules.fingerprint_of(module))
+            if name in literals:
+                self.constants.append(_Constant(variables, name, literals[name]))
+        self._open.append(variables.get(name))
+        return variables.get(name)
+
+
+def _unwrapped(value: Any) -> Any:
+    """Looks only at known types, because an attribute of another value could run its code."""
+    for _ in range(8):
+        kind = type(value)
+        if kind is types.FunctionType and not value.__dict__:
+            break
+        if kind is functools.partial:
+            value = value.func
+        elif kind is property:
+            value = value.fget
+        elif kind in (staticmethod, classmethod, types.MethodType):
+            value = value.__func__
+        elif (kind is types.FunctionType or str(kind.__module__).startswith(("covey.", "functools"))) and hasattr(value, "__wrapped__"):
+            value = value.__wrapped__
+        else:
+            break
+    return value
+
+
+def _has_changed(constant: _Constant) -> bool:
+    value = constant.variables.get(constant.name, constant.literal)
+    if constant.literal is None:  # a place for something that each process loads, unless it holds a setting
+        return value is not None and type(value) in ATOMS
+    try:
+        return bool(value != constant.literal)
+    except (RuntimeError, TypeError, ValueError):  # an array
+        return True
+
+
+def note_initializer(function: Any) -> None:
+    if len(_set_by_initializers) < _MAX_VISITS:
+        _set_by_initializers.update(_Reach(function).assigned)
+
+
+def check(function: Any) -> None:
+    """Warns once for each constant."""
+    function = _unwrapped(function)
+    key = function.__code__ if type(function) is types.FunctionType else function if issubclass(type(function), type) else None
+    if key is None:
+        return
+    known = _known.get(id(key))
+    if known is None:
+        if len(_known) >= _MAX_KNOWN:
+            _known.clear()
+        reach = _Reach(function)
+        distinct = {(id(each.variables), each.name): each for each in reach.constants if each.name not in reach.assigned}
+        known = _known[id(key)] = key, list(distinct.values())
+    for each in known[1]:
+        if _has_changed(each) and each.name not in _set_by_initializers:
+            title = f"{each.variables['__name__']}.{each.name}"
+            _globals.warn_once(
+                title,
+                f"this process has changed {title}, but covey's workers import that module for themselves and get {each.literal!r:.60}; "
+                "pass the value as an argument, or set it in an initializer",
+            )
