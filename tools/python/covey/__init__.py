@@ -4,7 +4,11 @@ from . import _bootstrap
 
 _bootstrap.become_worker_if_asked()
 
+import contextlib
 from typing import TYPE_CHECKING
+
+with contextlib.suppress(ImportError):
+    import _ssl  # noqa: F401  # loads Python's OpenSSL, which the extension module then shares
 
 from . import _session, collective, tune
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
