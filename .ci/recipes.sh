@@ -28,7 +28,6 @@ END
     chmod +x "$CXX"
 }
 
-toolchain_default() { export CXX=c++; }
 toolchain_gcc14() { use_conda_gcc gcc14 14; }
 toolchain_gcc_latest() {
     use_conda_gcc gcc_latest '*'
@@ -49,10 +48,24 @@ toolchain_libcxx() {
 optimized_tests() {
     need_to_test
     install_missing
-    configure release -DCOVEY_OPTIMIZE_TESTS=ON && tools/test
+    configure release -DCOVEY_OPTIMIZE_TESTS=ON && tests_beside_busy_loop
 }
 
 examples_and_demo() { configure release "$@" && build release examples/all && tools/demo; }
+
+demo_on_aarch64() {
+    need g++-aarch64-linux-gnu "its libraries and linker" have aarch64-linux-gnu-g++
+    need qemu-user "runs its programs" have qemu-aarch64
+    toolchain_clang
+    conda_install aarch64 --platform linux-aarch64 --no-deps openssl
+    local openssl=$top/build/tools/aarch64 programs=(peerd-run collatz wordcount)
+    build_targets "${programs[@]}" || return
+    cmake -S . -B build/aarch64 -G Ninja --log-level=WARNING -DCMAKE_BUILD_TYPE=Release -DCOVEY_WERROR=ON -DCMAKE_SYSTEM_NAME=Linux \
+        -DCMAKE_SYSTEM_PROCESSOR=aarch64 -DCMAKE_CXX_COMPILER_TARGET=aarch64-linux-gnu -DOPENSSL_ROOT_DIR="$openssl" \
+        -DCOVEY_{BUILD_TESTS,BUILD_BENCH,CUDA,FABRIC,DATA,LIBTORCH}=OFF || return
+    cmake --build build/aarch64 -j "$(parallel_jobs)" --target "${programs[@]}" || return
+    tests/cluster/emulated.sh "$top/build/release/bin" "$top/build/aarch64/bin" qemu-aarch64 -L /usr/aarch64-linux-gnu
+}
 
 build_benchmarks() {
     need_to_build
