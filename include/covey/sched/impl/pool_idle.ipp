@@ -119,15 +119,18 @@ COVEY_INLINE bool pool::state::search(worker& self) noexcept {
 }
 
 COVEY_INLINE bool pool::state::offer_cpu(worker& self, std::uint64_t& search_start) noexcept {
-    constexpr std::uint64_t idle_yield_cycles = 4000, long_yield_cycles = 2'000'000, periods_without_yield = 1000;
+    constexpr std::uint64_t idle_yield_cycles = 4000, long_yield_cycles = 2'000'000, min_pause = 8, max_pause = 2048;
     if (self.idle_periods < self.yields_from) return true;
     const std::uint64_t before = detail::cycle_count();
     detail::yield_thread();
     const std::uint64_t away = detail::cycle_count() - before;
     if (away > idle_yield_cycles) search_start += away;  // another thread has used that time
     if (away < long_yield_cycles) return true;
-    // A thread that computes keeps the CPU for a whole time slice, whereas a sleeper would have been woken in time.
-    self.yields_from = self.idle_periods + periods_without_yield;
+    // A thread that computes keeps the CPU for a whole time slice, whereas a sleeper would have been woken in time. The pause grows
+    // only if that happens again at once, because a process that is starting also takes long.
+    const bool is_repeated = self.idle_periods < self.yields_from + 2 * min_pause;
+    self.yield_pause = is_repeated ? std::clamp(4 * self.yield_pause, min_pause, max_pause) : min_pause;
+    self.yields_from = self.idle_periods + self.yield_pause;
     return false;
 }
 

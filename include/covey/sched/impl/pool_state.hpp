@@ -71,6 +71,7 @@ struct pool::state {
         std::uint64_t spin_cycles = 0;  // how long it searches before it sleeps: as long as that has paid off
         std::uint64_t idle_periods = 0;
         std::uint64_t yields_from = 0;  // the first idle period in which offer_cpu yields
+        std::uint64_t yield_pause = 0;  // idle periods
         std::uint32_t partner_cpu = 0;  // the cpu_mark of the process whose message it has handled since its last search
         bool may_leave_partner = false;
         detail::cpu_mover mover;
