@@ -14,7 +14,9 @@ Row = dict[str, str]
 BENCH = Path(__file__).resolve().parent
 RESULTS = BENCH / "results.csv"
 # Figures with neither a goal nor a baseline are stored, but shown only if they match this.
-ALSO_SHOWN = re.compile(r": mixed at |^calls: utilization|^the same, only|: one process$|: threads at |never talk|^(CPU|elapsed) time at ")
+ALSO_SHOWN = re.compile(
+    r": mixed at |^calls: utilization|^the same, only|: one process$|: threads at |never talk|^(CPU|elapsed) time at |^round trip, set to "
+)
 # A figure that is its own baseline.
 NEVER_SHOWN = "fsync of the disk"
 # Programs with too many comparisons for a table. It shows those with a goal, and the plot shows all.
