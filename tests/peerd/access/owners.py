@@ -205,6 +205,40 @@ def image():
     check_isolation(cluster, "--image", "./root")
 
 
+def writable_share():
+    notes = Path(write("public/notes", "for all")).absolute()
+    share = Path("public/results").absolute()
+    share.mkdir()
+    share.chmod(0o777)
+    notes.chmod(0o666)
+    cluster = Cluster("--share-path", "public", "--share-writable", "public/results")
+    alice, bob = cluster.add("alice"), cluster.add("bob")
+    alice("submit", "sh", "-c", f"echo first > {share}/log")
+    assert bob("submit", "sh", "-c", f"echo second >> {share}/log; cat {notes}").strip() == "for all"
+    assert (share / "log").read_text() == "first\nsecond\n"
+    assert (share / "log").stat().st_uid == (os.geteuid() or 2147467390)
+    assert "Read-only" in bob.result("submit", "sh", "-c", f"echo spoilt > {notes}").stderr
+    assert notes.read_text() == "for all"
+
+
+def unsafe_shares():
+    """A daemon takes no jobs of users if they could replace a path that it relies on."""
+    top = Path.cwd()
+    for index, (options, storage, named) in enumerate([
+        ([], "share/deep/storage", "storage"),
+        ([], "share/link/storage", "storage"),
+        (["--share-path", "share/deep"], "storage", "deep"),
+        (["--share-writable", "share/deep"], "storage", "deep"),
+    ]):
+        for each in ("share/deep", "elsewhere"):
+            (top / str(index) / each).mkdir(parents=True)
+        os.chdir(top / str(index))
+        Path("share/link").symlink_to("../elsewhere")
+        cluster = Cluster("--share-writable", "share", *options, storage=storage, isolates=False)
+        assert re.search(f"would let them replace .*/{named}; share another", cluster.admin.json("state")[0]["limits"][0])
+    os.chdir(top)
+
+
 def unable_host():
     write("tools/bwrap", "#!/bin/sh\necho no namespaces here >&2; exit 1\n")
     Path("tools/bwrap").chmod(0o755)
@@ -254,5 +288,5 @@ def wrong_secrets_key():
 
 
 if __name__ == "__main__":
-    cases = (names, sharing, isolation, without_root, image, unable_host, quotas, wrong_secrets_key)
+    cases = (names, sharing, isolation, without_root, image, writable_share, unsafe_shares, unable_host, quotas, wrong_secrets_key)
     run_case({each.__name__: each for each in cases}[sys.argv[1]])

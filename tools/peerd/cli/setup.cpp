@@ -95,7 +95,7 @@ struct new_machine {
             throw std::runtime_error("other machines cannot reach " + address + "; bind this machine's own address, or add --advertise");
         }
         const std::set<std::string> own{"--bind", "--json", "--machines", "--name", "--state-dir", "INVITATION"};
-        const std::set<std::string> paths{"--autoscale", "--programs", "--share-path", "--storage"};
+        const std::set<std::string> paths{"--autoscale", "--programs", "--share-path", "--share-writable", "--storage"};
         for (const CLI::Option* const option : command.get_options()) {
             if (option->count() == 0 || own.contains(option->get_name())) continue;
             for (const std::string& value : option->results()) {

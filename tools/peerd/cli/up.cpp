@@ -125,6 +125,10 @@ void add_up_options(CLI::App& command, up_options& up) {
     add_value(command, "--share-path", "DIRECTORY", up.shared_paths, "Folder of this host that the jobs of users can read; may be repeated")
         ->needs("--state-dir")
         ->check(CLI::ExistingDirectory);
+    add_value(command, "--share-writable", "DIRECTORY", up.writable_paths,
+              "Folder of this host that the jobs of users can read and change; may be repeated")
+        ->needs("--state-dir")
+        ->check(CLI::ExistingDirectory);
     add_value(command, "--drain-timeout", "DURATION", up.drain_timeout_s,
               "Time that workers have to move their work after SIGTERM (default 25s)", covey::detail::drain_timeout_variable)
         ->transform(as_seconds())

@@ -27,9 +27,10 @@ struct up_options {
     state_options state;
     scaling_options scaling;
     std::string secrets_key_file;
-    std::string authority_key_file;         ///< not empty: the daemon makes and redeems invitations
-    std::vector<std::string> shared_paths;  ///< which the jobs of users can read
-    std::string node_types;                 ///< of an external autoscaler
+    std::string authority_key_file;           ///< not empty: the daemon makes and redeems invitations
+    std::vector<std::string> shared_paths;    ///< which the jobs of users can read
+    std::vector<std::string> writable_paths;  ///< which they can also change
+    std::string node_types;                   ///< of an external autoscaler
     unsigned drain_timeout_s = default_drain_timeout_s;
     bool refuses_jobs = false;
 };

@@ -31,7 +31,8 @@ sharing_services::sharing_services(const up_options& options, record_store& reco
     m_confinement.emplace(
         job_confinement::setup{{options.state.directory, host.programs().directory(), storage.location(), options.mesh.key_file,
                                 files.private_key, options.secrets_key_file, options.authority_key_file, options.scaling.config_file},
-                               options.shared_paths});
+                               options.shared_paths,
+                               options.writable_paths});
     if (!confines() && !options.refuses_jobs)
         std::fprintf(stderr, "peerd: warning: this daemon takes no jobs of users, because it cannot isolate them: %s\n",
                      m_confinement->obstacle().c_str());

@@ -20,6 +20,17 @@ constexpr std::uint32_t confined_user = 0x7fff'c07e;
 
 bool is_below(const std::string& path, const std::string& folder) { return (path + "/").starts_with(folder + "/"); }
 
+/// Returns true if the path exists, and it or one of its parents resolves to the folder or below it.
+bool leads_through(const std::string& path, const std::string& folder) {
+    std::error_code missing;
+    if (!std::filesystem::exists(path, missing)) return false;
+    std::filesystem::path start;
+    for (const std::filesystem::path& name : std::filesystem::absolute(path)) {
+        if (is_below(std::filesystem::canonical(start /= name), folder == "/" ? "" : folder)) return true;
+    }
+    return false;
+}
+
 launching::mount mask_for(bool is_folder) {
     return is_folder ? launching::mount{mount_kind::in_memory} : launching::mount{mount_kind::read_only, "/dev/null"};
 }
@@ -53,11 +64,29 @@ scratch_folder make_shared_memory_folder(std::uint32_t user) {
 job_confinement::job_confinement(setup how) : m_setup(std::move(how)), m_user(launching::is_full_root() ? confined_user : 0) {
     m_setup.private_paths.push_back(launching::inspect_host().home);
     for (std::string& each : m_setup.shared_paths) each = std::filesystem::canonical(each);
+    for (std::string& each : m_setup.writable_paths) m_setup.shared_paths.push_back(each = std::filesystem::canonical(each));
     try {
+        for (const std::string& each : m_setup.writable_paths) check_writable(each);
         m_obstacle = launching::bubblewrap_obstacle();
         if (m_obstacle.empty()) try_with_program();
     } catch (const std::runtime_error& failure) {
         m_obstacle = failure.what();
+    }
+}
+
+/// A job could rename the parent of a path below the folder and leave a link in its place, which the daemon and later mounts would follow.
+void job_confinement::check_writable(const std::string& folder) const {
+    const auto refuse = [&folder](const std::string& path) {
+        throw std::runtime_error("--share-writable " + folder + " would let them replace " + path + "; share another folder");
+    };
+    for (const std::string& each : m_setup.private_paths) {
+        if (leads_through(each, folder)) refuse(each);
+    }
+    for (const std::string each : launching::confinement::system_folders) {
+        if (leads_through(each, folder)) refuse(each);
+    }
+    for (const std::string& each : m_setup.shared_paths) {
+        if (each != folder && is_below(each, folder)) refuse(each);
     }
 }
 
@@ -66,6 +95,7 @@ launching::mount_table job_confinement::list_mounts() const {
     if (m_user == 0) mask_private_settings(mounts);
     std::vector<std::string> visible = m_setup.shared_paths;
     for (const std::string& each : visible) mounts[each] = {mount_kind::read_only, each};
+    for (const std::string& each : m_setup.writable_paths) mounts[each].kind = mount_kind::writable;
     visible.insert(visible.end(), std::begin(launching::confinement::system_folders), std::end(launching::confinement::system_folders));
     for (const std::string& each : m_setup.private_paths) {
         std::error_code missing;

@@ -9,8 +9,9 @@ namespace peerd {
 class job_confinement {
 public:
     struct setup {
-        std::vector<std::string> private_paths;  ///< hidden, also within the system's folders
-        std::vector<std::string> shared_paths;   ///< of this host, which the jobs can read
+        std::vector<std::string> private_paths;   ///< hidden, also within the system's folders
+        std::vector<std::string> shared_paths;    ///< of this host, which the jobs can read
+        std::vector<std::string> writable_paths;  ///< which they can also change
     };
 
     /// Tries it with a program. Blocks.
@@ -25,6 +26,7 @@ public:
 
 private:
     launching::mount_table list_mounts() const;
+    void check_writable(const std::string& folder) const;
     void try_with_program() const;
 
     setup m_setup;
