@@ -75,6 +75,25 @@ def test_collectives_between_peers_and_their_failures():
     assert done.stdout.splitlines() == ["3 [0, 1, 2, 3, 4]", "{'GroupBrokenError'} True", "{'GroupBrokenError'}"]
 
 
+@pytest.mark.parametrize(("size", "named"), [(3, "rank 2"), (6, "one of the ranks 4 to 5")])
+def test_a_broken_collective_names_the_gangs_own_ranks_and_operation(size, named):
+    done = script(
+        f"""
+        import covey, numpy
+        from test_gangs import Rank
+        gang = covey.Gang(Rank, {size}, layout="spread")
+        gang.run.remote(covey.collective.barrier).result()
+        *others, last = gang
+        waiting = [each.run.remote(lambda: covey.collective.all_reduce(numpy.ones(2))) for each in others]
+        covey.kill(last)
+        print(waiting[0].exception())
+        """,
+        *ON_THREE_PEERS,
+        PYTHONPATH=str(Path(__file__).parent),
+    )
+    assert f"all_reduce (sum) of (2,) float64 cannot finish, because {named} (peer " in done.stdout
+
+
 @pytest.mark.usefixtures("two_workers")
 def test_a_gang_starts_whole_or_not_at_all():
     def fail_last():

@@ -60,6 +60,13 @@ std::string mismatch(std::size_t rank, const std::string& signature, std::size_t
     return "rank " + std::to_string(rank) + " is at " + signature + ", and rank " + std::to_string(other_rank) + " at " + other;
 }
 
+/// The errors of the group of peers number those as its ranks, and name its own operations.
+std::string describe_loss(const std::vector<covey::peer_id>& peers, covey::peer_id lost, const std::string& signature) {
+    const auto first = std::ranges::find(peers, lost) - peers.begin(), last = first + std::ranges::count(peers, lost) - 1;
+    const std::string who = first == last ? "rank " : "one of the ranks " + std::to_string(first) + " to ";
+    return signature + " cannot finish, because " + who + std::to_string(last) + " (peer " + to_string(lost) + ") has failed or left";
+}
+
 }  // namespace
 
 struct local_ranks::round {
@@ -157,6 +164,7 @@ task<result> local_ranks::run(collective what) {
     std::unique_lock lock(m_mutex);
     if (m_round == nullptr) m_round = std::make_shared<round>();
     const std::shared_ptr<round> now = m_round;
+    const std::string signature = what.signature;
     std::string problem = m_failure;
     if (problem.empty() && now->calls.contains(what.rank)) problem = "rank " + std::to_string(what.rank) + " is in two collectives at once";
     if (const auto other = now->calls.begin(); problem.empty() && other != now->calls.end() && other->second.signature != what.signature)
@@ -175,7 +183,8 @@ task<result> local_ranks::run(collective what) {
         }
         if (problem.empty()) co_await now->is_over.wait();
     } catch (const covey::error& e) {
-        problem = covey::detail::without_code(e.code(), e.what());
+        const bool is_loss = e.code() == errc::group_broken && std::ranges::count(m_peers, e.peer()) != 0;
+        problem = is_loss ? describe_loss(m_peers, e.peer(), signature) : covey::detail::without_code(e.code(), e.what());
     } catch (const covey::stopped&) {
         problem = "a rank was interrupted in a collective";
     }
