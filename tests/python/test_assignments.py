@@ -46,6 +46,47 @@ def test_a_changed_constant_of_another_module_is_reported(name, lines):
     assert done.stderr.count("Warning") == 1
 
 
+@pytest.mark.parametrize(
+    "body",
+    [
+        "import settings.config; return settings.config.RATE",
+        "import settings.config as given; return given.RATE",
+        "from settings import config; return [config.RATE for _ in 'x']",
+        "from settings.config import PID, RATE; return RATE",
+        "from settings.config import scale; return scale(1)",
+        "from settings import relative; return relative()",
+    ],
+)
+def test_an_import_inside_the_function_is_followed(body):
+    write("settings/__init__.py", "def relative():\n    from . import config\n    return config.RATE")
+    write("settings/config.py", CONFIG)
+    done = script(f"""
+        import covey
+        covey.init(1)
+        @covey.remote
+        def read(): {body}
+        read.remote().result()
+        import settings.config
+        settings.config.RATE = 0.5
+        read.remote().result()
+    """)
+    assert "this process has changed settings.config.RATE, but" in done.stderr
+
+
+def test_a_module_of_an_enclosing_function_is_followed():
+    write("config.py", CONFIG)
+    done = script("""
+        import covey
+        def main():
+            import config
+            config.RATE = 0.5
+            covey.remote(lambda: config.RATE).remote().result()
+        covey.init(1)
+        main()
+    """)
+    assert "this process has changed config.RATE, but" in done.stderr
+
+
 def test_what_workers_set_or_do_not_read_is_not_reported():
     write("config.py", CONFIG)
     write("plugins.py", "NAMES = ['first']\nLEVEL = 1\nNAMES.append('second')\nif NAMES: LEVEL = 2\ndef names(): return NAMES, LEVEL")

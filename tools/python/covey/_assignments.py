@@ -6,8 +6,10 @@ or loads for itself cause no warning.
 
 import ast
 import collections
+import contextlib
 import dis
 import functools
+import importlib.util
 import sys
 import types
 from collections.abc import Iterator
@@ -27,7 +29,7 @@ class _Constant(NamedTuple):
     literal: Any
 
 
-_known: dict[int, tuple[Any, list[_Constant]]] = {}  # by the id of a code object or class, which the entry keeps alive
+_known: dict[int, tuple[Any, list[_Constant], set[str]]] = {}  # by the id of a code object or class, which the entry keeps alive
 _set_by_initializers: set[str] = set()
 
 
@@ -84,12 +86,22 @@ def _instructions(code: types.CodeType) -> Iterator[dis.Instruction]:
             yield from _instructions(constant)
 
 
+def _enclosed_modules(function: types.FunctionType) -> dict[str, Any]:
+    found = {}
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+        with contextlib.suppress(ValueError):  # an empty cell
+            if type(cell.cell_contents) is types.ModuleType:
+                found[name] = cell.cell_contents
+    return found
+
+
 class _Reach:
     """The constants that the code behind a function or class reads, and the names that it assigns."""
 
     def __init__(self, start: Any) -> None:
         self.constants: list[_Constant] = []
         self.assigned: set[str] = set()
+        self.unloaded: set[str] = set()  # modules that it imports, and this process has not
         self._open = [start]
         seen: set[int] = set()
         while self._open and len(seen) < _MAX_VISITS:
@@ -106,16 +118,45 @@ class _Reach:
                 self._visit(value)
 
     def _visit(self, function: types.FunctionType) -> None:
+        local = _enclosed_modules(function)
         value: Any = None  # of the chain of attributes so far
+        imported: Any = None
+        operands: collections.deque[Any] = collections.deque([0, None], 2)  # an import's level and names
         for each in _instructions(function.__code__):
-            if each.opname in ("STORE_GLOBAL", "STORE_ATTR"):
+            kind = each.opname
+            if kind == "EXTENDED_ARG":
+                continue
+            names = each.argval if type(each.argval) is tuple else (each.argval,)  # from Python 3.13, one may store and load
+            if kind in ("STORE_GLOBAL", "STORE_ATTR"):
                 self.assigned.add(each.argval)
-            if each.opname == "LOAD_GLOBAL":
+            elif kind.startswith(("STORE_FAST", "STORE_DEREF")):
+                local[names[0]] = value
+            if kind == "LOAD_GLOBAL":
                 value = self._read(function.__globals__, each.argval)
-            elif each.opname in ("LOAD_ATTR", "LOAD_METHOD") and type(value) is types.ModuleType:
+            elif "LOAD_FAST" in kind or kind == "LOAD_DEREF":
+                value = local.get(names[-1])
+            elif kind in ("LOAD_ATTR", "LOAD_METHOD") and type(value) is types.ModuleType:
                 value = self._read(vars(value), each.argval)
-            elif each.opname != "EXTENDED_ARG":
+            elif kind == "IMPORT_NAME":
+                value = imported = self._imported(function, each.argval, *operands)
+            elif kind == "IMPORT_FROM" and type(imported) is types.ModuleType:
+                value = self._read(vars(imported), each.argval)
+                if operands[1] is None:  # import a.b.c as d
+                    imported = value
+            else:
                 value = None
+            if kind in ("LOAD_CONST", "LOAD_SMALL_INT"):
+                operands.append(each.argval)
+
+    def _imported(self, function: types.FunctionType, name: str, level: Any, names: Any) -> Any:
+        """Returns the module that an import statement gives, if this process has loaded it."""
+        try:
+            name = importlib.util.resolve_name("." * level + name, function.__globals__.get("__package__"))
+        except (ImportError, TypeError):
+            return None
+        if name not in sys.modules:
+            self.unloaded.add(name)
+        return sys.modules.get(name if names else name.partition(".")[0])
 
     def _read(self, variables: dict[str, Any], name: str) -> Any:
         module = str(variables.get("__name__"))
@@ -168,12 +209,12 @@ def check(function: Any) -> None:
     if key is None:
         return
     known = _known.get(id(key))
-    if known is None:
+    if known is None or (known[2] and any(each in sys.modules for each in known[2])):
         if len(_known) >= _MAX_KNOWN:
             _known.clear()
         reach = _Reach(function)
         distinct = {(id(each.variables), each.name): each for each in reach.constants if each.name not in reach.assigned}
-        known = _known[id(key)] = key, list(distinct.values())
+        known = _known[id(key)] = key, list(distinct.values()), reach.unloaded
     for each in known[1]:
         if _has_changed(each) and each.name not in _set_by_initializers:
             title = f"{each.variables['__name__']}.{each.name}"
