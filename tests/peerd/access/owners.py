@@ -222,21 +222,23 @@ def writable_share():
 
 
 def unsafe_shares():
-    """A daemon takes no jobs of users if they could replace a path that it relies on."""
-    top = Path.cwd()
-    for index, (options, storage, named) in enumerate([
-        ([], "share/deep/storage", "storage"),
-        ([], "share/link/storage", "storage"),
-        (["--share-path", "share/deep"], "storage", "deep"),
-        (["--share-writable", "share/deep"], "storage", "deep"),
-    ]):
-        for each in ("share/deep", "elsewhere"):
-            (top / str(index) / each).mkdir(parents=True)
-        os.chdir(top / str(index))
-        Path("share/link").symlink_to("../elsewhere")
-        cluster = Cluster("--share-writable", "share", *options, storage=storage, isolates=False)
-        assert re.search(f"would let them replace .*/{named}; share another", cluster.admin.json("state")[0]["limits"][0])
-    os.chdir(top)
+    """No job may replace a path that the daemon relies on."""
+    for each in ("share/deep", "elsewhere"):
+        Path(each).mkdir(parents=True)
+    Path("share/link").symlink_to("../elsewhere")
+    Path("alias").symlink_to("share")
+    admin = Person("admin")
+    for option, path in [("--state-dir", "share/new/state"), ("--state-dir", "alias/state"), ("--storage", "share/link/storage"),
+                         ("--share-path", "share/deep"), ("--share-writable", "share/deep"), ("--share-writable", "/usr")]:
+        state = [] if option == "--state-dir" else ["--state-dir", "state"]
+        errors = admin("init", "--bind", "127.0.0.1:0", "--share-writable", "share", *state, option, path, code=1)
+        assert re.search(f"would let users replace [^ ]*{path}; share another", errors), errors
+    assert sorted(os.listdir("share")) == ["deep", "link"] and not Path("state").exists()
+
+    cluster = Cluster(storage="share/storage")
+    cluster.daemons["one"].stop()
+    cluster.start("one", "up", "--share-writable", "share")
+    assert "would let users replace" in until(lambda: admin.json("state")[0]["limits"])[0]
 
 
 def unable_host():

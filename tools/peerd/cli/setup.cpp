@@ -3,6 +3,7 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/logins.hpp>
 #include <peerd/daemon/daemon.hpp>
+#include <peerd/hosting/confinement.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/launch/process.hpp>
@@ -88,6 +89,9 @@ struct new_machine {
                                       : covey::detail::with_default_port(usual_host, covey::detail::default_port))),
           arguments{"--name=" + name, "--bind=" + address} {
         require_unused_state(directory);
+        const up_options& up = options.up;
+        job_confinement::check_writable_paths(
+            {{directory, up.state.storage, up.deploying.directory, up.scaling.config_file}, up.shared_paths, up.writable_paths});
         if (const std::string& advertised = options.up.peer.advertise; !advertised.empty()) {
             address = covey::detail::with_default_port(advertised,
                                                        static_cast<std::uint16_t>(std::stoul(address.substr(address.rfind(':') + 1))));

@@ -2,6 +2,7 @@
 
 #include <peerd/bundles/image.hpp>
 
+#include <covey/core/detail/concat.hpp>
 #include <covey/util/tool.hpp>
 
 #include <algorithm>
@@ -20,13 +21,13 @@ constexpr std::uint32_t confined_user = 0x7fff'c07e;
 
 bool is_below(const std::string& path, const std::string& folder) { return (path + "/").starts_with(folder + "/"); }
 
-/// Returns true if the path exists, and it or one of its parents resolves to the folder or below it.
+/// Returns true if the path or one of its parents resolves to the folder or below it. The path need not exist.
 bool leads_through(const std::string& path, const std::string& folder) {
-    std::error_code missing;
-    if (!std::filesystem::exists(path, missing)) return false;
+    if (path.empty() || path.find("://") != std::string::npos) return false;
+    std::error_code unreadable;
     std::filesystem::path start;
     for (const std::filesystem::path& name : std::filesystem::absolute(path)) {
-        if (is_below(std::filesystem::canonical(start /= name), folder == "/" ? "" : folder)) return true;
+        if (is_below(std::filesystem::weakly_canonical(start /= name, unreadable), folder == "/" ? "" : folder)) return true;
     }
     return false;
 }
@@ -66,7 +67,7 @@ job_confinement::job_confinement(setup how) : m_setup(std::move(how)), m_user(la
     for (std::string& each : m_setup.shared_paths) each = std::filesystem::canonical(each);
     for (std::string& each : m_setup.writable_paths) m_setup.shared_paths.push_back(each = std::filesystem::canonical(each));
     try {
-        for (const std::string& each : m_setup.writable_paths) check_writable(each);
+        check_writable_paths(m_setup);
         m_obstacle = launching::bubblewrap_obstacle();
         if (m_obstacle.empty()) try_with_program();
     } catch (const std::runtime_error& failure) {
@@ -75,18 +76,22 @@ job_confinement::job_confinement(setup how) : m_setup(std::move(how)), m_user(la
 }
 
 /// A job could rename the parent of a path below the folder and leave a link in its place, which the daemon and later mounts would follow.
-void job_confinement::check_writable(const std::string& folder) const {
-    const auto refuse = [&folder](const std::string& path) {
-        throw std::runtime_error("--share-writable " + folder + " would let them replace " + path + "; share another folder");
-    };
-    for (const std::string& each : m_setup.private_paths) {
-        if (leads_through(each, folder)) refuse(each);
-    }
-    for (const std::string each : launching::confinement::system_folders) {
-        if (leads_through(each, folder)) refuse(each);
-    }
-    for (const std::string& each : m_setup.shared_paths) {
-        if (each != folder && is_below(each, folder)) refuse(each);
+void job_confinement::check_writable_paths(const setup& how) {
+    std::vector<std::string> kept = how.private_paths, shares = how.shared_paths;
+    kept.push_back(launching::inspect_host().home);
+    kept.insert(kept.end(), std::begin(launching::confinement::system_folders), std::end(launching::confinement::system_folders));
+    shares.insert(shares.end(), how.writable_paths.begin(), how.writable_paths.end());
+    for (const std::string& given : how.writable_paths) {
+        const std::string folder = std::filesystem::canonical(given);
+        const auto check = [&](const std::string& path) {
+            if (!leads_through(path, folder)) return;
+            throw std::runtime_error(
+                covey::detail::concat({"--share-writable ", given, " would let users replace ", path, "; share another folder"}));
+        };
+        std::ranges::for_each(kept, check);
+        for (const std::string& each : shares) {
+            if (std::filesystem::canonical(each) != folder) check(each);
+        }
     }
 }
 

@@ -14,6 +14,9 @@ public:
         std::vector<std::string> writable_paths;  ///< which they can also change
     };
 
+    /// Throws if a writable path would let a job replace a private, shared or system path.
+    static void check_writable_paths(const setup& how);
+
     /// Tries it with a program. Blocks.
     explicit job_confinement(setup how);
 
@@ -26,7 +29,6 @@ public:
 
 private:
     launching::mount_table list_mounts() const;
-    void check_writable(const std::string& folder) const;
     void try_with_program() const;
 
     setup m_setup;
