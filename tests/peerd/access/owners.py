@@ -229,7 +229,7 @@ def unsafe_shares():
     Path("alias").symlink_to("share")
     admin = Person("admin")
     for option, path in [("--state-dir", "share/new/state"), ("--state-dir", "alias/state"), ("--storage", "share/link/storage"),
-                         ("--share-path", "share/deep"), ("--share-writable", "share/deep"), ("--share-writable", "/usr")]:
+                         ("--share-path", "share/deep"), ("--share-writable", "share/deep"), ("--share-writable", "/etc")]:
         state = [] if option == "--state-dir" else ["--state-dir", "state"]
         errors = admin("init", "--bind", "127.0.0.1:0", "--share-writable", "share", *state, option, path, code=1)
         assert re.search(f"would let users replace [^ ]*{path}; share another", errors), errors

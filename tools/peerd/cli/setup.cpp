@@ -88,10 +88,10 @@ struct new_machine {
                                       ? options.up.mesh.address
                                       : covey::detail::with_default_port(usual_host, covey::detail::default_port))),
           arguments{"--name=" + name, "--bind=" + address} {
-        require_unused_state(directory);
         const up_options& up = options.up;
         job_confinement::check_writable_paths(
             {{directory, up.state.storage, up.deploying.directory, up.scaling.config_file}, up.shared_paths, up.writable_paths});
+        require_unused_state(directory);
         if (const std::string& advertised = options.up.peer.advertise; !advertised.empty()) {
             address = covey::detail::with_default_port(advertised,
                                                        static_cast<std::uint16_t>(std::stoul(address.substr(address.rfind(':') + 1))));
