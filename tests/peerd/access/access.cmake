@@ -20,5 +20,6 @@ covey_add_peerd_script(owners access/owners.py test_access names sharing isolati
 covey_add_peerd_script(rights access/rights.py test_access commands functions routes)
 covey_add_peerd_script(arrays jobs/arrays.py test_jobs tasks failures order lost_leader fair_turn)
 covey_add_peerd_script(tasks jobs/tasks.py test_jobs folders folders_of_user folders_in_image outputs chains warnings demand)
-covey_add_peerd_script(recovery daemon/recovery.py test_access first_machine restore restored_people other_storage absent_daemons reports)
+covey_add_peerd_script(recovery daemon/recovery.py test_access first_machine restore restored_people other_storage absent_daemons reports
+                       early_commands)
 covey_add_peerd_script(access access/formats.py test_access samples)

@@ -1,11 +1,14 @@
 """A cluster of `peerd init` after the loss of a state directory, a restore, or a wrong mount: recovery.py CASE"""
 
+import contextlib
+import os
 import shutil
 import signal
 import sys
+import time
 from pathlib import Path
 
-from harness import run_case, until
+from harness import NO_ANSWER, run_case, skip, until
 from shared_cluster import Cluster, Person, write
 
 
@@ -134,4 +137,29 @@ def reports():
     assert [each["action"] for each in admin.json("audit") if each["object"] == "web"][-2:] == ["app deploy", "app deploy failed"]
 
 
-run_case({each.__name__: each for each in (first_machine, restore, restored_people, other_storage, absent_daemons, reports)}[sys.argv[1]])
+def early_commands():
+    """A daemon reads the autoscaler's file when it already answers calls, so a pipe in its place holds it at that point."""
+    cluster = start_cluster()
+    admin = cluster.admin
+    cluster.daemons["one"].stop()
+    os.mkfifo("scaling.toml")
+    daemon = admin.start("up", "--state-dir", "one", "--autoscale", "scaling.toml")
+
+    def open_pipe():
+        if daemon.child.poll() is not None and "toml++" in daemon.output():
+            skip("peerd was built without toml++")
+        assert daemon.child.poll() is None
+        with contextlib.suppress(OSError):  # it has no reader yet
+            return os.open("scaling.toml", os.O_WRONLY | os.O_NONBLOCK)
+
+    with os.fdopen(until(open_pipe), "w") as pipe:
+        commands = [admin.start(*each) for each in (["ps"], ["submit", "true"], ["invite", "alice"], ["volume", "list"])]
+        time.sleep(2)
+        pipe.write('name = "lab"\n[provider]\nkind = "local"\ndirectory = "nodes"\n[node.small]\ncpus = 1\nmax = 1\n')
+    for each in commands:
+        assert each.child.wait(240) in (0, NO_ANSWER) and "--state-dir" not in each.output(), each.output()
+    assert admin("submit", "echo", "works") == "works\n"
+
+
+cases = (first_machine, restore, restored_people, other_storage, absent_daemons, reports, early_commands)
+run_case({each.__name__: each for each in cases}[sys.argv[1]])

@@ -4,6 +4,8 @@
 #include <covey/call/service_host.hpp>
 
 #include <atomic>
+#include <chrono>
+#include <future>
 
 namespace peerd {
 
@@ -21,10 +23,20 @@ void provide(covey::service_host& host, Services&... services) {
     ((host.get<service_slot<Services>>()->service = &services), ...);
 }
 
-/// Returns null if this peer was not given one.
+/// A daemon answers calls a moment before it has all its services, because some of them need the running peer.
+struct service_startup {
+    std::shared_future<void> done;  ///< set before the peer has links, if at all
+};
+
+/// Returns null if this peer was not given one. Blocks while a starting daemon may still provide it.
 template <class Service>
 Service* find_service() {
-    return peer_services().get<service_slot<Service>>()->service;
+    const std::atomic<Service*>& service = peer_services().get<service_slot<Service>>()->service;
+    if (service == nullptr) {
+        const std::shared_future<void> done = peer_services().get<service_startup>()->done;
+        if (done.valid()) done.wait_for(std::chrono::seconds(30));
+    }
+    return service;
 }
 
 }  // namespace peerd

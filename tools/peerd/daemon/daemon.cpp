@@ -340,16 +340,20 @@ int run_up(const up_options& options) {
     if (has_state) state.emplace(options, *host, config);
     launcher_reports reports(!config.certificate_files().empty());
     job_relay relay(reports);
+    std::promise<void> startup;
     covey::peer self(config, [&](covey::peer& joining) {
+        joining.services().get<service_startup>()->done = startup.get_future();
         if (host != nullptr) provide(joining.services(), *host);
         provide(joining.services(), reports, relay);
         joining.services().get<covey::detail::certificate_rules>()->set_call_rule(may_call);
         if (state) state->attach(joining.services());
         set_default_node_types(joining.services(), node_types);
     });
+    std::promise<void> started = std::move(startup);  // after a failure, it releases the calls for which the peer's destructor waits
     std::optional<autoscaler> scaler;
     if (!options.scaling.config_file.empty()) scaler.emplace(options.scaling.config_file, options.mesh);
     if (state) state->start(self);
+    started.set_value();
     announce_start(options, self, host != nullptr);
     if (scaler) scaler->start(&self);
     std::thread teller([&self, json = options.mesh.json] {
