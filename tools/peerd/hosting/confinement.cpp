@@ -27,7 +27,8 @@ bool leads_through(const std::string& path, const std::string& folder) {
     std::error_code unreadable;
     std::filesystem::path start;
     for (const std::filesystem::path& name : std::filesystem::absolute(path)) {
-        if (is_below(std::filesystem::weakly_canonical(start /= name, unreadable), folder == "/" ? "" : folder)) return true;
+        start /= name;
+        if (is_below(std::filesystem::weakly_canonical(start, unreadable), folder == "/" ? "" : folder)) return true;
     }
     return false;
 }
