@@ -35,8 +35,9 @@ READER = "import config\nclass Reader:\n    def read(self): return config.scale(
         ("RATE", "f = covey.remote(config.scale); f.remote(1).result(); config.RATE = 0.5; f.remote(1).result(); f.remote(2).result()"),
         ("FOLDER", "config.configure('data'); list(covey.Executor().map(functools.partial(config.scale), range(4)))"),
         ("SIZES", "config.SIZES['batch'] = 2; covey.remote(reader.Reader).remote().read.remote().result()"),
+        ("RATE", "config.RATE = 0.5; list(covey.remote(lambda: (yield config.RATE)).remote())"),
     ],
-    ids=["attribute", "later", "setter", "item"],
+    ids=["attribute", "later", "setter", "item", "generator"],
 )
 def test_a_changed_constant_of_another_module_is_reported(name, lines):
     write("config.py", CONFIG)
