@@ -186,6 +186,22 @@ def test_multiprocessing_works_in_a_task(method):
     """)
 
 
+def test_a_task_can_terminate_a_process_that_it_has_just_forked():
+    script("""
+        import multiprocessing, signal, time, covey
+        def job():
+            for _ in range(100):
+                child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[30])
+                child.start()
+                child.terminate()
+                child.join()
+                assert child.exitcode == -signal.SIGTERM, child.exitcode
+            assert not {signal.SIGTERM, signal.SIGINT} & signal.pthread_sigmask(signal.SIG_BLOCK, [])
+        with covey.Executor(1) as executor:
+            executor.submit(job).result()
+    """)
+
+
 def test_logging_is_the_script_s():
     write(
         "library.py", "import logging\nlog = logging.getLogger('library')\nlog.addHandler(logging.StreamHandler())\nlog.propagate = False"

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from ._channel import INTERRUPT_SIGNAL
 from ._proxy import NUMBER
+from ._signals import reset_in_forked_children
 
 _START, _INTERRUPT, _KILL, _CLOSE = range(4)
 _COMMAND = struct.Struct("=5Q")
@@ -167,13 +168,6 @@ class _Forker:
                 os.waitpid(pid, 0)
 
 
-def _restore_signals() -> None:
-    for number, default in ((signal.SIGTERM, signal.SIG_DFL), (signal.SIGINT, signal.default_int_handler)):
-        if signal.getsignal(number) is _ignore:
-            with contextlib.suppress(ValueError):
-                signal.signal(number, default)  # type: ignore[arg-type]
-
-
 def serve(control: socket.socket) -> Start:
     """Returns in each new interpreter. The forker exits after the worker has closed the socket."""
     # A launcher signals all processes of a worker, whose peer then lets the running calls finish.
@@ -182,5 +176,5 @@ def serve(control: socket.socket) -> Start:
     _set(_SET_CHILD_SUBREAPER, 1)
     gc.freeze()  # a collection in an interpreter would copy the pages of these objects
     started = _Forker(control).serve()
-    os.register_at_fork(after_in_child=_restore_signals)  # multiprocessing ends its processes with SIGTERM
+    reset_in_forked_children((signal.SIGTERM, signal.SIGINT), _ignore)
     return started

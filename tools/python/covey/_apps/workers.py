@@ -3,7 +3,6 @@
 import collections
 import dataclasses
 import inspect
-import os
 import signal
 import threading
 import time
@@ -11,6 +10,7 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from typing import Any
 
+from .._signals import reset_in_forked_children
 from .values import Parameters
 
 _CANCEL_SIGNAL = signal.SIGRTMIN + 5
@@ -98,7 +98,7 @@ class Workers:
         try:
             for number in (signal.SIGTERM, _CANCEL_SIGNAL):
                 signal.signal(number, self._on_signal)
-            os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
+            reset_in_forked_children([signal.SIGTERM], self._on_signal)
             if self._concurrency == 1:
                 self._keep_running()
             for _ in range(self._concurrency if self._concurrency > 1 else 0):
