@@ -9,7 +9,7 @@ from pathlib import Path
 import covey
 import numpy as np
 import pytest
-from support import RUN, first_time, is_running, kill_worker, script, until
+from support import PYTHON_FOR_CPP, RUN, first_time, is_running, kill_worker, script, until
 
 ON_THREE_PEERS = [*RUN, "-n", "4", "--threads", "2"]
 
@@ -130,6 +130,32 @@ def test_a_failure_is_raised_while_other_ranks_wait_and_the_gang_forms_again():
         assert gang.run.remote(lambda: covey.collective.all_reduce(np.ones(1))[0]).result() == [2, 2]
         mismatched = gang.run.remote(lambda: covey.collective.broadcast(np.ones(1), covey.context().rank))
         assert all("broadcast from 0" in str(each.exception()) for each in mismatched)
+
+
+@pytest.mark.parametrize("launcher", [[], ON_THREE_PEERS], ids=["one peer", "three peers"])
+def test_a_collective_fails_when_an_idle_rank_is_lost(launcher):
+    script(
+        f"""
+        import itertools, os, signal, covey
+        from support import _peer_of_interpreter
+        @covey.remote(cores=0.25)
+        class Rank:
+            def run(self, function): return function()
+        def kill_interpreter(rank): os.kill(rank.run.remote(os.getpid).result(), signal.SIGKILL)
+        def kill_peer(rank): os.kill(rank.run.remote(_peer_of_interpreter).result(), signal.SIGKILL)
+        for kill, is_first in itertools.product([kill_interpreter, covey.kill, *[kill_peer][:{len(launcher)}]], [True, False]):
+            gang = covey.Gang(Rank, 2 if kill is kill_peer else 3, layout="spread")
+            if not is_first:
+                gang.run.remote(covey.collective.barrier).result()
+            waiting = [each.run.remote(covey.collective.barrier) for each in list(gang)[1:]]
+            kill(gang[0])
+            for each in waiting:
+                assert isinstance(each.exception(), covey.GroupBrokenError), (kill, is_first, each.exception())
+            covey.kill(gang)
+        """,
+        *launcher,
+        **PYTHON_FOR_CPP,
+    )
 
 
 def test_tasks_and_actors_run_within_reserved_slots():

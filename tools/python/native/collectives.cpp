@@ -105,25 +105,27 @@ void local_ranks::fail(const std::string& why) {
     if (open != nullptr) open->is_over.set();
 }
 
-task<std::shared_ptr<covey::cpu_group>> local_ranks::join_hosts() {
-    std::unique_lock lock(m_mutex);
-    std::shared_ptr<covey::cpu_group> hosts = m_hosts;
-    lock.unlock();
-    if (hosts != nullptr || m_count == m_peers.size()) co_return hosts;
+task<void> local_ranks::join_hosts() {
+    if (m_count == m_peers.size()) co_return;
+    co_await m_joining.acquire();
+    const at_exit release([this] { m_joining.release(); });
+    if (std::exchange(m_has_joined, true)) co_return;
     std::vector<covey::peer_id> distinct = m_peers;
     distinct.erase(std::unique(distinct.begin(), distinct.end()), distinct.end());
     const covey::call_service* const calls = co_await own_calls();
     const covey::cpu_group joined = co_await covey::cpu_group::join(m_name, distinct.size(), std::chrono::hours(24 * 365));
-    hosts = std::make_shared<covey::cpu_group>(co_await joined.split(0, std::ranges::find(distinct, calls->self()) - distinct.begin()));
-    lock.lock();
-    if (m_failure.empty()) m_hosts = hosts;
-    lock.unlock();
-    co_return hosts;
+    auto hosts =
+        std::make_shared<covey::cpu_group>(co_await joined.split(0, std::ranges::find(distinct, calls->self()) - distinct.begin()));
+    const std::lock_guard lock(m_mutex);
+    if (m_failure.empty()) m_hosts = std::move(hosts);
 }
 
 task<result> local_ranks::perform(const std::map<std::uint32_t, collective>* calls) {
     const collective& first = calls->begin()->second;
-    const std::shared_ptr<covey::cpu_group> hosts = co_await join_hosts();
+    std::unique_lock lock(m_mutex);
+    const std::shared_ptr<covey::cpu_group> hosts = m_hosts;
+    lock.unlock();
+    if (hosts == nullptr && m_count != m_peers.size()) throw covey::error(errc::group_broken, "the gang's hosts are not connected");
     std::vector<std::size_t> sizes;  // of each host's ranks together
     if (hosts != nullptr) {
         const std::pair<std::uint32_t, std::string> own(first.rank, first.signature);

@@ -37,6 +37,8 @@ public:
     /// Finds or makes them, and adds the variable that names this host's network interface.
     static std::shared_ptr<local_ranks> of(covey::service_host& host, const actor_plan& plan, std::vector<std::string>* variables);
 
+    /// Waits for the gang's other hosts. Each rank does so at its start, because the hosts learn of a failure only through their group.
+    covey::task<void> join_hosts();
     /// Returns a result with the fetched object of the operation's output, if it has one. Throws errc::group_broken.
     covey::task<result> run(collective what);
     /// Fails the current and all later operations, here and on the other hosts.
@@ -46,16 +48,17 @@ private:
     struct round;
 
     covey::task<result> perform(const std::map<std::uint32_t, collective>* calls);
-    /// Returns null if all ranks are here.
-    covey::task<std::shared_ptr<covey::cpu_group>> join_hosts();
 
     const std::string m_name;
     const std::vector<covey::peer_id> m_peers;  // by rank, and sorted
     const std::size_t m_count;
 
+    covey::semaphore m_joining{1};  // guards the next one
+    bool m_has_joined = false;
+
     std::mutex m_mutex;  // guards the rest
     std::shared_ptr<round> m_round;
-    std::shared_ptr<covey::cpu_group> m_hosts;
+    std::shared_ptr<covey::cpu_group> m_hosts;  // null if all ranks are here, and after a failure
     std::string m_failure;
 };
 

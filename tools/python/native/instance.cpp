@@ -49,6 +49,20 @@ private:
     std::set<call_key> m_interrupted;
 };
 
+namespace {
+
+std::string describe_ending(const std::string& title, interpreter& process) {
+    return "the process of the actor " + title + " has ended: " + process.ending();
+}
+
+/// The other ranks may wait for one that has no call which would notice its end.
+covey::task<void> watch_rank(interpreter_ptr process, std::weak_ptr<local_ranks> ranks, std::string title) {
+    co_await process->ended.wait();
+    if (const std::shared_ptr<local_ranks> alive = ranks.lock()) alive->fail(describe_ending(title, *process));
+}
+
+}  // namespace
+
 resident::resident(order create, actor_plan plan) : m_create(std::move(create)), m_plan(std::move(plan)) {}
 
 resident::~resident() {
@@ -62,6 +76,7 @@ covey::task<outcome> resident::construct() {
     interpreter_ptr process;
     if (m_is_shared) process = m_pool->shared_by_actors();
     if (process == nullptr) process = co_await m_pool->start(kind, false);
+    if (m_ranks != nullptr) m_pool->spawn(watch_rank(process, m_ranks, m_create.how.title));
     const auto work = std::make_shared<job>(m_create, m_number, co_await covey::get_context());
     {
         const std::lock_guard lock(m_mutex);
@@ -92,6 +107,7 @@ covey::task<void> resident::start(covey::peer_id self, std::uint64_t gpus) {
     if (!m_plan.gang.empty()) m_ranks = local_ranks::of(host, m_plan, &m_create.variables);
     m_all->add(shared_from_this());
     if (m_plan.reports_start) m_pool->spawn(send_start_notice(m_create.origin, m_create.id));
+    if (m_ranks != nullptr) co_await m_ranks->join_hosts();
     const bool may_share = m_plan.may_share && m_pool->has_many_actors();
     bool has_permit = false;
     if (may_share && !m_pool->is_crowded()) has_permit = co_await m_pool->constructors.pass(nullptr);
@@ -151,7 +167,7 @@ covey::task<void> resident::restart() {
         lock.unlock();
         if (is_settled) co_return;
         co_await process->ended.wait();
-        std::string loss = "the process of the actor " + m_create.how.title + " has ended: " + process->ending();
+        std::string loss = describe_ending(m_create.how.title, *process);
         if (m_pool->workers().now() - m_constructed_at > healthy_uptime) m_restarts = 0;
         if (m_restarts++ < m_plan.restarts) {
             co_await send_warning(m_create.printer, loss + "; it is constructed again, without its state");
@@ -161,7 +177,6 @@ covey::task<void> resident::restart() {
         } else {
             loss += m_plan.restarts == 0 ? "; an actor outlives its process only with `restarts`" : "; it has no restarts left";
         }
-        if (m_ranks != nullptr) m_ranks->fail(loss);
         lock.lock();
         if (m_loss.empty()) m_loss = std::move(loss);
     }
