@@ -3,7 +3,7 @@
 import covey
 import pytest
 from app_support import cluster, deploy, home  # noqa: F401
-from support import PEERD, run, script, write
+from support import PEERD, PYTHON_FOR_CPP, run, script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -32,9 +32,11 @@ def test_a_reader_can_be_deployed_with_the_writer_of_a_new_volume(folder):
 @pytest.mark.parametrize("options", ["", "max_replicas=2"], ids=["local", "scheduled"])
 def test_a_reader_sees_what_is_committed_at_its_first_call_and_after_a_reload(options):
     text = """
+from app_support import apps
 with app.run():
     writer.call("a")
     writer.commit()
+    assert "failed" not in [each["state"] for each in apps().values()], apps()
     assert covey.Volume("vol").list() == ["a"]
     assert reader.map(range(4)) == [["a"]] * 4
     writer.spawn("b").result()
@@ -42,7 +44,7 @@ with app.run():
     reader.reload()
     assert reader.call() == ["a", "b"]
 """
-    errors = script(APP.lstrip().replace("OPTIONS", options) + text).stderr
+    errors = script(APP.lstrip().replace("OPTIONS", options) + text, **PYTHON_FOR_CPP).stderr
     assert "script.py:9: a running reader does not see what writer writes to the volume vol" in errors
     assert errors.count("does not see") == 1
 

@@ -9,8 +9,12 @@
 
 #include <mutex>
 #include <set>
+#include <string_view>
 
 namespace peerd {
+
+/// Starts the failure of a replica that has ended by itself.
+inline constexpr std::string_view program_ended = "the program ended with ";
 
 struct replica_report {
     std::string id;  ///< of its job
@@ -25,6 +29,8 @@ struct replica_report {
     bool was_ready = false;
     std::string failure;  ///< with its last error output
 
+    /// Returns whether it has served and then exited with 0, as a Python function's replica does to commit its volumes.
+    bool has_retired() const { return was_ready && failure.starts_with(std::string(program_ended) + "exit code 0"); }
     /// Returns the name of this process in the relay.
     std::string address() const { return id + "/" + std::to_string(token); }
 };

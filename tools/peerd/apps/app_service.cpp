@@ -145,7 +145,7 @@ void app_service::note_change(const std::string& name, daemon_id daemon, const r
     if (each.local) each.local->on_failure(daemon, replica, now);
     if (each.scheduled) each.scheduled->on_failure(daemon, replica, now);
     const app_entry& entry = entry_of(name);
-    if (!entry.current || entry.current->version_id != replica.version) return;
+    if (!entry.current || entry.current->version_id != replica.version || replica.has_retired()) return;
     each.failure = replica.failure;
     if (!replica.was_ready) each.refuses_until = now + refusal_time;
 }

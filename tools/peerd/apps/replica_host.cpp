@@ -330,7 +330,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         // The scheduler moves a replica that a daemon has lost or refused.
         const outcome result = attempt.report.state;
         if (result == outcome::exited && report.pid != 0) {
-            cause = "the program ended with " + attempt.report.reason;
+            cause = std::string(program_ended) + attempt.report.reason;
         } else if (result == outcome::cannot_start || (result == outcome::lost && report.is_local)) {
             cause = attempt.report.reason;
         } else {
