@@ -32,8 +32,8 @@ def test_a_reader_can_be_deployed_with_the_writer_of_a_new_volume(folder):
 @pytest.mark.parametrize("options", ["", "max_replicas=2"], ids=["local", "scheduled"])
 def test_a_reader_sees_what_is_committed_at_its_first_call_and_after_a_reload(options):
     text = """
-from app_support import apps
 with app.run():
+    from app_support import apps
     writer.call("a")
     writer.commit()
     assert "failed" not in [each["state"] for each in apps().values()], apps()
