@@ -101,10 +101,13 @@ def other_storage():
     Path("storage").mkdir()
     assert "not the cluster's shared one" in admin("submit", "--volume", "data=data", "true", code=1)
     until(lambda: admin.json("state")[0]["limits"], lambda limits: any("--storage" in each for each in limits))
-    assert admin("submit", "echo", "ran") == "ran\n"
+    ran = admin.result("submit", "echo", "ran")
+    assert ran.stdout == "ran\n" and "will not see this job's durable state" in ran.stderr, ran
+    assert "one is left out: the --storage" in admin.result("volume", "list").stderr
     Path("storage").rename("mount-point")
     Path("mounted").rename("storage")
     assert admin("submit", "--volume", "data=data", "cat", "data/file") == "text\n"
+    assert "warning" not in admin.result("submit", "true").stderr
 
 
 def absent_daemons():

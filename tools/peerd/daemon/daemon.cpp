@@ -23,6 +23,7 @@
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/storage/job_volumes.hpp>
+#include <peerd/storage/storage_identity.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
 #include <covey/call/detail/certificate_rules.hpp>
@@ -227,6 +228,7 @@ private:
         co_await m_secrets.add_to_job(spec, launch);
         co_await m_sharing.add_user_folders(spec, *m_apps, launch);
         m_logins->add_to_job(spec, launch);
+        if (spec.settings.volumes.empty() && spec.settings.outputs.empty()) co_await warn_of_storage_fault(launch);
         co_await m_volumes.mount(spec, order, launch, *m_tasks);
         if (is_replica_id(spec.id)) co_await m_apps->replicas().add_files(spec, launch);
         co_await add_workspace(m_files.store(), spec.program, launch);

@@ -1,5 +1,6 @@
 #include <peerd/storage/storage_identity.hpp>
 
+#include <peerd/hosting/launch_options.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/storage/storage_access.hpp>
 
@@ -55,6 +56,20 @@ covey::task<std::string> find_storage_fault(bool records_it) {
     co_return "the --storage of daemon " + records.self().members().front().name() +
         " is not the cluster's shared one, so it uses no volumes; mount that, or if this one replaces it, write " + recorded +
         " into its file " + storage_id_file;
+}
+
+covey::task<void> warn_of_storage_fault(const launch_options& launch) {
+    if (!launch.log) co_return;
+    std::string fault;
+    try {
+        fault = co_await find_storage_fault(false);
+    } catch (const std::exception&) {
+        // The records or the storage cannot be read now. A job that needs them fails with that cause.
+    }
+    const auto warn = [&] {
+        launch.log("warning: other machines will not see this job's durable state, nor its files in COVEY_JOB_STORAGE: " + fault);
+    };
+    if (!fault.empty()) co_await covey::blocking(warn);
 }
 
 }  // namespace peerd

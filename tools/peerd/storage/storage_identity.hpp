@@ -9,11 +9,16 @@
 
 namespace peerd {
 
+struct launch_options;
+
 /// The hash of the directory's path follows.
 inline constexpr const char* storage_ids_prefix = "storage-id/";
 
 /// Returns how this daemon's --storage differs from the recorded one, or an empty text, also while there is no leader to ask. `records_it`:
 /// it becomes the recorded one if there is none.
 covey::task<std::string> find_storage_fault(bool records_it);
+
+/// A launch step. A job without volumes may not need the storage at all, so it runs, and its log gets a warning.
+covey::task<void> warn_of_storage_fault(const launch_options& launch);
 
 }  // namespace peerd

@@ -61,6 +61,7 @@ covey::task<storage_site> describe_own_storage(std::string volume) {
                           storage.backend()->exists(folder + std::string(stored::deleting_key));
     };
     if (site.has_storage && !volume.empty()) co_await covey::blocking(look);
+    if (volume.empty()) site.failure = co_await find_storage_fault(false);  // a listing must come from another daemon
     co_return site;
 }
 
