@@ -106,12 +106,17 @@ def removal():
     unused = admin.invite("alice")[0]
     alice("secret", "set", "KEPT", stdin="value")
     alice("schedule", "add", "--name", "yearly", "--cron", "@yearly", "true")
+    alice("submit", "--id", "again", "sh", "-c", "exit 3", code=3)
+    assert "warning" not in alice("rerun", "again", code=3)
     follower = alice.start("submit", "--id", "long", "sh", "-c", "echo running; sleep 600")
     follower.expect("(running)")
     assert "jobs stopped: 1, schedules removed: 1" in admin("remove", "alice")
     assert follower.child.wait(240) != 0
     assert "was removed" in follower.output()
     until(lambda: admin.job("alice~long")["state"], lambda state: state == "stopped")
+
+    assert "belongs to alice, who was removed" in admin.result("rerun", "-d", "alice~long").stderr
+    admin("stop", "alice~long")
 
     def assert_refused():
         for each in cluster.daemons.values():

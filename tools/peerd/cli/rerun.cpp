@@ -1,5 +1,7 @@
 // `peerd rerun`.
+#include <peerd/access/accounts.hpp>
 #include <peerd/cli/submit.hpp>
+#include <peerd/common/owners.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>
 
@@ -54,6 +56,15 @@ void submit_again(observer& looking, job_spec spec) {
     ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(30), submit_job, spec, true);
 }
 
+/// Only an administrator sees an owner in an id.
+void warn_of_removed_owner(observer& looking, const std::string& id) {
+    const std::string owner = owner_in(id);
+    if (owner.empty()) return;
+    const account_table accounts = ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(1), list_accounts);
+    if (const auto found = accounts.find(owner); found != accounts.end() && found->second.is_removed())
+        std::fprintf(stderr, "peerd: warning: job %s belongs to %s, who was removed\n", printable(id).c_str(), printable(owner).c_str());
+}
+
 int run_rerun(const rerun_command& options) {
     observer looking(options.mesh, "peerd-submit", following_members());
     const std::optional<job_record> first = find_submitted(looking, options.id);
@@ -63,6 +74,7 @@ int run_rerun(const rerun_command& options) {
     if (jobs.empty())
         throw std::runtime_error("job " + options.id + (first->has_ended() ? " has succeeded" : " has not ended") +
                                  ", so nothing is left to run again");
+    warn_of_removed_owner(looking, first->spec.id);
     for (const job_record& each : jobs) {
         submit_again(looking, each.spec);
         if (options.detaches) std::puts(each.spec.id.c_str());
@@ -80,8 +92,8 @@ int run_rerun(const rerun_command& options) {
 }  // namespace
 
 void add_rerun(command_line& line) {
-    auto [rerun, again] =
-        line.add<rerun_command>("rerun", "Run a failed or stopped job again; of an array, the tasks that have not succeeded", run_rerun);
+    auto [rerun, again] = line.add<rerun_command>(
+        "rerun", "Run a failed, stopped or suspended job again; of an array, the tasks that have not succeeded", run_rerun);
     rerun.add_option("JOB", again.id, "The job's id")->required()->check(check_by(check_job_id));
     rerun.add_flag("-d,--detach", again.detaches, "Print the id and return once the job is recorded");
     rerun.add_flag("--dependents", again.has_dependents, "Also run the jobs that have not started because they were --after it");

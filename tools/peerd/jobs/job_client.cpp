@@ -62,7 +62,8 @@ public:
                 std::fprintf(stderr, "peerd: output from %s may be missing: that daemon is down\n", printable(name.mapped()).c_str());
         }
         for (const auto& [daemon, name] : absent)
-            std::fprintf(stderr, "peerd: no output from %s: the job ran there, but that daemon is down\n", printable(name).c_str());
+            std::fprintf(stderr, "peerd: no output from %s: the job ran there, but that daemon is down, or was replaced\n",
+                         printable(name).c_str());
     }
     /// Says so if the daemon of an ended job's main peer has no log of it, and nobody has a copy.
     void report_removed_log(const job_record& job) const {
