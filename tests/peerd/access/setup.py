@@ -106,8 +106,8 @@ def removal():
     unused = admin.invite("alice")[0]
     alice("secret", "set", "KEPT", stdin="value")
     alice("schedule", "add", "--name", "yearly", "--cron", "@yearly", "true")
-    alice("submit", "--id", "again", "sh", "-c", "exit 3", code=3)
-    assert "warning" not in alice("rerun", "again", code=3)
+    alice("submit", "--id", "again", "sh", "-c", "exit 7", code=7)
+    assert "warning" not in alice("rerun", "again", code=7)
     follower = alice.start("submit", "--id", "long", "sh", "-c", "echo running; sleep 600")
     follower.expect("(running)")
     assert "jobs stopped: 1, schedules removed: 1" in admin("remove", "alice")
