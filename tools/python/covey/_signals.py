@@ -18,7 +18,7 @@ def reset_in_forked_children(numbers: Iterable[signal.Signals], handler: Callabl
     forking = threading.local()
 
     def block() -> None:
-        forking.blocked = set(numbers) - signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
+        forking.blocked = set(numbers).difference(signal.pthread_sigmask(signal.SIG_BLOCK, numbers))
 
     def unblock() -> None:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, vars(forking).pop("blocked", ()))
