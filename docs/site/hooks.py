@@ -26,7 +26,7 @@ def on_config(config: MkDocsConfig) -> None:
 
 def on_files(files: Files, config: MkDocsConfig) -> None:
     sources.update((pages.address(file), file) for file in pages.linked_sources())
-    copied = [(pages.DOCS / "site/style.css", "style.css"), *cpp_api.html_files()]
+    copied = [*((pages.DOCS / "site" / name, name) for name in ("style.css", "search.js")), *cpp_api.html_files()]
     for address, file in sources.items():
         if file.suffix in pages.IMAGES:
             copied.append((file, address))

@@ -22,6 +22,7 @@ theme:
     - { media: "(prefers-color-scheme: light)", scheme: default, primary: blue grey, accent: blue }
     - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue grey, accent: blue }
 extra_css: [style.css]
+extra_javascript: [search.js]
 extra:
   generator: false
 
