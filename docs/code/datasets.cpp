@@ -1,4 +1,4 @@
-// The examples of docs/tutorials/data.md.
+// The examples of docs/how-to/datasets.md.
 #include <covey/covey.hpp>
 #include <covey/data.hpp>
 
