@@ -21,41 +21,41 @@ enum class split_policy : std::uint8_t {
 
 /// Options of one actor: `spawn_actor<T>({.mailbox = 100}, args...)`.
 struct actor_options {
-    /// The peer that it lives on; none: the library chooses, as for calls.
+    /// The peer on which the actor starts. By default the library chooses one, as it does for a call.
     peer_id target{};
-    /// What it takes of its peer as long as it lives, and where that may be; see call_options. Its methods see it in their `covey::context`. One that begins anew
-    /// on another peer takes the same there, and waits until it is free. @{
+    /// Resources that the actor holds for its lifetime, and labels that its peer must have; see call_options. Its methods see them in their
+    /// `covey::context`. A restart on another peer waits until the same resources are free there. @{
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
     option_text resources{};
     option_text where{};
     /// @}
-    /// By which others find it, of at most 200 bytes. An actor with a name lives until
-    /// it is stopped.
+    /// The name by which other code finds the actor, of at most 200 bytes.
+    /// An actor with a name lives until it is stopped.
     option_name name{};
-    /// How often in a row it begins anew, on another peer, when its peer dies. With any, and with replicas, calls wait meanwhile.
+    /// How many times in a row it restarts on another peer when its peer dies. With restarts or replicas, calls wait for the restart.
     std::uint32_t restarts = 0;
-    /// So many other peers, two at most, have its state before anybody gets an answer that depends on it. With none it begins anew from its arguments. Its
-    /// class has `S snapshot() const` and `static T restore(S)`, or can travel itself. With any `restarts` are 3 at least.
+    /// How many other peers, at most 2, store its state before a reply that depends on it is sent. With 0, it restarts from its arguments.
+    /// Replicas imply at least 3 `restarts`, and need a serializable class or `S snapshot() const` and `static T restore(S)`.
     std::uint32_t replicas = 0;
-    /// When nobody has called it for so long `on_stop` runs, and only its state is kept, until somebody does. For classes that can have replicas, and actors that take nothing; zero: never.
+    /// The idle time after which `on_stop` runs, and only the state is kept until the next call. Zero: never. Not allowed with resources.
     duration rests_after{};
-    /// It also begins anew when a method throws, from what was kept last; the exception still goes to who has called. For objects that may be broken then. Calls
-    /// that have no answer yet run again.
+    /// Also restarts the actor from its last saved state when a method throws, for classes that an exception can leave broken. The caller
+    /// still gets the exception, and calls that have no reply yet run again.
     bool fails_on_exception = false;
-    /// What it does while its peer sees less than half of the mesh.
+    /// What the actor does while its peer sees less than half of the mesh.
     split_policy on_split = split_policy::keep_running;
-    /// It runs only where a peer sees at least so many that run this program, itself included; elsewhere as `on_split` says, `pause` if nothing. With more than half of
-    /// all that there will ever be, there is never more than one.
+    /// The actor runs only while its peer sees this many peers of this program, itself included. Otherwise `on_split` applies, by default
+    /// as `pause`. A majority of all peers that will ever exist rules out a second instance.
     std::uint32_t quorum = 0;
-    /// It runs only where its peer has a lease of its name by these voters: there is never more than one, and none where fewer than half of them are. An odd number of
-    /// peers; see lease.hpp, also for what is not promised. They must be there until `spawn_actor` has returned. When its peer dies the lease has to run out first, which
-    /// takes five seconds more. `on_start(std::uint64_t token)` gets the fencing token, which is higher each time.
+    /// An odd number of peers that grant a lease on the actor's name. It runs only under that lease, so there is at most one instance, and
+    /// none without a majority; lease.hpp has the limits. The list must live until `spawn_actor` returns. Failover takes 5 s longer,
+    /// because the lease must expire. `on_start(std::uint64_t token)` gets the fencing token, which is higher at each start.
     option_list<peer_id> voters{};
-    /// How many messages that were told may wait for it. Whoever tells more waits. Callers do not count: they wait themselves. A class that says
-    /// `static constexpr bool refuses_when_full = true` has nobody wait: callers count, and who is one too many gets errc::overloaded; so he does who tells it on its own
-    /// peer, and what others tell it then is logged there. With a name callers try again until their deadline, as after other errors of `retry_on`.
+    /// The maximum number of queued one-way messages. `tell` suspends while the mailbox is full, and calls do not count. If the class has
+    /// `static constexpr bool refuses_when_full = true`, calls count too, and an excess call or local `tell` throws errc::overloaded. An
+    /// excess remote `tell` is logged on the actor's peer. Calls of a named actor are retried until their deadline; see `retry_on`.
     std::uint32_t mailbox = 1000;
     /// Logs a warning if the job has too few hosts to give each of the `replicas` its own. `covey_under_replicated` counts it either way.
     bool warns_of_few_hosts = true;

@@ -30,7 +30,7 @@ struct spawn_options {
     std::uint32_t max_running = 8;
     /// The unfinished calls, as one replica last saw them, above which `spawn` is refused.
     std::uint32_t max_pending = 100'000;
-    /// A call fails after it has been lost with so many replicas. The last attempt runs without other spawned calls.
+    /// A call fails after it has been lost with this many replicas. The last attempt runs without other spawned calls.
     std::uint32_t max_attempts = 4;
     /// A call runs again when its replica has been silent for this time.
     duration lease_timeout = std::chrono::seconds(15);

@@ -30,29 +30,29 @@ namespace covey {
 
 /// Options of a map: `map(files, f, {.in_flight = 64, .retries = 2})`.
 struct map_options {
-    /// The maximum number of calls in flight, most of which are queued here. 0: 32 for each call that the mesh can run at a time, between 64
-    /// and 1024, but at least two each; with a deadline, one each. That number grows with the mesh, and with its round trips up to
-    /// 8192. On more than 32 peers, small inputs are handed out in ranges. There are fewer while inputs or results are large.
+    /// The maximum number of calls in flight, most of which are queued here. 0: 32 for each call that the mesh can run at a time, from 64
+    /// to 1,024, or up to 8,192 with long round trips. It is at least two for each such call, or with a deadline exactly one. Fewer are in
+    /// flight while inputs or results are large. On more than 32 peers, small inputs are handed out in ranges.
     std::size_t in_flight = 0;
-    /// How often an input is tried again when a peer or a link was lost, or after another error of `retry_on`. A map is for many inputs on
-    /// many peers, one of which may well be lost; the function may then run more than once for an input. 0: such a loss ends the map.
+    /// How often an input is retried after the loss of a peer or link, or after another error in `retry_on`. The function may therefore run
+    /// more than once for an input. With 0, such a loss ends the map.
     int retries = 3;
-    error_set retry_on = call_options().retry_on;            ///< after which errors an input is tried again; see call_options
-    bool (*retry_if)(const remote_error& thrown) = nullptr;  ///< see call_options
-    /// For each input, retries and the wait for a thread included; zero: none.
+    error_set retry_on = call_options().retry_on;            ///< the errors after which an input is retried; see call_options
+    bool (*retry_if)(const remote_error& thrown) = nullptr;  ///< selects the exceptions to retry; see call_options
+    /// The time limit of each input, including its retries and its wait for a thread. Zero: none.
     duration deadline{};
-    /// Called when one has finished, by whatever thread, perhaps by several at a time.
+    /// Called with the number of finished inputs whenever one finishes. It may run on any thread, and on several at once.
     progress_callback progress{};
-    /// Only on these peers; empty: on all. A named list must outlive the map.
+    /// The peers that may run the calls; empty: all. A named list must outlive the map.
     option_list<peer_id> any_of{};
-    /// What each call takes of its peer, and where it may run; see call_options. @{
+    /// Resources that each call holds, and labels that its peer must have; see call_options. @{
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
     option_text resources{};
     option_text where{};
     /// @}
-    covey::priority priority = covey::priority::normal;  ///< as that of call_options
+    covey::priority priority = covey::priority::normal;  ///< the priority of each call; see call_options
     /// Shows a progress_bar on standard error, with the count and rate, and the time left if the range has a `size()`.
     bool show_progress = false;
     /// The label of that bar.

@@ -25,44 +25,44 @@ inline constexpr error_set has_not_run{errc::unreachable,      errc::unknown_pee
 /// Options of one call: `remote({.deadline = 2s, .retries = 3}, f, args...)`. Members that are left out keep their
 /// defaults. Trivially destructible on purpose: GCC 12 destroys other braced temporaries in a co_await expression twice.
 struct call_options {
-    /// For the whole call, retries included; zero: none of its own; negative: already over, so the call is not made.
-    /// A deadline of the calling coroutine counts as well.
+    /// The time limit of the whole call, including its retries. Zero: it has none of its own. Negative: it has expired, so the call is not
+    /// made. A deadline of the calling coroutine also applies.
     duration deadline{};
-    /// How often the call is made again after an error of `retry_on`, on another peer unless one was named, after a pause of 10 ms that
-    /// doubles up to 1 s. After peer_lost and link_lost the function may have run, and runs again then, unless `at_most_once`. By default
-    /// (negative): 3 times where the library chose the peer, for the caller is not to be concerned that it chose one that died; never where
-    /// one was named, nor for what is told, reads or writes a stream, or must not run twice. A call that no peer was reached for is tried
-    /// on up to 3 others in any case, unless one was named or it reads or writes a stream.
+    /// How often the call is retried after an error in `retry_on`, on another peer unless it has a target. The pause starts at 10 ms and
+    /// doubles up to 1 s. After peer_lost or link_lost the function may have run already, and it runs again unless `at_most_once` is set. A
+    /// negative value means 3 retries if the library chooses the peer, and none for a call with a target, a one-way call, a streaming call
+    /// or one with `at_most_once`. Whatever the value, a call that has reached no peer is tried on up to 3 others, unless it has a target
+    /// or is a streaming call.
     int retries = -1;
-    /// The errors to try again after. Never timed_out, for the deadline is that of all attempts.
+    /// The errors after which the call is retried. A call is never retried after timed_out, because the deadline covers all attempts.
     error_set retry_on{errc::unreachable, errc::unknown_peer, errc::overloaded, errc::peer_lost, errc::link_lost};
-    /// Whether to try again after what the function has thrown: `threw<busy>` (call/threw.hpp), or a function of your own, also a lambda without captures. Null: never.
-    /// Not with `at_most_once`, for it has run.
+    /// Selects the function's exceptions after which the call is retried: `threw<busy>` (call/threw.hpp), your own function, or a lambda
+    /// without captures. Null: none. It does not apply with `at_most_once`, because the function has run.
     bool (*retry_if)(const remote_error& thrown) = nullptr;
-    /// The peer to run on; none: the library chooses.
+    /// The peer to run on. By default the library chooses one.
     peer_id target{};
-    /// It chooses among these; empty: among all. See `on_any_of`. A named container must live until `remote` returns.
+    /// The peers among which the library chooses; empty: all. See `on_any_of`. A named container must live until `remote` returns.
     option_list<peer_id> any_of{};
-    /// It does no harm if the function runs more than once: it changes nothing, or the same again. Then a call that was lost with its link
-    /// or peer is made again, up to 3 times, without `retries`; the first run perhaps still goes on.
+    /// Declares that the function can safely run more than once. A call that is lost with its link or peer is then retried up to 3 times,
+    /// even with a target and without `retries`. The first attempt may still be running.
     bool idempotent = false;
-    /// The function runs at most once, however often the call is made again: attempts that may have run are repeated on the same peer
-    /// only, which gives the answer of the first. Not repeated later than 5 minutes after the first. It goes before `idempotent`. Neither
-    /// this nor `retries` is for calls that read or write a stream.
+    /// The function runs at most once, however often the call is retried. An attempt that may have run is repeated only on the same peer,
+    /// which returns the first result, and only within 5 minutes of the first attempt. This overrides `idempotent`. Streaming calls can
+    /// have neither this option nor `retries`.
     bool at_most_once = false;
-    /// What the call takes of its peer for as long as it runs there. The call waits until a peer has that free
-    /// and a worker for it. One that no member can ever run fails at once with errc::no_such_resources, which says
-    /// what is missing, unless a new node could run it (see peer::set_node_types). Calls that say nothing here take nothing, and run whenever a thread is free. A part of a GPU, as 0.5, shares it.
-    /// Custom resources are named with their number, "licences=1" or "licences=1,seats=2"; `where` names labels, "zone=a" or "disk!=slow". @{
+    /// Resources that the call holds while it runs, and labels that its peer must have. It waits for them and for a worker; a call without
+    /// any needs only a free thread. If no peer or new node (see peer::set_node_types) can ever run it, it fails at once with
+    /// errc::no_such_resources, which says what is missing. A fraction such as 0.5 shares a GPU. Set `cores` if the function computes on
+    /// other threads, as with `blocking`. Write `resources` as `licences=1,seats=2`, and `where` as `zone=a` or `disk!=slow`. @{
     double gpus = 0;
-    double cores = 0;  ///< for functions that compute on other threads than the one that they are called on, as with `blocking`
+    double cores = 0;
     std::uint32_t memory_mib = 0;
     option_text resources{};
     option_text where{};
     /// @}
-    /// A place in a gang (place/gang.hpp), which has these resources already; 0: none.
+    /// A reservation of a gang (place/gang.hpp), which already holds the call's resources. 0: none.
     std::uint64_t reservation = 0;
-    covey::priority priority = covey::priority::normal;  ///< whether it goes before others that wait
+    covey::priority priority = covey::priority::normal;  ///< `high`, `normal` or `low`; orders waiting calls without starving any
 
     /// What `retries` says, or stands for. `is_awaited`: somebody waits for one result.
     constexpr int retries_of(bool is_awaited) const noexcept {

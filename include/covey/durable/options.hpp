@@ -38,7 +38,7 @@ struct step_options {
     bool (*retry_if)(const std::exception& failure) = nullptr;
     /// The limit of one attempt, including its wait for a worker. Zero: none.
     duration timeout{};
-    /// What the call takes of its peer, and where it may run; see call_options. @{
+    /// Resources that the call holds, and labels that its peer must have; see call_options. @{
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
@@ -58,7 +58,7 @@ static_assert(std::is_trivially_destructible_v<step_options>);
 struct volume_options {
     /// A directory or s3://bucket/prefix. Empty: the storage of the cluster and the fencing token of the job, under `peerd submit`.
     option_text location{};
-    /// The local directory in which the mount creates its folder. Empty: that for temporary files.
+    /// The local directory in which the mount creates its folder. Empty: the directory for temporary files.
     option_text scratch{};
 };
 static_assert(std::is_trivially_destructible_v<volume_options>);

@@ -28,24 +28,24 @@ namespace covey {
 
 /// How many peers a team has, and what it takes of each: `run_team({.least = 2, .most = 5, .gpus = 1}, fn<train>)`.
 struct team_options {
-    /// It runs on so many peers at least, or waits.
+    /// The minimum number of ranks. The team waits until it has that many.
     std::size_t least = 1;
-    /// And on so many at most; 0: on all that have room. The limit is gang_size_max.
+    /// The maximum number of ranks, up to gang_size_max. 0: one on each peer that has the resources.
     std::size_t most = 0;
-    /// How long it waits for `least` places, at the beginning and whenever it has fewer. At the beginning it waits for peers that are busy, and not for
-    /// some that may come. The wait for new nodes (see peer::set_node_types) does not count.
+    /// The timeout for obtaining `least` ranks, at the start and whenever the team has fewer. At the start it waits only for busy peers,
+    /// not for peers that might join. The wait for new nodes (see peer::set_node_types) does not count.
     duration patience = std::chrono::seconds(60);
-    /// How long it waits, when one is lost, for as many places as there were before it goes on with fewer. Zero: it goes on at once.
+    /// How long the team waits for a replacement of a lost rank before it continues with fewer. Zero: it continues at once.
     duration refill{};
-    /// See call_options. A place that names nothing takes one core. @{
+    /// Resources and labels of each rank; see call_options. A rank that asks for no resources holds one core. @{
     double gpus = 0;
     double cores = 0;
     std::uint32_t memory_mib = 0;
     option_text resources{};
     option_text where{};
     /// @}
-    /// How many other peers have a copy of a state before it counts as committed, if so many can be reached: 0 to 3. The peer that leads the team needs
-    /// none for what it has itself, for the team ends with it.
+    /// How many other peers, from 0 to 3, must have a copy of a state before it counts as committed, if that many can be reached. A state
+    /// on the peer that leads the team needs no copy, because the team ends with that peer.
     unsigned replicas = 1;
 };
 static_assert(std::is_trivially_destructible_v<team_options>);

@@ -27,12 +27,12 @@ struct fault_limits {
 /// What sim::check runs. It has members with destructors, so name it before using it in a coroutine.
 struct check_options {
     std::uint64_t seeds = 200;                             ///< the number of runs with faults
-    std::uint64_t first_seed = 1;                          ///< the others follow it
-    unsigned peers = 4;                                    ///< at the start, including the main peer; at most 64
-    unsigned peers_per_host = 1;                           ///< the main peer shares the first host
-    fault_limits faults{1, 1, 1, 1, 1, 1, 1, 0};           ///< by default one of each kind, but no restart
-    unsigned max_faults = 0;                               ///< in one run; 0: three, or the largest of `faults` if that is more
-    duration max_fault_length = std::chrono::seconds(60);  ///< of a pause, partition or delay
+    std::uint64_t first_seed = 1;                          ///< the first of these consecutive seeds
+    unsigned peers = 4;                                    ///< peers at the start, including the main peer; at most 64
+    unsigned peers_per_host = 1;                           ///< peers on each host; the main peer shares the first
+    fault_limits faults{1, 1, 1, 1, 1, 1, 1, 0};           ///< the maximum of each kind; by default one, but no restart
+    unsigned max_faults = 0;                               ///< faults in one run; 0: three, or the largest of `faults` if more
+    duration max_fault_length = std::chrono::seconds(60);  ///< the longest pause, partition or delay
     duration time_limit = std::chrono::minutes(10);        ///< a job hangs if it runs this long after the end of the last fault
     duration max_blocking = std::chrono::seconds(60);      ///< a job hangs if it holds the thread for this much real time
     std::uint64_t max_events = 20'000'000;                 ///< a job hangs if one run takes more, as a loop without a pause does

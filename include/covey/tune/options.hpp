@@ -130,7 +130,7 @@ private:
 /// Options of `tune::run`.
 struct options {
     std::size_t trials = 100;              ///< Number of trials, including those of earlier runs, and pruned and failed ones.
-    std::size_t concurrency = 0;           ///< Most trials at a time. Zero: as many as the peers have resources for.
+    std::size_t concurrency = 0;           ///< Maximum number of concurrent trials. Zero: as many as the peers have resources for.
     std::uint64_t seed = 0;                ///< With the trial number, the source of all randomness.
     objective_list objectives = minimize;  ///< The direction of each value that a trial returns.
     /// What a trial, or each rank of a team, holds while it runs; see call_options. @{
