@@ -342,7 +342,7 @@ def test_the_public_names_have_docstrings_whose_examples_work():
     for name, value in public.items():
         assert value.__doc__, name
         if inspect.isfunction(value):
-            assert "Example:" in value.__doc__, name
+            assert "Examples:" in value.__doc__, name
             assert all(f"{each}:" in value.__doc__ for each in inspect.signature(value).parameters if each != "options"), name
     covey.init(2)
     try:

@@ -151,7 +151,7 @@ class ActorHandle(Generic[T]):
 
     It can be passed to tasks and actors. An actor without a name ends with its last handle.
 
-    Example:
+    Examples:
         >>> counter = covey.remote(collections.Counter).remote("aab")
         >>> counter.most_common.remote(1).result()
         [('a', 2)]
@@ -240,7 +240,7 @@ class ActorClass(Wrapper, Generic[T]):
         Raises:
             NameTakenError: Another actor has its name.
 
-        Example:
+        Examples:
             >>> numbers = covey.remote(list).remote([2, 1])
             >>> numbers.pop.remote().result()
             1
@@ -299,7 +299,7 @@ def get_or_create(kind: ActorClass[T], /, *args: Any, **kwargs: Any) -> ActorHan
     Raises:
         NameTakenError: An actor of another class has the name.
 
-    Example:
+    Examples:
         >>> seen = covey.remote(set).options(name="seen")
         >>> covey.get_or_create(seen, [1]).copy.remote().result(), covey.get_or_create(seen, [2]).copy.remote().result()
         ({1}, {1})
@@ -331,7 +331,7 @@ def get_actor(name: str) -> ActorHandle[Any]:
     Raises:
         ActorNotFoundError: There is none. That is also a LookupError.
 
-    Example:
+    Examples:
         >>> actor = covey.remote(list).options(name="numbers").remote([1])
         >>> covey.get_actor("numbers").pop.remote().result()
         1
@@ -351,7 +351,7 @@ def stop(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
     Args:
         actor: Its handle, or a pool or gang. Its name and resources are free when this returns.
 
-    Example:
+    Examples:
         >>> actor = covey.remote(list).remote()
         >>> covey.stop(actor)
         >>> actor.pop.remote().exception().code
@@ -370,7 +370,7 @@ def kill(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
     Args:
         actor: Its handle, or a pool or gang. Its name and resources are free when this returns.
 
-    Example:
+    Examples:
         >>> event = covey.remote(threading.Event).remote()
         >>> waiting = event.wait.remote()
         >>> covey.kill(event)

@@ -12,7 +12,7 @@ from . import _channel, _proxy, _session
 class Context(NamedTuple):
     """Where the calling code runs; see `covey.context`.
 
-    Example:
+    Examples:
         >>> covey.remote(covey.context).options(cores=1).remote().result().resources
         {'cores': 1}
     """
@@ -41,7 +41,7 @@ def _parse(held: str) -> dict[str, float]:
 def context() -> Context:
     """Returns the worker, the attempt and the resources of the running task or method. In the script, only `worker` is set.
 
-    Example:
+    Examples:
         >>> @covey.remote(retry_on=ConnectionError)
         ... def download():
         ...     if covey.context().attempt < 2:

@@ -10,7 +10,7 @@ class Error(RuntimeError):
         message: What has failed, and why.
         code: The name of a `covey::errc`, such as "timed_out" or "actor_lost". It becomes the attribute `code`.
 
-    Example:
+    Examples:
         >>> future = covey.remote(abs).options(gpus=64).remote(-1)
         >>> isinstance(future.exception(), covey.Error), future.exception().code
         (True, 'no_such_resources')

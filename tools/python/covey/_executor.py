@@ -57,7 +57,7 @@ class Executor(concurrent.futures.Executor):
         initializer: Runs once in each process before its first call. Those processes serve only this executor.
         initargs: The arguments of `initializer`.
 
-    Example:
+    Examples:
         >>> with covey.Executor() as executor:
         ...     list(executor.map(pow, [2, 3], [10, 2]))
         [1024, 9]
@@ -102,7 +102,7 @@ class Executor(concurrent.futures.Executor):
     def submit(self, function: Callable[..., T] | Published, /, *args: Any, **kwargs: Any) -> Future[T]:
         """Starts `function(*args, **kwargs)`. Futures and objects among the arguments stand for their values, as with `@covey.remote`.
 
-        Example:
+        Examples:
             >>> with covey.Executor() as executor:
             ...     executor.submit(pow, executor.submit(abs, -2), 3).result()
             8

@@ -50,7 +50,7 @@ class Future(concurrent.futures.Future[T]):
     as one. Dropping it does not cancel the call. Its method `cancel` succeeds until the call has been sent to a worker, and `covey.cancel` also
     afterwards. Ctrl-C during `result` or `exception` stops the call. A failure that nobody looks at is reported on standard error.
 
-    Example:
+    Examples:
         >>> first = covey.remote(abs).remote(-2)
         >>> covey.remote(pow).remote(first, 3).result()
         8
@@ -308,7 +308,7 @@ def cancel(what: "Future[Any] | Stream[Any] | Iterable[Future[Any] | Stream[Any]
     Returns:
         Whether all are cancelled. A call that has finished keeps its result.
 
-    Example:
+    Examples:
         >>> future = covey.remote(time.sleep).remote(600)
         >>> covey.cancel(future), future.cancelled()
         (True, True)

@@ -40,7 +40,7 @@ class Reservation(tuple[Slot, ...]):
     Raises:
         ResourceError: The workers could not hold all slots even if they were idle.
 
-    Example:
+    Examples:
         >>> with covey.Reservation(2, cores=0.5) as slots:
         ...     covey.remote(abs).options(within=slots[1]).remote(-1).result()
         1
@@ -150,7 +150,7 @@ class Gang(Generic[T]):
     Raises:
         ResourceError: The workers could not hold all ranks even if they were idle.
 
-    Example:
+    Examples:
         >>> class Rank:
         ...     def rank(self):
         ...         return covey.context().rank

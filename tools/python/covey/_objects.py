@@ -18,7 +18,7 @@ class Ref(Generic[T]):
 
     As an argument of a call it arrives as the value. Inside another value it stays a reference. Awaiting it gives the value.
 
-    Example:
+    Examples:
         >>> table = covey.put({"a": 1})
         >>> covey.remote(len).remote(table).result(), table.get()
         (1, {'a': 1})
@@ -92,7 +92,7 @@ def put(value: T, *, replicas: int = 0) -> Ref[T]:
     Returns:
         A reference, which keeps the value alive.
 
-    Example:
+    Examples:
         >>> numbers = covey.put(range(1000))
         >>> covey.remote(sum).remote(numbers).result()
         499500
@@ -132,7 +132,7 @@ def get(what: Any, timeout: float | None = None) -> Any:
         TimeoutError: The time has passed.
         Exception: What the first failed call has raised, or a `covey.Error`.
 
-    Example:
+    Examples:
         >>> covey.get([covey.remote(abs).remote(-1), covey.put(2)])
         [1, 2]
     """

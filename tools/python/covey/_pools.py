@@ -67,7 +67,7 @@ class Pool(Generic[T]):
         size: How many instances it has. With a pair, their number follows the load between the two; one that is idle for a minute ends.
         args, kwargs: Those of the constructor, as for a remote function. Its calls raise what that raises.
 
-    Example:
+    Examples:
         >>> with covey.Pool(str, 2, args=["{} squared"]) as pool:
         ...     pool.format.map([2, 3])
         ['2 squared', '3 squared']

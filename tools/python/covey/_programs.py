@@ -65,7 +65,7 @@ class Program:
     Args:
         command: The program and its arguments.
 
-    Example:
+    Examples:
         >>> kernels = covey.Program("./kernels")  # doctest: +SKIP
         >>> kernels.scale([{"x": 1, "y": 2}], factor=2)  # doctest: +SKIP
         [{'x': 2.0, 'y': 4.0}]

@@ -97,7 +97,7 @@ class Queue(Generic[T]):
         maxsize: How many items it holds before `put` waits. 0 means no limit.
         name: Queues of one name are the same, and last until the workers end.
 
-    Example:
+    Examples:
         >>> jobs = covey.Queue(10)
         >>> covey.remote(jobs.put).remote("first").result()
         >>> jobs.get(), jobs.empty()

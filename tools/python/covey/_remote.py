@@ -35,7 +35,7 @@ class _Function(Wrapper):
     def options(self, **options: Any) -> Any:
         """Returns the same function with other options, which are those of `covey.remote`.
 
-        Example:
+        Examples:
             >>> covey.remote(abs).options(cores=1, time_limit=60).remote(-1).result()
             1
         """
@@ -63,7 +63,7 @@ class RemoteFunction(_Function, Generic[T]):
             args, kwargs: Those of the function. A future among them stands for its result, and a `Ref` that is an argument by itself
                 for its value.
 
-        Example:
+        Examples:
             >>> covey.remote(pow).remote(2, exp=10).result()
             1024
         """
@@ -82,7 +82,7 @@ class RemoteFunction(_Function, Generic[T]):
             iterables: One for each parameter.
             progress: Shows a bar on standard error.
 
-        Example:
+        Examples:
             >>> covey.remote(pow).map([2, 3], [10, 2])
             [1024, 9]
         """
@@ -104,7 +104,7 @@ class RemoteFunction(_Function, Generic[T]):
             iterables: One for each parameter.
             in_flight: How many calls may be unfinished or unread. The default is four for each worker.
 
-        Example:
+        Examples:
             >>> results = covey.remote(abs).map_as_completed(itertools.repeat(-1))
             >>> list(itertools.islice(results, 3))
             [1, 1, 1]
@@ -202,7 +202,7 @@ def remote(target: Any = None, /, **options: Any) -> Any:
     Raises:
         TypeError, ValueError: An option does not apply to the target, or is out of range.
 
-    Example:
+    Examples:
         >>> @covey.remote(retries=5)
         ... def add(a, b):
         ...     return a + b

@@ -39,7 +39,7 @@ class Sandbox:
         disk_mib: The size of its writable files.
         host_network: Gives it the host's network, including every server on loopback.
 
-    Example:
+    Examples:
         >>> with covey.Sandbox(covey.Image("python:3.12-slim")) as box:  # doctest: +SKIP
         ...     box.write("task.py", b"print(6 * 7)")
         ...     box.run("python", "task.py").stdout

@@ -317,7 +317,7 @@ def init(
     Raises:
         Error: The workers cannot start, or others with different settings are running.
 
-    Example:
+    Examples:
         >>> covey.init(2)
         >>> len(covey.workers())
         2
@@ -332,7 +332,7 @@ def init(
 def shutdown() -> None:
     """Ends the workers that this process has started, with their actors and objects. Unfinished calls fail, and a warning counts them.
 
-    Example:
+    Examples:
         >>> covey.shutdown()
     """
     global _current
@@ -349,7 +349,7 @@ def shutdown() -> None:
 def workers() -> list[str]:
     """Returns the names of the workers that are alive, and starts them if there are none yet.
 
-    Example:
+    Examples:
         >>> len(covey.workers())
         2
     """
@@ -359,7 +359,7 @@ def workers() -> list[str]:
 def gpus() -> list[int]:
     """Returns the indices of the GPUs that the running task or actor holds. It sees no others, so they count from 0.
 
-    Example:
+    Examples:
         >>> covey.remote(covey.gpus).remote().result()
         []
     """

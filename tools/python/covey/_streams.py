@@ -19,7 +19,7 @@ class Stream(Generic[T]):
 
     Closing or dropping the stream closes the generator. Use it from one thread at a time.
 
-    Example:
+    Examples:
         >>> @covey.remote
         ... def squares(count):
         ...     yield from (each * each for each in range(count))

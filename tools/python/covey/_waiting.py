@@ -37,7 +37,7 @@ def wait(futures: Iterable[Waitable], count: int = 1, timeout: float | None = No
     Returns:
         At most `count` that have finished, and all others, both in the given order.
 
-    Example:
+    Examples:
         >>> sleep = covey.remote(time.sleep)
         >>> slow, quick = sleep.remote(600), sleep.remote(0)
         >>> covey.wait([slow, quick]) == ([quick], [slow]), covey.cancel(slow)

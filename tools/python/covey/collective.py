@@ -94,7 +94,7 @@ def all_reduce(data: Array, op: Reduction = "sum") -> Array:
         data: An array or tensor, which is also returned. Floats of less than 32 bits are rounded only at the end.
         op: "sum", "product", "minimum" or "maximum".
 
-    Example:
+    Examples:
         >>> covey.collective.all_reduce(gradient)  # doctest: +SKIP
     """
     _assign(data, _reduce("all_reduce", data, op, is_written=True))
@@ -108,7 +108,7 @@ def reduce_scatter(data: Array, op: Reduction = "sum") -> Array:
         data: An array or tensor, which stays unchanged.
         op: As for `all_reduce`.
 
-    Example:
+    Examples:
         >>> shard = covey.collective.reduce_scatter(gradient)  # doctest: +SKIP
     """
     values = _reduce("reduce_scatter", data, op, is_written=False)
@@ -122,7 +122,7 @@ def broadcast(data: Array, root: int = 0) -> Array:
         data: An array or tensor, which is also returned.
         root: That rank.
 
-    Example:
+    Examples:
         >>> covey.collective.broadcast(weights)  # doctest: +SKIP
     """
     if Rank.gang and (type(root) is not int or not 0 <= root < Rank.count):
@@ -141,7 +141,7 @@ def all_gather(data: Array) -> Array:
     Args:
         data: This rank's.
 
-    Example:
+    Examples:
         >>> losses = covey.collective.all_gather(loss)  # doctest: +SKIP
     """
     array = _as_array(data, is_written=False)
@@ -152,7 +152,7 @@ def all_gather(data: Array) -> Array:
 def barrier() -> None:
     """Returns when all ranks have called it.
 
-    Example:
+    Examples:
         >>> covey.collective.barrier()  # doctest: +SKIP
     """
     _run("barrier", [])

@@ -77,7 +77,7 @@ def get(graph: Any, keys: Any, **options: Any) -> Any:
     Returns:
         The values, nested as the keys are.
 
-    Example:
+    Examples:
         >>> dask.array.ones(100, chunks=10).sum().compute(scheduler=covey.dask.get)  # doctest: +SKIP
         100.0
     """

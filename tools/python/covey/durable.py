@@ -60,7 +60,7 @@ def _owner_here() -> str:
 def step_key() -> str:
     """Returns the idempotency key of the step that calls it, which is the same in every attempt and after every restart.
 
-    Example:
+    Examples:
         >>> covey.durable.step_key()  # doctest: +SKIP
         '5f0c6e0a1b2c3d4e:charge'
     """
@@ -78,7 +78,7 @@ class Workflow:
     Args:
         location: A directory or "s3://bucket/prefix". By default it is the journal of this submitted job.
 
-    Example:
+    Examples:
         >>> with covey.durable.Workflow() as workflow:  # doctest: +SKIP
         ...     parts = workflow.step("list", list_parts, "input")
     """
@@ -174,7 +174,7 @@ class Dict(_Collection, MutableMapping[str, T]):
         name: Its name at the location. The first use creates it.
         location: A directory or "s3://bucket/prefix". By default it belongs to this submitted job, or to this function's `covey.App`.
 
-    Example:
+    Examples:
         >>> seen = covey.durable.Dict[int]("seen")  # doctest: +SKIP
         >>> seen.insert("word", 1)  # doctest: +SKIP
         True
@@ -259,7 +259,7 @@ class Queue(_Collection, Generic[T]):
         location: A directory or "s3://bucket/prefix". By default it belongs to this submitted job, or to this function's `covey.App`.
         capacity: The number of items at which `push` raises `covey.ResourceError`.
 
-    Example:
+    Examples:
         >>> words = covey.durable.Queue[str]("words")  # doctest: +SKIP
         >>> words.push("hello")  # doctest: +SKIP
         >>> words.ack(words.pop())  # doctest: +SKIP

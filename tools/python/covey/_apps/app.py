@@ -105,7 +105,7 @@ class App:
     Args:
         name: Letters, digits, '_' and '-'. The function `f` is deployed as the app `NAME.f` of peerd.
 
-    Example:
+    Examples:
         >>> app = covey.App("numbers")
         >>> @app.function(max_replicas=4)  # doctest: +SKIP
         ... def square(number: int) -> int:

@@ -303,7 +303,7 @@ def method(function: Callable[..., Any]) -> Any:
     Args:
         function: The method, which may be async.
 
-    Example:
+    Examples:
         >>> class Model:
         ...     @covey.method
         ...     def double(self, number: int) -> int:
@@ -332,7 +332,7 @@ def batched(*, max_size: int = 32, max_wait: float = 0.01) -> _Batcher:
         max_size: The largest batch.
         max_wait: The seconds that an item waits for others.
 
-    Example:
+    Examples:
         >>> class Model:
         ...     @covey.batched(max_size=8)
         ...     def double(self, numbers: list[int]) -> list[int]:
@@ -393,7 +393,7 @@ def lookup(app: str, name: str, *, retries: int = 0, token: str | None = None) -
     Raises:
         covey.CodeMismatchError: There is no such app or function.
 
-    Example:
+    Examples:
         >>> embed = covey.lookup("embedder", "embed")  # doctest: +SKIP
         >>> vectors = embed.map(["one text", "another"])  # doctest: +SKIP
     """

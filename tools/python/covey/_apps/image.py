@@ -15,7 +15,7 @@ class Image:
         base: A registry reference such as "python:3.12-slim", a Containerfile, a saved archive or a root folder, with Python 3.10 or
             later. Without one, programs see the files of their host, and packages are installed for a copy of this Python.
 
-    Example:
+    Examples:
         >>> covey.Image("python:3.12-slim").pip_install("numpy==2.*")
         covey.Image('python:3.12-slim').pip_install('numpy==2.*')
     """

@@ -100,7 +100,7 @@ def submit(
     Raises:
         covey.Error: There is no cluster, the image cannot be built, or the job is refused.
 
-    Example:
+    Examples:
         >>> job = covey.submit("train.py", "--epochs", "3", gpus=1, volumes={"out": "run-1"})  # doctest: +SKIP
         >>> job.wait()  # doctest: +SKIP
         0
