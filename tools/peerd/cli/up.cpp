@@ -24,7 +24,8 @@ void add_deploy_options(CLI::App& up, deploy_options& options) {
     up.add_flag(
         "--deploy", options.takes_programs,
         "Accept jobs from `peerd run --address` and run them as this user. Clients need the key, or a certificate with the role deploy");
-    add_value(up, "--programs", "DIRECTORY", options.directory, "Program cache directory (default: ~/.cache/covey/programs)");
+    add_value(up, "--programs", "DIRECTORY", options.directory,
+              "Program cache directory (default: programs/ in --state-dir, or else ~/.cache/covey/programs)");
     add_value(up, "--programs-mib", "N", options.directory_mib, "Program cache size; the least recently used are evicted")
         ->transform(as_mib())
         ->check(CLI::Range(1u, 1u << 30))
