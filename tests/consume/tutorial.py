@@ -27,4 +27,4 @@ with tempfile.TemporaryDirectory() as folder:
     steps.append(f"$ {shlex.quote(program)} {replay}own.json  # exits with 1\n$ cmp run.json own.json\n")
     script = Path(folder, "steps.md")
     script.write_text("```console\n" + "".join(steps) + "```\n")
-    sys.exit(subprocess.run([page.parents[1] / "tools/readme-check", "--scratch", script], check=False).returncode)
+    sys.exit(subprocess.run([page.parents[2] / "tools/readme-check", "--scratch", script], check=False).returncode)
