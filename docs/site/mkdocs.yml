@@ -45,10 +45,12 @@ plugins:
           paths: [../../tools/python]
           options:
             allow_inspection: false
+            annotations_path: source # `P.args`, not `args`
             # Docstrings list the keys of `**options` as arguments, and describe `args, kwargs` together.
             docstring_options: { warn_unknown_params: false, warn_missing_types: false }
             docstring_section_style: list # tables are too wide for a phone
-            filters: ["!^_", "^__(call|enter|iter|aiter|await)__$"]
+            extensions: [python_api.py]
+            filters: ["!^_", "!^([A-Z]|Array)$", "^__(call|enter|iter|aiter|await)__$"] # the second hides type variables
             members_order: [__all__, source]
             merge_init_into_class: true
             separate_signature: true
