@@ -1,4 +1,4 @@
-// The stored records of a journal, and the state that replaying them gives. No I/O. The layout is in docs/how-to/durable.md.
+// The stored records of a journal, and the state that replaying them gives. No I/O. The layout is in docs/reference/formats.md.
 #pragma once
 
 #include <covey/durable/detail/table.hpp>

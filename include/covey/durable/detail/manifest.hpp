@@ -1,4 +1,4 @@
-// One version of a volume. No I/O. The layout is in docs/how-to/durable.md.
+// One version of a volume. No I/O. The layout is in docs/reference/formats.md.
 #pragma once
 
 #include <covey/core/bytes.hpp>

@@ -1,4 +1,4 @@
-// A study in an SQLite file. docs/how-to/tune.md describes the tables.
+// A study in an SQLite file. docs/reference/formats.md describes the tables.
 #pragma once
 
 #include <covey/tune/detail/study.hpp>
