@@ -21,6 +21,11 @@ set(covey_time_factor 1)
 if(NOT COVEY_SANITIZE STREQUAL "none")
   set(covey_time_factor 3)
 endif()
+# Catch2's cases read the variable when they run. Scripts get their limits here, and tools/test configures before each run.
+set(covey_script_time_factor ${covey_time_factor})
+if(DEFINED ENV{COVEY_TEST_TIME_FACTOR})
+  set(covey_script_time_factor $ENV{COVEY_TEST_TIME_FACTOR})
+endif()
 
 # Parsing covey.hpp is a quarter of the work for a test file, so unoptimized ones share a precompiled copy. The sanitizer builds have
 # none, and so show that each file includes what it uses.

@@ -87,9 +87,10 @@ set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd> 
 
 # covey_add_peerd_script(prefix script label case...): the tests prefix.case, each of which runs the Python script with that argument.
 function(covey_add_peerd_script prefix script label)
+  math(EXPR seconds "400 * ${covey_script_time_factor}")
   foreach(case IN LISTS ARGN)
     add_test(NAME ${prefix}.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/${script} ${case})
-    set_tests_properties(${prefix}.${case} PROPERTIES LABELS "cluster;${label}" SKIP_RETURN_CODE 77 TIMEOUT 400 ENVIRONMENT "${python_environment}")
+    set_tests_properties(${prefix}.${case} PROPERTIES LABELS "cluster;${label}" SKIP_RETURN_CODE 77 TIMEOUT ${seconds} ENVIRONMENT "${python_environment}")
   endforeach()
 endfunction()
 

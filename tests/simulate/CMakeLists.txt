@@ -15,7 +15,7 @@ function(covey_simulate_test name)
   else()
     add_test(NAME simulate.${name} COMMAND echo "SKIPPED: it needs Python 3.10")
   endif()
-  math(EXPR seconds "240 * ${covey_time_factor}")
+  math(EXPR seconds "240 * ${covey_script_time_factor}")
   set_tests_properties(simulate.${name} PROPERTIES LABELS "sim;test_simulate" TIMEOUT ${seconds} SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endfunction()
 
