@@ -70,9 +70,9 @@ public:
     };
     sight view() {
         send("view");
-        std::istringstream words(expect("view "));
+        std::istringstream fields(expect("view "));
         sight seen;
-        words >> seen.digest >> seen.members >> seen.at_most >> seen.split;
+        fields >> seen.digest >> seen.members >> seen.at_most >> seen.split;
         return seen;
     }
 
