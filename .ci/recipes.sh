@@ -60,8 +60,10 @@ demo_on_aarch64() {
     conda_install aarch64 --platform linux-aarch64 --no-deps openssl
     local openssl=$top/build/tools/aarch64 programs=(peerd-run collatz wordcount)
     build_targets "${programs[@]}" || return
+    # cereal has only headers, but Debian keeps its CMake package among the host's libraries.
     cmake -S . -B build/aarch64 -G Ninja --log-level=WARNING -DCMAKE_BUILD_TYPE=Release -DCOVEY_WERROR=ON -DCMAKE_SYSTEM_NAME=Linux \
         -DCMAKE_SYSTEM_PROCESSOR=aarch64 -DCMAKE_CXX_COMPILER_TARGET=aarch64-linux-gnu -DOPENSSL_ROOT_DIR="$openssl" \
+        -Dcereal_DIR="$(sed -n 's/^cereal_DIR:[A-Z]*=//p' build/release/CMakeCache.txt)" -DFETCHCONTENT_FULLY_DISCONNECTED=ON \
         -DCOVEY_{BUILD_TESTS,BUILD_BENCH,CUDA,FABRIC,DATA,LIBTORCH}=OFF || return
     cmake --build build/aarch64 -j "$(parallel_jobs)" --target "${programs[@]}" || return
     tests/cluster/emulated.sh "$top/build/release/bin" "$top/build/aarch64/bin" qemu-aarch64 -L /usr/aarch64-linux-gnu
