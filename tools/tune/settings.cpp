@@ -2,6 +2,7 @@
 
 #include <covey/core/detail/setting_numbers.hpp>
 #include <covey/core/detail/setting_text.hpp>
+#include <covey/util/read_number.hpp>
 
 #include <algorithm>
 #include <charconv>
@@ -37,7 +38,7 @@ std::pair<std::string, std::string> split_once(const std::string& text, char sep
 template <class Number>
 std::optional<Number> try_number(std::string_view text) {
     Number value = 0;
-    const std::from_chars_result read = std::from_chars(text.data(), text.data() + text.size(), value);
+    const std::from_chars_result read = covey::util::read_number(text, value);
     const bool is_valid = read.ec == std::errc() && read.ptr == text.data() + text.size() && std::isfinite(static_cast<double>(value));
     return is_valid ? std::optional(value) : std::nullopt;
 }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/impl/io/json_schema.ipp>
+#include <covey/util/read_number.hpp>
 
 #include <arrow/json/reader.h>
 
@@ -54,7 +55,7 @@ inline bool is_rounded_as_double(std::string_view number) {
     if (number.size() < 16 || number.find_first_not_of("0123456789") != std::string_view::npos) return false;
     if (number.size() > 20 && number.find_last_not_of('0') < 17) return false;
     double nearest = 0;
-    std::from_chars(std::to_address(number.begin()), std::to_address(number.end()), nearest);
+    covey::util::read_number(number, nearest);
     std::array<char, 320> digits{};
     return number !=
            std::string_view(digits.data(),

@@ -2,12 +2,11 @@
 #pragma once
 
 #include <covey/train/impl/metrics/text.hpp>
+#include <covey/util/read_number.hpp>
 
 #include <charconv>
-#include <clocale>
 #include <cmath>
 #include <cstdint>
-#include <cstdlib>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -36,20 +35,10 @@ inline std::string_view without_newline(std::string_view line) noexcept {
 }
 
 template <class Number>
-bool parse_number(std::string_view text, Number& value) noexcept {
-    const auto result = std::from_chars(text.data(), text.data() + text.size(), value);
+bool parse_number(std::string_view text, Number& value) {
+    const auto result = util::read_number(text, value);
     return result.ec == std::errc() && result.ptr == text.data() + text.size();
 }
-
-#ifndef __cpp_lib_to_chars  // libc++ 19 has no from_chars for double
-inline bool parse_number(std::string_view text, double& value) {
-    static const locale_t classic = newlocale(LC_ALL_MASK, "C", nullptr);
-    const std::string terminated(text);
-    char* end = nullptr;
-    value = strtod_l(terminated.c_str(), &end, classic);
-    return !text.empty() && end == terminated.c_str() + terminated.size();
-}
-#endif
 
 /// Returns nothing for a line that is not a row. Accepts what other CSV writers make of a row: unquoted names and CRLF.
 inline std::optional<csv_row> parse_row(std::string_view line) {

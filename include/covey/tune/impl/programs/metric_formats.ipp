@@ -2,6 +2,7 @@
 
 #include <covey/tune/detail/metric_formats.hpp>
 #include <covey/tune/detail/printed_number.hpp>
+#include <covey/util/read_number.hpp>
 
 #include <algorithm>
 #include <array>
@@ -57,7 +58,7 @@ public:
         if (slot_of(name) == nullptr || text.empty()) return;
         double value = 0;
         const std::string_view number = unwrapped(text);
-        const std::from_chars_result read = std::from_chars(number.data(), number.data() + number.size(), value);
+        const std::from_chars_result read = util::read_number(number, value);
         if (read.ec != std::errc() || read.ptr != number.data() + number.size()) {
             if (may_be_number(text)) refuse(name, text.substr(0, 40));
         } else if (const std::optional<double> earlier = *slot_of(name); earlier && *earlier != value && !std::isnan(value)) {

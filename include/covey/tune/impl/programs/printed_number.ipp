@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/tune/detail/printed_number.hpp>
+#include <covey/util/read_number.hpp>
 
 #include <algorithm>
 #include <array>
@@ -65,14 +66,14 @@ std::string_view kind_before(std::string_view text) {
 }
 
 /// Returns the second number of "0.9 -> 0.5" or of a list.
-std::optional<double> rival_in(std::string_view rest, bool is_list) noexcept {
+std::optional<double> rival_in(std::string_view rest, bool is_list) {
     rest = skip_spaces(rest);
     for (const std::string_view mark : {"->", "-->", "=>", "\xe2\x86\x92", ","}) {
         if (!rest.starts_with(mark) || (mark == "," && !is_list)) continue;
         const std::string_view text = skip_spaces(rest.substr(mark.size()));
         double value = 0;
         if (count_digits(text, text.starts_with('-') ? 1 : 0) == 0) break;
-        if (std::from_chars(text.data(), text.data() + text.size(), value).ec == std::errc()) return value;
+        if (util::read_number(text, value).ec == std::errc()) return value;
     }
     return std::nullopt;
 }
@@ -112,7 +113,7 @@ void add_numbers(std::string_view line, std::size_t at, std::size_t name_size, b
         if (text.starts_with(wrapper)) text.remove_prefix(wrapper.size());
     }
     printed_number found;
-    const std::from_chars_result read = std::from_chars(text.data(), text.data() + text.size(), found.value);
+    const std::from_chars_result read = util::read_number(text, found.value);
     if (read.ec == std::errc::invalid_argument) return;
     const std::string_view number = text.substr(0, static_cast<std::size_t>(read.ptr - text.data())), rest = text.substr(number.size());
     if (is_ascii_letter(number.back()) && !leading_word(rest).empty()) return;  // "info" is not infinite
