@@ -77,6 +77,9 @@ def invitations():
     assert "cannot listen" in carol("join", "--bind", cluster.daemons["one"].address, "--state-dir", "two", for_machine, code=1)
     assert "already belongs" in carol("join", "--bind", "127.0.0.1:0", "--state-dir", "one", for_machine, code=1)
     cluster.start("two", "join", for_machine)
+    # The login applies to addresses on loopback that it does not list.
+    for address in (cluster.daemons["two"].address, cluster.daemons["one"].address.replace("127.0.0.1", "localhost")):
+        assert "one" in [each["name"] for each in admin.json("members", "--address", address)]
     assert {each["storage"] for each in until(lambda: admin.json("state"), lambda state: state[1]["storage"])} == {os.path.abspath("storage")}
 
     racers = [Person(f"racer{i}").start("login", for_person) for i in range(4)]

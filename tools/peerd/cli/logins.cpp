@@ -10,6 +10,7 @@
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
+#include <array>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
@@ -66,9 +67,8 @@ std::vector<std::string> read_lines(const std::string& path) {
 
 std::string name_of_option(const std::string& argument) { return argument.substr(0, argument.find('=')); }
 
-}  // namespace
-
-port_state probe_port(const std::string& address) {
+/// Returns an invalid descriptor if nothing listens. Each operation on the socket takes at most a second.
+covey::util::descriptor connect_probe(const std::string& address) {
     const std::size_t colon = address.rfind(':');
     std::string host = address.substr(0, colon);
     std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
@@ -76,13 +76,34 @@ port_state probe_port(const std::string& address) {
     hints.ai_socktype = SOCK_STREAM;
     addrinfo* first = nullptr;
     if (colon == address.npos || getaddrinfo(host.c_str(), address.substr(colon + 1).c_str(), &hints, &first) != 0)
-        return port_state::closed;
+        return covey::util::descriptor();
     const std::unique_ptr<addrinfo, void (*)(addrinfo*)> found(first, freeaddrinfo);
-    const covey::util::descriptor probe(socket(first->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
-    const timeval limit{1, 0};
-    setsockopt(probe.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
-    setsockopt(probe.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
-    if (connect(probe.get(), first->ai_addr, first->ai_addrlen) != 0) return port_state::closed;
+    for (const addrinfo* each = first; each != nullptr; each = each->ai_next) {
+        covey::util::descriptor probe(socket(each->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
+        const timeval limit{1, 0};
+        setsockopt(probe.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
+        setsockopt(probe.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+        if (connect(probe.get(), each->ai_addr, each->ai_addrlen) == 0) return probe;
+    }
+    return covey::util::descriptor();
+}
+
+/// A TLS server answers a record header that is invalid with an alert.
+bool expects_tls(const std::string& address) {
+    constexpr char alert = 21;
+    constexpr std::array<char, 5> header{};
+    const covey::util::descriptor probe = connect_probe(address);
+    if (probe.get() < 0 || send(probe.get(), header.data(), header.size(), MSG_NOSIGNAL) < 0) return false;
+    shutdown(probe.get(), SHUT_WR);
+    std::array<char, 2> answer{};
+    return recv(probe.get(), answer.data(), answer.size(), MSG_WAITALL) == 2 && answer == std::array<char, 2>{alert, 3};
+}
+
+}  // namespace
+
+port_state probe_port(const std::string& address) {
+    const covey::util::descriptor probe = connect_probe(address);
+    if (probe.get() < 0) return port_state::closed;
     // The kernel accepts connections for a daemon that hangs, but only the daemon closes them.
     shutdown(probe.get(), SHUT_WR);
     char first_byte = 0;
@@ -141,7 +162,7 @@ void use_login(mesh_options& options, bool has_address, bool has_cluster) {
     // Only a mesh on loopback can do without a key.
     const bool is_local =
         options.address.starts_with("127.") || options.address.starts_with("localhost:") || options.address.starts_with("[::1]");
-    if (has_address && is_local && std::ranges::count(addresses, options.address) == 0) return;
+    if (has_address && is_local && std::ranges::count(addresses, options.address) == 0 && !expects_tls(options.address)) return;
     options.certificates = {folder + "person.crt", folder + "person.key", folder + "authority.crt"};
     if (!has_cluster) options.cluster = cluster[0];
     if (has_address) return;

@@ -22,7 +22,7 @@ std::string current_login();
 /// @}
 /// Throws std::runtime_error if none has that name.
 void choose_login(const std::string& name);
-/// Fills in the current login, unless the options have a key or a certificate, or `has_address` and that is another cluster's.
+/// Fills in the current login, unless the options have a key or a certificate, or `has_address` and that is a mesh's without a key.
 /// In a job, that is its owner's.
 void use_login(mesh_options& options, bool has_address, bool has_cluster);
 
