@@ -19,7 +19,7 @@ contents = importlib.metadata.files("covey") or []
 licenses = " ".join(each.name for each in contents if each.parent.name == "bundled")
 for each in contents:
     if each.parent.name == "covey.libs":
-        family = each.name.removeprefix("lib").replace("crypto", "ssl")[:4]
+        family = each.name.removeprefix("lib").partition(".")[0].replace("crypto", "ssl")[:4]
         assert family in licenses, (each, licenses)
 for header_library in ("asio", "boost", "cereal", "cli11", "nanobind", "nlohmann", "robin-map"):
     assert header_library in licenses, (header_library, licenses)
