@@ -1,10 +1,14 @@
 """`peerd deploy app.py`, and the callers of what it deploys."""
 
+import ast
 import base64
+import importlib.util
 import json
 import os
 import pickle
+import sys
 import threading
+import zipfile
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from pathlib import Path
 
@@ -343,3 +347,18 @@ def test_a_schedule_calls_the_deployed_function():
     deploy(app("schedule='@yearly'"))
     deploy(app(""))
     assert schedules() == []
+
+
+def test_a_replica_needs_no_installed_covey():
+    from covey._apps.sources import write_runtime
+
+    write_runtime(Path("runtime.zip"))
+    with zipfile.ZipFile("runtime.zip") as archive:
+        sources = {name.removesuffix(".py").replace("/", "."): archive.read(name) for name in archive.namelist() if name.endswith(".py")}
+    del sources["__main__"]
+    modules = {name.removesuffix(".__init__") for name in sources}
+    for name, text in sources.items():  # also the imports inside functions
+        relative = [each for each in ast.walk(ast.parse(text)) if isinstance(each, ast.ImportFrom) and each.level]
+        modules |= {importlib.util.resolve_name("." * each.level + (each.module or ""), name.rpartition(".")[0]) for each in relative}
+    assert "covey._apps.replica" in modules
+    run(sys.executable, "-I", "-S", "-c", f"import sys; sys.path.insert(0, 'runtime.zip'); import {', '.join(sorted(modules))}")
