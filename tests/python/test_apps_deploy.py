@@ -67,7 +67,8 @@ def test_a_deployment_replaces_all_functions_or_none():
     with pytest.raises(covey.CodeMismatchError, match="the app has: version"):
         covey.lookup("pair", "Second.other").call()
     assert "has no covey.App" in deploy(write("empty.py", ""), code=1).stderr
-    assert "--name is required" in run(PEERD, "deploy", "--max", "2", "app.py", code=2).stderr
+    refusal = run(PEERD, "deploy", "--max", "2", "app.py", code=2).stderr
+    assert "--name is required" in refusal and "from its decorators" in refusal
 
 
 class Touches:
@@ -347,6 +348,13 @@ def test_a_schedule_calls_the_deployed_function():
     deploy(app("schedule='@yearly'"))
     deploy(app(""))
     assert schedules() == []
+
+
+def test_a_dropped_setting_is_named_without_advice_for_programs():
+    text = "import covey\napp = covey.App('drop')\n@app.function({})\ndef work(): pass\n"
+    run(PEERD, "deploy", write("drop.py", text.format("env={'COLOR': 'red'}")))
+    warning = run(PEERD, "deploy", write("drop.py", text.format(""))).stderr
+    assert "drops --env COLOR" in warning and "--keep-options" not in warning
 
 
 def test_a_replica_needs_no_installed_covey():

@@ -40,7 +40,7 @@ std::string describe_deployment(app_directory& mesh, covey::peer_id gateway, con
         }
         std::erase_if(logs, [&each](const auto& log) { return !log.first.starts_with(each.id + "/"); });
     }
-    if (text.empty()) return details.replicas.empty() ? "copying the build to the daemons" : "replacing replicas";
+    if (text.empty()) return details.replicas.empty() ? "copying the build to the daemons" : "waiting for the gateways to serve the build";
     for (auto& [id, pieces] : logs) std::erase_if(pieces, [since_ms](const log_piece& each) { return each.time_ms < since_ms; });
     std::string output = format_logs(logs);
     output.erase(output.find_last_not_of("\r\n") + 1);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
+#include <cstdio>
 #include <cstdlib>
 #include <string_view>
 #include <system_error>
@@ -42,10 +43,21 @@ bool names_python_app(const std::vector<std::string>& arguments) {
     return files == 1;
 }
 
+bool lacks_name_for_python_file(const std::vector<std::string>& arguments) {
+    const auto is_python = [](const std::string& word) { return word.ends_with(".py"); };
+    const auto is_name = [](const std::string& word) { return word.starts_with("--name"); };
+    return !arguments.empty() && arguments[0] == "deploy" && std::ranges::any_of(arguments, is_python) &&
+           std::ranges::none_of(arguments, is_name);
+}
+
 }  // namespace
 
 void deploy_python_app_if_asked(const std::vector<std::string>& arguments) {
-    if (!names_python_app(arguments)) return;
+    if (!names_python_app(arguments)) {
+        if (lacks_name_for_python_file(arguments))
+            std::fputs("peerd: a covey.App takes its options from its decorators, and a program needs a name\n", stderr);
+        return;
+    }
     const char* const chosen = std::getenv("COVEY_PYTHON");
     std::vector<std::string> words{chosen != nullptr && *chosen != '\0' ? chosen : "python3", "-c", python_deploy_program};
     words.insert(words.end(), arguments.begin() + 1, arguments.end());

@@ -28,6 +28,7 @@ MESH_VARIABLES = {
 }
 _MAX_CAUSE = 8192
 _HOLD_S = 1
+_ADVICE_FOR_PROGRAMS = "; --keep-options keeps the settings of the previous one"  # here the decorators have all settings
 
 
 def user_folder(variable: str, usual: str) -> Path:
@@ -88,7 +89,7 @@ def _read_errors(child: "subprocess.Popen[bytes]", shows_progress: bool) -> str:
         if poller.poll(1000 * max(due - time.monotonic(), 0) if held else None):
             if not (piece := os.read(child.stderr.fileno(), 1 << 16)):
                 break
-            text = decoder.decode(piece)
+            text = decoder.decode(piece).replace(_ADVICE_FOR_PROGRAMS, "")
             errors, held = (errors + text)[-_MAX_CAUSE:], held + text if shows_progress else ""
         start = ("\n" + held).rfind("\npeerd: ")
         if start > 0 or due == 0:
