@@ -160,6 +160,16 @@ http_clients() {
     done
 }
 
+# Does the tutorial as typed, as a user without a login, with the wheel that tests/python/run.sh has installed.
+python_tutorial() {
+    local home status=0
+    home=$(mktemp -d)
+    env XDG_{CONFIG,STATE,CACHE}_HOME="$home" PATH="$top/build/tools/python_libraries/bin:$PATH" CHECKOUT="$top" HF_HUB_DISABLE_TELEMETRY=1 \
+        tools/readme-check --scratch docs/tutorials/python-apps-tutorials.md || status=$?
+    chmod -R u+w "$home" && rm -rf "$home"
+    return "$status"
+}
+
 # Installing the package would start a registry that listens on every address.
 unpack_registry() {
     local folder=$top/build/tools/registry
