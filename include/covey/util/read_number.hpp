@@ -7,6 +7,7 @@
 #include <cmath>
 #include <concepts>
 #include <cstdlib>
+#include <memory>
 #include <string>
 #include <string_view>
 
@@ -17,7 +18,7 @@ namespace detail {
 /// Does what std::from_chars does for a double, which libc++ 19 lacks.
 inline std::from_chars_result read_with_strtod(std::string_view text, double& value) {
     constexpr std::string_view in_number = "0123456789+-.eEinftyaINFTYA";  // without the x of hexadecimal numbers
-    if (text.starts_with('+')) return {text.data(), std::errc::invalid_argument};
+    if (text.starts_with('+')) return {std::to_address(text.begin()), std::errc::invalid_argument};
     std::string number(text.substr(0, text.find_first_not_of(in_number)));
     const std::size_t close = text.substr(number.size()).starts_with('(') ? text.find(')') : text.npos;
     if (close != text.npos) number = text.substr(0, close + 1);  // the payload of "nan(1)"
