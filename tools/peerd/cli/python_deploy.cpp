@@ -45,9 +45,9 @@ bool names_python_app(const std::vector<std::string>& arguments) {
 
 bool lacks_name_for_python_file(const std::vector<std::string>& arguments) {
     const auto is_python = [](const std::string& word) { return word.ends_with(".py"); };
-    const auto is_name = [](const std::string& word) { return word.starts_with("--name"); };
+    const auto is_name_or_help = [](const std::string& word) { return word.starts_with("--name") || word == "--help" || word == "-h"; };
     return !arguments.empty() && arguments[0] == "deploy" && std::ranges::any_of(arguments, is_python) &&
-           std::ranges::none_of(arguments, is_name);
+           std::ranges::none_of(arguments, is_name_or_help);
 }
 
 }  // namespace
