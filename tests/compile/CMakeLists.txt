@@ -64,6 +64,11 @@ else()
     sh -c "echo 'SKIPPED: no compiler of the other family (g++ 12 or clang++ 16, or later) is installed'; exit 77")
 endif()
 
+if(Python3_FOUND)
+  covey_compile_test(compile.include_cycles ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/include_cycles.py
+    ${CMAKE_CXX_COMPILER} ${work}/flags.txt ${PROJECT_SOURCE_DIR}/include ${covey_headers})
+endif()
+
 # Not one of these headers may bring Asio or a heavy standard header into a program, by any path, when the code that is
 # no template was compiled elsewhere.
 if(EXISTS ${PROJECT_SOURCE_DIR}/include/covey/covey.hpp)

@@ -19,6 +19,9 @@
 
 namespace covey::detail {
 
+// In header-only mode, names.hpp may have included this file before its own declarations.
+task<std::shared_ptr<named_handle>> find_named(std::string name);
+
 COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view name, const actor_maker& how, bytes_view arguments) {
     constexpr std::size_t name_most = 200;
     constexpr std::uint32_t restarts_of_replicated = 3;
