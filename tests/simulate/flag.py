@@ -116,5 +116,12 @@ class Flag(unittest.TestCase):
     def test_a_program_without_the_simulator(self):
         self.expect(2, "link the program with the CMake target covey::sim", BIN / "hello", "--covey-simulate")
 
+    @unittest.skipUnless((BIN / "simulated_hello").exists(), "the examples are not built")
+    def test_a_job_that_sends_its_process_id_passes_when_the_ids_get_longer(self):
+        from_one = "unshare --map-root-user --pid --fork --kill-child"
+        if run(f"{from_one} true", shell=True)[0] != 0:
+            self.skipTest("PID namespaces are not allowed here")
+        self.expect(0, "20 seeds passed", *from_one.split(), BIN / "simulated_hello", "--covey-simulate=delays=1,seeds=20")
+
 
 unittest.main()

@@ -53,6 +53,7 @@ struct run_outcome {
     std::uint64_t fingerprint = 0;  ///< leaves out the contents of messages, which name functions as the compiler does
     std::uint64_t contents = 0;
     std::uint64_t output_hash = 0;
+    int process = 0;           ///< the id of the child process in which it ran, or 0
     bool has_stalled = false;  ///< it has exceeded `max_blocking` or `max_events`, so another attempt takes as long
 };
 

@@ -118,10 +118,13 @@ private:
     }
 
     /// Runs it again, and returns a result if the two runs differ.
-    std::optional<check_result> repeat(const run_request& request, const run_outcome& first) {
+    std::optional<check_result> repeat(const run_request& request, const run_outcome& first, int retries = 3) {
         if (!m_options->checks_reproducibility) return std::nullopt;
         const run_outcome second = attempt(request);
         const bool has_other_events = second.fingerprint != first.fingerprint;
+        // Forking changes the process id. If the job sends that as text, another number of digits changes the timing of its messages.
+        const bool has_other_digits = std::to_string(second.process).size() != std::to_string(first.process).size();
+        if (has_other_events && has_other_digits && retries > 0) return repeat(request, second, retries - 1);
         if (second.end != first.end || (has_other_events && first.end == verdict::passed)) {
             return check_result{.outcome = verdict::irreproducible,
                                 .seed = request.seed,

@@ -115,6 +115,7 @@ public:
             m_has_died = true;
             m_pulse->load_story(outcome);
         }
+        outcome.process = child;
         read_output(outcome);
         return outcome;
     }
