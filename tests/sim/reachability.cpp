@@ -53,6 +53,22 @@ TEST_CASE("the first call between any two peers succeeds, whichever of them acce
     for (const auto& each : mesh.peers) CHECK(each->mesh_view()->digest == members_and_epochs);
 }
 
+TEST_CASE("two peers that refuse connections call each other at nearly the same time", "[sim][peers][firewall]") {
+    const auto hide_two = [](sim::network& net) {
+        for (const sim::host_index h : {2U, 3U}) net.firewall(h, 30s, true);
+    };
+    for (duration offset{}; offset < 4ms; offset += 200us) {
+        CAPTURE(offset.count());
+        driven_mesh mesh(1, 4, [](std::size_t, peer_config&) {}, hide_two);
+        mesh.sim.run_for(20s);
+        auto& first = mesh.start(2, echo_at(mesh.id(3), "first"));
+        mesh.sim.run_for(offset);
+        CHECK(mesh.run(3, echo_at(mesh.id(2), "second")) == "second");
+        REQUIRE(mesh.sim.run_until([&first] { return first.done(); }, 10s));
+        CHECK(first.result() == "first");
+    }
+}
+
 TEST_CASE("a relayed link carries large values, outlives its relay, and gives way to a direct link", "[sim][peers][firewall]") {
     driven_mesh mesh(2, 4, nullptr, [](sim::network& net) {
         for (const sim::host_index h : {2U, 3U}) net.firewall(h, 30s);

@@ -73,12 +73,18 @@ COVEY_INLINE void link_table::core::connect(const endpoint& where, peer_id expec
 
 COVEY_INLINE void link_table::core::call_back(const endpoint& where, duration timeout) {
     const target to(where, link_use::calls);
+    bool has_failed = false;
     {
         const std::lock_guard lock(m_mutex);
-        if (m_closed || m_dials.contains(to) || direct(where) != nullptr || link_count() >= m_limits.links_max) return;
-        add_dial(to, timeout);
+        const auto d = m_dials.find(to);
+        has_failed = d != m_dials.end() && d->second.why != errc{};
+        if (m_closed || (d != m_dials.end() && !has_failed) || direct(where) != nullptr || link_count() >= m_limits.links_max) return;
+        if (!has_failed) add_dial(to, timeout);
     }
-    start_dial(to, timeout);
+    if (!has_failed) return start_dial(to, timeout);
+    // Both sides were refused at the same time, and each waits for the other to connect.
+    const detail::event_gate::pass pass(m_gate);
+    if (pass) m_user.on_dial_unanswered({where, 1, true, false});
 }
 
 /// With the mutex held.
@@ -234,7 +240,8 @@ COVEY_INLINE void link_table::core::fail_dial(const target& to, errc why, const 
         } else {
             if (d->second.is_bypassed && !d->second.was_slow) bypass = usable(to, {});
             waiters = take_waiters(d);
-            remember_failure(to.first, why, text);
+            // After a failed call_back a relayed link may be on its way, for which a caller should wait.
+            if (!waiters.empty()) remember_failure(to.first, why, text);
         }
     }
     if (report) {
