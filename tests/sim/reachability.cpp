@@ -69,6 +69,35 @@ TEST_CASE("two peers that refuse connections call each other at nearly the same 
     }
 }
 
+TEST_CASE("the first call to a hidden peer succeeds on a slow network", "[sim][peers][firewall]") {
+    const key_file key;
+    const bool refuses = GENERATE(false, true);
+    const bool is_caller_hidden = GENERATE(false, true);
+    const bool are_both_near = GENERATE(false, true);  // only the way to the peers that accept connections is slow
+    const duration delay = GENERATE(2ms, 10ms, 25ms, 50ms, 80ms);
+    CAPTURE(refuses, is_caller_hidden, are_both_near, delay.count());
+    driven_mesh mesh(1, 4, use_key, [&](sim::network& net) {
+        net.firewall(3, 30s, refuses);
+        if (is_caller_hidden) net.firewall(2, 30s, refuses);
+        for (sim::host_index h = 0; h < (are_both_near ? 2U : 4U); ++h) net.set_faults(h, {.delay_min = delay});
+    });
+    mesh.sim.run_for(20s);
+    const std::uint64_t members_and_epochs = mesh.peers[0]->mesh_view()->digest;
+    CHECK(mesh.run(2, echo_at(mesh.id(3), "hello")) == "hello");
+    mesh.sim.run_for(60s);
+    for (const auto& each : mesh.peers) CHECK(each->mesh_view()->digest == members_and_epochs);
+}
+
+TEST_CASE("the first call to a killed peer fails soon on a fast network", "[sim][peers][firewall]") {
+    driven_mesh mesh(3, 4);
+    const peer_id killed = mesh.id(3);
+    for (const sim::host_index h : {0U, 1U}) mesh.sim.net().isolate(h);  // they have links to it, and would report its death
+    mesh.kill(3);
+    const time_point begin = mesh.sim.now();
+    CHECK(mesh.run(2, error_of(echo_at(killed, ""))) == errc::unreachable);
+    CHECK(mesh.sim.now() - begin < 500ms);
+}
+
 TEST_CASE("a relayed link carries large values, outlives its relay, and gives way to a direct link", "[sim][peers][firewall]") {
     driven_mesh mesh(2, 4, nullptr, [](sim::network& net) {
         for (const sim::host_index h : {2U, 3U}) net.firewall(h, 30s);

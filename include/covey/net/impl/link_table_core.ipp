@@ -74,6 +74,7 @@ private:
     struct dial {
         std::vector<waiter> waiters;
         std::shared_ptr<link> made;  // once connected
+        time_point begun{};
         duration timeout{};
         time_point until{};      // when the first caller's patience ends
         bool once_more = false;  // if it reaches nobody; see heard_of
@@ -145,6 +146,7 @@ private:
     /// Returns the oldest usable link for calls that is not relayed, or null.
     std::shared_ptr<link> direct(const endpoint& to) const;
     std::vector<waiter> take_waiters(std::map<target, dial>::iterator d);
+    bool wait_for_bypass(const target& to);
     void remember_failure(const endpoint& to, errc why, const std::string& text);
     std::shared_ptr<link> preferred(peer_id peer) const;
     std::shared_ptr<link> usable(const target& to, peer_id expected) const;
@@ -185,6 +187,7 @@ private:
     watch m_timer{*this};
     std::shared_ptr<core> m_timer_self;  // set while the timer is armed
     duration m_report_after{};           // zero: dials are not reported
+    duration m_longest_round_trip{};     // of a dial to another host, until it was accepted or refused
     dial_watch m_dial_timer{*this};
     std::shared_ptr<core> m_dial_timer_self;
 };

@@ -91,6 +91,7 @@ COVEY_INLINE void link_table::core::call_back(const endpoint& where, duration ti
 COVEY_INLINE link_table::core::dial& link_table::core::add_dial(const target& to, duration timeout) {
     const time_point now = m_env.now();
     dial& d = m_dials[to];
+    d.begun = now;
     d.timeout = timeout;
     d.until = after(now, timeout);
     d.next_report = after(now, m_report_after);
@@ -166,6 +167,11 @@ COVEY_INLINE void link_table::core::start_dial(const target& to, duration timeou
 
 COVEY_INLINE void link_table::core::on_connected(const target& to, duration timeout, std::unique_ptr<stream_socket> socket,
                                                  std::error_code problem) {
+    if (!to.first.is_loopback() && (!problem || detail::means(problem, std::errc::connection_refused))) {
+        const std::lock_guard lock(m_mutex);
+        if (const auto d = m_dials.find(to); d != m_dials.end())
+            m_longest_round_trip = std::max<duration>(m_longest_round_trip, m_env.now() - d->second.begun);
+    }
     if (problem || !socket) {
         const std::string where = to_string(to.first);
         if (detail::means(problem, std::errc::connection_refused)) {
@@ -226,7 +232,8 @@ COVEY_INLINE void link_table::core::fail_dial(const target& to, errc why, const 
             d->second.once_more = false;
             d->second.repeated = true;
             d->second.made = nullptr;
-            d->second.until = after(m_env.now(), again);
+            d->second.begun = m_env.now();
+            d->second.until = after(d->second.begun, again);
             d->second.why = {};
             d->second.reports = 0;
             d->second.next_report = after(m_env.now(), m_report_after);
@@ -245,11 +252,8 @@ COVEY_INLINE void link_table::core::fail_dial(const target& to, errc why, const 
         }
     }
     if (report) {
-        const bool may_be_bypassed = m_user.on_dial_unanswered(*report);
-        if (!may_be_bypassed || report->round > 1) return fail_dial(to, why, text);
-        const std::lock_guard lock(m_mutex);
-        if (const auto d = m_dials.find(to); d != m_dials.end()) d->second.next_report = after(m_env.now(), 2 * m_report_after);
-        return;
+        if (m_user.on_dial_unanswered(*report) && wait_for_bypass(to)) return;
+        return fail_dial(to, why, text);
     }
     if (bypass != nullptr) {
         m_env.log(log_level::warning,
@@ -259,6 +263,21 @@ COVEY_INLINE void link_table::core::fail_dial(const target& to, errc why, const 
     }
     if (again != duration{}) return start_dial(to, again);
     for (waiter& w : waiters) w.done(nullptr, make_error_code(detail::dial_failure_for(w.expected, why)), text);
+}
+
+/// Keeps a failed dial, so that its callers can get a link that comes up another way. Returns false if no time is left for that.
+/// A killed process refuses connections too, so the wait is short on a fast network, and for the membership, which detects kills.
+COVEY_INLINE bool link_table::core::wait_for_bypass(const target& to) {
+    constexpr int round_trips = 32;  // to ask, and for two links to a relay and a handshake through it
+    const std::lock_guard lock(m_mutex);
+    const auto found = m_dials.find(to);
+    if (found == m_dials.end()) return true;
+    dial& d = found->second;
+    const time_point now = m_env.now();
+    d.next_report = d.reports == 0 ? after(now, 2 * m_report_after) : now;
+    if (to.second == link_use::calls)
+        d.next_report = std::max(d.next_report, std::min(d.until, after(now, covey::detail::times(round_trips, m_longest_round_trip))));
+    return d.next_report > now;
 }
 
 /// With the mutex held: ends a dial.
