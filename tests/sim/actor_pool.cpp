@@ -41,6 +41,13 @@ struct worker {
     }
 };
 
+struct client {
+    client() {
+        ++observed.starts;
+        throw error(errc::unreachable, "no database");
+    }
+};
+
 struct scene : driven_mesh {
     explicit scene(const actor_pool_options& options) : driven_mesh(1, 3) {
         observed = {};
@@ -110,6 +117,29 @@ TEST_CASE("a pool replaces a dead instance and repeats only idempotent requests"
     s.sim.run_for(60s);
     CHECK(s.pool.statistics().ready == 3);
     for (const actor<worker>& each : s.pool.instances()) CHECK(each.where() == s.id(0));
+}
+
+TEST_CASE("a pool starts although most members have just died", "[sim][actor][pool]") {
+    const std::uint64_t seed = GENERATE(range(1U, 7U));
+    const bool is_silent = GENERATE(false, true);
+    const double cores = GENERATE(0.0, 1.0);  // the scheduler places an instance that needs resources
+    CAPTURE(seed, is_silent, cores);
+    driven_mesh mesh(seed, 12);
+    observed = {};
+    for (sim::host_index each = 0; each < 11; ++each) {
+        if (is_silent) mesh.sim.net().isolate(each);
+        mesh.kill(each);
+    }
+    const actor_pool<worker> pool = mesh.run(11, spawn_pool<worker>({.min_instances = 1, .max_instances = 1, .cores = cores}));
+    CHECK(mesh.run(11, pool.call<&worker::work>(1ms)) == mesh.id(11));
+    CHECK(observed.starts == 1);
+}
+
+TEST_CASE("a pool reports a constructor that reaches no peer", "[sim][actor][pool]") {
+    driven_mesh mesh(1, 8);
+    observed = {};
+    CHECK_THROWS_WITH(mesh.run(0, spawn_pool<client>({.min_instances = 1, .max_instances = 1})), Catch::Contains("no database"));
+    CHECK(observed.starts == 3);
 }
 
 TEST_CASE("a stream occupies an instance, and the pool ends with its last user", "[sim][actor][pool]") {

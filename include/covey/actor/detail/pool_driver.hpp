@@ -107,7 +107,7 @@ private:
     task<void> start_and_watch(pool_policy::id number, instance_state* state);
     task<std::shared_ptr<const pooled_actor>> spawn(pool_policy::id number, instance_state* state);
     void on_loading(pool_policy::id number);
-    peer_id choose_peer(call_service& calls, const resource_request& request, instance_state& state);
+    peer_id choose_peer(call_service& calls, const resource_request& request, const std::vector<peer_id>& absent, instance_state& state);
     void close() noexcept;
     /// These require the mutex.
     void retire(pool_policy::id instance);

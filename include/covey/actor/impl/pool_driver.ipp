@@ -279,14 +279,17 @@ COVEY_INLINE task<void> pool_driver::run(std::shared_ptr<pool_driver> self) {
 }
 
 /// Prefers the healthy peer with the fewest of this pool's instances per thread. Returns no peer if none suits.
-COVEY_INLINE peer_id pool_driver::choose_peer(call_service& calls, const resource_request& request, instance_state& state) {
+COVEY_INLINE peer_id pool_driver::choose_peer(call_service& calls, const resource_request& request, const std::vector<peer_id>& absent,
+                                              instance_state& state) {
     const std::shared_ptr<const mesh::view> view = calls.members();
     const std::lock_guard lock(m_mutex);
+    state.target = {};
     std::map<peer_id, double> hosted;
     for (const auto& [number, each] : m_instances) ++hosted[each.target];
     std::tuple<bool, double, std::uint64_t> best;
     for (const member& m : view->members) {
         if (!call_service::is_in_reach(m, {}) || !request.suits(m) || calls.records().crashes.find(m.id())) continue;
+        if (std::ranges::find(absent, m.id()) != absent.end()) continue;
         const bool is_doubtful = m.state() != member_state::alive || m.id() == m_last_failed;
         const std::tuple rank(is_doubtful, (hosted[m.id()] + 1) / m.threads(), calls.env().random());
         if (state.target && best <= rank) continue;
@@ -322,15 +325,26 @@ COVEY_INLINE task<std::shared_ptr<const pooled_actor>> pool_driver::spawn(pool_p
         request.avoids_main = needs_worker || (is_replacement && may_find_worker);
     }
     co_await calls.wait_for_member(&request);
-    call_options options{.retries = 0};
-    if (m_request == nullptr) {
-        options.target = choose_peer(calls, request, *state);
-        request.avoids_main = needs_worker;
-        if (!options.target) options.target = choose_peer(calls, request, *state);
+    // A dead peer stays a member for a while. It must not use up the failures after which the pool gives up.
+    std::vector<peer_id> absent;
+    for (const bool prefers_worker = request.avoids_main;;) {
+        call_options options{.retries = 0};
+        if (m_request == nullptr) {
+            request.avoids_main = prefers_worker;
+            options.target = choose_peer(calls, request, absent, *state);
+            request.avoids_main = needs_worker;
+            if (!options.target) options.target = choose_peer(calls, request, absent, *state);
+        }
+        if (options.target) on_loading(number);
+        task<std::shared_ptr<const pooled_actor>> spawning = m_make(options, copy_of(options.target ? nullptr : &request));
+        try {
+            co_return co_await std::move(spawning);
+        } catch (const error& e) {
+            const bool was_absent = error_set(errc::unreachable, errc::unknown_peer).contains(e.code());
+            if (!was_absent || !options.target || e.peer() != options.target) throw;
+            absent.push_back(options.target);
+        }
     }
-    if (options.target) on_loading(number);
-    task<std::shared_ptr<const pooled_actor>> spawning = m_make(options, copy_of(options.target ? nullptr : &request));
-    co_return co_await std::move(spawning);
 }
 
 COVEY_INLINE task<void> pool_driver::start_and_watch(pool_policy::id number, instance_state* state) {
