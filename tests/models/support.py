@@ -1,4 +1,4 @@
-"""Shared by the tests of docs/how-to/language-models.md. `.ci/full models` runs them, because they download models and packages."""
+"""Shared by the tests of docs/how-to/language-models.md. They download models, and run in `.ci/full language_models`."""
 
 import json
 import os
