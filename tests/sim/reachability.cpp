@@ -88,6 +88,37 @@ TEST_CASE("the first call to a hidden peer succeeds on a slow network", "[sim][p
     for (const auto& each : mesh.peers) CHECK(each->mesh_view()->digest == members_and_epochs);
 }
 
+TEST_CASE("two hidden peers link through distant relays, of which some cannot reach both", "[sim][peers][firewall]") {
+    const key_file key;
+    const bool refuses = GENERATE(false, true);
+    const duration delay = GENERATE(100ms, 200ms);
+    const std::uint64_t seed = GENERATE(1U, 9U);
+    CAPTURE(refuses, delay.count(), seed);
+    driven_mesh mesh(seed, 6, use_key, [&](sim::network& net) {
+        for (const sim::host_index h : {2U, 3U}) net.firewall(h, 30s, refuses);
+        for (const sim::host_index h : {0U, 1U}) net.set_faults(h, {.delay_min = delay});
+    });
+    mesh.sim.run_for(20s);
+    CHECK(mesh.run(2, echo_at(mesh.id(3), "hello")) == "hello");
+}
+
+TEST_CASE("two hidden peers link in the profile wan, which tries a relay later", "[sim][peers][firewall]") {
+    const key_file key;
+    const bool refuses = GENERATE(false, true);
+    const duration delay = GENERATE(20ms, 45ms, 250ms);
+    CAPTURE(refuses, delay.count());
+    const auto use_wan = [](std::size_t index, peer_config& config) {
+        use_key(index, config);
+        config.membership = mesh::profile::wan();
+    };
+    driven_mesh mesh(1, 4, use_wan, [&](sim::network& net) {
+        for (const sim::host_index h : {2U, 3U}) net.firewall(h, 30s, refuses);
+        net.set_faults({.delay_min = delay});
+    });
+    mesh.sim.run_for(20s);
+    CHECK(mesh.run(2, echo_at(mesh.id(3), "hello")) == "hello");
+}
+
 TEST_CASE("the first call to a killed peer fails soon on a fast network", "[sim][peers][firewall]") {
     driven_mesh mesh(3, 4);
     const peer_id killed = mesh.id(3);

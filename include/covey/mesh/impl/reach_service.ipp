@@ -48,9 +48,8 @@ COVEY_INLINE bool reach_service::on_dial_unanswered(const net::unanswered_dial& 
         std::find_if(view->members.begin() + 1, view->members.end(), [&](const member& m) { return m.address() == dial.to; });
     if (target == view->members.end() || m_links.find(target->id()) != nullptr) return false;
     if (dial.is_awaited) ask(*view, *target);
-    if ((dial.has_failed || dial.round >= rounds_before_relay) && has_asked(target->id())) {
-        for (const peer_id via : pick_linked(*view, target->id(), 1)) m_relay->open(via, target->id());
-    }
+    if ((dial.has_failed || dial.round >= rounds_before_relay) && has_asked(target->id()))
+        m_relay->open(pick_linked(*view, target->id(), helpers_max), target->id());
     return dial.is_awaited && target->state() == member_state::alive;
 }
 

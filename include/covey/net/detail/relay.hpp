@@ -8,6 +8,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <vector>
 
 namespace covey::net::detail {
 
@@ -23,8 +24,8 @@ public:
     relay(environment& env, link_table& links, peer_id self, address_source address_of)
         : m_env(env), m_links(links), m_self(self), m_address_of(std::move(address_of)) {}
 
-    /// Tries to make a link to `target` through `via`. It replaces an earlier attempt that has had no answer.
-    void open(peer_id via, peer_id target);
+    /// Tries to make a link to `target` through each of `relays` in turn, until one accepts. Earlier attempts go on.
+    void open(std::vector<peer_id> relays, peer_id target);
     /// Takes a message for which is_tunnel_message is true. Throws errc::bad_message.
     void on_message(link& from, bytes_view bytes);
     void on_link_down(const link& lost);
@@ -33,7 +34,8 @@ public:
 private:
     struct attempt {
         std::shared_ptr<link> carrier;
-        std::uint64_t number = 0;
+        peer_id target;
+        std::vector<peer_id> other_relays;
     };
     struct route {
         std::shared_ptr<link> origin;
@@ -55,7 +57,7 @@ private:
     const address_source m_address_of;
 
     std::mutex m_mutex;
-    std::map<peer_id, attempt> m_attempts;  // by target
+    std::map<std::uint64_t, attempt> m_attempts;
     std::map<std::uint64_t, std::shared_ptr<tunnel>> m_tunnels;
     std::map<std::uint64_t, route> m_routes;
 };

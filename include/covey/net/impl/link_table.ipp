@@ -74,7 +74,8 @@ COVEY_INLINE void link_table::core::add_relayed(std::unique_ptr<stream_socket> s
     {
         const std::lock_guard lock(m_mutex);
         if (m_closed || link_count() >= m_limits.links_max) return;
-        fresh = make_link(std::move(socket), ours, m_config.handshake_timeout, link_use::calls, true);
+        const duration for_two_hops = covey::detail::times(2, m_config.handshake_timeout);
+        fresh = make_link(std::move(socket), ours, for_two_hops, link_use::calls, true);
         m_greeting.push_back(fresh);
     }
     fresh->start();

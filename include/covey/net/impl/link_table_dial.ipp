@@ -269,14 +269,18 @@ COVEY_INLINE void link_table::core::fail_dial(const target& to, errc why, const 
 /// A killed process refuses connections too, so the wait is short on a fast network, and for the membership, which detects kills.
 COVEY_INLINE bool link_table::core::wait_for_bypass(const target& to) {
     constexpr int round_trips = 32;  // to ask, and for two links to a relay and a handshake through it
+    constexpr int timeouts_max = 5;
     const std::lock_guard lock(m_mutex);
     const auto found = m_dials.find(to);
     if (found == m_dials.end()) return true;
     dial& d = found->second;
     const time_point now = m_env.now();
     d.next_report = d.reports == 0 ? after(now, 2 * m_report_after) : now;
-    if (to.second == link_use::calls)
-        d.next_report = std::max(d.next_report, std::min(d.until, after(now, covey::detail::times(round_trips, m_longest_round_trip))));
+    if (to.second == link_use::calls) {
+        using covey::detail::times;
+        const time_point latest = after(d.begun, times(timeouts_max, d.timeout));
+        d.next_report = std::max(d.next_report, std::min(latest, after(now, times(round_trips, m_longest_round_trip))));
+    }
     return d.next_report > now;
 }
 

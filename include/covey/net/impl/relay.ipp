@@ -20,14 +20,17 @@ COVEY_INLINE void relay::connect(peer_id member, unique_function<void(relay&, co
 
 // ---- at the two ends
 
-COVEY_INLINE void relay::open(peer_id via, peer_id target) {
-    connect(via, [target](relay& self, const std::shared_ptr<link>& carrier) {
-        if (carrier == nullptr) return;
+COVEY_INLINE void relay::open(std::vector<peer_id> relays, peer_id target) {
+    if (relays.empty() || m_links.find(target) != nullptr) return;
+    const peer_id via = relays.front();
+    relays.erase(relays.begin());
+    connect(via, [target, others = std::move(relays)](relay& self, const std::shared_ptr<link>& carrier) {
+        if (carrier == nullptr) return self.open(others, target);
         const std::uint64_t number = self.m_env.random();
         {
             const std::lock_guard lock(self.m_mutex);
             if (self.m_attempts.size() >= tunnels_max) self.m_attempts.clear();
-            self.m_attempts[target] = {carrier, number};
+            self.m_attempts[number] = {carrier, target, others};
         }
         send_tunnel_message(*carrier, {tunnel_message::step::open, number, target.value});
     });
@@ -49,19 +52,17 @@ COVEY_INLINE void relay::add_tunnel(link& carrier, std::uint64_t number, peer_id
 }
 
 COVEY_INLINE void relay::on_answer(link& from, const tunnel_message& message) {
-    peer_id target;
+    const bool is_accepted = message.what == tunnel_message::step::accept;
+    attempt answered;
     {
         const std::lock_guard lock(m_mutex);
-        const auto is_answered = [&](const auto& each) {
-            return each.second.number == message.tunnel && each.second.carrier.get() == &from;
-        };
-        if (const auto at = std::find_if(m_attempts.begin(), m_attempts.end(), is_answered); at != m_attempts.end()) {
-            target = at->first;
-            m_attempts.erase(at);
+        if (const auto at = m_attempts.find(message.tunnel); at != m_attempts.end() && at->second.carrier.get() == &from) {
+            answered = std::move(m_attempts.extract(at).mapped());
+            if (is_accepted) std::erase_if(m_attempts, [&answered](const auto& each) { return each.second.target == answered.target; });
         }
     }
-    if (message.what != tunnel_message::step::accept) return;
-    add_tunnel(from, message.tunnel, m_links.find(target) == nullptr ? target : peer_id{}, true);
+    if (!is_accepted) return open(std::move(answered.other_relays), answered.target);
+    add_tunnel(from, message.tunnel, m_links.find(answered.target) == nullptr ? answered.target : peer_id{}, true);
 }
 
 // ---- in the middle
@@ -154,7 +155,7 @@ COVEY_INLINE void relay::on_link_down(const link& lost) {
 }
 
 COVEY_INLINE void relay::close() {
-    std::map<peer_id, attempt> attempts;
+    std::map<std::uint64_t, attempt> attempts;
     std::map<std::uint64_t, std::shared_ptr<tunnel>> tunnels;
     std::map<std::uint64_t, route> routes;
     {
