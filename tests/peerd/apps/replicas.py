@@ -77,7 +77,11 @@ def draining():
 
     Path("sick-loading").touch()
     for key in ("model", "prompt"):
-        assert "got status 503" in deploy("loading", f"--min 1 --ready-limit 3 --route-by {key}", code=1)
+        for limit in (3, 12, 48):  # on a busy machine the program needs longer to listen
+            errors = deploy("loading", f"--min 1 --ready-limit {limit} --route-by {key}", code=1)
+            if "it must listen" not in errors:
+                break
+        assert "got status 503" in errors, errors
     deploy("three", "--min 1 --health-timeout 4")  # a local app, which otherwise only has to listen
     [replica] = settled(1)
     os.kill(replica["pid"], signal.SIGSTOP)
