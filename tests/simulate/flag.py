@@ -1,6 +1,7 @@
 """usage: flag.py BIN. Tests --covey-simulate on the tutorial and on traps.cpp."""
 
 import json
+import re
 import subprocess
 import sys
 import tempfile
@@ -8,13 +9,14 @@ import unittest
 from pathlib import Path
 
 BIN = Path(sys.argv.pop(1)).resolve()
+PROGRESS = re.compile(r"^covey: (seeds: |seed \d+ fails; reducing its faults).*\n", re.MULTILINE)  # only a slow run prints it
 
 
 def run(*command, shell=False):
     done = subprocess.run(
         command[0] if shell else command, shell=shell, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False
     )
-    return done.returncode, done.stdout
+    return done.returncode, PROGRESS.sub("", done.stdout)
 
 
 class Flag(unittest.TestCase):
