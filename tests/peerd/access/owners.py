@@ -263,7 +263,7 @@ def quotas():
     assert "quota of alice: cpus=1" in alice("submit", "--cpus", "2", "true", code=1)
     assert "--memory-mib" in bob("submit", "true", code=1)
     for name in ("first", "second"):
-        alice("submit", "-d", "--id", name, "sleep", "600")
+        alice("submit", "-d", "--id", name, "sleep", "3600")
     until(lambda: alice.job("second")["reason"], lambda reason: "quota" in reason)
     bob("submit", "--memory-mib", "100", "--cpus", "2", "true")
     admin("quota", "remove", "everyone")
@@ -280,7 +280,7 @@ def wrong_secrets_key():
     first = Process(*up, "--name", "a", "--label", "name=a", "--state-dir", "a", "--secrets-key", "right")
     os.environ["COVEY_ADDRESS"] = first.wait_for("up")["address"]
     peerd("secret", "set", "TOKEN", stdin="value")
-    peerd("submit", "-d", "--where", "name=a", "sleep", "600")
+    peerd("submit", "-d", "--where", "name=a", "sleep", "3600")
     for name, options, fault in (("b", ["--secrets-key", "wrong"], "cannot decrypt 1 of 1"), ("c", [], "no --secrets-key")):
         Process(*up, "--name", name, "--label", f"name={name}", "--state-dir", name, "--join", os.environ["COVEY_ADDRESS"], *options)
         peerd("submit", "--where", f"name={name}", "true")

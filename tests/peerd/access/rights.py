@@ -45,7 +45,7 @@ class Scene:
         shutil.rmtree(chunks)
         chunks.touch()
         alice("submit", "--id", "mine-kept", "--volume", "broken/new=v", "sh", "-c", "echo 1 > v/file", code=1)
-        alice.start("submit", "--id", "mine", "sh", "-c", "echo up; sleep 600").expect("(up)\n")
+        alice.start("submit", "--id", "mine", "sh", "-c", "echo up; sleep 3600").expect("(up)\n")
         # It has the owner's name.
         self.nobody = Person("nobody")
         shutil.copytree(alice.home / ".config", self.nobody.home / ".config")

@@ -17,7 +17,7 @@ MANUAL = Path(__file__).parents[3] / "docs/how-to/shared-cluster.md"
 
 def make_host(number, name):
     """Returns a person at a host with its own network and name."""
-    keeper = Process("unshare", "-nu", "sh", "-c", f"echo {name} > /proc/sys/kernel/hostname && echo made; exec sleep 1000")
+    keeper = Process("unshare", "-nu", "sh", "-c", f"echo {name} > /proc/sys/kernel/hostname && echo made; exec sleep 3600")
     keeper.expect("(made)")
     enter = ["nsenter", "-t", str(keeper.child.pid), "-n", "-u"]
     ip(f"link add port{number} type veth peer name eth0 netns {keeper.child.pid}; link set port{number} master switch up")
@@ -111,7 +111,7 @@ def removal():
     alice("schedule", "add", "--name", "yearly", "--cron", "@yearly", "true")
     alice("submit", "--id", "again", "sh", "-c", "exit 7", code=7)
     assert "warning" not in alice("rerun", "again", code=7)
-    follower = alice.start("submit", "--id", "long", "sh", "-c", "echo running; sleep 600")
+    follower = alice.start("submit", "--id", "long", "sh", "-c", "echo running; sleep 3600")
     follower.expect("(running)")
     assert "jobs stopped: 1, schedules removed: 1" in admin("remove", "alice")
     assert follower.child.wait(240) != 0

@@ -41,5 +41,5 @@ if KIND == "crashing":
         time.sleep(2)
         sys.exit("cannot load the application")
 if KIND == "silent":
-    time.sleep(600)
+    time.sleep(3600)
 server.serve_forever()

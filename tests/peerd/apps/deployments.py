@@ -146,7 +146,7 @@ def guard():
         if not all(map(shutil.which, ("unshare", "nsenter", "ip", "setpriv"))) or subprocess.call([*namespace, "ip", "link", "add", "type", "veth"]):
             skip("it needs unshare, nsenter, setpriv, ip, and user and network namespaces")
         sys.exit(subprocess.call([*namespace, sys.executable, "-B", __file__, "guard", "inside"]))
-    other = Process("unshare", "--net", "sh", "-c", "echo ready; exec sleep 600")
+    other = Process("unshare", "--net", "sh", "-c", "echo ready; exec sleep 3600")
     other.expect("(ready)")
     outside = ["nsenter", "--net", "--target", str(other.child.pid)]
     for line in ("link set lo up", f"link add near type veth peer name far netns {other.child.pid}", "address add 10.9.0.1/24 dev near",

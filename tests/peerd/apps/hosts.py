@@ -24,7 +24,7 @@ class Host:
     def __init__(self, number):
         self.name, self.address = f"host{number}", f"10.77.0.{number}"
         self.port = self.address + ":8000"
-        keeper = Process("unshare", "-n", "sh", "-c", "echo made; exec sleep 1000")
+        keeper = Process("unshare", "-n", "sh", "-c", "echo made; exec sleep 3600")
         keeper.expect("(made)")
         self.enter = ["nsenter", "-t", str(keeper.child.pid), "-n"]
         ip(f"link add {self.name} type veth peer name eth0 netns {keeper.child.pid}; link set {self.name} master switch")

@@ -61,7 +61,7 @@ class Terminal:
         self.resize(40, 120)
         self.type('until [ "$(stty size)" = "40 120" ]; do sleep 0.1; done; echo resized-$((6 * 7))\n')
         self.expect("resized-42")
-        self.type("sh -c 'echo sleeping-$((6 * 7)); exec sleep 600'\n")
+        self.type("sh -c 'echo sleeping-$((6 * 7)); exec sleep 3600'\n")
         self.expect("sleeping-42")
         self.type("\x03")
         self.expect(r"\^C")

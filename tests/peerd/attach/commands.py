@@ -18,7 +18,7 @@ from harness import PEERD, run_case, skip, until
 from shared_cluster import Cluster, Person, write
 
 NAMELESS_USER = 54321
-WAITS = "echo written > here; echo kept > $TMPDIR/there; echo up; exec sleep 600"
+WAITS = "echo written > here; echo kept > $TMPDIR/there; echo up; exec sleep 3600"
 ECHO_SERVER = """
 import socket, socketserver
 class Echo(socketserver.BaseRequestHandler):
@@ -67,7 +67,7 @@ def of_user():
         client.child.send_signal(number)
         until(lambda: not processes_with(word))
     assert alice.job("job")["state"] == "running"
-    alice("submit", "-d", "--id", "ranks", "--ranks", "2", "--stop-grace", "1h", "sleep", "600")
+    alice("submit", "-d", "--id", "ranks", "--ranks", "2", "--stop-grace", "1h", "sleep", "3600")
     wait_for_state(alice, "ranks", "running")
     client = alice.start("exec", "--process", "1", "ranks", "sh", "-c", "trap '' TERM; echo rank $RANK; while :; do sleep 1; done")
     client.expect("(rank 1)\n")
@@ -116,7 +116,7 @@ def in_image():
 def terminal():
     cluster = Cluster()
     for person in (cluster.add("alice"), cluster.admin):
-        person.start("submit", "--id", "job", "--volume", "data=data", "sh", "-c", "echo up; exec sleep 600").expect("(up)\n")
+        person.start("submit", "--id", "job", "--volume", "data=data", "sh", "-c", "echo up; exec sleep 3600").expect("(up)\n")
         shell = Terminal(person, "exec", "job")
         shell.expect("[$#] $")
         shell.type("echo typed > data/file\n")

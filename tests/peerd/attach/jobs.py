@@ -154,7 +154,7 @@ def terminal():
     brief = Terminal(alice, "submit", "-t", "echo", "brief")
     brief.expect("brief\r\n")
     assert brief.finish() == 0
-    gone = Terminal(alice, "submit", "-t", "--id", "gone", "sh", "-c", "echo up; sleep 600")
+    gone = Terminal(alice, "submit", "-t", "--id", "gone", "sh", "-c", "echo up; sleep 3600")
     gone.expect("up\r\n")
     gone.child.kill()
     wait_for_state(alice, "gone", "failed", "stopped")
@@ -163,7 +163,7 @@ def terminal():
 def loans():
     cluster = Cluster("--gpus", "2", isolates=False)
     admin, run = cluster.admin, run_at(cluster)
-    shows = ["sh", "-c", 'echo "has [$CUDA_VISIBLE_DEVICES]"; exec sleep 600']
+    shows = ["sh", "-c", 'echo "has [$CUDA_VISIBLE_DEVICES]"; exec sleep 3600']
     admin.start("submit", "--id", "first", "--gpus", "1", *shows).expect(r"(has \[0\])")
     assert "leave only 1 GPUs for 2 ranks" in admin(*run, "--ranks", "2", "true", code=1)
     assert "a submitted job has GPU 0" in admin(*run, "--ranks", "1", "--env", "CUDA_VISIBLE_DEVICES=0", "true", code=1)

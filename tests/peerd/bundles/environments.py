@@ -206,7 +206,7 @@ def programs():
     assert submit(*image, "sh", "-c", script)[0] == "a fake GPU\nthe host's driver\nlibcuda.so.1 libcuda.so.555.1 libnvidia-ml.so.1\n"
 
     # A shell cannot trap a signal that was ignored when it started.
-    graceful = ["sh", "-c", "trap 'echo drained; exit 0' TERM; echo ready; sleep 600 & wait"]
+    graceful = ["sh", "-c", "trap 'echo drained; exit 0' TERM; echo ready; sleep 3600 & wait"]
     job = Process(PEERD, "submit", "--id", "graceful", "--stop-grace", "200", *image, *graceful)
     job.expect("(ready)")
     peerd("stop", "graceful")

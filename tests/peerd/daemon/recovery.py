@@ -38,7 +38,7 @@ def restore():
     cluster = start_cluster()
     admin = cluster.admin
     cluster.add("bob")
-    script = '[ $COVEY_TASK = 1 ] || [ -e "$0/go" ] || exec sleep 600; echo $COVEY_TASK >> "$0/runs"'
+    script = '[ $COVEY_TASK = 1 ] || [ -e "$0/go" ] || exec sleep 3600; echo $COVEY_TASK >> "$0/runs"'
     admin("submit", "-d", "--id", "sweep", "--array", "1-3", "--parallel", "1", "sh", "-c", script, str(Path.cwd()))
     admin("submit", "-d", "--id", "later", "--after", "sweep", "true")
     until(lambda: admin.job("sweep")["tasks"], lambda tasks: tasks["succeeded"] == tasks["running"] == 1)

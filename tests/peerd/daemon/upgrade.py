@@ -71,7 +71,7 @@ def use_everything(program, daemon, target):
                 f"cat v/{script}; mkdir -p v/d; echo >> v/d/{host}",
             )
         assert {"d/a", "d/b", "d/c"} <= set(peerd("volume", "list", "shared", program=OLD).split())
-    job = run("submit", "--detach", "--where", f"name={target}", "sh", "-c", "echo started; sleep 600").strip()
+    job = run("submit", "--detach", "--where", f"name={target}", "sh", "-c", "echo started; sleep 3600").strip()
     until(lambda: run("logs", job), lambda text: "started" in text)
     assert job in run("top")
     run("stop", job)

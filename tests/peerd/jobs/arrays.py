@@ -78,12 +78,12 @@ def failures():
     assert "has succeeded" in peerd("rerun", "sweep", code=1)
 
     # A task that hangs or kills its shell fails alone.
-    errors = peerd("submit", "--array", "1-30", "--time-limit", "3s", "sh", "-c", "case {task} in 12) sleep 600;; 20) kill -9 $PPID;; esac", code=1)
+    errors = peerd("submit", "--array", "1-30", "--time-limit", "3s", "sh", "-c", "case {task} in 12) sleep 3600;; 20) kill -9 $PPID;; esac", code=1)
     assert "2 of 30 tasks have failed (12,20)" in errors
     assert "no secret" in peerd("submit", "--array", "1-1000", "--secret", "MISSING", "true", code=1)
 
     # A task that was stopped has not succeeded, whatever it returns.
-    script = 'test -e "$HERE/go" && exit; trap "exit 0" TERM; echo up; sleep 600 & wait'
+    script = 'test -e "$HERE/go" && exit; trap "exit 0" TERM; echo up; sleep 3600 & wait'
     follower = Process(PEERD, "submit", "--id", "stopped", "--array", "1-5", "--env", "HERE", "sh", "-c", script)
     follower.expect("(up)\n")
     peerd("stop", "stopped")

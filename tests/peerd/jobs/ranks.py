@@ -190,7 +190,7 @@ def submitted():
 def volumes():
     """Each rank writes its part of a checkpoint, which is committed whole or not at all."""
     cluster, daemons = start_daemons("abcd")
-    peerd("submit", "-d", "--id", "other", "--where", "name=a", "--cpus", "1", "sleep", "600")  # keeps the ranks from the voter
+    peerd("submit", "-d", "--id", "other", "--where", "name=a", "--cpus", "1", "sleep", "3600")  # keeps the ranks from the voter
     for name in "bcd":
         peerd("submit", "--where", f"name={name}", "true")
     gates = os.getcwd()

@@ -11,7 +11,7 @@ from harness import PEERD, Process, peerd, run_case, until
 
 # Its child has no handler. After SIGTERM it outlasts the default grace, which is all that the sleep is for.
 PROGRAM = """import os, signal, subprocess, sys, time
-child = subprocess.Popen(["sleep", "600"])
+child = subprocess.Popen(["sleep", "3600"])
 awaited = {signal.SIGUSR1, signal.SIGUSR2, signal.SIGTERM}
 signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
 os.write(1, b"ready\\n")

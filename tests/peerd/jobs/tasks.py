@@ -112,8 +112,8 @@ def warnings():
 
 def demand():
     start_daemon()
-    peerd("submit", "-d", "--array", "1-100", "sleep", "600")
-    peerd("submit", "-d", "--array", "1-100", "--parallel", "5", "--cpus", "2", "sleep", "600")
+    peerd("submit", "-d", "--array", "1-100", "sleep", "3600")
+    peerd("submit", "-d", "--array", "1-100", "--parallel", "5", "--cpus", "2", "sleep", "3600")
     dashboard = Process(PEERD, "dashboard", "--no-token", "--listen", "127.0.0.1:0")
     port = int(dashboard.expect(r"http://127\.0\.0\.1:(\d+)"))
 

@@ -75,7 +75,7 @@ def plain():
     need_state_directories()
     _, address = start_daemons(has_state=True)
     os.environ.update(COVEY_ADDRESS=address, COVEY_KEY_FILE="key")
-    submit("train", "echo epoch $RANK; exec sleep 600", "--ranks", "2")
+    submit("train", "echo epoch $RANK; exec sleep 3600", "--ranks", "2")
     submit("next", "true", "--after", "train", "--cpus", "1")
     dashboard = Dashboard()
     job = dashboard.job("train", lambda job: len(job["processes"]) == len(job["log"]) == 2 and job["cpu_cores"] is not None)
@@ -89,7 +89,7 @@ def plain():
 
     for i in range(100):
         submit(f"queued-{i}", "true", "--after", "train")
-    submit("urgent", "exec sleep 600")
+    submit("urgent", "exec sleep 3600")
     dashboard.job("urgent", lambda job: job["resident_bytes"])
     state = dashboard.state()
     assert [job["id"] for job in state["jobs"][:3]] == ["train", "urgent", "next"] and state["jobs_left_out"] == 3
@@ -196,15 +196,15 @@ def fill_cluster():
     [login] = Path("admin").rglob("person.crt")
     subprocess.run([program("observe_many_jobs"), address, login.parent, "seed", "1000"], check=True)
     act_as("bob")
-    submit("private-job", "echo private output; exec sleep 600", "--cpus", "3")
+    submit("private-job", "echo private output; exec sleep 3600", "--cpus", "3")
     peerd("schedule", "add", "--name", "private-schedule", "--cron", "0 0 29 2 *", "--no-libraries", "/bin/true")
     put_volume("private-volume")
     deploy("private-app")
     act_as("alice")
     put_volume("images")
     url = deploy("web")
-    submit("sweep", "echo task $COVEY_TASK; [ $COVEY_TASK -le 20 ] || sleep 600; [ $COVEY_TASK != 1 ]", "--array", "1-50", "--parallel", "1")
-    submit("train", 'echo "$1"; exec sleep 600', "--ranks", "2", "--cpus", "1")
+    submit("sweep", "echo task $COVEY_TASK; [ $COVEY_TASK -le 20 ] || sleep 3600; [ $COVEY_TASK != 1 ]", "--array", "1-50", "--parallel", "1")
+    submit("train", 'echo "$1"; exec sleep 3600', "--ranks", "2", "--cpus", "1")
     submit("report", "true", "--after", "train")
     return url
 

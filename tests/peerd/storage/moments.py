@@ -211,7 +211,7 @@ def write():
         memory[:8] = os.urandom(8)
         time.sleep(0.001)
 writer = fork(write)
-print("sleeper", fork(lambda: time.sleep(600)), flush=True)
+print("sleeper", fork(lambda: time.sleep(3600)), flush=True)
 print("the parent has seen", os.waitpid(writer, os.WUNTRACED), flush=True)
 """
 
