@@ -181,22 +181,64 @@ def kills():
     assert {client("get", call) for call in spread} == {"once"} and len(runs("once")) == 40
 
 
-def poison():
+def poison(is_innocent_late=False):
     replica = Replica("store", "300")
-    innocent, spawner = client("spawn", "gate", "a"), Process(PROGRAM, "spawn", "crash", "b")
+    if not is_innocent_late:
+        client("once", "gate", "a", "innocent")
+    spawner = Process(PROGRAM, "spawn", "crash", "b")
+    replica.process.child.wait(240)
+    innocent = Process(PROGRAM, "once", "gate", "a", "innocent")
 
     def supervise():
         if replica.process.child.poll() is not None:
             replica.start()
-        if Path("store/attempts", innocent[-32:], "00000004").exists() or stored_files("store/outcomes"):
+        # The innocent call may have missed a crash, so this need not be its last attempt.
+        pid, crashes = replica.process.child.pid, runs("b")
+        if len(crashes) >= 3 and pid not in crashes and pid in runs("a"):
             time.sleep(1)  # a crash beside it would happen now
             Path("a").touch()
-        return len(stored_files("store/outcomes")) == 2
+        return len(stored_files("store/outcomes")) == 2 and replica.process.child.poll() is None
 
     until(supervise)
-    assert client("get", innocent) == "a" and spawner.child.wait(240) == 0
+    assert innocent.child.wait(240) == spawner.child.wait(240) == 0 and client("get", innocent.output()) == "a"
     refused("^502 .*max_attempts", "get", spawner.output())
     assert len(runs("b")) == 4
+
+
+def poison_first():
+    poison(is_innocent_late=True)
+
+
+def last_attempt():
+    """It runs alone, but does not hold back other calls for as long as a running one takes, which may be waiting for them."""
+    lost = Replica("store", "100")
+    last = client("spawn", "gate", "last")
+    for count in 1, 2:
+        until(lambda count=count: len(runs("last")) == count)
+        lost.process.kill()
+        lost.start()
+    until(lambda: len(runs("last")) == 3)
+    lost.process.kill()
+
+    # The next replica sees the call only once it is busy.
+    record = Path("store/pending", last[-32:])
+    record.rename("hidden")
+    replica = Replica("store", "100")
+    long = client("spawn", "gate", "long")
+    until(lambda: runs("long"))
+    Path("hidden").rename(record)
+    replica.process.expect(f"({last[-32:]}) waits for a replica without")
+    for text in "abc":
+        assert client("get", client("spawn", "echo", text)) == text
+    assert len(runs("last")) == 3
+
+    Path("long").touch()
+    until(lambda: len(runs("last")) == 4)
+    held = client("spawn", "echo", "held")
+    replica.process.expect(f"({last[-32:]}) runs alone")
+    assert client("done", held) == "no"
+    Path("last").touch()
+    assert [client("get", each) for each in (long, last, held)] == ["long", "last", "held"]
 
 
 def stored():

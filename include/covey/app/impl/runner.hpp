@@ -44,6 +44,8 @@ private:
     static constexpr duration poll_period = std::chrono::seconds(1);
     /// How many lease timeouts a call waits for a replica of the build that accepted it.
     static constexpr int max_unfit_leases = 20;
+    /// How many lease timeouts a last attempt holds back other calls before that is reported.
+    static constexpr std::uint64_t isolation_leases = 20;
 
     static task<void> sleep(duration time) { co_await schedule_after(time); }
     task<void> wait_for_change() {
@@ -116,6 +118,35 @@ private:
         }
     }
 
+    task<void> wait_until_idle(std::uint64_t max_leases) {
+        for (std::uint64_t i = 0; i < max_leases && !m_running.empty(); ++i)
+            co_await when_any(wait_for_fewer_than(1), sleep(m_options.lease_timeout));
+    }
+
+    /// Waits for the running calls to end. They may need calls that this wait holds back, so it gives up until they have ended. The
+    /// next wait is twice as long, or a series of long calls would starve the last attempt.
+    task<void> prepare_last_attempt(std::string key) {
+        if (!m_long_running.empty()) co_return;
+        co_await wait_until_idle(m_idle_wait_leases);
+        m_long_running = m_running;
+        m_idle_wait_leases = m_running.empty() ? isolation_leases : 2 * m_idle_wait_leases;
+        if (m_running.empty()) co_return;
+        m_functions->warn("the last attempt of call " + key +
+                          " waits for a replica without running calls; if one of those needs it, add a replica with `peerd app scale`");
+    }
+
+    /// Returns when the last attempt has ended, or after the warning.
+    task<void> report_held_calls(std::string key) {
+        for (std::size_t pending = 1; pending <= 1;) {
+            co_await wait_until_idle(isolation_leases);
+            if (m_running.empty()) co_return;
+            const std::vector<std::string> keys = co_await m_store.pending_keys();
+            pending = keys.size();
+        }
+        m_functions->warn("the last attempt of call " + key +
+                          " runs alone, so this replica starts no other calls; if it needs one, add a replica with `peerd app scale`");
+    }
+
     task<void> start_or_fail(std::string key, scope* children) {
         json failure;
         try {
@@ -145,8 +176,8 @@ private:
         task<json> work = m_functions->prepare(what);
         // A call that crashes its process must not use up the attempts of others.
         const bool is_alone = attempt > 1 && attempt == m_options.max_attempts;
-        if (is_alone) co_await wait_for_fewer_than(1);
-        if (io_thread().now() < m_drains_until) co_return;
+        if (is_alone) co_await prepare_last_attempt(key);
+        if ((is_alone && !m_running.empty()) || io_thread().now() < m_drains_until) co_return;
         m_is_claiming = true;
         const bool is_claimed = co_await m_store.claim(key, attempt);
         m_is_claiming = false;
@@ -154,7 +185,9 @@ private:
         m_running.insert(key);
         children->spawn(run_attempt(key, attempt, std::move(work)));
         children->spawn(keep_awake(key));
-        if (is_alone) co_await wait_for_fewer_than(1);
+        if (!is_alone) co_return;
+        co_await logged("list the spawned calls", report_held_calls(key));
+        co_await wait_for_fewer_than(1);
     }
 
     task<void> run_attempt(std::string key, std::uint64_t attempt, task<json> work) {
@@ -169,6 +202,7 @@ private:
         uninterrupted.spawn(logged("record the end of a spawned call", conclude(key, attempt, std::move(ended), stop.stop_requested())));
         co_await uninterrupted.join();
         m_running.erase(key);
+        m_long_running.erase(key);
         if (m_pending != 0) --m_pending;
         m_call_ended.set();
     }
@@ -210,6 +244,9 @@ private:
     spawn_options m_options;
     client_options m_own_port;
     std::set<std::string> m_running;
+    /// The running calls for which a last attempt has waited in vain.
+    std::set<std::string> m_long_running;
+    std::uint64_t m_idle_wait_leases = isolation_leases;
     std::map<std::string, time_point> m_unfit_since;
     std::size_t m_pending = 0;
     bool m_has_backlog = false;
