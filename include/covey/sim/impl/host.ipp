@@ -208,10 +208,12 @@ COVEY_SIM_INLINE void host::hold_clock(duration span) noexcept {
     m_skipped = std::max(m_skipped, real_now() + span - m_held_at);
 }
 
-COVEY_SIM_INLINE void host::post(std::coroutine_handle<> work) noexcept { post_at(m_sim.now() + post_step, work, true); }
+COVEY_SIM_INLINE void host::post(std::coroutine_handle<> work) noexcept {
+    if (!m_sim.refuses_this_thread()) post_at(m_sim.now() + post_step, work, true);  // another thread must not read the clock
+}
 
 COVEY_SIM_INLINE void host::control_queue::post(std::coroutine_handle<> work) noexcept {
-    home.post_at(home.m_sim.now() + post_step, work, false);
+    if (!home.m_sim.refuses_this_thread()) home.post_at(home.m_sim.now() + post_step, work, false);
 }
 
 COVEY_SIM_INLINE void host::hold_worker(duration span) noexcept {
@@ -230,6 +232,7 @@ COVEY_SIM_INLINE void host::post_at(time_point when, std::coroutine_handle<> wor
 }
 
 COVEY_SIM_INLINE void host::arm(timer& t, time_point when) {
+    if (m_sim.refuses_this_thread()) return arm_real(t, when);  // which refuses it without reading the clock
     queue_timer(t, when <= m_held_at ? real_now() : after(when, m_skipped), when);
 }
 
