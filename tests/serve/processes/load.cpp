@@ -141,6 +141,9 @@ TEST_CASE("a kill, scaling from 1 to 4 to 0 to 1, an update and a rollback fail 
     s.end();
 }
 
+/// tests/support/tsan.supp has this name.
+[[gnu::noinline]] void stop_httplib_client(httplib::Client& client) { client.stop(); }
+
 TEST_CASE("a full queue answers 503, and disconnecting stops the handlers", "[serve]") {
     site s("1");
     REQUIRE(s.post("/resize/1") == 204);
@@ -153,7 +156,7 @@ TEST_CASE("a full queue answers 503, and disconnecting stops the handlers", "[se
     CHECK(s.reaches("in_flight", 2));
     CHECK(s.reaches("queued", 2));
     CHECK(fetch(s.url, "/times/1").status == 503);
-    for (httplib::Client& each : stuck) each.stop();
+    for (httplib::Client& each : stuck) stop_httplib_client(each);
     CHECK(s.reaches("in_flight", 0));
     CHECK(s.get("/times/1").at("value") == 2);
     s.end();
