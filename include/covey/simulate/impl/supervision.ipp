@@ -26,6 +26,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -153,7 +154,10 @@ private:
         }
         byte_buffer bytes;
         wire::encode(bytes, outcome);
-        ::_exit(util::write_all(answer, bytes.view()) ? 0 : 1);
+        const int code = util::write_all(answer, bytes.view()) ? 0 : 1;
+        // A failed run is abandoned with its threads. ThreadSanitizer's _exit would report them, and its code would hide the cause.
+        if (outcome.end != verdict::passed) ::syscall(SYS_exit_group, code);
+        ::_exit(code);
     }
 
     /// Returns false if the child has stalled.
