@@ -9,6 +9,7 @@
 #include <covey/call/service.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/net/link_table.hpp>
+#include <covey/peer.hpp>  // defines service_of
 #include <covey/task/scope.hpp>
 #include <covey/wire/codec.hpp>
 
