@@ -97,6 +97,7 @@ private:
         h.flags = m_in.byte();
         if (what % 31 == 0) h.reserved = m_in.byte();
         if (h.flags % 8 == 7) h.further = wire::extended_size;
+        if (h.flags == 254) h.further = m_in.byte();
         if (what % 29 != 0) return append_frame(stream, h, m_in.take(m_in.byte()));
         // Of any length, near the limit or over it.
         byte_buffer body;
@@ -113,7 +114,8 @@ private:
             const wire::frame_header h = wire::load_frame_header(stream.data());
             const bool is_extended = (h.further & wire::extended_size) != 0;
             const bool has_bad_size = is_extended ? !wire::carries_values(h.kind) || h.size > message_max : h.size > body_max;
-            const bool is_broken = h.reserved != 0 || h.kind < kind::hello || h.kind > kind::part || has_bad_size;
+            const bool has_unknown_flag = (h.further & (h.kind == kind::call ? 0x60 : 0x7f)) != 0;
+            const bool is_broken = h.reserved != 0 || has_unknown_flag || h.kind < kind::hello || h.kind > kind::part || has_bad_size;
             m_read += wire::frame_header::bytes;
             if (is_broken || (h.kind == kind::part && h.size == 0)) return void(m_ends = true);
             if (stream.size() < wire::frame_header::bytes + h.size) return;
