@@ -241,6 +241,31 @@ def last_attempt():
     assert [client("get", each) for each in (long, last, held)] == ["long", "last", "held"]
 
 
+def full_replica():
+    """Calls that wait for others of their app fill a replica. It says so, unless another replica runs those."""
+    full = Replica("store", "200")
+    gates = [f"gate{number}" for number in range(4)]
+    parents = [client("spawn", "parent", gate) for gate in gates]
+    until(lambda: all(map(runs, gates)))
+
+    # A real replica could take over the parents' short leases, so the test renews the lease of this call itself.
+    spawner = Process(PROGRAM, "spawn", "echo", "elsewhere")
+    key = until(lambda: set(stored_files("store/pending")) - {parent[-32:] for parent in parents}).pop()
+    Path("store/attempts", key).mkdir()
+    for _ in range(120):  # 30 lease timeouts
+        shutil.copy(Path("store/attempts", parents[0][-32:], "00000001"), "lease")
+        Path("lease").rename(Path("store/attempts", key, "00000001"))
+        time.sleep(0.05)
+    assert "max_running" not in full.process.output() and spawner.child.wait(240) == 0
+    client("cancel", spawner.output())
+
+    for gate in gates:
+        Path(gate).touch()
+    full.process.expect("(calls fill max_running).*peerd app scale")
+    Replica("store", "3600000")
+    assert [client("get", parent) for parent in parents] == [gate + ".child" for gate in gates]
+
+
 def stored():
     if b"libc++.so" in Path(PROGRAM).read_bytes():
         skip("the sample has the types of libstdc++")
@@ -321,6 +346,25 @@ def scale_down():
         Path(gate).touch()
         assert client("get", call, **outside) == gate and len(runs(gate)) == 1
     gateways.running("demo", 1)
+
+
+def scale_up(function):
+    """A last attempt runs alone, so its parent or child gets a second replica."""
+    start_daemon(0)
+    deploy("demo", "--min", "1", "--max", "2", "--concurrency", "4", PROGRAM, "serve", "{port}", "", "4000")
+    gate = os.path.abspath("gate")
+    for path in gate, gate + ".child":
+        Path(path).touch()
+    assert client("get", client("spawn", function, gate, COVEY_APPS_FILE="apps"), COVEY_APPS_FILE="apps") == gate + ".child"
+    assert len(runs(gate if function == "last-parent" else gate + ".child")) == 4
+
+
+def scale_up_for_child():
+    scale_up("last-parent")
+
+
+def scale_up_for_last_attempt():
+    scale_up("parent-of-last")
 
 
 def tls():

@@ -43,6 +43,24 @@ covey::task<std::string> crash(std::string path) {
     co_return path;
 }
 
+/// Fails with status 503 until it has started `run` times, and then waits until the file exists.
+covey::task<std::string> unavailable_before(int run, std::string path) {
+    std::ifstream runs(path + ".runs");
+    if (std::count(std::istreambuf_iterator<char>(runs), {}, '\n') + 1 >= run) return gate(std::move(path));
+    note_start(path);
+    throw covey::http::status_error(503, "not yet");
+}
+
+/// Runs `first`, and then spawns a call of this app and waits for it.
+covey::task<std::string> nest(covey::task<std::string> first, const char* child) {
+    const std::string path = co_await std::move(first);
+    const char* const addresses = std::getenv("ADDRESSES");
+    const app::client_options options{.addresses = addresses != nullptr ? addresses : ""};
+    const app::function<std::string(const std::string&)> target("demo", child, options);
+    const app::spawned_call<std::string> call = co_await target.spawn_once(path, path + ".child");
+    co_return co_await call.get();
+}
+
 std::string fail(const std::string& how) {
     if (how == "invalid") throw std::invalid_argument("too small");
     if (how == "status") throw covey::http::status_error(404, "no such order");
@@ -65,6 +83,10 @@ covey::task<void> serve(covey::peer& self) {
     functions.add("block", blocking_gate);
     functions.add("crash", crash);
     functions.add("fail", fail);
+    functions.add("last", [](std::string path) { return unavailable_before(4, std::move(path)); });
+    functions.add("parent", [](std::string path) { return nest(gate(std::move(path)), "echo"); });
+    functions.add("last-parent", [](std::string path) { return nest(unavailable_before(4, std::move(path)), "echo"); });
+    functions.add("parent-of-last", [](std::string path) { return nest(gate(std::move(path)), "last"); });
     return functions.listen({.bind = "127.0.0.1:" + args[2]});
 }
 

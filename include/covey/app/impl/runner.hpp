@@ -5,8 +5,10 @@
 #include <covey/app/impl/dispatcher.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/scope.hpp>
+#include <covey/task/when_all.hpp>
 #include <covey/task/when_any.hpp>
 
+#include <limits>
 #include <set>
 
 namespace covey::app::detail {
@@ -44,8 +46,8 @@ private:
     static constexpr duration poll_period = std::chrono::seconds(1);
     /// How many lease timeouts a call waits for a replica of the build that accepted it.
     static constexpr int max_unfit_leases = 20;
-    /// How many lease timeouts a last attempt holds back other calls before that is reported.
-    static constexpr std::uint64_t isolation_leases = 20;
+    /// How many lease timeouts running calls hold back others before that is reported.
+    static constexpr std::uint64_t stall_leases = 20;
 
     static task<void> sleep(duration time) { co_await schedule_after(time); }
     task<void> wait_for_change() {
@@ -66,15 +68,21 @@ private:
     }
 
     /// Daemons scale an app by its open requests, so each running call keeps one open. The backlog, which has no key, counts only
-    /// on a full replica. Others merely keep the app from going idle, or each new replica would ask for another.
+    /// on a replica that is full or has a last attempt, and raises its load to one more than `max_running`. Others merely keep the app
+    /// from going idle, or each new replica would ask for another.
     task<void> keep_awake(std::string key) {
         const std::string app = variable("COVEY_APP");
         if (app.empty() || variable("COVEY_APPS_FILE").empty()) co_return;
         for (;;) {
             co_await schedule_after(std::chrono::milliseconds(100));
             if (!key.empty() && !m_running.contains(key)) co_return;
-            const bool is_load = !key.empty() || (m_has_backlog && m_running.size() >= m_options.max_running);
-            if (is_load || m_has_backlog) co_await logged("keep the app awake", hold_request(app, m_own_port, is_load));
+            const bool is_blocked = !m_last_attempts.empty() || m_running.size() >= m_options.max_running;
+            const bool is_load = !key.empty() || (m_has_backlog && is_blocked);
+            const std::size_t count = is_load && key.empty() ? m_options.max_running - m_running.size() + 1 : 1;
+            std::vector<task<void>> requests;
+            while ((is_load || m_has_backlog) && requests.size() < count)
+                requests.push_back(logged("keep the app awake", hold_request(app, m_own_port, is_load)));
+            co_await when_all(std::move(requests));
             if (!is_load) co_await schedule_after(poll_period / 2);
         }
     }
@@ -97,14 +105,16 @@ private:
     task<void> start_round(scope* children) {
         const std::vector<std::string> keys = co_await m_store.pending_keys();
         m_pending = keys.size();
-        std::erase_if(m_unfit_since, [&keys](const auto& each) { return !std::binary_search(keys.begin(), keys.end(), each.first); });
+        const auto has_ended = [&keys](const std::string& key) { return !std::binary_search(keys.begin(), keys.end(), key); };
+        std::erase_if(m_unfit_since, [&has_ended](const auto& each) { return has_ended(each.first); });
+        std::erase_if(m_last_attempts, has_ended);
         const auto is_running = [this](const std::string& key) { return m_running.contains(key); };
         m_has_backlog = !std::all_of(keys.begin(), keys.end(), is_running);
         const std::size_t first = io_thread().random() >> 1;
         for (std::size_t i = 0; i < keys.size(); ++i) {
             const std::string& key = keys[(first + i) % keys.size()];
             if (is_running(key)) continue;
-            co_await wait_for_fewer_than(m_options.max_running);
+            if (m_running.size() >= m_options.max_running) co_await wait_for_slot(m_options.max_running, "its calls fill max_running");
             if (io_thread().now() < m_drains_until) co_return;
             co_await logged("start a spawned call", start_or_fail(key, children));
             m_is_claiming = false;  // also after a failure
@@ -118,33 +128,45 @@ private:
         }
     }
 
-    task<void> wait_until_idle(std::uint64_t max_leases) {
-        for (std::uint64_t i = 0; i < max_leases && !m_running.empty(); ++i)
-            co_await when_any(wait_for_fewer_than(1), sleep(m_options.lease_timeout));
+    /// Sets m_has_backlog to whether a call waits that no replica runs.
+    task<void> look_for_backlog() {
+        const std::vector<std::string> keys = co_await m_store.pending_keys();
+        std::uint64_t attempt = 0;
+        for (auto key = keys.begin(); key != keys.end() && attempt == 0; ++key) {
+            if (!m_running.contains(*key)) attempt = co_await m_store.next_attempt(*key, m_options.lease_timeout);
+        }
+        m_has_backlog = attempt != 0;
+    }
+
+    /// Returns when fewer than `count` calls run, or when others have waited for `max_leases` lease timeouts in a row.
+    task<void> hold_back_calls(std::size_t count, std::uint64_t max_leases) {
+        for (std::uint64_t leases = 0; leases < max_leases; leases = m_has_backlog ? leases + 1 : 0) {
+            co_await when_any(wait_for_fewer_than(count), sleep(m_options.lease_timeout));
+            if (m_running.size() < count) co_return;
+            co_await logged("list the spawned calls", look_for_backlog());
+        }
+    }
+
+    /// Returns when fewer than `count` calls run. They may need a call that this holds back, so a long wait is reported.
+    task<void> wait_for_slot(std::size_t count, std::string cause) {
+        co_await hold_back_calls(count, stall_leases);
+        if (m_running.size() < count) co_return;
+        m_functions->warn("spawned calls wait, and this replica starts none, because " + cause +
+                          "; if a running call needs one of them, add a replica with `peerd app scale`");
+        co_await hold_back_calls(count, std::numeric_limits<std::uint64_t>::max());
     }
 
     /// Waits for the running calls to end. They may need calls that this wait holds back, so it gives up until they have ended. The
     /// next wait is twice as long, or a series of long calls would starve the last attempt.
     task<void> prepare_last_attempt(std::string key) {
+        m_last_attempts.insert(key);
         if (!m_long_running.empty()) co_return;
-        co_await wait_until_idle(m_idle_wait_leases);
+        co_await hold_back_calls(1, m_idle_wait_leases);
         m_long_running = m_running;
-        m_idle_wait_leases = m_running.empty() ? isolation_leases : 2 * m_idle_wait_leases;
+        m_idle_wait_leases = m_running.empty() ? stall_leases : 2 * m_idle_wait_leases;
         if (m_running.empty()) co_return;
         m_functions->warn("the last attempt of call " + key +
                           " waits for a replica without running calls; if one of those needs it, add a replica with `peerd app scale`");
-    }
-
-    /// Returns when the last attempt has ended, or after the warning.
-    task<void> report_held_calls(std::string key) {
-        for (std::size_t pending = 1; pending <= 1;) {
-            co_await wait_until_idle(isolation_leases);
-            if (m_running.empty()) co_return;
-            const std::vector<std::string> keys = co_await m_store.pending_keys();
-            pending = keys.size();
-        }
-        m_functions->warn("the last attempt of call " + key +
-                          " runs alone, so this replica starts no other calls; if it needs one, add a replica with `peerd app scale`");
     }
 
     task<void> start_or_fail(std::string key, scope* children) {
@@ -167,6 +189,7 @@ private:
 
     task<void> try_start(std::string key, scope* children) {
         const std::uint64_t attempt = co_await m_store.next_attempt(key, m_options.lease_timeout);
+        if (attempt != m_options.max_attempts) m_last_attempts.erase(key);
         if (attempt == 0) co_return;
         if (attempt > m_options.max_attempts)
             throw http::status_error(502, "the call was lost with its replica in every attempt (max_attempts); see `peerd app logs`");
@@ -186,8 +209,8 @@ private:
         children->spawn(run_attempt(key, attempt, std::move(work)));
         children->spawn(keep_awake(key));
         if (!is_alone) co_return;
-        co_await logged("list the spawned calls", report_held_calls(key));
-        co_await wait_for_fewer_than(1);
+        co_await logged("list the spawned calls", look_for_backlog());
+        co_await wait_for_slot(1, "the last attempt of call " + key + " runs alone");
     }
 
     task<void> run_attempt(std::string key, std::uint64_t attempt, task<json> work) {
@@ -203,6 +226,7 @@ private:
         co_await uninterrupted.join();
         m_running.erase(key);
         m_long_running.erase(key);
+        m_last_attempts.erase(key);
         if (m_pending != 0) --m_pending;
         m_call_ended.set();
     }
@@ -244,9 +268,11 @@ private:
     spawn_options m_options;
     client_options m_own_port;
     std::set<std::string> m_running;
+    /// The calls whose last attempt runs here, or waits for this replica to become idle.
+    std::set<std::string> m_last_attempts;
     /// The running calls for which a last attempt has waited in vain.
     std::set<std::string> m_long_running;
-    std::uint64_t m_idle_wait_leases = isolation_leases;
+    std::uint64_t m_idle_wait_leases = stall_leases;
     std::map<std::string, time_point> m_unfit_since;
     std::size_t m_pending = 0;
     bool m_has_backlog = false;
