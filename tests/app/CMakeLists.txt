@@ -10,5 +10,5 @@ covey_test_code(app_program)
 add_custom_target(test_app)
 add_dependencies(test_app app_program app_calls peerd)
 add_dependencies(covey_tests test_app)
-covey_add_peerd_script(app_calls ../app/calls.py test_app types addresses spawning kills poison poison_first last_attempt full_replica
-  stored example scale_to_zero scale_down scale_up_for_child scale_up_for_last_attempt tls)
+covey_add_peerd_script(app_calls ../app/calls.py test_app types addresses spawning kills poison poison_first last_attempt
+  last_attempt_cancelled full_replica stored example scale_to_zero scale_down scale_up_for_child scale_up_for_last_attempt tls)

@@ -241,6 +241,19 @@ def last_attempt():
     assert [client("get", each) for each in (long, last, held)] == ["long", "last", "held"]
 
 
+def last_attempt_cancelled():
+    """A replica stops holding back calls for a last attempt that it need no longer run."""
+    replica = Replica("store", "1000")
+    client("spawn", "gate", "long")
+    until(lambda: runs("long"))
+    last = client("spawn", "last", "last")
+    until(lambda: len(runs("last")) == 3)
+    time.sleep(3)  # the lease ends, and the replica begins to wait
+    client("cancel", last)
+    assert client("get", client("spawn", "echo", "next")) == "next"
+    assert "waits for a replica" not in replica.process.output() and len(runs("last")) == 3
+
+
 def full_replica():
     """Calls that wait for others of their app fill a replica. It says so, unless another replica runs those."""
     full = Replica("store", "200")

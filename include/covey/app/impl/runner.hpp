@@ -156,12 +156,22 @@ private:
         co_await hold_back_calls(count, std::numeric_limits<std::uint64_t>::max());
     }
 
+    /// Returns when another replica has claimed the last attempt, or the call has ended.
+    task<void> watch_last_attempt(std::string key) {
+        for (std::uint64_t attempt = m_options.max_attempts; attempt == m_options.max_attempts;) {
+            co_await schedule_after(m_options.lease_timeout);
+            attempt = co_await m_store.next_attempt(key, m_options.lease_timeout);
+        }
+        m_last_attempts.erase(key);
+    }
+
     /// Waits for the running calls to end. They may need calls that this wait holds back, so it gives up until they have ended. The
     /// next wait is twice as long, or a series of long calls would starve the last attempt.
     task<void> prepare_last_attempt(std::string key) {
         m_last_attempts.insert(key);
         if (!m_long_running.empty()) co_return;
-        co_await hold_back_calls(1, m_idle_wait_leases);
+        co_await when_any(hold_back_calls(1, m_idle_wait_leases), watch_last_attempt(key));
+        if (!m_last_attempts.contains(key)) co_return;
         m_long_running = m_running;
         m_idle_wait_leases = m_running.empty() ? stall_leases : 2 * m_idle_wait_leases;
         if (m_running.empty()) co_return;
