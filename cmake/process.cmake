@@ -20,8 +20,16 @@ else()
 endif()
 
 set(covey_agent_bytes ${CMAKE_CURRENT_BINARY_DIR}/covey_agent_bytes)
-add_custom_command(OUTPUT ${covey_agent_bytes}.bin DEPENDS covey_agent VERBATIM
-  COMMAND ${CMAKE_COMMAND} -E copy $<TARGET_FILE:covey_agent> ${covey_agent_bytes}.bin)
+# glibc crashes at the start of a static PIE that has a run path. A project, its flags or its compiler may give one to every program.
+file(CONFIGURE OUTPUT ${covey_agent_bytes}.cmake @ONLY CONTENT [[
+cmake_minimum_required(VERSION 3.22)
+file(COPY_FILE "${AGENT}" "${BYTES}")
+if("@COVEY_HAVE_STATIC_LIBC@")
+  file(RPATH_REMOVE FILE "${BYTES}")
+endif()
+]])
+add_custom_command(OUTPUT ${covey_agent_bytes}.bin DEPENDS covey_agent ${covey_agent_bytes}.cmake VERBATIM
+  COMMAND ${CMAKE_COMMAND} -DAGENT=$<TARGET_FILE:covey_agent> -DBYTES=${covey_agent_bytes}.bin -P ${covey_agent_bytes}.cmake)
 file(CONFIGURE OUTPUT ${covey_agent_bytes}.cpp @ONLY CONTENT [[asm(R"(
 .pushsection .rodata
 .globl covey_agent_bytes, covey_agent_size

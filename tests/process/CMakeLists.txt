@@ -3,6 +3,8 @@ file(GLOB sources CONFIGURE_DEPENDS *.cpp)
 covey_add_test(test_process unit ${sources} ../cluster/process.cpp)
 target_link_libraries(test_process PRIVATE covey::process)
 set_property(TARGET test_process APPEND PROPERTY COMPILE_DEFINITIONS COVEY_TESTS_DIR="${PROJECT_SOURCE_DIR}/tests")
+# As under conda's or Spack's compilers. No command would start if the embedded agent kept it.
+set_property(TARGET covey_agent APPEND PROPERTY BUILD_RPATH /nonexistent)
 
 file(GLOB programs CONFIGURE_DEPENDS programs/*.cpp)
 foreach(source IN LISTS programs)
