@@ -11,6 +11,9 @@
 #include <string>
 #include <vector>
 
+#include <dlfcn.h>
+#include <sys/auxv.h>
+
 namespace covey_test_cluster_loaded_code {
 
 using namespace covey_test;
@@ -19,12 +22,15 @@ using words = std::vector<std::string>;
 
 constexpr const char* linked_name = "libcluster_factor.so.1";
 
-/// Starts two peers with these variables, and returns whether they count as one build.
-bool share_work(const words& own_variables, words other_variables) {
-    const std::string subject = program("cluster_loaded_code");
+words subject() { return {program("cluster_loaded_code")}; }
+
+/// Starts two peers with these variables and commands, and returns whether they count as one build.
+bool share_work(const words& own_variables, words other_variables, words own = subject(), words other = subject()) {
     other_variables.emplace_back("COVEY_READY_FD=1");
-    process serving({subject, "--covey-serve", "--covey-threads=1"}, {other_variables});
-    process calling({subject, "--covey-join", serving.expect(""), "--covey-threads=1"}, {own_variables});
+    other.insert(other.end(), {"--covey-serve", "--covey-threads=1"});
+    process serving(other, {other_variables});
+    own.insert(own.end(), {"--covey-join", serving.expect(""), "--covey-threads=1"});
+    process calling(own, {own_variables});
     REQUIRE(calling.wait(limit(30s)) == 0);
     REQUIRE(has(calling.out(), " of 2\n"));
     return has(calling.out(), "2 of 2\n");
@@ -73,6 +79,28 @@ TEST_CASE("a library that is replaced after it was loaded does not count as the 
     const std::string bytes = library(GENERATE("with_id", "without_id"));
     const installed loaded(linked_name, bytes), replacement(linked_name, rebuilt(bytes)), other(linked_name, rebuilt(bytes));
     CHECK_FALSE(share_work({other.linked()}, {loaded.linked(), "REPLACEMENT=" + replacement.path, "REPLACED=" + loaded.path}));
+}
+
+TEST_CASE("an executable without a build ID is recognized by its code, however it is started") {
+    std::string bytes = read_file(subject().front());
+    if (const std::size_t note = bytes.find(std::string_view("\x03\0\0\0GNU\0", 8)); note != std::string::npos) bytes[note] = 0;
+    std::string changed = bytes;
+    changed.at(changed.find("REPLACEMENT")) = 'r';
+    const installed original("job", bytes), padded("job", bytes + "not loaded"), other("job", changed), replaced("job", bytes);
+    for (const installed* const each : {&original, &padded, &other, &replaced})
+        std::filesystem::permissions(each->path, std::filesystem::perms::owner_all);
+    CHECK(share_work({}, {}, {original.path}, {padded.path}));
+    CHECK_FALSE(share_work({}, {}, {original.path}, {other.path}));
+
+    // The process's executable is then the loader.
+    Dl_info loader{};
+    REQUIRE(::dladdr(reinterpret_cast<void*>(::getauxval(AT_BASE)), &loader) != 0);  // NOLINT(performance-no-int-to-ptr)
+    if (!COVEY_SANITIZED) {  // a sanitizer may start its process again, and expects the usual addresses
+        CHECK(share_work({}, {}, {original.path}, {loader.dli_fname, padded.path}));
+        CHECK_FALSE(share_work({}, {}, {loader.dli_fname, original.path}, {loader.dli_fname, other.path}));
+    }
+
+    CHECK(share_work({}, {"REPLACEMENT=" + other.path, "REPLACED=" + replaced.path}, {original.path}, {replaced.path}));
 }
 
 TEST_CASE("a library that is opened before the peer starts is part of the build, also with a system library's name") {

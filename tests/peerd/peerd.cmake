@@ -41,11 +41,12 @@ covey_add_peerd_test(test_apps cluster SOURCES apps/*.cpp bundles/*.cpp FOLDERS 
 target_link_libraries(test_apps PRIVATE httplib::httplib)
 
 # apps_probe finds its library in "private libs" next to itself, through DT_RPATH with an absolute entry, as conda's programs do.
+# Like them it has no build ID, so its shipped copy, whose run path peerd edits, must be recognized by its code.
 add_library(apps_answer SHARED peerd/apps/probe/answer.cpp)
 set_target_properties(apps_answer PROPERTIES LIBRARY_OUTPUT_DIRECTORY "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}/private libs")
 add_executable(apps_probe peerd/apps/probe/main.cpp)
 set_target_properties(apps_probe PROPERTIES BUILD_WITH_INSTALL_RPATH ON INSTALL_RPATH "$ORIGIN/private libs;/nonexistent/lib")
-target_link_options(apps_probe PRIVATE LINKER:--disable-new-dtags)
+target_link_options(apps_probe PRIVATE LINKER:--disable-new-dtags LINKER:--build-id=none)
 target_link_libraries(apps_probe PRIVATE covey::compiled apps_answer)
 covey_test_code(apps_probe)
 add_dependencies(test_apps apps_probe peerd)

@@ -10,7 +10,7 @@
 namespace covey {
 
 /// The build id that the linker put into the running program (the NT_GNU_BUILD_ID note), in hex: equal for the same file,
-/// different for any other. Without one, a hash of the program file. Computed once.
+/// different for any other. Without one, a hash of the program's code and data. Computed once.
 const std::string& build_id();
 
 namespace detail {

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -98,9 +99,11 @@ def round_trip(count, size):
 
 
 def check_other_build():
-    """A user's peerd need not be the daemons' build. This one differs in its GNU build id."""
+    """A user's peerd need not be the daemons' build. This one differs in a text, and in its GNU build id if it has one."""
     image = bytearray(Path(PEERD).read_bytes())
-    image[image.index(b"\3\0\0\0GNU\0") + 8] ^= 1
+    image[image.index(b"Seconds without requests")] = ord("s")
+    if note := re.search(rb"\x04\0\0\0.\0\0\0\x03\0\0\0GNU\0", image, re.DOTALL):
+        image[note.end()] ^= 1
     write_tree(".", {"other-peerd": image, "text": b"same"})
     os.chmod("other-peerd", 0o755)
     peerd("volume", "put", "other", "text", program="./other-peerd")

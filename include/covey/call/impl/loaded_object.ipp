@@ -1,13 +1,14 @@
 // The executable and shared libraries in this process, as the loader has mapped them.
 #pragma once
 
-#include <covey/call/impl/build.ipp>
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/util/files.hpp>
+#include <covey/util/hex.hpp>
 
 #include <algorithm>
 #include <cstdlib>
+#include <cstring>
 #include <span>
 #include <string>
 #include <string_view>
@@ -15,6 +16,7 @@
 
 #include <fcntl.h>
 #include <link.h>
+#include <unistd.h>
 
 namespace covey::detail {
 
@@ -27,7 +29,7 @@ public:
           m_base(info.dlpi_addr),
           m_segments(info.dlpi_phdr, info.dlpi_phdr + info.dlpi_phnum),
           m_name(without_folder(m_path)) {
-        read_build_id(&info, sizeof info, &m_build_id);
+        read_build_id();
         read_dynamic_section();
     }
 
@@ -44,6 +46,9 @@ public:
 
     /// Returns its SONAME, or else the name of its file.
     std::string_view name() const noexcept { return m_name; }
+
+    /// Returns the build ID that the linker gave it, in hex, or an empty string.
+    const std::string& build_id() const noexcept { return m_build_id; }
 
     bool contains(std::uintptr_t address) const noexcept {
         const std::uintptr_t offset = address - m_base;
@@ -69,7 +74,7 @@ public:
     std::uint64_t identity() const {
         if (!m_build_id.empty()) return fnv1a(m_build_id);
         const std::string path = mapped_path();
-        const descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+        const descriptor file(::open(is_executable(path) ? executable_link : path.c_str(), O_RDONLY | O_CLOEXEC));
         if (file && mapped_path() == path) return hash_segments(file.get(), false);
         // The file was replaced or removed, and the initial values of its variables with it. So the result equals that of no intact file.
         const descriptor memory(::open("/proc/self/mem", O_RDONLY | O_CLOEXEC));
@@ -81,12 +86,37 @@ private:
 
     static std::string_view without_folder(std::string_view path) noexcept { return path.substr(path.rfind('/') + 1); }
 
+    /// False for a program that its loader was asked to run.
+    static bool is_executable(const std::string& path) {
+        std::string target(path.size() + 1, '\0');
+        return ::readlink(executable_link, target.data(), target.size()) == std::ssize(path) && target.starts_with(path);
+    }
+
     const segment* find_segment(ElfW(Word) type) const noexcept {
         const auto found = std::ranges::find(m_segments, type, &segment::p_type);
         return found != m_segments.end() ? &*found : nullptr;
     }
 
     // NOLINTBEGIN(performance-no-int-to-ptr): the loader gives addresses as numbers
+    void read_build_id() {
+        const auto padded = [](std::size_t size) { return (size + 3) & ~std::size_t{3}; };
+        for (const segment& each : m_segments) {
+            if (each.p_type != PT_NOTE) continue;
+            const char* at = reinterpret_cast<const char*>(m_base + each.p_vaddr);
+            for (const char* const end = at + each.p_memsz; at + sizeof(ElfW(Nhdr)) <= end;) {
+                ElfW(Nhdr) note;
+                std::memcpy(&note, at, sizeof note);
+                const char* const owner = at + sizeof note;
+                const char* const description = owner + padded(note.n_namesz);
+                if (note.n_type == NT_GNU_BUILD_ID && note.n_namesz == 4 && std::memcmp(owner, "GNU", 4) == 0) {
+                    m_build_id = util::to_hex(std::string_view(description, note.n_descsz).substr(0, 32));
+                    return;
+                }
+                at = description + padded(note.n_descsz);
+            }
+        }
+    }
+
     void read_dynamic_section() {
         const segment* const dynamic = find_segment(PT_DYNAMIC);
         if (dynamic == nullptr) return;
@@ -162,6 +192,8 @@ private:
         return hash;
     }
 
+    /// It opens the executable even after that was replaced or removed.
+    static constexpr const char* executable_link = "/proc/self/exe";
     static constexpr std::size_t block_bytes = 1 << 16;
 
     std::string m_path;
