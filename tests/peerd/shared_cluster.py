@@ -2,12 +2,19 @@
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 
 from harness import NO_ANSWER, PEERD, Process, need_state_directories, skip, until
 
 DURABLE_JOB = str(Path(PEERD).with_name("durable_job"))
+
+
+def share_own_libraries():
+    """Returns the options that let confined jobs load this build's programs, whose compiler may have its own libstdc++."""
+    folders = set(re.findall(r"=> (/.*)/[^/]+ \(0x", subprocess.check_output(["ldd", PEERD], text=True)))
+    return [f"--share-path={each}" for each in sorted(folders) if not each.startswith(("/lib", "/usr/"))]
 
 
 class Person:
@@ -54,7 +61,7 @@ class Cluster:
     def __init__(self, *options, machines=1, wrapper=(), isolates=True, admin=None, storage="storage"):
         need_state_directories()
         self.admin = admin or Person("admin")
-        self.options = ["--json", "--bind", "127.0.0.1:0", "--cpus", "2", *options]
+        self.options = ["--json", "--bind", "127.0.0.1:0", "--cpus", "2", *share_own_libraries(), *options]
         self.wrapper = wrapper
         self.daemons: dict[str, Process] = {}
         self.start("one", "init", *(["--storage", storage] if storage else []), "--machines", str(machines - 1))

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -18,6 +19,12 @@ PEERD = str(Path(covey.__file__).parent / "bin/peerd")
 RUN = [PEERD + "-run"] if IS_SANITIZED else [PEERD, "run"]  # the sanitizer suites do not build peerd
 PYTHON_FOR_CPP = {"COVEY_PYTHON": sys.executable, "PYTHONPATH": f"{TOP}/tests/python:{os.environ.get('PYTHONPATH', '')}"}
 LIMIT_S = 120  # only a hang reaches it
+# The folder of the module's libstdc++, if that is its compiler's and neither the system's nor this Python's.
+OWN_LIBRARIES = {
+    folder
+    for folder in re.findall(r" (/.*)/libstdc\+\+\.so", Path("/proc/self/maps").read_text())
+    if not folder.startswith(("/usr/", "/lib", os.path.realpath(sys.base_prefix)))
+}
 
 
 def program(name):
@@ -78,6 +85,8 @@ def run(*command, code=0, **variables):
 
 
 def script(text, *launcher, code=0, **variables):
+    if OWN_LIBRARIES:  # or NumPy would load the system's older one first
+        variables.setdefault("LD_LIBRARY_PATH", ":".join(OWN_LIBRARIES))
     return run(*launcher, sys.executable, write("script.py", text), code=code, **variables)
 
 

@@ -10,7 +10,7 @@ import zipfile
 import cloudpickle
 import covey
 import pytest
-from support import PEERD, TOP, run, script, started, until, write
+from support import OWN_LIBRARIES, PEERD, TOP, run, script, started, until, write
 
 pytestmark = pytest.mark.unsanitized
 
@@ -212,7 +212,7 @@ def test_the_job_of_a_script_that_vanishes_has_failed(address, ending, code, sta
 def test_an_invited_user_has_workers_on_the_cluster(monkeypatch, tmp_path):
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "logins"))
     folders = {sys.prefix, sys.base_prefix, os.path.dirname(os.path.realpath(sys.executable)), str(TOP), *filter(os.path.isdir, sys.path[1:])}
-    shares = [f"--share-path={each}" for each in folders if not each.startswith("/usr")]
+    shares = [f"--share-path={each}" for each in folders | OWN_LIBRARIES if not each.startswith("/usr")]
     with started(PEERD, "init", "--json", "--bind", "127.0.0.1:0", "--state-dir", "state", "--machines", "0", *shares) as daemon:
         there = next(each["address"] for each in map(json.loads, daemon.stdout) if each["event"] == "up")
         state = until(lambda: [each for each in json.loads(run(PEERD, "state", "--json").stdout) if each["role"] == "leader"])
