@@ -156,6 +156,55 @@ TEST_CASE("actor calls keep their order while the link is being made", "[actor]"
     CHECK(peers[0].run(covey::remote(covey::on(peers.id(2)), covey::fn<write_and_take>, actor)) == up_to(200));
 }
 
+covey::peer_config with_few_slots() {
+    covey::peer_config config;
+    config.call_credit = 8;
+    return config;
+}
+
+TEST_CASE("later calls of a named actor leave a slot of the link for earlier one-way messages", "[actor]") {
+    const unsigned threads = GENERATE(1U, 4U);
+    CAPTURE(threads);
+    group peers(2, with_few_slots(), threads);
+    const handle actor = spawn_at(peers, home::named_remote);
+    peers[0].run(covey::timeout(write_at_once(actor, 2500), 60s));
+    CHECK(peers[0].run(actor.call<&journal::take>()) == up_to(2500));
+}
+
+task<void> tell_behind_hold(handle to, int first, int count) {
+    co_await to.tell<&journal::hold>();
+    for (int i = 0; i < count; ++i) co_await to.tell<&journal::append>(first + i);
+    while (!is_held) co_await covey::schedule_after(1ms);
+}
+
+task<std::vector<int>> take_from(handle from) { co_return co_await covey::timeout(from.call<&journal::take>(), 60s); }
+
+TEST_CASE("after a failover, more calls than the link has slots are repeated in order", "[actor]") {
+    constexpr int count = 300;
+    group peers(3, with_few_slots());
+    covey::actor_options options;
+    options.target = peers.id(1);
+    options.name = "journal";
+    options.restarts = 1;
+    const handle actor = peers[0].run(covey::spawn_actor<journal>(options));
+    is_held = may_continue = false;
+    // It restarts on one of the callers, so the other one needs a link.
+    for (const int caller : {0, 2}) {
+        const covey::peer_id id = peers.id(static_cast<std::size_t>(caller));
+        peers[0].run(covey::remote(covey::on(id), covey::fn<tell_behind_hold>, actor, 1 + caller / 2 * count, count));
+    }
+    peers[1].close();
+    may_continue = true;
+
+    std::vector<int> all = peers[0].run(take_from(actor));
+    for (const int number : peers[0].run(covey::remote(covey::on(peers.id(2)), covey::fn<take_from>, actor))) all.push_back(number);
+    std::erase(all, 0);
+    std::vector<int> by_caller{0};
+    std::ranges::copy_if(all, std::back_inserter(by_caller), [](int number) { return number <= count; });
+    std::ranges::copy_if(all, std::back_inserter(by_caller), [](int number) { return number > count; });
+    CHECK(by_caller == up_to(1 + 2 * count));
+}
+
 /// Returns true if the call ended with `stopped`.
 task<bool> is_cancelled(task<void> call, covey::duration delay) {
     covey::scope background;

@@ -3,6 +3,7 @@
 #include <covey/actor/detail/actor_ends.hpp>
 #include <covey/actor/detail/actor_handle.hpp>
 #include <covey/actor/detail/actors.hpp>
+#include <covey/actor/impl/named_handle.ipp>
 #include <covey/call/detail/exception_table.hpp>
 #include <covey/task/detail/race.hpp>
 #include <covey/task/shield.hpp>
@@ -41,7 +42,9 @@ inline task<void> run_named_attempt(untyped_task attempt, std::shared_ptr<attemp
     co_await std::move(attempt);
 }
 
-inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, std::unique_ptr<named_request> request) {
+/// `call` keeps `to` alive.
+inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, const named_handle* to,
+                                                               std::unique_ptr<named_request> request) {
     const task_context& caller = co_await get_context();
     const actor_turn* const turn = caller.turn;
     order_gate& gate = request->gate();
@@ -50,13 +53,7 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
     for (;;) {
         const call_options options = co_await call.next();
         try {
-            // The number decides the order. Sending in that order keeps later calls from taking all of the link's slots.
-            actor_call sent = call.travelling(turn);
-            if (call.is_asked_here()) {
-                gate.ticket().leave();  // a local attempt outlives a cancelled caller, so it must not refer to the gate
-            } else {
-                sent.use_gate(gate);
-            }
+            actor_call sent = send_in_order(call, *to, gate, turn);
             std::unique_ptr<attempt_result> allocated;
             untyped_task attempt = request->attempt(options, std::move(sent), allocated);
             const std::shared_ptr<attempt_result> result = std::move(allocated);
@@ -71,12 +68,12 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
             call.is_answered();
             throw;
         } catch (const error& e) {
-            gate.ticket().leave();
             if (!request->can_repeat()) {
                 call.throw_if_replaced(e);
                 throw;
             }
             call.failed(e);
+            gate.ticket().leave();
         }
     }
 }
@@ -100,7 +97,7 @@ inline task<void> queue_named_call(std::shared_ptr<named_handle> to, std::unique
     call.begin();
     gate.outlives_link = true;
     gate.ticket().leave();
-    run_told(to, repeat_named_call(std::move(call), std::move(request)));
+    run_told(to, repeat_named_call(std::move(call), to.get(), std::move(request)));
 }
 
 COVEY_INLINE task<std::shared_ptr<attempt_result>> call_named(const actor_handle& to, const call_options& options,
@@ -108,7 +105,7 @@ COVEY_INLINE task<std::shared_ptr<attempt_result>> call_named(const actor_handle
     if (to.named == nullptr) return refuse_empty_handle<std::shared_ptr<attempt_result>>();
     order_ticket& ticket = request->gate().ticket();
     ticket.set_target(to.named.get());
-    return as_ordered(repeat_named_call(named_call(to.named, options), std::move(request)), &ticket);
+    return as_ordered(repeat_named_call(named_call(to.named, options), to.named.get(), std::move(request)), &ticket);
 }
 
 COVEY_INLINE task<void> tell_named(const actor_handle& to, std::unique_ptr<named_request> request) {
