@@ -39,6 +39,7 @@
 #include <covey/actor/impl/pool_driver.ipp>
 #include <covey/actor/impl/pool_policy.ipp>
 #include <covey/actor/impl/saved_objects.ipp>
+#include <covey/actor/impl/send_order.ipp>
 #include <covey/actor/impl/spawn_actor.ipp>
 #include <covey/actor/impl/supervisor.ipp>
 #include <covey/actor/impl/tenure.ipp>

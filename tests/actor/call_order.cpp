@@ -171,6 +171,37 @@ TEST_CASE("later calls of a named actor leave a slot of the link for earlier one
     CHECK(peers[0].run(actor.call<&journal::take>()) == up_to(2500));
 }
 
+class short_queue {
+public:
+    static constexpr bool refuses_when_full = true;
+    task<int> count() {
+        co_await covey::schedule_after(1ms);
+        co_return m_count++;
+    }
+
+private:
+    int m_count = 0;
+};
+
+task<std::vector<int>> count_at_once(covey::actor<short_queue> at, int count) {
+    std::vector<task<int>> calls;
+    calls.reserve(static_cast<std::size_t>(count));
+    for (int i = 0; i < count; ++i) calls.push_back(at.call<&short_queue::count>());
+    co_return co_await covey::when_all(std::move(calls));
+}
+
+TEST_CASE("a burst of calls passes through a named actor that refuses when it is full", "[actor]") {
+    const std::size_t where = GENERATE(0U, 1U);
+    CAPTURE(where);
+    group peers(2, {}, 4);
+    covey::actor_options options;
+    options.target = peers.id(where);
+    options.name = "queue";
+    options.mailbox = 4;
+    const auto actor = peers[0].run(covey::spawn_actor<short_queue>(options));
+    CHECK(peers[0].run(count_at_once(actor, 200)) == up_to(200));
+}
+
 task<void> tell_behind_hold(handle to, int first, int count) {
     co_await to.tell<&journal::hold>();
     for (int i = 0; i < count; ++i) co_await to.tell<&journal::append>(first + i);

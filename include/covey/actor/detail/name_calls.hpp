@@ -10,6 +10,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -44,8 +45,8 @@ task<void> wait_for_replicas_of(std::vector<std::shared_ptr<named_actor>> actors
 
 // Of a caller.
 
-/// Returns the current `first_open` of a call's sender.
-task<std::uint64_t> first_open_call(std::string name, delivery_number call);
+/// Returns the current `first_open` of a call's sender, or nothing if an earlier call needs this call's slot of the link.
+task<std::optional<std::uint64_t>> first_open_call(std::string name, delivery_number call);
 
 /// Room for an actor on `target`, or on any peer but one (empty: on any). `limit`: zero: none. Throws as find_place.
 task<held_place> find_place_for(const resource_request& request, peer_id target, peer_id but, duration limit);

@@ -88,8 +88,9 @@ public:
     void begin();
     /// How to make the next attempt, after a pause if there has to be one. Throws as find_holder.
     task<call_options> next();
-    /// With which it is made.
-    actor_call travelling(const actor_turn* turn) const;
+    /// Returns what the attempt sends. Later calls wait until `gate` hears that it is in the link's buffer. Without `gate`, the result
+    /// has its own.
+    actor_call travelling(const actor_turn* turn, order_gate* gate = nullptr) const;
     /// The attempt as it is to be awaited, with this deadline; zero: none.
     template <class R>
     task<R> limit(task<R> attempt, duration deadline) const {

@@ -2,9 +2,9 @@
 #pragma once
 
 #include <covey/actor/detail/delivery.hpp>
+#include <covey/actor/detail/send_order.hpp>
 #include <covey/core/id.hpp>
 #include <covey/core/time.hpp>
-#include <covey/task/event.hpp>
 #include <covey/task/semaphore.hpp>
 #include <covey/task/task.hpp>
 
@@ -30,13 +30,11 @@ struct name_route {
     const std::shared_ptr<names> home;
     const std::string name;
     semaphore room{max_tells};
+    send_order order;
     std::mutex mutex;  // guards the rest
     peer_id holder;
     std::uint64_t next;
     std::set<std::uint64_t> open;
-    std::set<std::uint64_t> unsent;                           // the open calls that are about to make an attempt
-    std::map<std::uint64_t, std::shared_ptr<event>> waiters;  // those of them that wait for a lower number
-    std::uint64_t failures = 0;
     std::map<std::uint64_t, std::weak_ptr<named_handle>> handles;  // by id
     std::pair<std::uint64_t, peer_id> last_found;                  // the id and the holder of a virtual actor
 };
@@ -75,20 +73,7 @@ public:
     /// Nobody wants its answer any more.
     void close(std::uint64_t number);
     delivery_number number_of(std::uint64_t number) const;
-
-    // Calls go to the link by their numbers. One that arrives early keeps its slot, so later calls could take all from the one that they
-    // wait for.
-
-    /// Returns how often an attempt has failed and is to be repeated.
-    std::uint64_t failures() const;
-    /// Waits until the earlier calls are in the link's buffer. Returns false as soon as `failures()` differs from `known_failures`.
-    task<bool> wait_to_send(std::uint64_t number, std::uint64_t known_failures);
-    /// The target of the ticket that a call holds from before `mark_sent` until it is in the link's buffer.
-    const void* send_queue() const noexcept { return m_route.get(); }
-    void mark_sent(std::uint64_t number) noexcept;
-    /// The call will make another attempt, before any later call does.
-    void mark_unsent(std::uint64_t number, bool has_failed);
-
+    send_order& order() noexcept { return m_route->order; }
     /// Notes which instance of a virtual actor is current, or none after a stop. Returns the previous one.
     std::pair<std::uint64_t, peer_id> note_instance(std::uint64_t id, peer_id holder);
 

@@ -53,10 +53,11 @@ public:
         while (std::optional<item> each = co_await items.next()) co_yield covey::moved(*each);
     }
 
-    static stream<item> read_named(named_call call, values arguments) {
+    static stream<item> read_named(named_call unstarted, values arguments) {
         const task_context& reader = co_await get_context();
         const peer_id here = calls_of(reader).self();
         stream<message> messages;
+        named_call call = std::move(unstarted);  // a failure frees its place in the order, even if the reader keeps the stream
         for (;;) {
             const call_options each = co_await call.next();
             if (each.target == here) {
@@ -74,6 +75,7 @@ public:
                 if (!wire::copyable<values> || (may_have_run && !method::template is_const<Actor, M> && !each.idempotent)) throw;
                 call.failed(e);
             }
+            messages = {};  // an attempt that was never sent holds back the next one
         }
         call.is_answered();
         stream<item> items = items_of(std::move(messages));

@@ -3,7 +3,6 @@
 #include <covey/actor/detail/actor_ends.hpp>
 #include <covey/actor/detail/actor_handle.hpp>
 #include <covey/actor/detail/actors.hpp>
-#include <covey/actor/impl/named_handle.ipp>
 #include <covey/call/detail/exception_table.hpp>
 #include <covey/task/detail/race.hpp>
 #include <covey/task/shield.hpp>
@@ -42,9 +41,7 @@ inline task<void> run_named_attempt(untyped_task attempt, std::shared_ptr<attemp
     co_await std::move(attempt);
 }
 
-/// `call` keeps `to` alive.
-inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, const named_handle* to,
-                                                               std::unique_ptr<named_request> request) {
+inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, std::unique_ptr<named_request> request) {
     const task_context& caller = co_await get_context();
     const actor_turn* const turn = caller.turn;
     order_gate& gate = request->gate();
@@ -53,7 +50,7 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
     for (;;) {
         const call_options options = co_await call.next();
         try {
-            actor_call sent = send_in_order(call, *to, gate, turn);
+            actor_call sent = call.travelling(turn, &gate);
             std::unique_ptr<attempt_result> allocated;
             untyped_task attempt = request->attempt(options, std::move(sent), allocated);
             const std::shared_ptr<attempt_result> result = std::move(allocated);
@@ -97,7 +94,7 @@ inline task<void> queue_named_call(std::shared_ptr<named_handle> to, std::unique
     call.begin();
     gate.outlives_link = true;
     gate.ticket().leave();
-    run_told(to, repeat_named_call(std::move(call), to.get(), std::move(request)));
+    run_told(to, repeat_named_call(std::move(call), std::move(request)));
 }
 
 COVEY_INLINE task<std::shared_ptr<attempt_result>> call_named(const actor_handle& to, const call_options& options,
@@ -105,7 +102,7 @@ COVEY_INLINE task<std::shared_ptr<attempt_result>> call_named(const actor_handle
     if (to.named == nullptr) return refuse_empty_handle<std::shared_ptr<attempt_result>>();
     order_ticket& ticket = request->gate().ticket();
     ticket.set_target(to.named.get());
-    return as_ordered(repeat_named_call(named_call(to.named, options), to.named.get(), std::move(request)), &ticket);
+    return as_ordered(repeat_named_call(named_call(to.named, options), std::move(request)), &ticket);
 }
 
 COVEY_INLINE task<void> tell_named(const actor_handle& to, std::unique_ptr<named_request> request) {

@@ -407,14 +407,16 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
 }
 
 /// Asks the caller which calls it still waits for. A previous actor of this name may have answered those that are missing here.
+/// Refuses the call if a missing one cannot be sent, because early calls such as this one hold the slots of the link.
 inline task<std::uint64_t> ask_first_open(peer_id caller, std::string name, delivery_number call) {
     try {
-        const std::uint64_t current =
+        const std::optional<std::uint64_t> current =
             co_await remote(on(caller, {.deadline = std::chrono::seconds(1)}), control_fn<first_open_call>(), name, call);
-        co_return std::max(current, call.first_open);
+        if (current) co_return std::max(*current, call.first_open);
     } catch (const std::exception&) {
         co_return call.first_open;
     }
+    throw refusal(errc::overloaded, concat({"the link to the actor \"", name, "\" is full, and an earlier call must be repeated first"}));
 }
 
 COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_number call, const std::type_info* type, method_kind kind,
@@ -468,6 +470,8 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
                 change = next_change();
             }
         }
+        // An early call must not fill the mailbox for the call that it waits for.
+        if (is_out_of_order && room.from != nullptr) std::exchange(room.from, nullptr)->release();
         if (is_out_of_order && next_inquiry == never) next_inquiry = after(around.scheduler->now(), std::chrono::milliseconds(500));
         if (is_out_of_order && next_inquiry <= around.scheduler->now()) {
             const std::string name = record()->name;

@@ -56,7 +56,7 @@ COVEY_INLINE void named_handle::forget_holder(peer_id who) {
 COVEY_INLINE std::uint64_t named_handle::begin() {
     const std::lock_guard lock(m_route->mutex);
     m_route->open.insert(m_route->next);
-    m_route->unsent.insert(m_route->next);
+    m_route->order.add(m_route->next);
     m_route->home->use_call_number(m_route->next);
     return m_route->next++;
 }
@@ -66,60 +66,8 @@ COVEY_INLINE std::uint64_t named_handle::next_number() const {
     return m_route->next;
 }
 
-COVEY_INLINE std::uint64_t named_handle::failures() const {
-    const std::lock_guard lock(m_route->mutex);
-    return m_route->failures;
-}
-
-COVEY_INLINE task<bool> named_handle::wait_to_send(std::uint64_t number, std::uint64_t known_failures) {
-    for (bool is_link_ready = false;;) {
-        std::shared_ptr<event> change;
-        {
-            const std::lock_guard lock(m_route->mutex);
-            if (!m_route->unsent.contains(number)) co_return true;
-            if (m_route->failures != known_failures) co_return false;
-            if (*m_route->unsent.begin() != number) {
-                change = m_route->waiters[number] = std::make_shared<event>();
-            } else if (is_link_ready) {
-                co_return true;
-            }
-        }
-        is_link_ready = change == nullptr;
-        if (change != nullptr) {
-            co_await change->wait();
-        } else {
-            order_ticket behind_earlier;
-            behind_earlier.set_target(send_queue());
-            if (!behind_earlier.try_start(nullptr)) co_await behind_earlier.wait();
-        }
-    }
-}
-
-COVEY_INLINE void named_handle::mark_sent(std::uint64_t number) noexcept {
-    decltype(m_route->waiters)::node_type next;
-    {
-        const std::lock_guard lock(m_route->mutex);
-        m_route->unsent.erase(number);
-        m_route->waiters.erase(number);
-        if (!m_route->unsent.empty()) next = m_route->waiters.extract(*m_route->unsent.begin());
-    }
-    if (next) next.mapped()->set();
-}
-
-COVEY_INLINE void named_handle::mark_unsent(std::uint64_t number, bool has_failed) {
-    decltype(m_route->waiters) woken;
-    {
-        const std::lock_guard lock(m_route->mutex);
-        m_route->unsent.insert(number);
-        if (!has_failed) return;
-        ++m_route->failures;
-        woken.swap(m_route->waiters);
-    }
-    for (const auto& each : woken) each.second->set();
-}
-
 COVEY_INLINE void named_handle::close(std::uint64_t number) {
-    mark_sent(number);
+    m_route->order.remove(number);
     const std::lock_guard lock(m_route->mutex);
     m_route->open.erase(number);
 }
@@ -190,7 +138,7 @@ COVEY_INLINE named_call::~named_call() {
     const std::uint64_t number = m_number;
     const std::shared_ptr<named_handle> to = m_to;
     try {
-        to->mark_unsent(number, false);
+        to->order().add(number);
         if (to->home()->run(fill_gap(std::move(*this)))) return;
     } catch (const std::bad_alloc&) {
         // Those behind it wait until the actor's peer hears that it is given up.
@@ -199,7 +147,9 @@ COVEY_INLINE named_call::~named_call() {
 }
 
 COVEY_INLINE void named_call::is_answered() noexcept {
-    if (std::exchange(m_is, state::over) == state::begun) m_to->close(m_number);
+    if (std::exchange(m_is, state::over) != state::begun) return;
+    m_to->order().note_answer();
+    m_to->close(m_number);
 }
 
 COVEY_INLINE task<call_options> named_call::next() {
@@ -212,9 +162,29 @@ COVEY_INLINE task<call_options> named_call::next() {
         m_deadline = context.deadline;
         if (m_options.deadline > duration::zero()) m_deadline = std::min(m_deadline, after(calls.env().now(), m_options.deadline));
     }
+    if (m_limit == never) m_limit = after(calls.env().now(), named_handle::patience);
+    send_order& order = m_to->order();
     // The failure of another call counts for this one too, so that waiting calls give up together.
     for (;; ++m_failures) {
-        if (m_failures > 0) {
+        const send_order::backlog position = order.position(m_number);
+        const bool is_in_backlog = position != send_order::backlog::outside;
+        time_point wait_limit = m_deadline;
+        if (is_in_backlog) {
+            m_failures = 0;  // the actor can be reached
+            const time_point now = calls.env().now();
+            const time_point stall = order.stalled_since(now);
+            if (m_deadline == never) wait_limit = std::max(m_limit, after(stall, named_handle::patience));
+            if (now >= wait_limit) {
+                throw error(
+                    m_deadline == never ? errc::overloaded : errc::timed_out,
+                    concat({"the actor \"", m_to->name(), "\" is overloaded and kept refusing calls; a later deadline waits longer"}),
+                    m_asked);
+            }
+            if (position == send_order::backlog::first) {
+                const auto round = std::clamp<std::int64_t>((now - stall) / std::chrono::milliseconds(20), 1, 4);
+                co_await schedule_after(retry_pause(static_cast<int>(round), calls.env().random()));
+            }
+        } else if (m_failures > 0) {
             const time_point now = calls.env().now();
             if (m_failures == 1) m_limit = after(now, named_handle::patience);
             if (now >= m_deadline)
@@ -230,15 +200,20 @@ COVEY_INLINE task<call_options> named_call::next() {
             while (m_to->number_of(m_number).first_open != m_number && calls.env().now() < limit)
                 co_await schedule_after(std::chrono::milliseconds(5));
         }
-        const std::uint64_t known_failures = m_to->failures();
+        const std::uint64_t known_failures = order.failures();
         task<peer_id> finding = named_handle::find_holder(m_to, m_deadline);
         if (m_deadline != never) finding = timeout(std::move(finding), m_deadline - calls.env().now());
         m_asked = co_await std::move(finding);
-        if (is_asked_here()) break;
-        task<bool> waiting = m_to->wait_to_send(m_number, known_failures);
-        if (m_deadline != never) waiting = timeout(std::move(waiting), m_deadline - calls.env().now());
-        const bool may_send = co_await std::move(waiting);
-        if (may_send) break;
+        if (is_asked_here() && !is_in_backlog) break;
+        task<bool> waiting = order.wait(m_number, known_failures, m_options.retry_on.contains(errc::overloaded));
+        if (wait_limit != never) waiting = timeout(std::move(waiting), std::max<duration>(wait_limit - calls.env().now(), duration(1)));
+        try {
+            const bool may_send = co_await std::move(waiting);
+            if (may_send) break;
+        } catch (const error& e) {
+            // The next round extends the limit if the actor has answered meanwhile.
+            if (!is_in_backlog || e.code() != errc::timed_out) throw;
+        }
     }
     call_options each = m_options;
     each.target = m_asked;
@@ -247,9 +222,21 @@ COVEY_INLINE task<call_options> named_call::next() {
     co_return each;
 }
 
-COVEY_INLINE actor_call named_call::travelling(const actor_turn* turn) const {
-    m_to->mark_sent(m_number);
-    return actor_call(m_to->name(), m_to->id(), m_to->number_of(m_number), marks_of(turn));
+COVEY_INLINE actor_call named_call::travelling(const actor_turn* turn, order_gate* gate) const {
+    actor_call sent(m_to->name(), m_to->id(), m_to->number_of(m_number), marks_of(turn));
+    if (gate != nullptr) gate->ticket().leave();
+    // A local attempt outlives a cancelled caller, so it must not refer to the gate.
+    if (!is_asked_here()) {
+        if (gate != nullptr) {
+            gate->ticket().set_target(&m_to->order());
+            sent.use_gate(*gate);
+        } else {
+            sent.order_by(&m_to->order());
+        }
+        sent.gate()->ticket().submit(nullptr);
+    }
+    m_to->order().remove(m_number);
+    return sent;
 }
 
 COVEY_INLINE void named_call::throw_if_replaced(const error& e) const {
@@ -269,25 +256,13 @@ COVEY_INLINE void named_call::failed(const error& e) {
         throw;
     }
     if (!was_not_there && !m_options.retry_on.contains(e.code())) throw;
-    // Later calls do not wait for one that the actor has refused, because they are to be refused at once too.
-    if (e.code() != errc::overloaded) m_to->mark_unsent(m_number, true);
-    m_to->forget_holder(m_asked);
     ++m_failures;
+    if (e.code() == errc::overloaded) return m_to->order().add_refused(m_number);
+    m_to->order().add_failed(m_number);
+    m_to->forget_holder(m_asked);
     const auto* const crash = dynamic_cast<const crash_error*>(&e);
     if (crash == nullptr || crash->cause() == crash_cause::killed) return;
     if (m_crashes.on_crash(crash->call_role()) == crash_policy::verdict::fail) throw;
-}
-
-/// Returns what the next attempt sends. Later calls wait until `gate` hears that it is in the link's buffer.
-inline actor_call send_in_order(const named_call& call, const named_handle& to, order_gate& gate, const actor_turn* turn) {
-    gate.ticket().leave();
-    if (call.is_asked_here())
-        return call.travelling(turn);  // a local attempt outlives a cancelled caller, so it must not refer to the gate
-    gate.ticket().set_target(to.send_queue());
-    gate.ticket().submit(nullptr);
-    actor_call sent = call.travelling(turn);
-    sent.use_gate(gate);
-    return sent;
 }
 
 /// At the actor: nothing happens in this place of the order.
@@ -301,8 +276,9 @@ COVEY_INLINE task<void> named_call::fill_gap(named_call call) {
             const call_options each = co_await call.next();
             order_gate gate;
             try {
-                co_await remote(each, fn<skip_delivery>, send_in_order(call, *call.m_to, gate, nullptr));
-                break;
+                co_await remote(each, fn<skip_delivery>, call.travelling(nullptr, &gate));
+                call.is_answered();
+                co_return;
             } catch (const error& e) {
                 call.failed(e);
             }
@@ -310,7 +286,8 @@ COVEY_INLINE task<void> named_call::fill_gap(named_call call) {
     } catch (const std::exception&) {
         // Nobody has the actor.
     } catch (const stopped&) {}
-    call.is_answered();
+    call.m_is = state::over;
+    call.m_to->close(call.m_number);
 }
 
 // ---- what is told

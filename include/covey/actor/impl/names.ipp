@@ -64,10 +64,12 @@ COVEY_INLINE task<bool> end_held(std::string name, std::uint64_t id) {
     all->drop(here, true);
     co_return true;
 }
-COVEY_INLINE task<std::uint64_t> first_open_call(std::string name, delivery_number call) {
+COVEY_INLINE task<std::optional<std::uint64_t>> first_open_call(std::string name, delivery_number call) {
     const std::shared_ptr<names> all = names::of(calls_of(co_await get_context()));
     if (all->sender() != call.sender) co_return call.first_open;
-    co_return all->handle_of(name)->number_of(call.number).first_open;
+    const std::shared_ptr<named_handle> to = all->handle_of(name);
+    if (to->order().is_blocked_before(call.number)) co_return std::nullopt;
+    co_return to->number_of(call.number).first_open;
 }
 COVEY_INLINE task<std::vector<std::string>> need_names(std::vector<std::string> all) {
     co_return names::of(calls_of(co_await get_context()))->need(all);
