@@ -130,7 +130,7 @@ chaos_with_upgrades() {
 
 # sanitized_chaos PRESET
 sanitized_chaos() {
-    need clang-19,libclang-rt-19-dev "the sanitizers" have_sanitizers
+    need clang-19,libclang-rt-19-dev,llvm-19 "the sanitizers" have_sanitizers
     build_targets hello && configure "$1" && build "$1" peerd || return
     ASAN_OPTIONS=detect_stack_use_after_return=1:strict_string_checks=1 UBSAN_OPTIONS=print_stacktrace=1 \
         TSAN_OPTIONS=second_deadlock_stack=1:suppressions=$top/tests/support/tsan.supp \
@@ -145,7 +145,7 @@ soak() {
 
 fuzz() {
     need_to_build
-    need clang-19,libclang-rt-19-dev "libFuzzer" have_sanitizers
+    need clang-19,libclang-rt-19-dev,llvm-19 "libFuzzer" have_sanitizers
     install_missing
     configure fuzz -DCOVEY_FUZZ_SECONDS="${COVEY_FUZZ_SECONDS:-60}" && build fuzz tests/fuzz/all &&
         ctest --preset fuzz -j "$(parallel_jobs)"

@@ -67,6 +67,8 @@ have_sanitizers() {
     local clang
     clang=$(newest_sanitizer_clang)
     [[ -n $clang ]] && [[ -n $("$clang" -print-file-name=libclang_rt.tsan.a) ]] || return 1
+    # Without it, reports name no functions, and suppressions that name one do not match.
+    have "llvm-symbolizer-${clang##*-}" || return 1
     # -print-file-name answers with the bare name for what it has not got, and the layout differs between versions.
     local folder
     folder=$("$clang" -print-resource-dir)
