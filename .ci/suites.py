@@ -26,8 +26,10 @@ class Suites:
         self.tree = Tree(TOP, ignored=RECORD)
         for name in self.table.sections():
             row = self.table[name]
-            if not {"about", "run"} <= row.keys() <= {"about", "run", "modules", "paths", "minutes"}:
-                raise TableError(f"{name} needs the keys about and run, and may have modules, paths and minutes")
+            if not {"about", "run"} <= row.keys() <= {"about", "run", "modules", "paths", "minutes", "covers"}:
+                raise TableError(f"{name} needs the keys about and run, and may have modules, paths, minutes and covers")
+            if not all(self.table.has_section(part) and not self.covered_by(part) for part in self.covered_by(name)):
+                raise TableError(f"{name} may cover only suites that exist and cover no others")
             if not re.fullmatch(r"[1-9][0-9]*", row.get("minutes", "1")):
                 raise TableError(f"the minutes of {name} must be a positive whole number")
 
@@ -36,6 +38,9 @@ class Suites:
             if not self.table.has_section(name):
                 raise TableError(f'unknown suite "{name}"; see .ci/full --help')
         return names or self.table.sections()
+
+    def covered_by(self, name: str) -> list[str]:
+        return self.table[name].get("covers", "").split()
 
     def inputs(self, name: str) -> set[str]:
         row = self.table[name]
@@ -47,9 +52,10 @@ class Suites:
         if "minutes" not in row:
             patterns.append(".ci/recipes.sh")
         try:
-            return self.tree.inputs(row.get("modules", "").replace(",", " ").split(), patterns)
+            own = self.tree.inputs(row.get("modules", "").replace(",", " ").split(), patterns)
         except TableError as error:
             raise TableError(f"the inputs of {name} in {TABLE.name}: {error}") from None
+        return own.union(*map(self.inputs, self.covered_by(name)))
 
     def digest(self, name: str) -> str:
         return self.tree.digest(self.inputs(name), self.table[name]["run"])
@@ -65,7 +71,8 @@ class Suites:
             fcntl.flock(lock, fcntl.LOCK_EX)
             rows = {row for row in read_record() if self.table.has_section(row[0])} - {(name, digest)}
             if has_passed:
-                rows = {row for row in rows if row[0] != name} | {(name, digest)}
+                current = {suite: self.digest(suite) for suite in (name, *self.covered_by(name))}
+                rows = {row for row in rows if row[0] not in current} | current.items()
             (TOP / RECORD).write_text(HEADER + "".join(f"{suite} {passed}\n" for suite, passed in sorted(rows)), "utf-8")
 
 

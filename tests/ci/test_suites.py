@@ -135,6 +135,16 @@ class Selection(unittest.TestCase):
         self.assertEqual(calls, [LOCAL_TSAN])
         self.assertIn("outer", unchecked)
 
+    def test_a_pass_counts_for_the_suites_that_it_covers(self):
+        self.change(".ci/suites.ini", lambda text: text + "[whole]\nabout = all\ncovers = tsan_local\nrun = check all tools/test tsan\n")
+        self.change("tests/core/config.cpp")
+        self.assertIn("tsan_local", self.ci("full", "whole", status=1, ON="tsan", THEN="exit 1")[1])
+        self.assertIn("tsan_local", self.ci("full", "whole", ON="tsan", THEN="echo >> tests/core/config.cpp")[1])
+        _, unchecked = self.ci("full", "whole")
+        self.assertEqual({"whole", "tsan_local", "asan_local"}.intersection(unchecked), {"asan_local"})
+        self.change(".ci/suites.ini", lambda text: text.replace("covers = tsan_local", "covers = whole"))
+        self.assertEqual(self.ci("full", "whole", status=1)[0], [])
+
     def test_a_misspelled_step_fails_its_suite(self):
         typo = "[typo]\nabout = three steps\nrun = run_suite tsan_local\n  chek first true\n  check second true\n"
         self.change(".ci/suites.ini", lambda text: "\ufeff" + text + typo)
