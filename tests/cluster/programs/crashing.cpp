@@ -3,6 +3,7 @@
 #include <covey/covey.hpp>
 
 #include <array>
+#include <atomic>
 #include <csignal>
 #include <cstdio>
 #include <cstring>
@@ -95,18 +96,24 @@ task<int> show(task<int> call) {
     co_return 0;
 }
 
+task<int> start_parse(int input, std::string fault, std::atomic<int>* unstarted) {
+    --*unstarted;
+    co_return co_await show(remote(fn<parse>, input, fault));
+}
+
 /// The main process's only thread is busy until a worker has crashed, and is then free for retries.
-task<int> wait_for_crash(peer* self) {
+task<int> wait_for_crash(peer* self, const std::atomic<int>* unstarted) {
     const detail::crash_log& crashes = service_of<call_service>(*self).records().crashes;
-    co_await schedule_after(1ms);  // until its siblings are queued
+    while (*unstarted != 0) co_await schedule_after(1ms);  // its siblings need this thread to be queued
     while (crashes.empty()) std::this_thread::sleep_for(1ms);
     co_return 0;
 }
 
 task<int> poison(peer* self, std::string fault) {
     std::vector<task<int>> calls(41);
-    for (std::size_t i = 0; i < 40; ++i) calls[i] = show(remote(fn<parse>, static_cast<int>(i), fault));
-    calls.back() = wait_for_crash(self);
+    std::atomic<int> unstarted{40};
+    for (std::size_t i = 0; i < 40; ++i) calls[i] = start_parse(static_cast<int>(i), fault, &unstarted);
+    calls.back() = wait_for_crash(self, &unstarted);
     const std::vector<int> results = co_await when_all(std::move(calls));
     std::printf("sum: %d\n", std::accumulate(results.begin(), results.end(), 0));
     co_return 0;
