@@ -57,9 +57,9 @@ COVEY_INLINE void pool::state::run_control_work(worker& self) noexcept {
 }
 
 COVEY_INLINE std::uint32_t pool::state::heartbeats() const noexcept {
-    std::uint32_t sum = 0;
-    for (const auto& each : workers) sum += each->heartbeat.load(std::memory_order_seq_cst);
-    return sum;
+    std::uint32_t total = 0;
+    for (const auto& each : workers) total += each->heartbeat.load(std::memory_order_seq_cst);
+    return total;
 }
 
 COVEY_INLINE void pool::state::wake_standby() noexcept {
