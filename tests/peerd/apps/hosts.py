@@ -80,7 +80,7 @@ def failures():
     load = Load([each.port for each in hosts], clients=6, timeout=20)
     load.check()
     os.kill(victim, signal.SIGKILL)
-    assert len({each["machine"] for each in settled(3, without=[victim])}) == 3
+    until(lambda: {each["machine"] for each in settled(3, without=[victim])}, lambda machines: len(machines) == 3, pause=1)
     load.check()
 
     hosts[0].use()

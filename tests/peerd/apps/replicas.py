@@ -29,6 +29,11 @@ def start(names, *options):
     return daemons
 
 
+def spread_without(pid):
+    """Returns one replica on each daemon. A successor may start beside the other replica, one of which then moves."""
+    return until(lambda: settled(2, without=[pid]), lambda both: {each["machine"] for each in both} == {"a", "b"}, pause=0.5)
+
+
 def health():
     start("ab")
     options = "--min 2 --health-timeout 4"
@@ -37,11 +42,12 @@ def health():
     assert {first["machine"], second["machine"]} == {"a", "b"}
     load = Load(addresses())
     os.kill(first["pid"], signal.SIGSTOP)
-    settled(2, without=[first["pid"]])
+    [second] = [each for each in spread_without(first["pid"]) if each["machine"] == second["machine"]]
     Path(f"sick-{second['pid']}").touch()
-    pids = {each["pid"] for each in settled(2, without=[second["pid"]])}
+    pids = {each["pid"] for each in spread_without(second["pid"])}
     log = peerd("app", "logs", "web")
-    assert "got no response" in log and "got status 503" in log and log.count("] started one") == 4, log
+    assert "got no response" in log and "got status 503" in log and log.count("failed its health checks") == 2, log
+    assert 4 <= log.count("] started one") <= 6, log
 
     Path("sick-two").touch()
     assert "within --ready-limit" in deploy("two", "--health /healthz --ready-limit 3 " + options, code=1)
