@@ -86,12 +86,19 @@ if(NOT Python3_FOUND)
 endif()
 set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd> COVEY_TEST_HAS_SQLITE=$<BOOL:${has_sqlite}>)
 
+# The quarters of a core that a script takes. Its daemons mostly wait, but under a sanitizer they and each command need most of a core.
+set(script_quarters 1)
+if(NOT COVEY_SANITIZE STREQUAL "none")
+  set(script_quarters 2)
+endif()
+
 # covey_add_peerd_script(prefix script label case...): the tests prefix.case, each of which runs the Python script with that argument.
 function(covey_add_peerd_script prefix script label)
   math(EXPR seconds "400 * ${covey_script_time_factor}")
   foreach(case IN LISTS ARGN)
     add_test(NAME ${prefix}.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/${script} ${case})
-    set_tests_properties(${prefix}.${case} PROPERTIES LABELS "cluster;${label}" SKIP_RETURN_CODE 77 TIMEOUT ${seconds} ENVIRONMENT "${python_environment}")
+    set_tests_properties(${prefix}.${case} PROPERTIES LABELS "cluster;${label}" SKIP_RETURN_CODE 77 TIMEOUT ${seconds}
+      PROCESSORS ${script_quarters} ENVIRONMENT "${python_environment}")
   endforeach()
 endfunction()
 
@@ -109,7 +116,8 @@ if(TARGET hello)
   add_dependencies(covey_tests test_launch)
   foreach(case runs jobs apps init options closed_output unreachable)
     add_test(NAME launch.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/launch/processes.py ${case} $<TARGET_FILE:peerd-run> $<TARGET_FILE:hello>)
-    set_tests_properties(launch.${case} PROPERTIES LABELS "cluster;test_launch" SKIP_RETURN_CODE 77 TIMEOUT 600 ENVIRONMENT "${python_environment}")
+    set_tests_properties(launch.${case} PROPERTIES LABELS "cluster;test_launch" SKIP_RETURN_CODE 77 TIMEOUT 600
+      PROCESSORS ${script_quarters} ENVIRONMENT "${python_environment}")
   endforeach()
 endif()
 
@@ -146,7 +154,7 @@ exec '${Python3_EXECUTABLE}' -B '${here}/observe/main.py' \"$@\"\n"
   FILE_PERMISSIONS OWNER_READ OWNER_WRITE OWNER_EXECUTE)
 set(script ${CMAKE_CURRENT_BINARY_DIR}/test_observe_cases)
 file(GENERATE OUTPUT ${script}$<CONFIG>.cmake CONTENT "include(\"${PROJECT_SOURCE_DIR}/tests/support/register_cases.cmake\")
-covey_register_cases(test_observe \"${program}\" cluster 1 ${covey_time_factor} \"\")\n")
+covey_register_cases(test_observe \"${program}\" cluster ${script_quarters} ${covey_time_factor} \"\")\n")
 set(config ${CMAKE_BUILD_TYPE})
 if(CMAKE_CONFIGURATION_TYPES)
   set(config "\${CTEST_CONFIGURATION_TYPE}")
@@ -167,7 +175,8 @@ if(COVEY_SANITIZE STREQUAL "none")
 endif()
 foreach(case IN LISTS cases)
   add_test(NAME autoscale.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/autoscale/processes.py ${case} $<TARGET_FILE:autoscale_burst>)
-  set_tests_properties(autoscale.${case} PROPERTIES LABELS "cluster;test_autoscale" SKIP_RETURN_CODE 77 TIMEOUT 900 ENVIRONMENT "${python_environment}")
+  set_tests_properties(autoscale.${case} PROPERTIES LABELS "cluster;test_autoscale" SKIP_RETURN_CODE 77 TIMEOUT 900
+    PROCESSORS ${script_quarters} ENVIRONMENT "${python_environment}")
 endforeach()
 
 if(COVEY_SANITIZE STREQUAL "none")
