@@ -2,6 +2,8 @@
 #include <covey/call/on_every.hpp>
 #include <covey/group/cpu_group.hpp>
 
+#include "support.hpp"
+
 #include <catch2/catch.hpp>
 #include <support/map_simulation.hpp>
 
@@ -129,6 +131,7 @@ task<int> exchange_after_departure(peer_id first) {
 }
 
 TEST_CASE("a rank that is killed just after it has left does not break its group", "[path]") {
+    const sim_test::leaks_allowed leaks;
     distant_mesh mesh(3, 100us);
     has_first_left = false;
     auto& results = mesh.start(on_every(mesh.peers[0]->members(), fn<exchange_after_departure>, mesh.peers[2]->id()));
