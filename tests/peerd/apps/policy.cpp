@@ -32,7 +32,10 @@ struct simulated_app {
 
     void advance(replica_policy::replica& each) {
         if (each.state == replica_state::queued) {
-            if (count(replica_state::starting, replica_state::stopping) < capacity) each.state = replica_state::starting;
+            if (now < scheduler_paused_until) return;
+            const bool fits = count(replica_state::starting, replica_state::stopping) < capacity;
+            if (fits) each.state = replica_state::starting;
+            each.reason = fits ? "" : "waits for capacity";
         } else if (each.state == replica_state::stopping && below(4) == 0) {
             each.state = replica_state::ended;
         } else if (each.state == replica_state::starting && below(6) == 0) {
@@ -80,6 +83,7 @@ struct simulated_app {
     replica_policy policy;
     replica_policy::observation seen;
     replica_policy::time now = 1h;
+    replica_policy::time scheduler_paused_until{};
     std::size_t capacity = 100;
     std::uint64_t rollouts = 0;
     std::uint64_t starts = 0;
@@ -88,7 +92,7 @@ struct simulated_app {
 
 }  // namespace
 
-TEST_CASE("a roll keeps all replicas ready, or all but one in a full cluster") {
+TEST_CASE("a roll keeps all replicas ready, or all but one in a full cluster, also if the scheduler is slow") {
     covey_test::run_seeds(200, [](std::uint64_t seed) {
         CAPTURE(seed);
         simulated_app app(seed);
@@ -98,6 +102,7 @@ TEST_CASE("a roll keeps all replicas ready, or all but one in a full cluster") {
         app.deploy(size, size, true);
         app.run(60s);
         app.deploy(size, size, works);
+        if (app.below(2) == 0) app.scheduler_paused_until = app.now + 1s * static_cast<int>(app.below(40));
         const auto range = app.run(200s);
         REQUIRE(range.first == size - (is_full ? 1 : 0));
         REQUIRE(range.second <= size + (size + 3) / 4);

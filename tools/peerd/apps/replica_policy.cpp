@@ -15,7 +15,7 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr replica_policy::time max_scale_down_delay = 60s;
-constexpr replica_policy::time placement_time = 2s;  // after it, a queued replica counts as blocked
+constexpr replica_policy::time placement_time = 2s;  // for which a replica is blocked before another makes room
 constexpr replica_policy::time min_blocked_timeout = 5s;
 constexpr replica_policy::time rollout_progress_timeout = 15min;  // enough to boot a node and copy a build
 constexpr covey::util::backoff replica_backoff{1s, 16s};
@@ -92,19 +92,24 @@ private:
         return static_cast<std::size_t>(std::count_if(some.begin(), some.end(), [&](std::size_t i) { return at(i).state == state; }));
     }
 
+    /// A queued replica has no reason until the scheduler has tried to place it.
+    bool is_blocked(std::size_t i) const { return at(i).state == replica_state::queued && !at(i).reason.empty(); }
+    const replica* first_blocked() const {
+        const auto found = std::ranges::find_if(m_fresh, [this](std::size_t i) { return is_blocked(i); });
+        return found != m_fresh.end() ? &at(*found) : nullptr;
+    }
+
     /// Returns true if a new replica of the current version could take the volumes back from the one on trial.
     bool is_handing_over() const {
-        const auto is_blocked = [this](std::size_t i) { return at(i).state == replica_state::queued && !at(i).reason.empty(); };
         const bool has_state = m_wanted.may_have_state || (m_seen.current && m_seen.current->may_have_state);
-        return has_state && (m_fresh.empty() || !std::ranges::all_of(m_fresh, is_blocked));
+        return has_state && (m_fresh.empty() || !std::ranges::all_of(m_fresh, [this](std::size_t i) { return is_blocked(i); }));
     }
 
     void note_progress() {
         if (m_ready > m_policy.m_max_ready) m_policy.m_progressed = m_now;
         m_policy.m_max_ready = std::max(m_policy.m_max_ready, m_ready);
         if (m_ready != 0) m_policy.m_has_made_room = false;
-        if (m_has_stopping || count(m_fresh, replica_state::starting) != 0 || count(m_fresh, replica_state::queued) == 0)
-            m_policy.m_unblocked = m_now;
+        if (m_has_stopping || count(m_fresh, replica_state::starting) != 0 || first_blocked() == nullptr) m_policy.m_unblocked = m_now;
     }
 
     /// Stops one that does not serve, or else one that leaves anyway, or else one on the daemon that has most.
@@ -133,10 +138,9 @@ private:
         if (m_seen.next && m_now - m_policy.m_progressed > m_wanted.ready_limit + rollout_progress_timeout)
             m_decided.failure = "no further replica became ready; see peerd ps and peerd app logs";
         const time blocked = m_now - m_policy.m_unblocked;
-        const auto queued =
-            std::find_if(m_fresh.begin(), m_fresh.end(), [&](std::size_t i) { return at(i).state == replica_state::queued; });
-        if (blocked < placement_time || queued == m_fresh.end()) return;
-        const obstacle cause = at(*queued).waits_for;
+        const replica* const queued = first_blocked();
+        if (blocked < placement_time || queued == nullptr) return;
+        const obstacle cause = queued->waits_for;
         if (cause == obstacle::new_node && blocked < m_wanted.ready_limit) return;
         const bool is_hopeless = cause == obstacle::no_such_machine;
         const bool has_enough = m_ready >= std::max<std::size_t>(m_wanted.min, 1);
@@ -151,7 +155,7 @@ private:
             m_policy.m_unblocked = m_now;
         } else if (m_seen.next && cause != obstacle::new_node && blocked >= min_blocked_timeout &&
                    (is_hopeless || blocked >= m_wanted.ready_limit)) {
-            m_decided.failure = "cannot place a replica: " + at(*queued).reason;
+            m_decided.failure = "cannot place a replica: " + queued->reason;
         }
     }
 
