@@ -584,8 +584,9 @@ TEST_CASE("what is put off runs elsewhere when its own thread computes", "[sched
         // Holds this thread, as a long computation would.
         co_return wait_until([&] { return put_off.total->load() == all; });
     };
+    // post_after() declines when waking the other thread took over 20 us, which is common on a busy machine.
     std::size_t accepted = 0;
-    for (std::size_t i = 0; i < repeats(300, 50); ++i) {
+    for (std::size_t i = 0; i < repeats(300, 50) || (accepted == 0 && i < 10'000); ++i) {
         std::atomic<std::size_t> total{0};
         counted put_off, other;
         put_off.total = other.total = &total;
@@ -607,7 +608,7 @@ TEST_CASE("when what was put off has run elsewhere, others sleep though its thre
         co_return cpu_time() - before;
     };
     std::optional<duration> used;  // by all threads
-    for (int i = 0; i < 1000 && !used; ++i) {
+    for (int i = 0; i < 10'000 && !used; ++i) {
         std::atomic<std::size_t> total{0};
         counted put_off, other;
         put_off.total = other.total = &total;
