@@ -5,9 +5,9 @@
 
 /// The version of these headers, as numbers and as text. @{
 #define COVEY_VERSION_MAJOR 0
-#define COVEY_VERSION_MINOR 5
+#define COVEY_VERSION_MINOR 6
 #define COVEY_VERSION_PATCH 0
-#define COVEY_VERSION "0.5.0"
+#define COVEY_VERSION "0.6.0"
 /// @}
 
 /// @cond
