@@ -5,6 +5,8 @@
 
 #include <asio/post.hpp>
 
+#include <bit>
+
 namespace covey {
 
 // ---- sleeping and waking
@@ -57,11 +59,13 @@ COVEY_INLINE void pool::state::idle(worker& self) noexcept {
         if (w.get() != &self) w->deque.want();
     }
     if (!search(self)) {
+        const std::uint64_t slept_at = detail::cycle_count();
         if (self.has_baton || take_baton(self)) {
             wait_in_reactor(self);
         } else {
             park(self);
         }
+        if (detail::cycle_count() - slept_at > 2 * poll_cycles) self.periods_since_rest = 0;
     }
     hungry.fetch_sub(1, std::memory_order_seq_cst);
 }
@@ -69,8 +73,10 @@ COVEY_INLINE void pool::state::idle(worker& self) noexcept {
 COVEY_INLINE bool pool::state::search(worker& self) noexcept {
     if (!busy_poll && (most_spin_cycles == 0 || blocks_partner(self))) return false;
     std::uint64_t& limit = self.spin_cycles;
-    // What has not paid off is tried again now and then.
-    if (++self.idle_periods % 64 == 0) limit = std::max(limit, most_spin_cycles / 4);
+    // What has not paid off is tried again now and then, and sooner when work comes often after a long sleep.
+    const unsigned recent = self.periods_since_rest += self.periods_since_rest < 64 ? 1 : 0;
+    if (++self.idle_periods % 64 == 0 || (recent >= 4 && recent < 64 && std::has_single_bit(recent)))
+        limit = std::max(limit, most_spin_cycles / 4);
     if (limit < most_spin_cycles / 64 && !busy_poll) return false;
     using budget = detail::spin_budget;
     // Each link through memory leads to a process that probably has the same limit.
@@ -125,6 +131,11 @@ COVEY_INLINE bool pool::state::offer_cpu(worker& self, std::uint64_t& search_sta
     detail::yield_thread();
     const std::uint64_t away = detail::cycle_count() - before;
     if (away > idle_yield_cycles) search_start += away;  // another thread has used that time
+    if (away > patience_cycles && self.mover.is_due(detail::cpu_mover::clock::now())) {
+        // That thread computes, and may be the partner, whom the kernel has woken on this CPU.
+        const std::uint32_t mark = detail::cpu_mark();
+        if (detail::cpu_mover::move_if_host_has_room({&mark, 1})) return true;
+    }
     if (away < long_yield_cycles) return true;
     // A thread that computes keeps the CPU for a whole time slice, whereas a sleeper would have been woken in time. The pause grows
     // only if that happens again at once, because a process that is starting also takes long.

@@ -70,9 +70,10 @@ struct pool::state {
         bool own_first = false;         // what it looks at first then
         std::uint64_t spin_cycles = 0;  // how long it searches before it sleeps: as long as that has paid off
         std::uint64_t idle_periods = 0;
-        std::uint64_t yields_from = 0;  // the first idle period in which offer_cpu yields
-        std::uint64_t yield_pause = 0;  // idle periods
-        std::uint32_t partner_cpu = 0;  // the cpu_mark of the process whose message it has handled since its last search
+        unsigned periods_since_rest = 0;  // idle periods since it last slept for long; up to 64
+        std::uint64_t yields_from = 0;    // the first idle period in which offer_cpu yields
+        std::uint64_t yield_pause = 0;    // idle periods
+        std::uint32_t partner_cpu = 0;    // the cpu_mark of the process whose message it has handled since its last search
         bool may_leave_partner = false;
         detail::cpu_mover mover;
         std::uint64_t starved_at = 0;  // cycles; 0: it has found work since. Somebody had work then that he kept to himself
