@@ -55,6 +55,7 @@
 #include <covey/call/impl/certificate_rules.ipp>
 #include <covey/call/impl/channel.ipp>
 #include <covey/call/impl/channel_parts.ipp>
+#include <covey/call/impl/channel_pushes.ipp>
 #include <covey/call/impl/channel_serving.ipp>
 #include <covey/call/impl/channel_waits.ipp>
 #include <covey/call/impl/chrome_trace.ipp>
@@ -201,6 +202,7 @@
 #include <covey/object/impl/wait.ipp>
 #include <covey/place/impl/call_group.ipp>
 #include <covey/place/impl/deadlock.ipp>
+#include <covey/place/impl/dispatcher.ipp>
 #include <covey/place/impl/fair_queue.ipp>
 #include <covey/place/impl/invitations.ipp>
 #include <covey/place/impl/pending_queue.ipp>
@@ -211,6 +213,7 @@
 #include <covey/place/impl/teams/gang_plan.ipp>
 #include <covey/place/impl/teams/team.ipp>
 #include <covey/place/impl/work_finder.ipp>
+#include <covey/place/impl/work_pusher.ipp>
 #include <covey/place/impl/work_stealer.ipp>
 #include <covey/sched/impl/blocking.ipp>
 #include <covey/sched/impl/compute_threads.ipp>

@@ -31,6 +31,7 @@ namespace covey_test_offers {
 
 struct watcher final : covey::detail::queue_listener {
     void on_running_low(bool) noexcept override {}
+    covey::detail::call_list on_surplus(const covey::detail::local_workers&) noexcept override { return {}; }
     void on_unclaimed() noexcept override {}
     void on_new_group(const covey::detail::call_group&) noexcept override {}
     void schedule_maintenance(duration) noexcept override {}
@@ -65,7 +66,10 @@ struct desk final : covey::detail::call_scheduler {
         return all->inspect([](const auto& calls, const auto&) { return calls.size(); });
     }
     pending_queue::steal_result give(peer_id to, std::uint32_t max, std::uint64_t job = 0) {
-        return all->steal(to, {.ready = max, .job = job});
+        covey::detail::call_list taken_calls;
+        const pending_queue::steal_result result = all->steal(to, {.ready = max, .job = job}, taken_calls);
+        pending_queue::send_all(taken_calls);
+        return result;
     }
 
     /// "7@2": call 7 was taken by peer 2. "7!": it was stopped.

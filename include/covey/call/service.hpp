@@ -274,6 +274,7 @@ private:
 #ifndef COVEY_COMPILED
 #include <covey/call/impl/channel.ipp>
 #include <covey/call/impl/channel_parts.ipp>
+#include <covey/call/impl/channel_pushes.ipp>
 #include <covey/call/impl/channel_serving.ipp>
 #include <covey/call/impl/channel_waits.ipp>
 #include <covey/call/impl/outgoing.ipp>

@@ -66,5 +66,6 @@ private:
 #include <covey/place/impl/invitations.ipp>
 #include <covey/place/impl/placement.ipp>
 #include <covey/place/impl/quarantine.ipp>
+#include <covey/place/impl/work_pusher.ipp>
 #include <covey/place/impl/work_stealer.ipp>
 #endif

@@ -54,6 +54,16 @@ inline constexpr std::uint8_t call_nested = 4;
 inline constexpr std::uint8_t call_long_deadline = 8;
 /// The same: it is answered, but outlives its link as a one-way call does. Sent only between peers of the same program.
 inline constexpr std::uint8_t call_outlives_link = 16;
+/// The same, beside `call_was_offered`: two bits that hold a `push_kind`. Sent only between peers of the same program.
+inline constexpr std::uint8_t call_push_bits = 96;
+
+/// Why a call goes to a peer that has not asked for it. That peer confirms its arrival.
+enum class push_kind : std::uint8_t {
+    none = 0,
+    prompt = 32,  ///< for a free worker; confirmed before it starts
+    brief = 64,   ///< the same for a call so short that the confirmation may wait for the reply, or for a few milliseconds
+    ahead = 96    ///< to follow an earlier call on its worker; confirmed as a brief one
+};
 
 /// Among the `further` flags of a call, a reply or an item: the message limit applies instead of the body limit, and `reserved` holds
 /// bits 32 to 39 of the size. Sent only to a peer whose hello has a message limit.
@@ -66,6 +76,8 @@ inline constexpr std::uint64_t extended_size_max = (std::uint64_t{1} << 40) - 1;
 inline constexpr std::uint8_t of_argument = 1;
 /// Flag of an item of an argument: it is none, for the stream has ended.
 inline constexpr std::uint8_t last_item = 2;
+/// Flag of credit: it has no body, and confirms that the pushed call in this slot has arrived.
+inline constexpr std::uint8_t call_arrived = 2;
 
 /// The header of every frame. Fields that a kind does not use are zero.
 struct frame_header {
@@ -101,7 +113,7 @@ inline bool carries_values(frame_kind kind) noexcept {
 
 /// Why a header cannot be right, or nullptr. Checked before a single byte of the body is waited for.
 inline const char* fault(const frame_header& h, std::uint32_t body_bytes_max) noexcept {
-    constexpr int call_flags = call_was_offered | call_of_job | call_nested | call_long_deadline | call_outlives_link;
+    constexpr int call_flags = call_was_offered | call_of_job | call_nested | call_long_deadline | call_outlives_link | call_push_bits;
     if (h.reserved != 0 || (h.further & ~(h.kind == frame_kind::call ? call_flags : 0)) != 0) return "reserved bits are set";
     if (h.kind < frame_kind::hello || h.kind > frame_kind::part) return "unknown kind of frame";
     if (h.size > body_bytes_max) return "body over the limit";

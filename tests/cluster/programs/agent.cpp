@@ -8,10 +8,12 @@
 //   gone TAG ID MS           TAG done | TAG late N          waits until ID is no member
 //   here TAG ID MS           TAG done | TAG late N          waits until ID is a member
 //   echo TAG ID TEXT         TAG reply TEXT | TAG error CODE WHAT
-//   sleep TAG ID MS          TAG reply awake | TAG error CODE WHAT   the other peer waits for MS before it answers
+//   sleep TAG ID MS          TAG reply awake | TAG error CODE WHAT   the other peer prints "sleeping", and answers after MS
 //   throw TAG ID TEXT        TAG remote-error TYPE MESSAGE           the other peer throws a std::runtime_error
 //   print TAG ID TEXT        TAG reply printed                       the other peer prints TEXT on its standard output
 //   pids TAG                 TAG reply PID PID ...                   of all members
+//   step TAG N               TAG reply PID PID ...                   of N calls without a target, each of which blocks for 50 ms
+//   runs TAG                 TAG reply COUNT                         of such calls that have started here
 //   exit CODE                leaves and ends with that exit code; so does the end of the input, with 0
 //
 // It begins with "ready ID ADDRESS PID". With --embedded it has a main function of its own instead of covey::run.
@@ -48,6 +50,20 @@ covey::task<std::string> sleep(std::int64_t ms) {
     co_return "awake";
 }
 
+covey::task<std::string> announce_and_sleep(std::int64_t ms) {
+    std::puts("sleeping");
+    std::fflush(stdout);
+    return sleep(ms);
+}
+
+std::atomic<int> runs{0};
+
+std::int64_t block_briefly() {
+    ++runs;
+    std::this_thread::sleep_for(milliseconds(50));
+    return getpid();
+}
+
 std::string throw_error(const std::string& text) { throw std::runtime_error(text); }
 
 std::string print(const std::string& text) {
@@ -62,6 +78,7 @@ std::int64_t process_id() { return getpid(); }
 
 template struct covey::expose<agent::echo>;
 template struct covey::expose<agent::sleep>;
+template struct covey::expose<agent::announce_and_sleep>;
 template struct covey::expose<agent::throw_error>;
 template struct covey::expose<agent::print>;
 template struct covey::expose<agent::process_id>;
@@ -144,7 +161,7 @@ covey::task<std::string> do_call(covey::peer& self, const request& r) {
     if (r.verb == "echo") {
         reply = co_await covey::remote(covey::on(id_of(r.first)), echo, r.rest);
     } else if (r.verb == "sleep") {
-        reply = co_await covey::remote(covey::on(id_of(r.first)), agent::sleep, std::stol(r.rest));
+        reply = co_await covey::remote(covey::on(id_of(r.first)), agent::announce_and_sleep, std::stol(r.rest));
     } else if (r.verb == "throw") {
         reply = co_await covey::remote(covey::on(id_of(r.first)), throw_error, r.rest);
     } else if (r.verb == "print") {
@@ -154,6 +171,13 @@ covey::task<std::string> do_call(covey::peer& self, const request& r) {
             const std::int64_t pid = co_await covey::remote(covey::on(m.id()), process_id);
             reply += (reply.empty() ? "" : " ") + std::to_string(pid);
         }
+    } else if (r.verb == "step") {
+        std::vector<covey::task<std::int64_t>> calls(std::stoul(r.first));
+        for (covey::task<std::int64_t>& each : calls) each = covey::remote(covey::fn<block_briefly>);
+        const std::vector<std::int64_t> pids = co_await covey::when_all(std::move(calls));
+        for (const std::int64_t pid : pids) reply += std::to_string(pid) + " ";
+    } else if (r.verb == "runs") {
+        reply = std::to_string(runs);
     } else {
         throw std::invalid_argument("unknown request " + r.verb);
     }

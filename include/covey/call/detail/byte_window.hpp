@@ -45,6 +45,7 @@ public:
 
         bool try_start() noexcept override { return m_window == nullptr || m_window->admit(*this, false); }
         task<void> wait() override { return m_window->wait_for_room(this); }
+        bool expects_small_result() const noexcept override { return m_window == nullptr || m_window->has_small_values(); }
         /// Returns true if others wait for room, so that `try_start` would fail.
         bool is_behind_others() const noexcept { return m_window != nullptr && m_window->m_waiting.load(std::memory_order_relaxed) != 0; }
         /// The value exists now, and has this size.
@@ -64,6 +65,7 @@ public:
 private:
     struct peer_totals;
 
+    bool has_small_values() noexcept;
     bool admit(claim& one, bool is_first_waiter) noexcept;
     task<void> wait_for_room(claim* one);
     void settle(claim& one, std::uint64_t bytes) noexcept;

@@ -34,7 +34,7 @@ public:
     virtual void cancel(pending_call& call) noexcept = 0;
     /// A stolen call has begun to arrive. It is submitted once its arguments are complete.
     virtual void expect(pending_call& call) noexcept = 0;
-    /// A call that was expected or has started here is over.
+    /// A call that was expected, has started here or was assigned to another peer is over.
     virtual void finish(pending_call& call) noexcept = 0;
     /// A running call begins (1) or ends (-1) fetching an object, and will then need its worker back.
     virtual void count_fetch(int change) noexcept = 0;
@@ -85,7 +85,7 @@ public:
     pending_call(const pending_call&) = delete;
     pending_call& operator=(const pending_call&) = delete;
     ~pending_call() {
-        if (is_expected || outcome == state::started) m_scheduler.finish(*this);
+        if (is_expected || outcome == state::started || outcome == state::assigned) m_scheduler.finish(*this);
     }
 
     struct awaiter {
@@ -119,6 +119,8 @@ public:
     const covey::priority rank;
     const origin from;
     bool may_prefetch = true;   ///< a peer may steal it before it has a free worker
+    bool may_push = false;      ///< it may go to a peer that has not asked, because it can be retried if that peer is silent
+    bool may_go_ahead = false;  ///< the same, before that peer has a free worker
     bool was_returned = false;  ///< it goes to the front of the queue
     bool runs_function = true;  ///< false: it only finds a peer, so its duration says nothing about `function`
     const resource_request* request = nullptr;
@@ -131,6 +133,7 @@ public:
     peer_id peer{};
     std::shared_ptr<resource_place> resources;
     time_point queued_at{};
+    std::optional<push_state> push;  ///< at both peers of a pushed call
 
     // For the scheduler only.
     const task_context* context = nullptr;
@@ -138,7 +141,8 @@ public:
     std::shared_ptr<call_group> group;
     pending_call* older = nullptr;
     pending_call* newer = nullptr;
-    time_point started_at{};
+    time_point started_at{};  // or was assigned
+    time_point return_at{};   // of a stolen call
     std::uint32_t expected_ns = 0;
     std::uint8_t job_slot = 0;
     bool is_expected = false;
@@ -169,6 +173,12 @@ struct stolen_call : recycled_frame {
 class call_returned : public error {
 public:
     explicit call_returned(peer_id by) : error(errc::overloaded, "the peer had no free worker and returned the call", by) {}
+};
+
+/// Thrown at the caller when a peer has not confirmed a pushed call in time. The call has probably not started, but it may have.
+class call_withdrawn : public error {
+public:
+    explicit call_withdrawn(peer_id from) : error(errc::link_lost, "the peer did not confirm the arrival of the call", from) {}
 };
 
 /// Counts a fetch of the running call for as long as it lives; see call_scheduler::count_fetch. `scheduler` may be null.

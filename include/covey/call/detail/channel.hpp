@@ -102,6 +102,11 @@ public:
     void fail_unsent(std::uint64_t id, const error& why);
     /// Returns the number of one-way messages to actors that were sent and have not finished.
     std::size_t unanswered_ordered_tells() const noexcept;
+    /// Returns how many calls may be pushed now: none while the link is congested, or the other side is silent after a withdrawal.
+    std::size_t slots_for_pushes() const noexcept;
+    /// Counts a check for each pushed call whose arrival is unconfirmed. Once one has had more than the limit for its kind, fails them all
+    /// with call_withdrawn. Checks stand for time, so that a pause of this process does not count. Returns true if any is still waiting.
+    bool check_pushes(unsigned max_prompt, unsigned max_others) noexcept;
     /// Sends waiting calls while there are slots and room.
     void pump() noexcept;
 
@@ -115,6 +120,7 @@ private:
         std::uint32_t generation = 0;
         bool taken = false;
         bool is_ordered_tell = false;
+        bool is_unconfirmed = false;    // the call was pushed, and may not have arrived
         outgoing_call* call = nullptr;  // null while taken: nobody waits any more, but it is not answered yet
         std::unique_ptr<detail::abandoned_call> abandoned;
     };
@@ -138,7 +144,7 @@ private:
     };
 
     /// Why a call does not even begin.
-    enum class obstacle : std::uint8_t { none, closed, too_many, no_memory };
+    enum class obstacle : std::uint8_t { none, closed, too_many, no_memory, push_must_wait };
     [[noreturn]] void throw_obstacle(obstacle why) const;
     /// Sends a call at once if there are a slot and room and nobody waits, else queues it. Somebody may complete it meanwhile, also
     /// with what goes wrong here.
@@ -167,6 +173,12 @@ private:
     bool send_in_slot(outgoing_call& call, std::uint32_t index, std::uint32_t generation);
     /// Takes a call out; true for exactly one caller, who then completes it. Tells the other side if it was sent.
     bool claim(outgoing_call& call);
+    /// With the mutex held: nobody waits for the call any more, and its slot stays taken until the other side has answered.
+    void abandon(outgoing_call& call) noexcept;
+    /// With the mutex held.
+    void end_unconfirmed(std::uint32_t index) noexcept;
+    void confirm_arrival(const wire::frame_header& call, wire::push_kind kind);
+    void on_arrival_confirmed(const wire::frame_header& h);
     void send_cancel(std::uint32_t index, std::uint32_t generation) noexcept;
     void send_credit(const detail::item_queue::grant& g, std::uint8_t flags) noexcept;
     /// With the mutex held: the slot of this frame is one of ours, and not answered yet.
@@ -211,6 +223,8 @@ private:
     /// For the reading thread: a served call that is urgent begins once all is handled that came with it, for what is posted last
     /// runs first.
     void begin_urgent(std::coroutine_handle<> call);
+    /// For the reading thread, which resumes the call at that time.
+    void resume_after_read(std::coroutine_handle<> call);
     /// Does not run a call.
     void refuse(const wire::frame_header& h, errc code, std::string_view text) noexcept;
     /// Of a call that was told: nobody is told what went wrong, so it is written down here.
@@ -230,6 +244,7 @@ private:
     detail::timing_choice m_serving_timing;         // for the reading thread
     std::vector<incoming> m_incoming;               // for the reading thread; one at most for each slot and direction
     std::vector<std::coroutine_handle<>> m_urgent;  // for the reading thread; at most what one read brought
+    std::vector<std::coroutine_handle<>> m_pushed;  // the same
     start_urgent m_start_urgent{*this};
 
     mutable detail::spin_lock m_mutex;  // nobody holds it for long, but at the end of the link
@@ -241,6 +256,8 @@ private:
     detail::waiting_line m_line;
     detail::waiting_line m_control_line;
     detail::timing_choice m_timing;  // of our calls
+    std::size_t m_unconfirmed = 0;   // slots
+    bool m_is_silent = false;        // a call was withdrawn, and nothing has been confirmed since
     bool m_draining = false;
     drain m_drain{*this};
     detail::kept_link m_drain_self;  // while the link has that to tell

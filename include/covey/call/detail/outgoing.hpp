@@ -8,6 +8,7 @@
 #include <covey/core/bytes.hpp>
 #include <covey/task/context.hpp>
 #include <covey/task/stop.hpp>
+#include <covey/wire/frame.hpp>
 
 #include <atomic>
 #include <exception>
@@ -31,6 +32,13 @@ struct function_entry;
 
 namespace detail {
 
+/// An attempt that goes to a peer which is believed to be idle, and has not asked for it. The channel fills in how it went.
+struct push_state {
+    wire::push_kind kind = wire::push_kind::none;
+    bool was_declined = false;  ///< it was returned, refused or withdrawn
+    unsigned checks = 0;        ///< how often call_channel::check_pushes found it unconfirmed
+};
+
 /// What an attempt of a call carries besides function and arguments.
 struct call_terms {
     time_point deadline = never;
@@ -39,6 +47,7 @@ struct call_terms {
     const quantities* needs = nullptr;        ///< what it takes there; null: nothing
     bool was_offered = false;                 ///< its peer has asked for work
     std::shared_ptr<resource_place> taken{};  ///< the same, of this very peer
+    push_state* push = nullptr;               ///< null: the attempt is not pushed
 };
 
 /// What `thrower` throws; std::bad_alloc where there is no memory for it.
@@ -69,6 +78,7 @@ public:
           m_deadline(terms.deadline),
           m_once(terms.once),
           m_needs(terms.needs),
+          m_push(terms.push),
           m_was_offered(terms.was_offered),
           m_is_told(when == ends::when_sent) {}
 
@@ -150,6 +160,7 @@ private:
     const time_point m_deadline;
     const detail::once_number m_once;
     const detail::quantities* const m_needs;
+    detail::push_state* const m_push;
     const bool m_was_offered;
     const bool m_is_told;
     bool m_outlives_link = false;

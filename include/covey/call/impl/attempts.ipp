@@ -154,12 +154,17 @@ inline void attempts::prepare_queueing() {
     pending.was_returned = m_was_returned;
     // A call that must not run twice fails with its peer even if it has not started.
     pending.may_prefetch = !m_was_returned && !m_options.at_most_once;
+    const bool is_retried = m_retries > 0 || (m_call.gate != nullptr && m_call.gate->is_retried);
+    pending.may_push = is_retried && !m_options.at_most_once && (m_past == nullptr || m_past->failures == 0) &&
+                       m_options.retry_on.contains(errc::link_lost) && m_options.retry_on.contains(errc::peer_lost);
+    pending.may_go_ahead = pending.may_push && m_retries > 0 && (m_call.gate == nullptr || m_call.gate->expects_small_result());
     m_is_on_control = true;
 }
 
 inline void attempts::choose_target() {
     if (m_pending && m_pending->outcome == pending_call::state::direct) m_pending.reset();
     terms.was_offered = m_pending.has_value();
+    terms.push = m_pending && m_pending->push ? &*m_pending->push : nullptr;
     if (m_pending) {
         m_target = m_pending->peer;
         terms.taken = std::move(m_pending->resources);
@@ -185,6 +190,7 @@ inline task<void> attempts::reserve() {
 
 inline task<void> attempts::send() {
     std::shared_ptr<call_channel> channel = service.find(m_target, m_entry);
+    if (channel == nullptr && terms.push != nullptr) throw call_returned(m_target);  // a silent peer would hold the call up
     if (channel == nullptr) channel = co_await service.connect(m_target, terms.deadline, m_entry);
     co_await remote_awaiter(std::move(channel), m_entry, m_call, terms);
 }
@@ -223,10 +229,21 @@ inline std::optional<duration> attempts::plan_retry(const std::exception& failur
         terms.needs = &m_request->needs;
         if (code == errc::no_such_resources) return duration::zero();  // it was lost with its link
     }
+    // Whatever becomes of a push is up to the gate's owner, for whom sending may have meant starting.
+    const bool has_ended_push =
+        dynamic_cast<const call_returned*>(&failure) != nullptr || dynamic_cast<const call_withdrawn*>(&failure) != nullptr;
+    if (terms.push != nullptr && m_retries == 0 && has_ended_push) return std::nullopt;
     if ((terms.was_offered || all.pinned) && dynamic_cast<const call_returned*>(&failure) != nullptr) {
         all.once.reset();
         all.pinned = {};
         m_was_returned = true;
+        return duration::zero();
+    }
+    if (terms.was_offered && dynamic_cast<const call_withdrawn*>(&failure) != nullptr) {
+        --m_retries;
+        ++all.failures;
+        m_was_returned = true;
+        service.records().retries.fetch_add(1, std::memory_order_relaxed);
         return duration::zero();
     }
 

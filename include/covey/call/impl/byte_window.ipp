@@ -69,6 +69,12 @@ COVEY_INLINE bool byte_window::admit(claim& one, bool is_first_waiter) noexcept 
     return fits;
 }
 
+COVEY_INLINE bool byte_window::has_small_values() noexcept {
+    constexpr std::uint64_t small_bytes = 4096;
+    const std::lock_guard lock(m_lock);
+    return m_estimate != 0 && m_estimate <= small_bytes;
+}
+
 struct end_of_wait {
     void operator()(std::atomic<std::size_t>* waiting) const noexcept { waiting->fetch_sub(1); }
 };

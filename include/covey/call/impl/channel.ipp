@@ -50,6 +50,9 @@ COVEY_INLINE void call_channel::begin(outgoing_call& call) noexcept {
             } else {
                 met = obstacle::no_memory;
             }
+        } else if (call.m_push != nullptr) {
+            call.m_push->was_declined = call.m_is_returned = true;
+            met = obstacle::push_must_wait;
         } else if (line_of(call).size() < detail::process_limits::queued_calls_max.get()) {
             call.m_phase = outgoing_call::phase::waiting;
             line_of(call).add(call);
@@ -70,6 +73,7 @@ COVEY_INLINE void call_channel::begin(outgoing_call& call) noexcept {
 
 COVEY_INLINE void call_channel::throw_obstacle(obstacle why) const {
     if (why == obstacle::no_memory) throw std::bad_alloc();
+    if (why == obstacle::push_must_wait) throw detail::call_returned(m_link.peer());
     if (why == obstacle::closed) throw error(errc::unreachable, detail::concat({m_link.description(), ": ", m_text}), m_link.peer());
     throw error(
         errc::overloaded,
@@ -98,6 +102,8 @@ COVEY_INLINE std::uint32_t call_channel::take_slot(outgoing_call& call) noexcept
     slot& s = m_slots[index];
     s.taken = true;
     s.call = &call;
+    s.is_unconfirmed = call.m_push != nullptr;
+    m_unconfirmed += s.is_unconfirmed ? 1 : 0;
     if (++s.generation == 0) ++s.generation;
     call.m_slot = index;
     call.m_phase.store(outgoing_call::phase::sending, std::memory_order_relaxed);
@@ -137,10 +143,7 @@ COVEY_INLINE bool call_channel::claim(outgoing_call& call) {
         if (before == outgoing_call::phase::done) return false;
         if (before == outgoing_call::phase::waiting) line_of(call).remove(call);
         if (before != outgoing_call::phase::sending && before != outgoing_call::phase::sent) return true;
-        // The slot stays taken until the other side has answered.
-        m_slots[call.m_slot].call = nullptr;
-        if (detail::abandoned_call left = call.remains(); left.discard != nullptr || left.keeper != nullptr)
-            m_slots[call.m_slot].abandoned.reset(new (std::nothrow) detail::abandoned_call(std::move(left)));
+        abandon(call);
         index = call.m_slot;
         generation = m_slots[index].generation;
         // A cancel must not overtake its call: whoever is sending that will see that it is not wanted any more.
@@ -149,6 +152,12 @@ COVEY_INLINE bool call_channel::claim(outgoing_call& call) {
     take_back(call);
     if (!call.m_outlives_link) send_cancel(index, generation);
     return true;
+}
+
+COVEY_INLINE void call_channel::abandon(outgoing_call& call) noexcept {
+    m_slots[call.m_slot].call = nullptr;
+    if (detail::abandoned_call left = call.remains(); left.discard != nullptr || left.keeper != nullptr)
+        m_slots[call.m_slot].abandoned.reset(new (std::nothrow) detail::abandoned_call(std::move(left)));
 }
 
 COVEY_INLINE void call_channel::take_back(outgoing_call& call) noexcept {
@@ -171,6 +180,7 @@ COVEY_INLINE void call_channel::send_cancel(std::uint32_t index, std::uint32_t g
 COVEY_INLINE std::unique_ptr<detail::abandoned_call> call_channel::release(std::uint32_t index) noexcept {
     m_slots[index].taken = false;
     m_slots[index].is_ordered_tell = false;
+    end_unconfirmed(index);
     m_slots[index].call = nullptr;
     (index < m_credit ? m_free : m_free_control).push_back(index);
     return std::move(m_slots[index].abandoned);
@@ -239,6 +249,7 @@ COVEY_INLINE bool call_channel::send(outgoing_call& call, std::uint32_t index, s
     if (call.m_is_told) h.flags |= wire::call_told;
     if (call.m_needs != nullptr) h.flags |= wire::call_takes;
     if (call.m_was_offered) h.further |= wire::call_was_offered;
+    if (call.m_push != nullptr) h.further |= static_cast<std::uint8_t>(call.m_push->kind);
     if (call.m_outlives_link && m_same_table) h.further |= wire::call_outlives_link;
     const std::uint64_t job = call.m_context->job;
     if (m_same_table && job != m_self.value && job != 0) h.further |= wire::call_of_job;
@@ -331,6 +342,7 @@ COVEY_INLINE void call_channel::on_answer(const wire::frame_header& h, bytes_vie
         call = m_slots[h.slot].call;
         if (call != nullptr) {
             call->m_phase.store(outgoing_call::phase::done, std::memory_order_relaxed);
+            if (m_slots[h.slot].is_unconfirmed && h.kind == wire::frame_kind::failure) call->m_push->was_declined = true;
             const net::lent_parts* const lent = call->lent();
             if (lent != nullptr && lent->values.bytes() != 0) {
                 // Perhaps refused before all of it had been sent. It is ours to complete: `close` must not find it meanwhile.
@@ -357,6 +369,7 @@ COVEY_INLINE void call_channel::on_answer(const wire::frame_header& h, bytes_vie
             call->deliver(body);
         } catch (const detail::call_returned&) {
             call->m_is_returned = call->m_was_offered;
+            if (call->m_push != nullptr) call->m_push->was_declined = true;
             call->fail(std::current_exception());
         } catch (...) {
             call->fail(std::current_exception());

@@ -160,8 +160,12 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
         }
     }
     std::unique_ptr<detail::stolen_call> stolen;
-    if (is_stolen)
+    const auto push = static_cast<wire::push_kind>(h.further & wire::call_push_bits);
+    if (is_stolen) {
         stolen = std::make_unique<detail::stolen_call>(*m_records->placement, *function, detail::priority_of(h), std::move(needs));
+        if (push != wire::push_kind::none) stolen->pending.push = detail::push_state{push};
+    }
+    if (push != wire::push_kind::none) confirm_arrival(h, push);
     detail::once_attempt once;
     if (is_once) {
         once = m_records->once.begin(m_link.peer(), number, m_env.now());
@@ -191,8 +195,15 @@ COVEY_INLINE void call_channel::begin_urgent(std::coroutine_handle<> call) {
     m_link.after_read(m_start_urgent.handle());
 }
 
+COVEY_INLINE void call_channel::resume_after_read(std::coroutine_handle<> call) {
+    m_pushed.push_back(call);
+    m_link.after_read(m_start_urgent.handle());
+}
+
 COVEY_INLINE void call_channel::start_urgent::run(work_item* self) {
     call_channel& channel = static_cast<start_urgent*>(self)->channel;
+    for (const std::coroutine_handle<> call : channel.m_pushed) resume_work(call);
+    channel.m_pushed.clear();
     for (; !channel.m_urgent.empty(); channel.m_urgent.pop_back()) channel.m_context.scheduler->post_first(channel.m_urgent.back());
 }
 

@@ -205,6 +205,14 @@ COVEY_INLINE task<void> served_call::wait_for_place() {
         co_return;
     }
     detail::pending_call& pending = m_stolen->pending;
+    if (pending.push && m_bytes_apart == 0) {
+        // If this process was stopped, the cancellation has come with the call, and another worker must not start it meanwhile.
+        struct after_read : std::suspend_always {
+            call_channel* channel;
+            void await_suspend(std::coroutine_handle<> self) const { channel->resume_after_read(self); }
+        };
+        co_await after_read{{}, m_channel.get()};
+    }
     co_await pending.wait(m_task);
     if (pending.outcome != detail::pending_call::state::started) throw detail::call_returned(m_context.self());
     m_task.scheduler = m_channel->m_context.scheduler;

@@ -197,6 +197,7 @@ COVEY_INLINE void call_channel::reject_overflow(detail::stream_credit credit) {
 }
 
 COVEY_INLINE void call_channel::on_credit(const wire::frame_header& h, bytes_view body) {
+    if ((h.flags & wire::call_arrived) != 0) return on_arrival_confirmed(h);
     byte_reader in(body);
     const detail::stream_credit credit = detail::read_credit(in);
     if ((h.flags & wire::of_argument) != 0) return on_argument_credit(h, credit);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/detail/thread_number.hpp>
+#include <covey/core/function.hpp>
 #include <covey/place/detail/call_list.hpp>
 #include <covey/place/detail/job_shares.hpp>
 
@@ -24,8 +25,10 @@ public:
     void remove(pending_call& call) noexcept;
     /// Removes the call that a local worker runs next. The queue must not be empty.
     pending_call& pop(time_point now) noexcept;
-    /// Moves calls to `out`, equally from each job, except those that are expected to take less than `min_duration`.
-    void steal(const steal_request& request, duration min_duration, call_list& out) noexcept;
+    /// Returns the number of calls of that job, or of all.
+    std::size_t size_of(std::uint64_t job) const noexcept;
+    /// Moves up to `total` calls for which `which` is true to the empty list `out`, equally from each job.
+    void take(const steal_request& request, std::size_t total, function_ref<bool(const pending_call&)> which, call_list& out) noexcept;
     /// Returns the highest priority of a queued call; `low` if there is none.
     priority top_rank() const noexcept;
 
@@ -43,6 +46,7 @@ public:
 
     /// Returns the only job seen recently; any_job if there are several or none.
     std::uint64_t only_job() const noexcept { return m_only_job; }
+    bool has_several_jobs() const noexcept { return m_shares.has_several(); }
     /// Returns the job that has used least; any_job unless there are several.
     std::uint64_t next_job() noexcept;
     /// Another peer has calls of this job. `now` is `never` if that is not news. Returns false if no other job competes with it.

@@ -3,6 +3,7 @@
 
 #include <covey/place/detail/pending_queue.hpp>
 #include <covey/place/detail/work_calls.hpp>
+#include <covey/place/detail/work_pusher.hpp>
 
 #include <map>
 #include <mutex>
@@ -15,7 +16,7 @@ class inviter {
 public:
     static constexpr duration renew_after = std::chrono::seconds(1);
 
-    inviter(call_service& calls, pending_queue& queue);
+    inviter(call_service& calls, pending_queue& queue, work_pusher& pusher);
 
     /// May be called with the queue locked.
     void on_new_group(const call_group& group) noexcept;
@@ -46,6 +47,7 @@ private:
 
     call_service& m_calls;
     pending_queue& m_queue;
+    work_pusher& m_pusher;
     std::mutex m_mutex;
     std::map<std::uint64_t, campaign> m_campaigns;
     maintenance_timer& m_timer;

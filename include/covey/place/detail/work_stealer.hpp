@@ -3,6 +3,7 @@
 
 #include <covey/call/service.hpp>
 #include <covey/place/detail/pending_queue.hpp>
+#include <covey/place/detail/work_pusher.hpp>
 #include <covey/place/statistics.hpp>
 #include <covey/place/work_finder.hpp>
 
@@ -13,7 +14,7 @@ namespace covey::detail {
 /// Thread-safe. Its mutex is taken before the queue's lock.
 class work_stealer {
 public:
-    work_stealer(call_service& calls, pending_queue& queue);
+    work_stealer(call_service& calls, pending_queue& queue, work_pusher& pusher);
 
     /// As in place::placement. @{
     void begin();
@@ -32,6 +33,9 @@ public:
     // ---- as the thief
 
     void on_announcement(peer_id from, place::work_finder::notice what);
+    /// A stolen or pushed call has arrived. Returns false if it was pushed and goes back: this peer is leaving, or is asking for the calls
+    /// of another job, whose turn it would take.
+    bool on_arrival(const pending_call& call) noexcept;
     /// Asks other peers for unconstrained calls of that job (0: any), because a worker is free for them.
     void search(std::uint64_t job) noexcept { search(job, false); }
     /// Asks the last source for more, if it had more.
@@ -53,8 +57,9 @@ private:
 
     call_service& m_calls;
     pending_queue& m_queue;
+    work_pusher& m_pusher;
     std::atomic<bool> m_has_new_members{true};
-    std::atomic<std::uint64_t> m_given{0}, m_taken{0}, m_requests{0}, m_announcements{0};
+    std::atomic<std::uint64_t> m_taken{0}, m_requests{0}, m_announcements{0};
     std::atomic<unsigned> m_in_flight{0};  // steal requests
 
     std::mutex m_mutex;

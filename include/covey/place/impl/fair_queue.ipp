@@ -54,21 +54,25 @@ COVEY_INLINE pending_call& fair_queue::pop(time_point now) noexcept {
     return call;
 }
 
-COVEY_INLINE void fair_queue::steal(const steal_request& request, duration min_duration, call_list& out) noexcept {
+COVEY_INLINE std::size_t fair_queue::size_of(std::uint64_t job) const noexcept {
+    if (job == any_job) return m_size;
+    std::size_t size = 0;
+    for (job_shares::place slot = 0; slot < job_shares::jobs_max; ++slot) size += m_shares.job_at(slot) == job ? m_jobs[slot].size : 0;
+    return size;
+}
+
+COVEY_INLINE void fair_queue::take(const steal_request& request, std::size_t total, function_ref<bool(const pending_call&)> which,
+                                   call_list& out) noexcept {
     job_shares::places jobs = 0;
-    std::size_t queued = 0;
     for (job_shares::place slot = 0; slot < job_shares::jobs_max; ++slot) {
-        if (m_jobs[slot].size == 0 || (request.job != any_job && m_shares.job_at(slot) != request.job)) continue;
-        jobs |= job_shares::bit(slot);
-        queued += m_jobs[slot].size;
+        if (request.job == any_job || m_shares.job_at(slot) == request.job) jobs |= job_shares::bit(slot);
     }
-    const std::size_t total = request.share_of(queued);
     std::size_t budget = std::size_t{4} * steal_request::max_batch;  // bounds the time under the queue's lock
     const auto take_until = [&](job_queue& job, std::size_t count) {
         for (level& each : job.levels) {
             for (pending_call* next = each.calls.oldest; next != nullptr && out.size < count && budget != 0; --budget) {
                 pending_call& call = *std::exchange(next, next->newer);
-                if (call.expected_ns < min_duration.count() || (!call.may_prefetch && out.size >= request.ready)) continue;
+                if (!which(call) || (!call.may_prefetch && out.size >= request.ready)) continue;
                 remove(call);
                 out.push(call);
             }

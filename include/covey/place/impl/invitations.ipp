@@ -9,12 +9,13 @@ namespace covey::detail {
 
 // ---- at the peer with the calls
 
-COVEY_INLINE inviter::inviter(call_service& calls, pending_queue& queue)
-    : m_calls(calls), m_queue(queue), m_timer(calls.services().add_maintenance([this] { maintain(); })) {}
+COVEY_INLINE inviter::inviter(call_service& calls, pending_queue& queue, work_pusher& pusher)
+    : m_calls(calls), m_queue(queue), m_pusher(pusher), m_timer(calls.services().add_maintenance([this] { maintain(); })) {}
 
 COVEY_INLINE void inviter::on_new_group(const call_group& group) noexcept {
-    constexpr duration head_start = std::chrono::microseconds(500);  // a single call that can start here needs no messages
-    m_timer.schedule(group.suits_self && group.prefers(m_calls.self()) ? head_start : duration::zero());
+    constexpr duration head_start = std::chrono::microseconds(500);  // calls that start here or are pushed need no invitations
+    const bool may_go_at_once = group.calls.oldest->may_push || (group.suits_self && group.prefers(m_calls.self()));
+    m_timer.schedule(may_go_at_once ? head_start : duration::zero());
 }
 
 COVEY_INLINE void inviter::maintain() {
@@ -39,6 +40,7 @@ COVEY_INLINE void inviter::maintain() {
             state.began = state.had_eligible = now;
         }
         state.fanout = std::min(std::max(state.fanout, size), max_fanout);
+        if (state.next_round <= now && m_pusher.has_dealt(group->id)) state.next_round = now + min_interval;
         // A member that has joined meanwhile would get all the calls, though more members may follow.
         if (state.next_round <= now && !run_round(state, *view, now) && m_calls.members() == view)
             m_queue.resolve(group->id, pending_call::state::direct, [](const pending_call&) { return true; });

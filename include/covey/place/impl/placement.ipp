@@ -1,4 +1,4 @@
-// Composes the scheduler from its queue, work stealing, invitations and deadlock detection.
+// Composes the scheduler from its queue, pushing, work stealing, invitations and deadlock detection.
 #pragma once
 
 #include <covey/call/detail/call_start.hpp>
@@ -20,8 +20,9 @@ public:
         : m_calls(calls),
           m_queue(calls.env().workers(), calls.self(), calls.records().serving, calls.records().resources, *this),
           m_timer(calls.services().add_maintenance([this] { m_queue.maintain(); })),
-          m_stealer(calls, m_queue),
-          m_inviter(calls, m_queue),
+          m_pusher(calls, m_queue),
+          m_stealer(calls, m_queue, m_pusher),
+          m_inviter(calls, m_queue, m_pusher),
           m_inbox(calls, m_queue, [this](peer_id victim, steal_request request) { return m_stealer.steal_from(victim, request); }),
           m_deadlocks(calls, m_queue),
           m_quarantine(calls, m_queue) {
@@ -47,14 +48,25 @@ public:
         if (call.request == nullptr || call.request->among.empty()) m_calls.records().left_out.on_untargeted_call(m_calls.env());
         const bool may_have_constraints = call.from == pending_call::origin::local && (call.request != nullptr || call.hints != nullptr);
         if (may_have_constraints && !assign_group(call)) {
-            m_queue.bypass(call);
+            m_queue.bypass(call, pending_call::state::direct);
             return false;
         }
+        if (call.from == pending_call::origin::stolen && !m_stealer.on_arrival(call)) {
+            m_queue.bypass(call, pending_call::state::returned);
+            return false;
+        }
+        if (call.may_push && on_standby_thread()) m_pusher.push_soon();  // no dispatcher runs while the workers are held
         return m_queue.submit(call);
     }
     void cancel(pending_call& call) noexcept override { m_queue.cancel(call); }
     void expect(pending_call& call) noexcept override { m_queue.expect(call); }
-    void finish(pending_call& call) noexcept override { m_queue.finish(call); }
+    void finish(pending_call& call) noexcept override {
+        if (call.outcome == pending_call::state::assigned) {
+            m_pusher.on_end(call);
+            if (m_queue.may_push() && on_standby_thread()) m_pusher.push_soon();
+        }
+        m_queue.finish(call);
+    }
     void count_fetch(int change) noexcept override { m_queue.count_fetch(change); }
     void close() noexcept override { m_queue.close(); }
     task<held_place> reserve(const resource_request& request, const function_entry& function, const call_terms& terms) override {
@@ -78,10 +90,18 @@ private:
         if (needs_resources) return m_inbox.prefetch();
         m_stealer.prefetch();
     }
-    void on_backlog() noexcept override { m_stealer.announce(false); }
-    void on_unclaimed() noexcept override { m_stealer.announce(true); }
+    void on_backlog() noexcept override {
+        if (m_pusher.has_dealt(0)) return m_queue.await_backlog();
+        m_stealer.announce(false);
+    }
+    call_list on_surplus(const local_workers& here) noexcept override { return m_pusher.assign(here); }
+    void on_unclaimed() noexcept override {
+        m_pusher.push();
+        if (!m_pusher.has_dealt(0)) m_stealer.announce(true);
+    }
     void schedule_maintenance(duration delay) noexcept override { m_timer.schedule(delay); }
     void on_new_group(const call_group& group) noexcept override {
+        m_pusher.on_new_group();
         m_inviter.on_new_group(group);
         if (group.is_nested && !group.request.needs.has_only_cores()) m_deadlocks.watch();
     }
@@ -91,6 +111,7 @@ private:
     call_service& m_calls;
     pending_queue m_queue;
     maintenance_timer& m_timer;
+    work_pusher m_pusher;
     work_stealer m_stealer;
     inviter m_inviter;
     invitation_inbox m_inbox;

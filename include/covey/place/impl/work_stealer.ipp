@@ -9,9 +9,10 @@
 
 namespace covey::detail {
 
-COVEY_INLINE work_stealer::work_stealer(call_service& calls, pending_queue& queue)
+COVEY_INLINE work_stealer::work_stealer(call_service& calls, pending_queue& queue, work_pusher& pusher)
     : m_calls(calls),
       m_queue(queue),
+      m_pusher(pusher),
       m_finder(calls.self(), calls.env().concurrency()),
       m_timer(calls.services().add_maintenance([this] { maintain(); })) {}
 
@@ -43,11 +44,10 @@ COVEY_INLINE place::answer work_stealer::serve(peer_id thief, steal_request requ
     const auto slots = static_cast<std::uint32_t>(m_calls.slots_to(thief));
     request.ready = std::min(request.ready, slots);
     request.prefetch = std::min(request.prefetch, slots - request.ready);
-    const pending_queue::steal_result stolen = m_queue.steal(thief, request);
+    const pending_queue::steal_result stolen = m_pusher.serve(thief, request);
     reply.given = static_cast<std::uint32_t>(stolen.calls);
     reply.job = stolen.job;
     reply.has_more = stolen.has_more;
-    m_given.fetch_add(stolen.calls, std::memory_order_relaxed);
     if (request.group != 0) return reply;
 
     const std::lock_guard lock(m_mutex);
@@ -82,10 +82,14 @@ COVEY_INLINE void work_stealer::announce(bool sweeps) noexcept {
         }
         if (has_listeners) m_queue.await_backlog();
         const std::size_t swept = sweeps && queued != 0 ? sweep_size(m_finder.other_count(), queued, m_calls.env().now() - oldest) : 0;
-        for (std::size_t i = 0; i < swept; ++i) {
-            const peer_id to = *m_finder.next_in_turn();
-            if (std::find(m_announcing.begin(), m_announcing.end(), to) != m_announcing.end()) continue;
+        const auto notify = [&](peer_id to) {
+            if (std::find(m_announcing.begin(), m_announcing.end(), to) != m_announcing.end()) return;
             send_all({{to, {m_calls.self(), 1, counts[m_calls.env().random() % jobs].first}}});
+        };
+        for (std::size_t i = 0; i < swept; ++i) notify(*m_finder.next_in_turn());
+        if (!sweeps || queued == 0 || swept == m_finder.other_count()) return;
+        for (const peer_id each : m_pusher.avoided_peers(std::max<std::size_t>(2 * queued, 16))) {
+            if (m_finder.is_other(each)) notify(each);
         }
     } catch (const std::bad_alloc&) {
         m_queue.await_backlog();
@@ -121,6 +125,14 @@ COVEY_INLINE void work_stealer::on_announcement(peer_id from, place::work_finder
     }
     m_queue.await_turn(what.job, m_calls.env().now());
     m_queue.await_free_worker();
+}
+
+COVEY_INLINE bool work_stealer::on_arrival(const pending_call& call) noexcept {
+    m_taken.fetch_add(1, std::memory_order_relaxed);
+    if (!call.push) return true;
+    const std::lock_guard lock(m_mutex);
+    if (m_is_leaving || m_calls.records().leaves.load(std::memory_order_relaxed)) return false;
+    return m_current == 0 || !m_queue.inspect([](const fair_queue& calls, const group_queue&) { return calls.has_several_jobs(); });
 }
 
 COVEY_INLINE void work_stealer::search(std::uint64_t job, bool is_prefetch) noexcept {
@@ -185,7 +197,6 @@ COVEY_INLINE task<place::answer> work_stealer::steal_from(peer_id victim, steal_
     }
     m_in_flight.fetch_sub(1, std::memory_order_relaxed);
     if (reply.given != 0) m_queue.set_round_trip(m_calls.round_trip_to(victim));
-    m_taken.fetch_add(reply.given, std::memory_order_relaxed);
     co_return reply;
 }
 
@@ -304,7 +315,7 @@ COVEY_INLINE void work_stealer::on_members_changed() noexcept {
 }
 
 COVEY_INLINE placement_statistics work_stealer::statistics() const noexcept {
-    return {.given = m_given.load(std::memory_order_relaxed),
+    return {.given = m_pusher.given(),
             .taken = m_taken.load(std::memory_order_relaxed),
             .again = m_calls.records().retries.load(std::memory_order_relaxed),
             .questions = m_requests.load(std::memory_order_relaxed),
