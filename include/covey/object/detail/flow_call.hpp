@@ -30,6 +30,16 @@ struct input_value<std::vector<T>> : std::type_identity<std::vector<typename inp
 template <class Arg>
 using input_value_t = typename input_value<std::decay_t<Arg>>::type;
 
+/// Returns how many objects and futures an argument stands for.
+template <class Arg>
+std::size_t count_stored_inputs([[maybe_unused]] const Arg& argument) noexcept {
+    if constexpr (is_stored_input<Arg> && wire::detail::is_a<Arg, std::vector>) {
+        return argument.size();
+    } else {
+        return is_stored_input<Arg> ? 1 : 0;
+    }
+}
+
 template <class Input>
 void add_stored_input(flow_builder& call, const Input& input) {
     if constexpr (is_object<Input>) {
@@ -90,15 +100,21 @@ private:
 
     task<flow_reply> run(context* ctx, flow_reader inputs) const {
         flow_reply reply;
-        reply.lost = co_await inputs.fetch();
+        if (inputs.must_fetch()) reply.lost = co_await inputs.fetch();
         if (!reply.lost.empty()) co_return reply;
         if constexpr (std::is_void_v<result>) {
             co_await invoke(ctx, &inputs);
             reply.results.emplace_back();
         } else {
             const result value = co_await invoke(ctx, &inputs);
-            std::vector<task<flow_value>> outputs = store(value);
-            for (task<flow_value>& each : outputs) reply.results.push_back(co_await std::move(each));
+            if constexpr (Mode == flow_mode::split) {
+                std::vector<task<flow_value>> outputs = store_each(value);
+                for (task<flow_value>& each : outputs) reply.results.push_back(co_await std::move(each));
+            } else if constexpr (Mode == flow_mode::stored) {
+                reply.results.push_back(co_await detail::store_result(value));
+            } else {
+                reply.results.push_back(encode_flow_value(value));
+            }
         }
         co_return reply;
     }
@@ -112,15 +128,9 @@ private:
         }
     }
 
-    static std::vector<task<flow_value>> store(const value_or_monostate<result>& value) {
+    static std::vector<task<flow_value>> store_each(const value_or_monostate<result>& value) {
         std::vector<task<flow_value>> outputs;
-        if constexpr (Mode == flow_mode::split) {
-            std::apply([&](const auto&... each) { (outputs.push_back(detail::store_result(each)), ...); }, value);
-        } else if constexpr (Mode == flow_mode::stored) {
-            outputs.push_back(detail::store_result(value));
-        } else {
-            outputs.push_back(keep_inline(encode_flow_value(value)));
-        }
+        std::apply([&](const auto&... each) { (outputs.push_back(detail::store_result(each)), ...); }, value);
         return outputs;
     }
 
@@ -160,7 +170,9 @@ struct flow_starter<F, void> {
         static_assert(!signature::reads_stream && !signature::gives_stream, "covey: a dataflow call cannot take or return a stream");
         static_assert(signature::check());
         using runner = flow_runner<decltype(portable_function<target>(f)), signature, Mode>;
-        flow_builder builder(std::make_shared<typed_flow_call<runner>>(options, runner(portable_function<target>(f))));
+        const std::size_t inputs = (std::size_t{0} + ... + count_stored_inputs(args));
+        flow_builder builder(make_recycled<typed_flow_call<runner>>(options, runner(portable_function<target>(f))), sizeof...(Args),
+                             inputs);
         if constexpr (signature::may_slice) signature::template refuse_sliced<is_generic_lambda<F>>(args...);
         add_arguments(builder, std::type_identity<typename signature::parameters>(), std::forward<Args>(args)...);
         return builder;

@@ -4,6 +4,7 @@
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/object/detail/flow_order.hpp>
 #include <covey/object/detail/flow_value.hpp>
+#include <covey/object/detail/recycled.hpp>
 
 #include <memory>
 #include <vector>
@@ -36,18 +37,26 @@ public:
         std::size_t output;
     };
 
+    /// Appends one.
+    void add_edge(std::size_t output) { edges.push_back({arguments.size() + edges.size(), output}); }
+
     call_options options;
     request_ptr request;
     request_ptr rerun_request;
     flow_traits traits;
-    std::vector<flow_value> arguments;  ///< empty at the positions of edges
-    std::vector<edge> edges;
+    recycled_vector<flow_value> arguments;  ///< for the positions without an edge
+    recycled_vector<edge> edges;
 };
 
 /// Collects the arguments of a call, and starts it.
 class flow_builder {
 public:
-    explicit flow_builder(std::shared_ptr<flow_call> call) noexcept : m_call(std::move(call)) {}
+    /// Reserves memory for so many values, and so many results of other calls.
+    flow_builder(std::shared_ptr<flow_call> call, std::size_t values, std::size_t inputs) : m_call(std::move(call)) {
+        m_call->arguments.reserve(values);
+        m_call->edges.reserve(inputs);
+        m_inputs.reserve(inputs);
+    }
 
     void add(flow_value value) { m_call->arguments.push_back(std::move(value)); }
     void add(const flow_output& input);
@@ -61,7 +70,7 @@ public:
 
 private:
     std::shared_ptr<flow_call> m_call;
-    std::vector<std::shared_ptr<flow_demand>> m_inputs;  // one for each edge
+    recycled_vector<std::shared_ptr<flow_demand>> m_inputs;  // one for each edge
 };
 
 /// Counts as waiting for the result, so that polling ends.

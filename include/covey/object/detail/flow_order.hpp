@@ -44,6 +44,7 @@ public:
 
     bool try_start() noexcept override;
     task<void> wait() override;
+    bool expects_small_result() const noexcept override;
 
 private:
     const std::shared_ptr<flow_order> m_order;

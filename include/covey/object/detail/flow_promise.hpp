@@ -37,7 +37,7 @@ public:
 
 private:
     std::shared_ptr<const flow_call> m_call;
-    std::vector<std::shared_ptr<flow_demand>> m_inputs;
+    recycled_vector<std::shared_ptr<flow_demand>> m_inputs;
     std::shared_ptr<flow_run> m_run;
     std::shared_ptr<flow_demand> m_demand;
 };
@@ -53,9 +53,9 @@ public:
     void recompute(const std::vector<lost_input>& lost, const task_context& reader);
 
 private:
-    std::vector<std::shared_ptr<flow_demand>> m_demands;
+    recycled_vector<std::shared_ptr<flow_demand>> m_demands;
     std::vector<std::size_t> m_indices;
-    std::vector<std::shared_ptr<flow_run>> m_runs;
+    recycled_vector<std::shared_ptr<flow_run>> m_runs;
     int m_round = 0;
 };
 

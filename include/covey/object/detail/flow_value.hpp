@@ -2,9 +2,11 @@
 #pragma once
 
 #include <covey/call/detail/locality.hpp>
+#include <covey/core/function.hpp>
 #include <covey/object/detail/form.hpp>
 #include <covey/wire/held_view.hpp>
 
+#include <algorithm>
 #include <cstdint>
 #include <memory>
 #include <string>
@@ -23,14 +25,16 @@ struct flow_value {
     std::vector<any_object> objects{};
 };
 
+inline bool has_objects(const std::vector<flow_value>& values) noexcept {
+    return std::any_of(values.begin(), values.end(), [](const flow_value& each) { return each.is == flow_value::kind::object; });
+}
+
+/// Returns what `encode` writes, with the handles inside it.
+flow_value make_flow_value(flow_value::kind is, function_ref<void(byte_buffer&)> encode);
+
 template <class T>
 flow_value encode_flow_value(const T& value, flow_value::kind is = flow_value::kind::encoded) {
-    const writing_handles inner;
-    byte_buffer out;
-    wire::encode(out, value);
-    flow_value result{is, std::string(as_text(out)), {}};
-    for (std::shared_ptr<object_state>& each : inner.written()) result.objects.push_back({std::move(each)});
-    return result;
+    return make_flow_value(is, [&value](byte_buffer& out) { wire::encode(out, value); });
 }
 
 /// Throws errc::bad_argument for an empty handle.
@@ -59,6 +63,7 @@ class flow_reader {
 public:
     explicit flow_reader(std::vector<flow_value> values) noexcept : m_values(std::move(values)) {}
 
+    bool must_fetch() const noexcept { return has_objects(m_values); }
     /// Fetches the objects among the values, which then stay in memory as long as this reader. Returns those that are lost.
     task<std::vector<lost_input>> fetch();
 
@@ -92,6 +97,7 @@ private:
     template <class Vector>
     Vector read_list(std::uint64_t count) {
         Vector all;
+        all.reserve(static_cast<std::size_t>(std::min<std::uint64_t>(count, m_values.size())));
         for (; count != 0; --count) all.push_back(read(std::type_identity<typename Vector::value_type>()));
         return all;
     }

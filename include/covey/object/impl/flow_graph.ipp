@@ -1,6 +1,4 @@
-// A call has three parts with different lifetimes. Its flow_demand lives while the results are needed. Its flow_lineage lives while they
-// might be needed again, to recompute another call. A flow_run is one execution. Starts and cancellations pass from call to call through
-// the scheduler, so the depth of a graph uses no stack.
+// Runs the calls of a dataflow graph when their inputs exist, and recomputes results that are lost.
 #pragma once
 
 #include <covey/call/spawn.hpp>
@@ -9,124 +7,18 @@
 #include <covey/core/hash.hpp>
 #include <covey/object/detail/flow_graph.hpp>
 #include <covey/object/detail/flow_promise.hpp>
-#include <covey/task/event.hpp>
+#include <covey/object/impl/flow_parts.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/util/assert.hpp>
 
 #include <algorithm>
-#include <atomic>
 #include <bit>
 #include <mutex>
 
 namespace covey::detail {
 
-using flow_demands = std::vector<std::shared_ptr<flow_demand>>;
-
 /// How often one reader has its inputs recomputed.
 inline constexpr int max_recomputations = 8;
-
-struct flow_run {
-    event finished;
-    std::vector<flow_value> results;  // both are constant once `finished` is set
-    std::exception_ptr failure;
-    std::shared_ptr<flow_ticket> ticket;  // constant; null unless this is the first run of a call
-
-    void want() const noexcept {
-        if (ticket != nullptr) ticket->want();
-    }
-    task<void> wait() {
-        co_await finished.wait();
-        if (failure != nullptr) std::rethrow_exception(failure);
-    }
-};
-
-/// Holds either a call and the lineage of its inputs, or the results if the call need not or must not run again. Thread-safe.
-class flow_lineage : public std::enable_shared_from_this<flow_lineage> {
-public:
-    /// `call` is null for a value that no call produces.
-    flow_lineage(std::shared_ptr<const flow_call> call, const flow_demands& inputs);
-    flow_lineage(const flow_lineage&) = delete;
-    flow_lineage& operator=(const flow_lineage&) = delete;
-    ~flow_lineage();
-
-    std::shared_ptr<flow_demand> start_first_run(task<std::vector<flow_value>> work, std::shared_ptr<flow_ticket> ticket = nullptr);
-    /// Returns the demand for a first run that its owner drives.
-    std::shared_ptr<flow_demand> adopt_first_run(std::shared_ptr<flow_run> run);
-    /// Decides now whether to keep the call, which holds `extra_bytes` besides its arguments.
-    bool retain(std::size_t extra_bytes) noexcept {
-        const std::lock_guard lock(m_mutex);
-        m_extra_bytes = extra_bytes;
-        return retain_call();
-    }
-    /// Decides what to keep. Called before a run is marked as finished.
-    void on_success(const std::shared_ptr<flow_run>& run);
-    bool can_rerun() const {
-        const std::lock_guard lock(m_mutex);
-        return m_call != nullptr;
-    }
-    /// Precondition: a run has succeeded.
-    task<std::vector<flow_value>> rerun();
-
-private:
-    static inline std::atomic<std::size_t> retained_by_process{0};
-
-    /// Returns the existing demand, or starts a rerun.
-    std::shared_ptr<flow_demand> demand(const task_context& reader);
-    bool retain_call() noexcept;
-
-    mutable std::mutex m_mutex;
-    std::shared_ptr<const flow_call> m_call;
-    std::vector<std::shared_ptr<flow_lineage>> m_inputs;
-    std::shared_ptr<flow_run> m_final;  // set instead of those two
-    std::weak_ptr<flow_demand> m_demand;
-    std::size_t m_retained = 0;
-    std::size_t m_extra_bytes = 0;
-};
-
-class flow_demand {
-public:
-    explicit flow_demand(std::shared_ptr<flow_lineage> of, std::shared_ptr<flow_run> run = nullptr) noexcept
-        : lineage(std::move(of)), m_run(std::move(run)) {}
-
-    std::shared_ptr<flow_run> current() const noexcept {
-        const std::lock_guard lock(m_mutex);
-        return m_run;
-    }
-    /// Starts a run in place of `previous`, unless another reader has done so.
-    void start(const flow_run* previous, const task_context& context, task<std::vector<flow_value>> work,
-               std::shared_ptr<flow_ticket> ticket = nullptr) {
-        const std::lock_guard lock(m_mutex);
-        if (m_run.get() != previous) return;
-        auto run = std::make_shared<flow_run>();
-        run->ticket = std::move(ticket);
-        m_task = begin_beside(calls_of(context), context, execute(lineage, run, std::move(work)), true);
-        m_run = std::move(run);
-    }
-    void start_rerun(const flow_run* previous, const task_context& reader) { start(previous, reader, lineage->rerun()); }
-    void request_stop() noexcept {
-        future<void> cancelled;  // runs stop callbacks, so it is destroyed without the mutex
-        const std::lock_guard lock(m_mutex);
-        cancelled = std::move(m_task);
-    }
-
-    const std::shared_ptr<flow_lineage> lineage;
-
-private:
-    static task<void> execute(std::shared_ptr<flow_lineage> of, std::shared_ptr<flow_run> run, task<std::vector<flow_value>> work) {
-        try {
-            run->results = co_await std::move(work);
-            of->on_success(run);
-        } catch (...) {
-            run->failure = std::current_exception();
-            if (run->ticket != nullptr) run->ticket->finish(std::nullopt);
-        }
-        run->finished.set();
-    }
-
-    mutable std::mutex m_mutex;
-    std::shared_ptr<flow_run> m_run;
-    future<void> m_task;
-};
 
 // ---- running a call
 
@@ -139,16 +31,20 @@ inline void recompute(flow_demand* producer, const flow_run* run, const lost_inp
     producer->start_rerun(run, reader);
 }
 
-inline task<std::vector<std::shared_ptr<flow_run>>> wait_for_inputs(const flow_demands* inputs) {
-    std::vector<std::shared_ptr<flow_run>> runs;
+inline flow_runs current_runs(const flow_demands& inputs) {
+    flow_runs runs;
+    runs.reserve(inputs.size());
+    for (const std::shared_ptr<flow_demand>& each : inputs) runs.push_back(each->current());
+    return runs;
+}
+
+/// Returns a wait for each run that has not succeeded.
+inline std::vector<task<void>> waits_for(const flow_runs& runs) {
     std::vector<task<void>> waits;
-    runs.reserve(inputs->size());
-    for (const std::shared_ptr<flow_demand>& each : *inputs) {
-        flow_run& run = *runs.emplace_back(each->current());
-        if (!run.finished.is_set() || run.failure != nullptr) waits.push_back(run.wait());
+    for (const std::shared_ptr<flow_run>& each : runs) {
+        if (!each->has_succeeded()) waits.push_back(each->wait());
     }
-    if (!waits.empty()) co_await when_all(std::move(waits));
-    co_return runs;
+    return waits;
 }
 
 inline std::uint64_t stored_bytes(const std::vector<flow_value>& results) noexcept {
@@ -160,30 +56,42 @@ inline std::uint64_t stored_bytes(const std::vector<flow_value>& results) noexce
     return bytes;
 }
 
-inline std::shared_ptr<flow_ticket> ticket_for(const flow_call& call, const flow_demands& inputs, const task_context& caller,
+inline std::shared_ptr<flow_ticket> ticket_for(const flow_call& call, const flow_runs& inputs, const task_context& caller,
                                                start_gate* gate) {
-    std::vector<std::shared_ptr<flow_run>> runs;  // they keep their tickets
-    std::vector<flow_ticket*> tickets;
-    runs.reserve(inputs.size());
+    recycled_vector<flow_ticket*> tickets;
     tickets.reserve(inputs.size());
-    for (const std::shared_ptr<flow_demand>& each : inputs) tickets.push_back(runs.emplace_back(each->current())->ticket.get());
-    return std::make_shared<flow_ticket>(caller, call.traits, tickets, gate);
+    for (const std::shared_ptr<flow_run>& each : inputs) {
+        if (each->ticket != nullptr || !each->finished.is_set()) tickets.push_back(each->ticket.get());
+    }
+    return make_recycled<flow_ticket>(caller, call.traits, tickets, gate);
 }
 
-/// A rerun has no ticket: its readers wait for it, so it is queued at once. The ticket must outlive the task.
-inline task<std::vector<flow_value>> run_flow_call(std::shared_ptr<const flow_call> call, flow_demands inputs, flow_ticket* ticket) {
+/// `ticket` may be null, and must outlive the task. A rerun has none: its readers wait for it, so it is queued at once.
+inline task<std::vector<flow_value>> run_flow_call(std::shared_ptr<const flow_call> call, flow_demands inputs, flow_ticket* ticket,
+                                                   bool is_rerun = false) {
     const task_context& here = co_await get_context();
-    const auto send = [&](const std::vector<std::shared_ptr<flow_run>>& runs) {
-        std::vector<flow_value> values = call->arguments;
-        for (std::size_t i = 0; i < runs.size(); ++i) values[call->edges[i].position] = runs[i]->results.at(call->edges[i].output);
-        if (ticket == nullptr)
-            return call->send(on(peer_id{}, call->options), copy_of(call->rerun_request.get()), std::move(values), nullptr);
+    const auto send = [&](std::vector<flow_value>& values) {
+        if (is_rerun) return call->send(on(peer_id{}, call->options), copy_of(call->rerun_request.get()), std::move(values), nullptr);
         return call->send(call->options, copy_of(call->request.get()), std::move(values), ticket);
     };
     for (int round = 0;; ++round) {
-        const auto runs = co_await wait_for_inputs(&inputs);
+        flow_runs runs;
+        const bool are_final = std::all_of(inputs.begin(), inputs.end(), [](const auto& each) { return each->final_run() != nullptr; });
+        if (!are_final) {
+            runs = current_runs(inputs);
+            std::vector<task<void>> waits = waits_for(runs);
+            if (!waits.empty()) co_await when_all(std::move(waits));
+        }
         if (ticket != nullptr && !ticket->on_inputs_ready()) co_await ticket->wait();
-        flow_reply reply = co_await send(runs);
+        std::vector<flow_value> values;
+        values.reserve(call->arguments.size() + inputs.size());
+        auto argument = call->arguments.begin();
+        for (std::size_t i = 0; i < inputs.size(); ++i) {
+            while (values.size() < call->edges[i].position) values.push_back(*argument++);
+            values.push_back((are_final ? *inputs[i]->final_run() : *runs[i]).results.at(call->edges[i].output));
+        }
+        values.insert(values.end(), argument, call->arguments.end());
+        flow_reply reply = co_await send(values);
         if (reply.lost.empty()) {
             if (ticket != nullptr) ticket->finish(stored_bytes(reply.results));
             co_return std::move(reply.results);
@@ -191,7 +99,7 @@ inline task<std::vector<flow_value>> run_flow_call(std::shared_ptr<const flow_ca
         for (const lost_input& lost : reply.lost) {
             const auto edge =
                 std::partition_point(call->edges.begin(), call->edges.end(), [&](auto e) { return e.position < lost.position; });
-            if (edge == call->edges.end() || edge->position != lost.position) throw error(errc::object_lost, lost.why);
+            if (are_final || edge == call->edges.end() || edge->position != lost.position) throw error(errc::object_lost, lost.why);
             const auto i = static_cast<std::size_t>(edge - call->edges.begin());
             recompute(inputs[i].get(), runs[i].get(), lost, round, here);
         }
@@ -200,9 +108,64 @@ inline task<std::vector<flow_value>> run_flow_call(std::shared_ptr<const flow_ca
 
 inline task<std::vector<flow_value>> run_awaited_call(std::shared_ptr<const flow_call> call, flow_demands inputs, start_gate* gate) {
     const task_context& here = co_await get_context();
-    const std::shared_ptr<flow_ticket> ticket = ticket_for(*call, inputs, here, gate);
+    const std::shared_ptr<flow_ticket> ticket = ticket_for(*call, current_runs(inputs), here, gate);
     ticket->want();
     co_return co_await run_flow_call(call, std::move(inputs), ticket.get());
+}
+
+// ---- waiting for inputs
+
+inline void flow_run::finish(std::shared_ptr<flow_run> run) noexcept {
+    for (; run != nullptr; run = std::exchange(run->m_next, nullptr)) {
+        recycled_vector<std::weak_ptr<flow_demand>> consumers;
+        {
+            const std::lock_guard lock(run->m_lock);
+            run->m_has_finished = true;
+            consumers.swap(run->m_consumers);
+        }
+        run->finished.set();
+        for (const std::weak_ptr<flow_demand>& each : consumers) {
+            const std::shared_ptr<flow_demand> consumer = each.lock();
+            if (consumer == nullptr || !consumer->on_input_finished(run->failure != nullptr)) continue;
+            if (const std::shared_ptr<flow_run> failed = consumer->start_waiting()) failed->m_next = std::exchange(run->m_next, failed);
+        }
+    }
+}
+
+inline std::shared_ptr<flow_run> flow_demand::start_waiting() noexcept {
+    waiting_flow_call::pointer waiting;  // destroyed without the mutex
+    const std::lock_guard lock(m_mutex);
+    waiting = std::move(m_waiting);
+    if (waiting == nullptr) return nullptr;
+    task_context caller;
+    caller.ancestry = waiting->ancestry;
+    caller.job = waiting->job;
+    caller.trace = waiting->trace ? &*waiting->trace : nullptr;
+    try {
+        task<std::vector<flow_value>> work = run_flow_call(waiting->call, std::move(waiting->inputs), m_run->ticket.get());
+        m_task = begin_beside(*waiting->calls, caller, execute(lineage, m_run, std::move(work)), true);
+        return nullptr;
+    } catch (...) {
+        m_run->failure = std::current_exception();
+    }
+    if (m_run->ticket != nullptr) m_run->ticket->finish(std::nullopt);
+    return m_run;
+}
+
+inline void flow_demand::start_when_ready(const std::shared_ptr<flow_demand>& self, const flow_runs& inputs,
+                                          waiting_flow_call::pointer call) {
+    const call_service* const calls = call->calls;
+    self->m_waiting = std::move(call);
+    self->m_missing.store(inputs.size() + 1, std::memory_order_relaxed);
+    std::size_t counted = 1;  // those that will not report
+    bool starts_now = false;
+    for (std::size_t i = 0; i < inputs.size() && !starts_now; ++i) {
+        // A run that this peer does not drive may end after the peer, so a coroutine waits for it.
+        if (inputs[i]->driver == calls && inputs[i]->add_consumer(self)) continue;
+        ++counted;
+        starts_now = !inputs[i]->has_succeeded();
+    }
+    if (starts_now || self->m_missing.fetch_sub(counted, std::memory_order_acq_rel) == counted) flow_run::finish(self->start_waiting());
 }
 
 // ---- lineage
@@ -225,16 +188,16 @@ inline flow_lineage::~flow_lineage() {
     }
 }
 
-inline std::shared_ptr<flow_demand> flow_lineage::start_first_run(task<std::vector<flow_value>> work, std::shared_ptr<flow_ticket> ticket) {
+inline std::shared_ptr<flow_demand> flow_lineage::start_first_run(task<std::vector<flow_value>> work) {
     const task_context* const caller = running_context();
-    auto first = std::make_shared<flow_demand>(shared_from_this());
+    auto first = make_recycled<flow_demand>(shared_from_this());
     m_demand = first;
-    first->start(nullptr, caller != nullptr ? *caller : empty_context, std::move(work), std::move(ticket));
+    first->start(nullptr, caller != nullptr ? *caller : empty_context, std::move(work));
     return first;
 }
 
 inline std::shared_ptr<flow_demand> flow_lineage::adopt_first_run(std::shared_ptr<flow_run> run) {
-    auto first = std::make_shared<flow_demand>(shared_from_this(), std::move(run));
+    auto first = make_recycled<flow_demand>(shared_from_this(), std::move(run));
     m_demand = first;
     return first;
 }
@@ -245,6 +208,7 @@ inline bool flow_lineage::retain_call() noexcept {
     if (options.at_most_once || (options.retries_of(true) == 0 && !options.idempotent)) return false;
     if (m_retained != 0) return true;
     std::size_t bytes = sizeof(flow_lineage) + sizeof(flow_call) + sizeof(flow_demand) + m_extra_bytes;
+    bytes += m_call->edges.size() * sizeof(flow_value);
     for (const flow_value& each : m_call->arguments) bytes += sizeof each + each.bytes.size();
     if (retained_by_process.load(std::memory_order_relaxed) + bytes > process_limits::lineage_bytes_max.get()) return false;
     retained_by_process.fetch_add(m_retained = bytes, std::memory_order_relaxed);
@@ -252,11 +216,10 @@ inline bool flow_lineage::retain_call() noexcept {
 }
 
 inline void flow_lineage::on_success(const std::shared_ptr<flow_run>& run) {
-    const auto is_object = [](const flow_value& value) { return value.is == flow_value::kind::object; };
-    std::vector<std::shared_ptr<flow_lineage>> inputs;  // both are destroyed without the mutex
+    recycled_vector<std::shared_ptr<flow_lineage>> inputs;  // both are destroyed without the mutex
     std::shared_ptr<const flow_call> call;
     const std::lock_guard lock(m_mutex);
-    if (m_final != nullptr || (std::any_of(run->results.begin(), run->results.end(), is_object) && retain_call())) return;
+    if (m_final != nullptr || (has_objects(run->results) && retain_call())) return;
     m_final = run;
     inputs.swap(m_inputs);
     call.swap(m_call);
@@ -267,7 +230,7 @@ inline std::shared_ptr<flow_demand> flow_lineage::demand(const task_context& rea
     {
         const std::lock_guard lock(m_mutex);
         found = m_demand.lock();
-        if (found == nullptr) m_demand = found = std::make_shared<flow_demand>(shared_from_this());
+        if (found == nullptr) m_demand = found = make_recycled<flow_demand>(shared_from_this());
     }
     found->start_rerun(nullptr, reader);
     return found;
@@ -276,7 +239,7 @@ inline std::shared_ptr<flow_demand> flow_lineage::demand(const task_context& rea
 inline task<std::vector<flow_value>> flow_lineage::rerun() {
     const task_context& here = co_await get_context();
     std::shared_ptr<const flow_call> call;
-    std::vector<std::shared_ptr<flow_lineage>> producers;
+    recycled_vector<std::shared_ptr<flow_lineage>> producers;
     {
         const std::lock_guard lock(m_mutex);
         if (m_final != nullptr) co_return m_final->results;
@@ -285,7 +248,7 @@ inline task<std::vector<flow_value>> flow_lineage::rerun() {
     }
     flow_demands inputs;
     for (const std::shared_ptr<flow_lineage>& each : producers) inputs.push_back(each->demand(here));
-    co_return co_await run_flow_call(std::move(call), std::move(inputs), nullptr);
+    co_return co_await run_flow_call(std::move(call), std::move(inputs), nullptr, true);
 }
 
 // ---- the interface
@@ -317,8 +280,7 @@ COVEY_INLINE flow_call::flow_call(const call_options& how) : options(how), reque
 
 COVEY_INLINE void flow_builder::add(const flow_output& input) {
     m_inputs.push_back(demand_of(input));
-    m_call->edges.push_back({m_call->arguments.size(), input.index});
-    m_call->arguments.emplace_back();
+    m_call->add_edge(input.index);
 }
 
 inline task<std::vector<flow_value>> as_only_result(task<flow_value> value) {
@@ -328,14 +290,29 @@ inline task<std::vector<flow_value>> as_only_result(task<flow_value> value) {
 }
 
 COVEY_INLINE void flow_builder::add(task<flow_value> value) {
-    add(flow_output{std::make_shared<flow_lineage>(nullptr, flow_demands())->start_first_run(as_only_result(std::move(value))), 0});
+    add(flow_output{make_recycled<flow_lineage>(nullptr, flow_demands())->start_first_run(as_only_result(std::move(value))), 0});
 }
 
 COVEY_INLINE std::shared_ptr<flow_demand> flow_builder::spawn() && {
-    const auto lineage = std::make_shared<flow_lineage>(m_call, m_inputs);
-    const task_context* const caller = running_context();
-    const std::shared_ptr<flow_ticket> ticket = ticket_for(*m_call, m_inputs, caller != nullptr ? *caller : empty_context, nullptr);
-    return lineage->start_first_run(run_flow_call(std::move(m_call), std::move(m_inputs), ticket.get()), ticket);
+    const task_context& caller = running_context() != nullptr ? *running_context() : empty_context;
+    const flow_runs inputs = current_runs(m_inputs);
+    auto run = make_recycled<flow_run>();
+    run->driver = &calls_of(caller);
+    // A result that is never stored is never recomputed. Its call matters to the order only through inputs that do.
+    const bool may_store = m_call->traits.may_store;
+    if (may_store || std::any_of(inputs.begin(), inputs.end(), [](const auto& each) { return each->ticket != nullptr; }))
+        run->ticket = ticket_for(*m_call, inputs, caller, nullptr);
+    const auto lineage = may_store ? make_recycled<flow_lineage>(m_call, m_inputs) : make_recycled<flow_lineage>(nullptr, flow_demands());
+    std::shared_ptr<flow_demand> demand = lineage->adopt_first_run(std::move(run));
+    waiting_flow_call::pointer call(std::make_unique<waiting_flow_call>().release());
+    call->call = std::move(m_call);
+    call->inputs = std::move(m_inputs);
+    call->calls = &calls_of(caller);
+    call->ancestry = caller.ancestry;
+    call->job = caller.job;
+    if (caller.trace != nullptr) call->trace = *caller.trace;
+    flow_demand::start_when_ready(demand, inputs, std::move(call));
+    return demand;
 }
 
 COVEY_INLINE task<std::vector<flow_value>> flow_builder::call(start_gate* gate) && {
@@ -371,20 +348,19 @@ COVEY_INLINE task<flow_reader> fetch_output(flow_output output) {
 
 // ---- for language bindings
 
-COVEY_INLINE flow_promise::flow_promise() : m_run(std::make_shared<flow_run>()) {
-    m_demand = std::make_shared<flow_lineage>(nullptr, m_inputs)->adopt_first_run(m_run);
+COVEY_INLINE flow_promise::flow_promise() : m_run(make_recycled<flow_run>()) {
+    m_demand = make_recycled<flow_lineage>(nullptr, m_inputs)->adopt_first_run(m_run);
 }
 
 COVEY_INLINE flow_promise::flow_promise(const task_context& caller, std::shared_ptr<flow_call> call, std::span<const flow_output> inputs)
-    : m_run(std::make_shared<flow_run>()) {
+    : m_run(make_recycled<flow_run>()) {
     for (const flow_output& each : inputs) {
         m_inputs.push_back(demand_of(each));
-        call->edges.push_back({call->arguments.size(), each.index});
-        call->arguments.emplace_back();
+        call->add_edge(each.index);
     }
     m_call = std::move(call);
-    m_run->ticket = ticket_for(*m_call, m_inputs, caller, nullptr);
-    m_demand = std::make_shared<flow_lineage>(m_call, m_inputs)->adopt_first_run(m_run);
+    m_run->ticket = ticket_for(*m_call, current_runs(m_inputs), caller, nullptr);
+    m_demand = make_recycled<flow_lineage>(m_call, m_inputs)->adopt_first_run(m_run);
 }
 
 COVEY_INLINE task<std::vector<flow_value>> flow_promise::run() {
@@ -415,7 +391,9 @@ COVEY_INLINE flow_inputs::flow_inputs(std::span<const flow_output> outputs) {
 
 COVEY_INLINE task<std::vector<flow_value>> flow_inputs::wait() {
     for (const std::shared_ptr<flow_demand>& each : m_demands) each->current()->want();
-    m_runs = co_await wait_for_inputs(&m_demands);
+    m_runs = current_runs(m_demands);
+    std::vector<task<void>> waits = waits_for(m_runs);
+    if (!waits.empty()) co_await when_all(std::move(waits));
     std::vector<flow_value> values;
     values.reserve(m_runs.size());
     for (std::size_t i = 0; i < m_runs.size(); ++i) values.push_back(m_runs[i]->results.at(m_indices[i]));

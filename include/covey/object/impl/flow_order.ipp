@@ -6,6 +6,7 @@
 #include <covey/mesh/view.hpp>
 #include <covey/object/detail/budget.hpp>
 #include <covey/object/detail/flow_order.hpp>
+#include <covey/object/detail/recycled.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/util/assert.hpp>
@@ -36,7 +37,7 @@ struct flow_node {
     std::uint64_t lane_key = 0;
     flow_function* function = nullptr;
     flow_lane* lane = nullptr;  // from when it is ready until it has finished, unless it neither reads nor stores objects
-    std::vector<std::weak_ptr<flow_node>> inputs, consumers;
+    recycled_vector<std::weak_ptr<flow_node>> inputs, consumers;
     std::size_t missing = 0;     // unfinished inputs
     std::size_t first_open = 0;  // the inputs before it have been released
     std::size_t readers = 0;     // unfinished consumers
@@ -110,6 +111,10 @@ public:
     bool on_inputs_ready(flow_node& node) noexcept;
     bool try_start(flow_node& node) noexcept;
     void finish(flow_node& node, std::optional<std::uint64_t> result) noexcept;
+    bool stores_nothing(const flow_node& node) noexcept {
+        const std::lock_guard lock(m_mutex);
+        return node.function->bytes == 0;
+    }
     /// The results are released.
     void forget(flow_node& node) noexcept;
 
@@ -352,6 +357,7 @@ inline void flow_order::add(const std::shared_ptr<flow_node>& node) {
         node->depth = std::max(node->depth, input->depth + 1);
         if (input->readers++ == 0) m_unread += input->bytes;
         if (input->at != state::finished) {
+            if (input->consumers.empty()) input->consumers.reserve(4);
             input->consumers.push_back(node);
             ++node->missing;
         } else if (input->bytes != 0) {
@@ -371,7 +377,7 @@ inline void flow_order::add(const std::shared_ptr<flow_node>& node) {
 inline void flow_order::want(flow_node& node) noexcept {
     lock_type lock(m_mutex);
     if (node.is_wanted || node.at > state::held) return;
-    std::vector<std::shared_ptr<flow_node>> open;
+    recycled_vector<std::shared_ptr<flow_node>> open;
     const auto visit = [&](flow_node& each) {
         if (each.is_wanted || each.at > state::held) return;
         if (each.at == state::held) each.lane->wanted.insert(each.lane->others.extract(&each));
@@ -455,7 +461,7 @@ inline void flow_order::finish(flow_node& node, std::optional<std::uint64_t> res
         if (--consumer->missing == 0) make_ready(*consumer);
     }
     if (bytes != 0) prefer_siblings(node);
-    node.consumers = std::vector<std::weak_ptr<flow_node>>();
+    node.consumers = recycled_vector<std::weak_ptr<flow_node>>();
     update(lock);
 }
 
@@ -521,7 +527,7 @@ inline bool flow_order::on_tick() {
 
 COVEY_INLINE flow_ticket::flow_ticket(const task_context& caller, const flow_traits& traits, std::span<flow_ticket* const> inputs,
                                       start_gate* outer)
-    : m_order(service_host::of(caller).get<flow_order>()), m_node(std::make_shared<flow_node>()), m_outer(outer) {
+    : m_order(service_host::of(caller).get<flow_order>()), m_node(make_recycled<flow_node>()), m_outer(outer) {
     m_node->traits = traits;
     m_node->lane_key = hash_combine(hash_combine(traits.placement, caller.job), 2 * caller.ancestry.call + (outer != nullptr ? 1 : 0));
     m_node->inputs.reserve(inputs.size());
@@ -544,6 +550,10 @@ COVEY_INLINE void flow_ticket::finish(std::optional<std::uint64_t> bytes) noexce
 COVEY_INLINE bool flow_ticket::try_start() noexcept {
     m_waits_for_outer = m_outer != nullptr && !m_outer->try_start();
     return !m_waits_for_outer && m_order->try_start(*m_node);
+}
+
+COVEY_INLINE bool flow_ticket::expects_small_result() const noexcept {
+    return (m_outer == nullptr || m_outer->expects_small_result()) && (!m_node->traits.may_store || m_order->stores_nothing(*m_node));
 }
 
 COVEY_INLINE task<void> flow_ticket::wait() {

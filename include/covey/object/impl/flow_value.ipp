@@ -9,6 +9,19 @@
 
 namespace covey::detail {
 
+COVEY_INLINE flow_value make_flow_value(flow_value::kind is, function_ref<void(byte_buffer&)> encode) {
+    constexpr std::size_t max_spare = 4096;
+    static thread_local byte_buffer spare;
+    const writing_handles inner;
+    byte_buffer out = std::move(spare);  // `encode` may come here again
+    encode(out);
+    flow_value result{is, std::string(as_text(out)), {}};
+    for (std::shared_ptr<object_state>& each : inner.written()) result.objects.push_back({std::move(each)});
+    out.clear();
+    if (out.capacity() <= max_spare) spare = std::move(out);
+    return result;
+}
+
 COVEY_INLINE flow_value flow_value_of(std::shared_ptr<object_state> object) {
     if (object == nullptr)
         throw error(errc::bad_argument, "an argument is an empty object handle: it was default-constructed, released or moved from");
