@@ -148,6 +148,9 @@ class Publisher:
 
     def for_map(self, function: Callable[..., Any]) -> Published:
         _check_imported_generators(function)
+        # Pickling takes a millisecond, and a program may map the same function in each of its steps.
+        if "<" not in getattr(function, "__qualname__", "<") and (code := self.code_of(function)) is not None:
+            return Published(code)
         _assignments.check(function)
         return Published(self._publish(*_globals.dump_code(function), REUSABLE if _Captured().add(function) else 0))
 

@@ -2,6 +2,7 @@
 #include <python/native/serving.hpp>
 
 #include <covey/actor/spawn_actor.hpp>
+#include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/call_start.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/object/detail/budget.hpp>
@@ -127,7 +128,7 @@ task<outcome> call_worker(const covey::call_options& options, const order& what,
         sent(what, needed), gate);
 }
 
-/// A call without a target takes three round trips, because an idle worker must be invited to ask for it.
+/// A sequence of calls stays on one worker, and skips the queue.
 covey::peer_id idle_worker_for(const submission& given, const first_run* first, bool needs_objects) noexcept {
     if (first == nullptr || !first->idle->are_used || first->idle->in_flight != 1 || needs_objects) return {};
     const bool is_plain = !covey::detail::asks_for_something(given.options) && given.options.deadline == covey::duration::zero();
@@ -201,6 +202,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
     covey::peer_id shortcut = idle_worker_for(m_given, caller, !needed.empty());
     if (shortcut && !gate->try_start()) shortcut = {};  // a call with a target does not ask
     foreign::candidates peers(given);
+    bool is_first_try = true;
     for (int failures = 0;; shortcut = {}) {
         covey::call_options options_now = peers.options();
         if (shortcut) options_now.target = shortcut;
@@ -208,6 +210,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
         options_now.deadline = has_timeout ? time_left(given.deadline, queued_at) : covey::duration::zero();
         what.attempt = m_attempts;
         const bool may_retry = failures < given.retries_of(true);
+        if (gate != nullptr) gate->is_retried = std::exchange(is_first_try, false) && may_retry && m_attempts == 0;
         try {
             outcome answer = co_await call_worker(options_now, what, needed, gate);
             if (answer.is == status::pending) continue;
@@ -220,6 +223,10 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
             if (caller != nullptr && is_stored(answer) && !retain(host, what)) co_await caller->keep_results(&answer);
             ++m_attempts;
             if (answer.is != status::raised_retryable || !may_retry) co_return answer;
+        } catch (const covey::detail::call_returned&) {  // it was pushed to a busy worker
+            what.start.undo_start();
+            if (caller != nullptr && !m_given.needs.empty()) caller->news->add_waiting(m_given.needs, caller->self->shared_from_this());
+            continue;
         } catch (const covey::error& e) {
             const auto code = static_cast<errc>(e.code().value());
             if (shortcut) caller->idle->latest.store({}, std::memory_order_relaxed);

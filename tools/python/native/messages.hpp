@@ -56,6 +56,12 @@ public:
         m_shared->started_at.store(clock::now(), std::memory_order_relaxed);
         return true;
     }
+    /// The call has come back without having run, and can be cancelled again.
+    void undo_start() const noexcept {
+        state before = state::started;
+        if (m_shared != nullptr && m_shared->is.compare_exchange_strong(before, state::pending))
+            m_shared->started_at.store({}, std::memory_order_relaxed);
+    }
 
 private:
     friend covey::wire::layout<claim>;
