@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <cstdio>
 #include <cstring>
+#include <ctime>
 #include <random>
 #include <stdexcept>
 #include <string>
@@ -52,16 +53,28 @@ struct sum {
     std::uint64_t count = 0;
 };
 
+struct partial_sums {
+    std::vector<sum> by_centre;
+    double cpu_seconds = 0;
+};
+
+double thread_cpu_seconds() {
+    timespec time{};
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+    return static_cast<double>(time.tv_sec) + 1e-9 * static_cast<double>(time.tv_nsec);
+}
+
 /// Runs where the points are: adds up those that are nearest to each centre.
-covey::task<std::vector<sum>> add_up(points part, std::vector<point> centres) {
+covey::task<partial_sums> add_up(points part, std::vector<point> centres) {
     const auto view = co_await part.get();
+    const double begin = thread_cpu_seconds();
     std::vector<sum> sums(centres.size());
     for (const point p : *view) {
         sum& s = sums[nearest(centres, p)];
         s.of = {s.of.x + p.x, s.of.y + p.y};
         ++s.count;
     }
-    co_return sums;
+    co_return partial_sums{std::move(sums), thread_cpu_seconds() - begin};
 }
 
 /// A few of them, to begin with and to draw.
@@ -166,10 +179,13 @@ covey::task<void> find_clusters(covey::peer& self) {
     for (const std::vector<point>& each : samples) some.insert(some.end(), each.begin(), each.end());
     std::vector<point> centres = begin_with(some, clusters);
     int steps = 0;
+    double cpu_seconds = 0;  // which one worker would need
     for (double moved = 1; moved > 1e-6 && steps < 100; ++steps) {
         std::vector<sum> sums(clusters);
-        const auto partial_sums = co_await on_parts(all, add_up, centres);
-        for (const std::vector<sum>& part : partial_sums) {
+        const auto results = co_await on_parts(all, add_up, centres);
+        for (const partial_sums& result : results) {
+            const std::vector<sum>& part = result.by_centre;
+            cpu_seconds += result.cpu_seconds;
             for (std::size_t i = 0; i < clusters; ++i) {
                 sums[i].of = {sums[i].of.x + part[i].of.x, sums[i].of.y + part[i].of.y};
                 sums[i].count += part[i].count;
@@ -189,8 +205,8 @@ covey::task<void> find_clusters(covey::peer& self) {
 
     double off = 0;
     for (const point p : hidden) off = std::max(off, distance(p, centres[nearest(centres, p)]));
-    std::printf("%llu clusters on %zu peers after %d steps in %.2f s, none more than %.4f from its place: %s\n",
-                static_cast<unsigned long long>(clusters), members.size(), steps, seconds, off, path.c_str());
+    std::printf("%llu clusters on %zu peers after %d steps in %.2f s, a speed-up of %.1f, none more than %.4f from its place: %s\n",
+                static_cast<unsigned long long>(clusters), members.size(), steps, seconds, cpu_seconds / seconds, off, path.c_str());
     for (const point c : centres) std::printf("  %.9f %.9f\n", c.x, c.y);
 }
 

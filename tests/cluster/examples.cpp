@@ -230,6 +230,7 @@ TEST_CASE("kmeans finds the same clusters on one peer and on three") {
     process job = peerd({"run", "-n", "3", program("kmeans"), "100000", "6", directory.file("three.svg")});
     REQUIRE(job.wait(60s) == 0);
     CHECK(has(job.out(), "6 clusters on 3 peers"));
+    CHECK(has(job.out(), "a speed-up of "));
     CHECK(has(job.out(), "none more than 0.00"));
     CHECK(after_first_line(job.out()) == after_first_line(alone.out()));
     CHECK(read_file(directory.file("one.svg")) == read_file(directory.file("three.svg")));
