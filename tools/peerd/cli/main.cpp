@@ -14,6 +14,7 @@
 #include <exception>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 namespace {
@@ -94,13 +95,14 @@ void add_group(peerd::command_line& line, const char* heading, std::initializer_
     for (const std::vector<CLI::App*> all = commands(); next < all.size(); ++next) all[next]->group(heading);
 }
 
-int run(int argc, char** argv) {
-    peerd::command_line line;
-    peerd::use_plain_help(line.app);
-    line.app.set_version_flag("--version", "peerd " COVEY_VERSION);
-    line.app.require_subcommand(1);
-    line.app.failure_message(say_misuse);
+/// Declaring all commands takes longer than many of them run. Those that scripts poll need no other's declarations.
+void add_commands(peerd::command_line& line, std::string_view first_argument) {
     using namespace peerd;
+    const std::pair<std::string_view, command_adder*> polled[] = {{"ps", add_ps},          {"logs", add_jobs},   {"app", add_apps},
+                                                                  {"volume", add_volumes}, {"state", add_state}, {"members", add_members}};
+    for (const auto& [name, add] : polled) {
+        if (name == first_argument) return add(line);
+    }
     add_group(line, "Jobs", {add_run, add_submit, add_ps, add_jobs, add_exec, add_sandbox});
     add_group(line, "Services", {add_apps, add_schedules, add_secrets});
     add_group(line, "Storage", {add_volumes, add_journals});
@@ -108,6 +110,16 @@ int run(int argc, char** argv) {
     add_group(line, "Monitoring", {add_top, add_calls, add_stack, add_names, add_dashboard, add_trace});
     add_group(line, "Security", {add_accounts, add_audit, add_keys, add_certs});
     add_group(line, "Setup", {add_fabric, add_settings, add_doctor, add_completion});
+}
+
+int run(int argc, char** argv) {
+    peerd::command_line line;
+    peerd::use_plain_help(line.app);
+    line.app.set_version_flag("--version", "peerd " COVEY_VERSION);
+    line.app.require_subcommand(1);
+    line.app.failure_message(say_misuse);
+    using namespace peerd;
+    add_commands(line, argc > 1 ? argv[1] : "");
     line.app.footer(footer);  // after the commands, which would inherit it
 
     if (argc > 2 && argv[1] == std::string_view("__complete")) {  // a shell asks
@@ -127,7 +139,7 @@ int run(int argc, char** argv) {
     } catch (const CLI::ParseError& e) {
         return line.app.exit(e) == 0 ? peerd::worked : peerd::misused;
     }
-    if (!line.app.got_subcommand("run")) covey::detail::warn_of_misspelt_variables();  // a program warns by itself
+    if (line.app.get_subcommands().front()->get_name() != "run") covey::detail::warn_of_misspelt_variables();  // a program warns by itself
     return line.chosen();
 }
 
