@@ -6,13 +6,15 @@ The files in samples/ were recorded from the programs of the commits in their na
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
+from shared_cluster import Cluster
 
-RELEASES = {"0.2": "b5e6f32", "0.4": "22a8d5b8"}
+RELEASES = {"0.2": "b5e6f32", "0.4": "22a8d5b8", "0.5": "172c136c"}
 # These hold the names of functions, errors and the like, which depend on what has happened.
 OPEN_OBJECTS = {"errors", "refused"}
 
@@ -104,11 +106,28 @@ def json_keys():
     found.extend(until(lambda: set(keys_in("top", peerd("top", "--json"))), lambda keys: all(f"top {each}" in keys for each in parts)))
     note("volume list", "files")
     note("volume history", "files")
+    shutil.copytree(Path(__file__).parents[2] / "durable/samples/v1", "storage/jobs/old", ignore=shutil.ignore_patterns("volumes"))
+    note("journal list")
+    note("journal get", "old")
+    note("queue list", "old")
+    note("queue get", "old", "inbox")
+    note("app scale", "web", "--min", "1")
+    peerd("submit", "--id", "twice", "sh", "-c", 'test -e "$0" || { touch "$0"; exit 1; }', os.path.abspath("tried"), code=1)
+    note("rerun", "twice")
+    peerd("keygen", "second.key")
+    note("keys install", "second.key")
     note("wait", "short")
     note("logs", "short")
     note("stop", "long")
     assert daemon.stop() == 0
     found.extend(keys_in("up", "\n".join(line for line in daemon.output().split("\n") if line.startswith("{"))))
+
+    del os.environ["COVEY_KEY_FILE"], os.environ["COVEY_ADDRESS"]
+    shared = Cluster(machines=2, isolates=False, storage="shared")
+    found.extend(keys_in("invite", shared.admin("invite", "--json", "ann")))
+    found.extend(keys_in("accounts", shared.admin("accounts", "--json")))
+    for command, name in (("join", "two"), ("init", "one")):
+        found.extend(key for kind in ("up", "invitation") for event in shared.daemons[name].events(kind) for key in keys_of(event, command + " "))
     return found
 
 
