@@ -1,15 +1,19 @@
-"""Derives the files that a suite depends on from the module table and the #include lines of its sources."""
+"""Derives the files that a suite depends on from the module table, the #include lines of its sources, and the imports of its tests."""
 
+import bisect
 import fnmatch
 import hashlib
 import os
 import posixpath
 import re
 import subprocess
+import sys
 from collections.abc import Iterable
 from pathlib import Path
 
 INCLUDE = re.compile(rb'# *include *[<"]([\w./-]+)[>"]')
+IMPORT = re.compile(rb"^ *(?:from|import) ([\w.]+)", re.MULTILINE)
+IMPORT_ROOTS = ("tests/peerd", "tests/peerd/observe")  # the PYTHONPATH of peerd's tests
 INCLUDE_ROOTS = ("include", "tests", "tools", "bench")
 SOURCES = (".hpp", ".ipp", ".cpp", ".cu")
 
@@ -52,6 +56,10 @@ class Tree:
         self.modules = read_modules(top)
         self.files = list_files(top) - {ignored}
         self.owners = {file: module for file in self.files if (module := self._find_owner(file))}
+        self._sorted = sorted(self.files)
+        self._module_files: dict[str, set[str]] = {module: set() for module in self.modules}
+        for file, owner in self.owners.items():
+            self._module_files[owner].add(file)
         self._matches: dict[str, set[str]] = {}
         self._scanned: dict[str, tuple[bytes, set[str]]] = {}
 
@@ -65,7 +73,9 @@ class Tree:
 
     def match(self, pattern: str) -> set[str]:
         if pattern not in self._matches:
-            found = {*fnmatch.filter(self.files, pattern), *fnmatch.filter(self.files, pattern + "/*")}
+            prefix = re.split(r"[*?\[]", pattern)[0]
+            near = self._sorted[bisect.bisect_left(self._sorted, prefix) : bisect.bisect_left(self._sorted, prefix + chr(sys.maxunicode))]
+            found = {*fnmatch.filter(near, pattern), *fnmatch.filter(near, pattern + "/*")}
             self._matches[pattern] = {file for file in found if pattern.endswith(".md") or not file.endswith(".md")}
         return self._matches[pattern]
 
@@ -80,8 +90,13 @@ class Tree:
                 roots = (posixpath.dirname(file), *INCLUDE_ROOTS)
                 used = {f"{root}/{name.decode()}" for name in INCLUDE.findall(content) for root in roots}
                 used = {posixpath.normpath(path) if "./" in path else path for path in used}
+                if folder := re.match(r"tools/peerd/\w+/", file):
+                    used = {path for path in used if path.startswith(folder[0]) or not path.startswith("tools/peerd/")}
                 used.add(file.rpartition(".")[0] + ".cpp")  # what implements a header
                 used.update(file[: slash.end()] + "CMakeLists.txt" for slash in re.finditer("/", file))
+            elif file.startswith("tests/") and file.endswith(".py"):
+                folders = (posixpath.dirname(file), *IMPORT_ROOTS)
+                used = {f"{each}/{name.decode().replace('.', '/')}.py" for name in IMPORT.findall(content) for each in folders}
             self._scanned[file] = hashlib.sha256(os.fsencode(file) + b"\0" + mode + content).digest(), used & self.files
         return self._scanned[file]
 
@@ -106,7 +121,7 @@ class Tree:
         return found
 
     def _files_of(self, modules: set[str]) -> set[str]:
-        return {file for file, owner in self.owners.items() if owner in modules}
+        return set().union(*(self._module_files[module] for module in modules))
 
     def digest(self, files: Iterable[str], commands: str) -> str:
         total = hashlib.sha256(commands.encode())

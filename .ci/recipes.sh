@@ -83,7 +83,7 @@ tests_beside_busy_loop() {
     local core status=0
     core=$(taskset -cp $$ | grep -o '[0-9]*$')
     timeout --foreground 1h taskset -c "$core" sh -c 'while :; do :; done' &
-    tools/test || status=$?
+    tools/test --all || status=$?
     kill $!
     return "$status"
 }
@@ -109,7 +109,7 @@ mixed_releases() {
     need git "has the sources of earlier releases" have git
     install_missing
     configure release && build release peerd || return
-    for release in b5e6f32 ecad3f18 22a8d5b8; do
+    for release in b5e6f32 ecad3f18 22a8d5b8 172c136c; do
         build_release "$release" || return
         PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/release/bin/peerd python3 -B tests/peerd/daemon/upgrade.py "$old" || return
         [[ -z ${COVEY_OLD_PEERD:-} ]] || break

@@ -11,13 +11,13 @@ prepare_suites() {
     install_missing
 }
 
-suites() { python3 -B .ci/suites.py "$@"; }
+suites() { python3 -BS .ci/suites.py "$@"; }
 
 declare -A has_failed=() # of the suites that have run
 
 # run_suite NAME: records the suite if all its steps pass, with the inputs that it began with.
 run_suite() {
-    local suite=$1 passed_before=$passed failed_before=$failed digest commands status=0 overrides
+    local suite=$1 passed_before=$passed failed_before=$failed digest commands status=0
     if [[ ${has_failed[$suite]:-} ]]; then # another suite contains it
         record "$suite (earlier)" "$SECONDS" 0 "${has_failed[$suite]}" 0
         return
@@ -30,14 +30,33 @@ run_suite() {
     missing=()
     if ((failed == failed_before && (status != 0 || passed == passed_before))); then record "$suite" "$SECONDS" 0 1 0; fi
     has_failed[$suite]=$((failed != failed_before))
+    update_record "$suite" "$digest" "${has_failed[$suite]}"
+}
+
+# update_record SUITE DIGEST HAS_FAILED
+update_record() {
+    local overrides
     overrides=$(compgen -e | grep -E '^COVEY_(SIM_.*|.*_SEEDS?|.*_SECONDS|TEST_(TIME_FACTOR|TRIES|WAY|BYTES|DATA_ROWS|DOCUMENTS)|OLD_PEERD)$' | xargs)
-    if ((failed != failed_before)); then
-        suites forget "$suite" "$digest" || exit
+    if (($3)); then
+        suites forget "$1" "$2" || exit
     elif [[ $overrides ]]; then
-        say "$suite is not recorded, because these variables change its tests: $overrides"
+        say "$1 is not recorded, because these variables change its tests: $overrides"
     else
-        suites record "$suite" "$digest" || exit
+        suites record "$1" "$2" || exit
     fi
+}
+
+# run_other_tests FAILED_QUICK_TESTS
+# Runs what `tools/test --all` adds to the quick tests, except the labels of the suites that have passed with today's inputs. So a test
+# that no suite names always runs. One run for all of them keeps the cores busy while peerd's tests wait.
+run_other_tests() {
+    local failed_before=$((failed - $1)) names labels name
+    local -A digests=()
+    names=$(suites required) || exit
+    labels=$(suites passed-labels | xargs) || exit
+    for name in $names; do digests[$name]=$(suites digest "$name") || exit; done
+    tests "other tests" build/release ./tools/test --rest -LE "^(full${labels:+|${labels// /|}})\$"
+    for name in $names; do update_record "$name" "${digests[$name]}" $((failed != failed_before)); done
 }
 
 # Prints every step's time, the unchecked suites, and the totals. Fails if any step did.

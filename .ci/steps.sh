@@ -44,6 +44,9 @@ tests() {
     record "$name" "$start" "$ok" "$not_ok" "$skipped"
 }
 
+# labelled LABEL...: the release build's tests with one of these labels.
+labelled() { tests "${suite:-tests}" build/release tools/test -L "^($(IFS='|' && echo "$*"))\$"; }
+
 # sanitized PRESET MODULES: their tests, without the exhaustive models, which the long suites run.
 sanitized() { tests "${suite:-$1}" "build/$1" tools/test --only "$2" "$1" -LE '^model$'; }
 
@@ -51,7 +54,7 @@ build_targets() {
     need_to_build
     need_to_test
     install_missing
-    configure release && build release "$@"
+    configure release && build release isolate_test "$@"
 }
 
 # For tests that a suite exists for: CTest also succeeds if they are skipped.

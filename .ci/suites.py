@@ -4,6 +4,7 @@
 import argparse
 import configparser
 import fcntl
+import functools
 import re
 import sys
 from pathlib import Path
@@ -23,15 +24,22 @@ class Suites:
     def __init__(self) -> None:
         self.table = configparser.ConfigParser()
         self.table.read_string(read_text(TABLE), TABLE.name)
-        self.tree = Tree(TOP, ignored=RECORD)
         for name in self.table.sections():
             row = self.table[name]
-            if not {"about", "run"} <= row.keys() <= {"about", "run", "modules", "paths", "minutes", "covers"}:
-                raise TableError(f"{name} needs the keys about and run, and may have modules, paths, minutes and covers")
+            if not {"about", "run"} <= row.keys() <= {"about", "run", "modules", "paths", "minutes", "covers", "labels"}:
+                raise TableError(f"{name} needs the keys about and run, and may have modules, paths, minutes, covers and labels")
+            if "labels" in row and ("minutes" in row or not re.fullmatch(r"\w+(\s+\w+)*", row["labels"])):
+                raise TableError(f"the labels of {name} must be words, and it may not have minutes")
             if not all(self.table.has_section(part) and not self.covered_by(part) for part in self.covered_by(name)):
                 raise TableError(f"{name} may cover only suites that exist and cover no others")
             if not re.fullmatch(r"[1-9][0-9]*", row.get("minutes", "1")):
                 raise TableError(f"the minutes of {name} must be a positive whole number")
+            if "labels" in row:
+                row["labels"] = " ".join(row["labels"].split())  # `run` has them on one line
+
+    @functools.cached_property
+    def tree(self) -> Tree:
+        return Tree(TOP, ignored=RECORD)
 
     def select(self, names: list[str]) -> list[str]:
         for name in names:
@@ -49,7 +57,7 @@ class Suites:
             patterns.append("tools/deps")
         if "tools/lint" in row["run"]:
             patterns += ["tools/lint", ".clang-tidy"]
-        if "minutes" not in row:
+        if "minutes" not in row and "labels" not in row:
             patterns.append(".ci/recipes.sh")
         try:
             own = self.tree.inputs(row.get("modules", "").replace(",", " ").split(), patterns)
@@ -92,12 +100,16 @@ def read_record() -> set[tuple[str, str]]:
 def answer(suites: Suites, question: str, name: str) -> str:
     row = suites.table[name]
     if question == "list":
-        length = f"{row['minutes']} min" if "minutes" in row else "long"
+        length = f"{row['minutes']} min" if "minutes" in row else "always" if "labels" in row else "long"
         return f"  {name:16} {length:>6}  {'unchecked' if suites.is_stale(name) else 'passed':9}  {row['about']}"
     if question == "stale":
         return name if suites.is_stale(name) else ""
     if question == "due":
         return f"{name}:{row['minutes']}" if "minutes" in row and suites.is_stale(name) else ""
+    if question == "required":
+        return name if "labels" in row and suites.is_stale(name) else ""
+    if question == "passed-labels":
+        return row["labels"] if "labels" in row and not suites.is_stale(name) else ""
     if question == "inputs":
         return "\n".join(sorted(suites.inputs(name)))
     if question == "digest":
@@ -113,6 +125,8 @@ def main() -> None:
         "names": "the names alone",
         "stale": "the suites that have not passed with today's inputs",
         "due": "the short ones among those, as NAME:MINUTES",
+        "required": "those among them that have labels",
+        "passed-labels": "the labels of the suites that have passed with today's inputs",
         "inputs": "the files that a suite depends on",
         "digest": "the hash of its inputs",
         "commands": "what it runs",

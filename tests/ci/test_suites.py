@@ -1,6 +1,8 @@
 """Runs .ci/run and .ci/full in a copy of the sources. The tools that they call only log their arguments."""
 
+import fnmatch
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -23,6 +25,21 @@ if [[ $ON && $line == *"$ON"* ]]; then eval "$THEN"; fi
 LOCAL_TSAN = "test --only core,util,task,sched tsan -LE ^model$"
 
 
+def few_files():
+    """Each run hashes its inputs, so the copy has only the build files, one file of each folder, and what the table and the tests name."""
+    files = sorted(list_files(TOP))
+    words = set(re.findall(r"[\w./*-]+", "".join((TOP / each).read_text("utf-8") for each in (".ci/suites.ini", ".ci/suites.py", __file__))))
+    named = {match for word in words if "*" in word and "/" in word for match in fnmatch.filter(files, word)} | words.intersection(files)
+    build_files = {file for file in files if re.match(r"\.ci/|cmake/|[^/]*$|tools/[^/]*$", file)}
+    return named | build_files | set({os.path.dirname(file): file for file in files if not file.endswith(".md")}.values())
+
+
+def left_out(calls):
+    """Returns the labels that the run after the quick tests has excluded."""
+    (call,) = (each for each in calls if each.startswith("test --rest -LE "))
+    return set(call.split()[-1].strip("^()$").split("|"))
+
+
 class Selection(unittest.TestCase):
     root: Path
     record: str
@@ -32,7 +49,7 @@ class Selection(unittest.TestCase):
     def setUpClass(cls):
         cls.root = Path(tempfile.mkdtemp())
         cls.addClassCleanup(shutil.rmtree, cls.root)
-        for file in list_files(TOP):
+        for file in few_files():
             (cls.root / file).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(TOP / file, cls.root / file)
         for folder in ("release", "asan", "tsan", "gcc12", "bin"):
@@ -43,18 +60,18 @@ class Selection(unittest.TestCase):
             (cls.root / tool).chmod(0o755)
         with (cls.root / "tools/lib.sh").open("a") as library:
             library.write("need() { :; }\nconfigure() { :; }\nbuild() { :; }\n")
-        cls.ask("digest")  # every row is valid
+        cls.ask("digest", top=TOP)  # every row is valid
         # Each summary hashes the inputs of all suites, so only a few long ones stay.
         table = cls.root / ".ci/suites.ini"
         header, *rows = table.read_text().split("\n[")
-        kept = [row for row in rows if "\nminutes =" in row or row.startswith(("docs]", "guest]", "sim]"))]
+        kept = [row for row in rows if "\nminutes =" in row or "\nlabels =" in row or row.startswith(("docs]", "guest]", "sim]"))]
         cls.commands = cls.ask("commands")
         table.write_text("\n[".join([header, *kept]))
         cls.record = "".join(f"{name} {digest}\n" for name, digest in zip(cls.ask("names"), cls.ask("digest"), strict=True))
 
     @classmethod
-    def ask(cls, *arguments):
-        return subprocess.check_output([sys.executable, "-B", cls.root / ".ci/suites.py", *arguments], text=True).splitlines()
+    def ask(cls, *arguments, top=None):
+        return subprocess.check_output([sys.executable, "-BS", (top or cls.root) / ".ci/suites.py", *arguments], text=True).splitlines()
 
     def setUp(self):
         (self.root / ".ci/passed").write_text(self.record)
@@ -94,10 +111,36 @@ class Selection(unittest.TestCase):
         self.change("docs/concepts/actors.md")
         self.change("include/covey/sched/README.md")
         calls, unchecked = self.ci("run")
-        self.assertEqual([call for call in calls if not call.startswith("lint")], ["demo", "test --build", "docs-check", "test"])
-        self.assertEqual(calls[:2], ["demo", "test --build"])  # before a linter installs packages
+        *others, rest = (call for call in calls if not call.startswith("lint"))
+        self.assertEqual(others, ["demo", "test", "test --build", "docs-check"])
+        self.assertEqual(calls[:3], others[:3])  # before a linter installs packages
+        self.assertEqual(left_out([rest]), {"full", *" ".join(self.ask("passed-labels")).split()})
         self.assertEqual({call.split()[2] for call in calls if call.startswith("lint")}, {"format", "shell", "python", "tidy"})
         self.assertEqual(unchecked, ["docs"])
+
+    def test_the_other_tests_run_if_their_inputs_have_changed_however_late_it_is(self):
+        self.change("tools/peerd/autoscale/autoscale_policy.cpp")
+        calls, unchecked = self.ci("run", SECONDS=str(99 * 60))
+        self.assertEqual(left_out(calls) & {"test_call", "test_http", "test_autoscale", "test_python"}, {"test_call", "test_http"})
+        self.assertNotIn("cluster_tests", unchecked)
+        self.assertLessEqual({"test_autoscale", "test_python"}, left_out(self.ci("run", SECONDS=str(99 * 60))[0]))
+
+    def test_a_failed_test_leaves_its_suites_unchecked(self):
+        self.change("tests/python/test_tasks.py")
+        for failure in ({"ON": "--rest", "THEN": "exit 1"}, {"ON": "test", "THEN": "(($#))"}):
+            _, unchecked = self.ci("run", status=1, SECONDS=str(99 * 60), **failure)
+            self.assertEqual({"python_tests", "runtime_tests"}.intersection(unchecked), {"python_tests"})
+
+    def test_a_folder_of_peerd_is_an_input_of_the_suites_that_test_it(self):
+        inputs = {name: self.ask("inputs", name, top=TOP) for name in ("servers", "commits", "wheels", "chaos")}
+
+        def suites_with(prefix):
+            return {name for name, files in inputs.items() if any(each.startswith(prefix) for each in files)}
+
+        self.assertEqual(suites_with("tools/peerd/relay/"), {"servers", "chaos"})
+        self.assertEqual(suites_with("tools/peerd/storage/"), {"commits", "chaos"})
+        self.assertEqual(suites_with("tools/peerd/autoscale/"), {"chaos"})
+        self.assertEqual(suites_with("tests/peerd/harness.py"), {"servers", "commits", "chaos"})  # they import it
 
     def test_the_demo_must_succeed_and_print_equal(self):
         self.ci("run", status=1, VERDICT="DIFFERENT")
@@ -105,7 +148,7 @@ class Selection(unittest.TestCase):
 
     def test_the_python_package_runs_under_both_sanitizers(self):
         self.change("tools/python/covey/_future.py")
-        self.assertEqual(self.ask("stale"), ["tsan_python", "asan_python", "python", "docs"])
+        self.assertEqual(self.ask("stale"), ["python_tests", "tsan_python", "asan_python", "python", "docs"])
 
     def test_a_failing_suite_fails_the_run_and_stays_unchecked(self):
         self.change("tests/core/config.cpp")
@@ -120,6 +163,7 @@ class Selection(unittest.TestCase):
         self.change("tests/core/config.cpp")
         calls, unchecked = self.ci("run", SECONDS=str(64 * 60))  # Bash counts on from this
         self.assertIn("test", calls)
+        self.assertNotIn("test_core", left_out(calls))
         self.assertNotIn(LOCAL_TSAN, calls)
         self.assertIn("tsan_local", unchecked)
 
@@ -180,10 +224,10 @@ class Selection(unittest.TestCase):
 
     def test_inputs_contain_what_the_compiler_reads(self):
         for suite, source in (("tsan_calls", "tests/call/tell.cpp"), ("asan_primitives", "tests/actor/call_kinds.cpp")):
-            rule = subprocess.check_output(["c++", "-std=c++20", "-MM", "-MG", "-Iinclude", "-Itests", source], cwd=self.root, text=True)
+            rule = subprocess.check_output(["c++", "-std=c++20", "-MM", "-MG", "-Iinclude", "-Itests", source], cwd=TOP, text=True)
             read = {os.path.normpath(word) for word in rule.split() if word.startswith(("include/", "tests/"))}
             self.assertGreater(len(read), 100)
-            self.assertEqual(read - set(self.ask("inputs", suite)), set())
+            self.assertEqual(read - set(self.ask("inputs", suite, top=TOP)), set())
 
 
 if __name__ == "__main__":
