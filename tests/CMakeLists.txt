@@ -1,10 +1,36 @@
 # tests/<room>/*.cpp is one program, test_<room>; a file is picked up when it appears. tests/<room>/programs/<name>.cpp is a
 # program bin/<room>_<name> that the tests of that room start. tests/compile and tests/consume have scripts of their own.
 
-# What tools/test builds. Tests with the label `full` need covey_full_tests as well.
+# What `tools/test --all` builds. Tests with the label `full` need covey_full_tests as well.
 add_custom_target(covey_tests)
 add_custom_target(covey_full_tests)
 add_dependencies(covey_full_tests covey_tests)
+
+# Every test that may listen has ${covey_isolated} in front of its command.
+add_executable(isolate_test support/isolate_test.cpp)
+target_compile_features(isolate_test PRIVATE cxx_std_20)
+target_link_options(isolate_test PRIVATE LINKER:--as-needed)
+if(COVEY_SANITIZE STREQUAL "none")
+  covey_own_target(isolate_test)
+endif()
+add_dependencies(covey_tests isolate_test)
+set(covey_isolated $<TARGET_FILE:isolate_test>)
+set(covey_isolated ${covey_isolated} PARENT_SCOPE)
+
+# Scripts run on the system's Python, for which tools/test installs their packages, unless -DPython3_EXECUTABLE names another. One from a
+# version manager such as pyenv takes several times as long to start.
+if(NOT Python3_EXECUTABLE)
+  execute_process(COMMAND /usr/bin/python3 -c "import sys; sys.exit(sys.version_info < (3, 10))" RESULT_VARIABLE is_unsuitable)
+  if(NOT is_unsuitable)
+    set(Python3_EXECUTABLE /usr/bin/python3)
+    set(Python3_EXECUTABLE /usr/bin/python3 PARENT_SCOPE)
+  endif()
+endif()
+
+# covey_tests_download(test...): these tests need the machine's network.
+function(covey_tests_download)
+  set_property(TEST ${ARGN} APPEND PROPERTY ENVIRONMENT COVEY_TEST_SHARED_NETWORK=1)
+endfunction()
 
 add_library(covey_test_support OBJECT support/main.cpp support/skip.cpp support/bin_dir.cpp)
 # Catch itself is compiled here, four times faster without optimization.
@@ -16,6 +42,7 @@ if(Catch2_VERSION VERSION_GREATER_EQUAL 3)
   target_include_directories(covey_test_support PUBLIC support/catch3)
 endif()
 covey_own_target(covey_test_support)
+add_dependencies(covey_test_support isolate_test)
 
 set(covey_time_factor 1)
 if(NOT COVEY_SANITIZE STREQUAL "none")
@@ -56,12 +83,21 @@ function(covey_test_code name)
   covey_own_target(${name})
 endfunction()
 
+# covey_prefer_code_of(name library): of an inline function that both have, the program gets the library's optimized copy instead of its
+# own unoptimized one, which nearly halves the time of a simulation. mold takes the first copy, and reads an archive in any position.
+function(covey_prefer_code_of name library)
+  if(COVEY_USE_MOLD AND COVEY_SANITIZE STREQUAL "none")
+    target_link_options(${name} PRIVATE $<TARGET_FILE:${library}>)
+  endif()
+endfunction()
+
 # covey_add_test(name label sources... [ENVIRONMENT NAME=value...]): a Catch2 program whose cases are separate tests.
 function(covey_add_test name label)
   cmake_parse_arguments(PARSE_ARGV 2 arg "" "" ENVIRONMENT)
   add_executable(${name} ${arg_UNPARSED_ARGUMENTS})
   add_dependencies(covey_tests ${name})
   target_link_libraries(${name} PRIVATE covey_test_support)
+  covey_prefer_code_of(${name} covey_compiled)
   # Files that are compiled together share the work of instantiating templates. Those of wire/ and hosts/ reuse names.
   if(COVEY_UNITY AND NOT name MATCHES "^test_(wire|hosts)$")
     covey_test_code(${name} PRECOMPILED cases)
@@ -102,7 +138,7 @@ file(GLOB covey_rooms CONFIGURE_DEPENDS LIST_DIRECTORIES ON RELATIVE ${CMAKE_CUR
 set(covey_test_folders ${covey_component_modules} operator compat transfer)
 list(REMOVE_ITEM covey_test_folders sim)
 list(APPEND covey_test_folders simulate)
-list(REMOVE_ITEM covey_rooms support compile consume ${covey_test_folders})
+list(REMOVE_ITEM covey_rooms support compile consume previous ${covey_test_folders})
 foreach(room IN LISTS covey_rooms)
   file(GLOB sources CONFIGURE_DEPENDS ${room}/*.cpp)
   if(NOT sources)
@@ -143,12 +179,13 @@ foreach(room IN LISTS covey_rooms)
   endforeach()
 endforeach()
 add_dependencies(test_hosts cluster_agent)
-add_test(NAME cluster.lost_host COMMAND cluster_lost_host)
+add_test(NAME cluster.lost_host COMMAND ${covey_isolated} $<TARGET_FILE:cluster_lost_host>)
 set_tests_properties(cluster.lost_host PROPERTIES LABELS "cluster;test_cluster" TIMEOUT 300 PROCESSORS 4)
 if(TARGET peerd-run)
   # The suite `crowd` runs the same with 200 peers.
   add_dependencies(cluster_crowd peerd-run)
-  add_test(NAME cluster.crowd COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/cluster/crowd.sh $<TARGET_FILE_DIR:cluster_crowd> 36 1 3)
+  add_test(NAME cluster.crowd
+    COMMAND ${covey_isolated} bash ${CMAKE_CURRENT_SOURCE_DIR}/cluster/crowd.sh $<TARGET_FILE_DIR:cluster_crowd> 36 1 3)
   set_tests_properties(cluster.crowd PROPERTIES LABELS "cluster;test_cluster" TIMEOUT 400 RUN_SERIAL ON)
 endif()
 # cluster_surroundings links to a library, of which bin/stale has another build.
@@ -167,6 +204,7 @@ foreach(folder IN LISTS covey_test_folders)
   add_subdirectory(${folder})
 endforeach()
 target_link_libraries(test_sim PRIVATE covey::sim)
+covey_prefer_code_of(test_sim covey_sim)
 # Not found by __FILE__, which compiler caches make relative.
 set_source_files_properties(fuzz/corpora.cpp PROPERTIES COMPILE_DEFINITIONS COVEY_CORPUS_DIR="${CMAKE_CURRENT_SOURCE_DIR}/fuzz/corpus")
 
@@ -278,7 +316,7 @@ set_tests_properties(sources.asio_namespace PROPERTIES LABELS unit TIMEOUT 60)
 
 find_package(Python3 3.10 QUIET COMPONENTS Interpreter)
 if(Python3_FOUND)
-  foreach(name suites compiler_choice)
+  foreach(name suites compiler_choice differences)
     add_test(NAME ci.${name} COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/ci/test_${name}.py)
     set_tests_properties(ci.${name} PROPERTIES LABELS unit TIMEOUT 600)
   endforeach()
@@ -300,6 +338,7 @@ if(COVEY_SANITIZE STREQUAL "none")
   set_tests_properties(docs.reference PROPERTIES LABELS docs TIMEOUT 240 SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endif()
 
+add_subdirectory(previous)
 if(COVEY_FUZZ)
   add_subdirectory(fuzz)
 endif()

@@ -121,7 +121,7 @@ need_to_test() {
     need busybox-static "the image of the sandbox tests" sh -c 'test -x /bin/busybox && ! ldd /bin/busybox > /dev/null 2>&1'
     need buildah,uidmap "builds images" have buildah
     need skopeo "pulls images" have skopeo
-    need python3-pip "tests peerd's --pip" python3 -c 'import pip'
+    need python3-pip "tests peerd's --pip" /usr/bin/python3 -c 'import pip'
     need python3-lmdb "a database in the tests of volumes" /usr/bin/python3 -c 'import lmdb'
     need libcurl4-openssl-dev "S3 in covey::storage" have_header curl/curl.h
     need libexpat1-dev "S3 in covey::storage" have_header expat.h

@@ -7,8 +7,11 @@ function(covey_docs_program name)
   add_dependencies(covey_tests docs_${name})
 endfunction()
 
-function(covey_docs_test name)
-  add_test(NAME docs.${name} COMMAND ${ARGN})
+function(covey_docs_test name program)
+  if(TARGET ${program})
+    set(program $<TARGET_FILE:${program}>)
+  endif()
+  add_test(NAME docs.${name} COMMAND ${covey_isolated} ${program} ${ARGN})
   set_tests_properties(docs.${name} PROPERTIES LABELS docs TIMEOUT 180 SKIP_REGULAR_EXPRESSION "SKIPPED: "
     ENVIRONMENT_MODIFICATION PATH=path_list_prepend:$<TARGET_FILE_DIR:docs_tasks>)
 endfunction()

@@ -69,6 +69,7 @@ public:
 private:
     static covey::peer_config config(const std::vector<program>& others, const std::vector<std::string>& settings) {
         covey::peer_config c;
+        c.cluster = covey_test::own_cluster();
         c.settings = settings;
         c.threads = 1;  // so that a call that has begun has been sent when another begins
         for (const program& p : others) c.join.push_back(p.address());

@@ -1,6 +1,8 @@
 // The calls of a peer without its membership: links are dialled by hand, so that the other side can be anything.
 #pragma once
 
+#include <cluster/process.hpp>
+
 #include <covey/call/detail/remote_awaiter.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/call/service.hpp>
@@ -41,7 +43,7 @@ public:
     static covey::net::hello hello_of(std::uint64_t id, std::uint32_t credit = 1024) {
         covey::function_table::instance().freeze();  // as a peer does when it starts
         covey::net::hello h;
-        h.cluster = covey::cluster_id::from_name("covey");
+        h.cluster = covey::cluster_id::from_name(own_cluster());
         h.id = covey::peer_id{id};
         h.epoch = 1;
         h.name = "p" + std::to_string(id);

@@ -137,7 +137,7 @@ TEST_CASE("a flood of random datagrams: the peer answers its members meanwhile a
         w.number(covey::epoch_t{1});
         known.sender_at = 8;
     } else {
-        covey::mesh::write_packet_front(front, {covey::cluster_id::from_name("covey"), covey::peer_id{77}, 1}, {});
+        covey::mesh::write_packet_front(front, {covey::cluster_id::from_name(covey_test::own_cluster()), covey::peer_id{77}, 1}, {});
         front.truncate(covey::mesh::packet_header_bytes);
         known.sender_at = covey::mesh::packet_header_bytes - 12;
         known.kind_at = 3;

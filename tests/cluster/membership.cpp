@@ -46,7 +46,7 @@ TEST_CASE("a peer killed with SIGKILL: its pending calls end at once and the oth
     std::vector<std::string> pending;
     for (std::size_t i = 0; i < 2; ++i) {
         pending.push_back(agents[i].begin("sleep", victim.id() + " 60000"));
-        REQUIRE(agents[i].reaches(victim));
+        victim.expect("sleeping");
     }
     victim.signal(SIGKILL);
     for (std::size_t i = 0; i < 2; ++i) {
@@ -107,7 +107,7 @@ TEST_CASE("a process restarted on the same port is a new member, and the old one
 TEST_CASE("a graceful leave is known to all within a second or two, and the leaving process ends") {
     std::vector<agent> agents = start_agents(4);
     const std::string pending = agents[0].begin("sleep", agents[1].id() + " 60000");
-    REQUIRE(agents[0].reaches(agents[1]));
+    agents[1].expect("sleeping");
     agents[1].send("exit 3");
     for (const std::size_t i : {0u, 2u, 3u}) CHECK(agents[i].forgets(agents[1].id(), 2s));
     CHECK(agents[1].wait() == 3);

@@ -86,8 +86,12 @@ std::chrono::milliseconds limit(std::chrono::milliseconds as_measured) { return 
 
 std::string program(const std::string& name) { return in_bin_dir(name); }
 
+std::string own_cluster() { return "test-" + std::to_string(getpid()); }
+
 process::process(std::vector<std::string> argv, start_options options) : m_argv(std::move(argv)) {
     std::vector<std::string> environment = std::move(options.environment);
+    if (std::ranges::none_of(environment, [](const std::string& each) { return each.starts_with("COVEY_CLUSTER="); }))
+        environment.push_back("COVEY_CLUSTER=" + own_cluster());
     for (char** entry = environ; *entry != nullptr; ++entry) {
         if (std::strncmp(*entry, "COVEY_", 6) != 0) environment.emplace_back(*entry);
     }

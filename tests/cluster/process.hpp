@@ -20,6 +20,10 @@ std::chrono::milliseconds limit(std::chrono::milliseconds as_measured);
 /// "bin/<name>" of this build.
 std::string program(const std::string& name);
 
+/// Returns the cluster name of this test, which its processes get unless they are given another. Without a network namespace, it keeps a
+/// peer without a key out of another test's mesh when it gets the port of that test's killed peer.
+std::string own_cluster();
+
 struct start_options {
     std::vector<std::string> environment;  ///< "NAME=value"; every COVEY_ variable of the test's own environment is removed
     bool no_file_override = false;         ///< file permissions hold even where the test runs as root

@@ -17,7 +17,7 @@ TEST_CASE("peers whose workers all spin stay members, keep leases and answer", "
     const std::string seconds = given != nullptr ? given : "8";
     const temporary_directory folder;
     process job = peerd({"run", "-n", "3", "--threads", "2", "--max-restarts", "0", program("cluster_spinning"), seconds,
-                         folder.file("stop"), "--covey-cluster", "covey"});
+                         folder.file("stop"), "--covey-cluster", own_cluster()});
     CHECK(job.expect("members ", std::stoi(seconds) * 1s + 60s) == "3");
     CHECK(job.expect("suspected ") == "none");
     CHECK(job.expect("lease ") == "held");

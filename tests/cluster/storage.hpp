@@ -42,11 +42,15 @@ inline covey::task<seen> see_on_host(covey::object<words> o) {
 inline auto* g_put = &put_on_host;
 inline auto* g_see = &see_on_host;
 
+/// Odd, so that different numbers give different words. The loops that use it call nothing, because they are compiled without optimization.
+inline constexpr std::uint64_t spread = 0x9e3779b97f4a7c15;
+
 /// An object of n words that follow from the seed, which is the first of them.
 inline covey::task<covey::object<words>> made(std::uint64_t n, std::uint64_t seed) {
     const auto fill = [n, seed] {
         covey::buffer<std::uint64_t> all = covey::allocate<std::uint64_t>(n);
-        for (std::size_t i = 0; i < n; ++i) all[i] = i == 0 ? seed : covey::mix64(seed + i);
+        std::uint64_t* const word = all.data();
+        for (std::size_t i = 0; i < n; ++i) word[i] = i == 0 ? seed : (seed + i) * spread;
         return all;
     };
     covey::buffer<std::uint64_t> all = co_await covey::blocking(fill);  // it may take seconds
@@ -61,8 +65,9 @@ inline covey::task<void> make(std::uint64_t n, std::uint64_t seed) {
 inline covey::task<std::uint64_t> check(covey::object<words> o) {
     const seen view = co_await g_see(std::move(o));
     const auto look = [all = view.all]() -> std::uint64_t {
-        for (std::size_t i = 1; i < all.size(); ++i) {
-            if (all[i] != covey::mix64(all[0] + i)) return 0;
+        const std::uint64_t* const word = all.data();
+        for (std::size_t i = 1, n = all.size(); i < n; ++i) {
+            if (word[i] != (word[0] + i) * spread) return 0;
         }
         return all[0];
     };

@@ -87,6 +87,7 @@ private:
     };
     static covey::peer_config config() {
         covey::peer_config c;
+        c.cluster = covey_test::own_cluster();
         c.threads = 1;
         return c;
     }

@@ -17,7 +17,8 @@ function(covey_compat_test name library expected)
   covey_test_code(compat_${name} PRECOMPILED none)
   add_dependencies(test_compat compat_${name})
   add_test(NAME compat.${name}
-    COMMAND sh -c "\"$0\" run -n 3 \"$1\" && echo 'exit code 0'" $<TARGET_FILE:peerd> $<TARGET_FILE:compat_${name}>)
+    COMMAND ${covey_isolated} sh -c "\"$0\" run -n 3 \"$1\" && echo 'exit code 0'"
+      $<TARGET_FILE:peerd> $<TARGET_FILE:compat_${name}>)
   set_tests_properties(compat.${name} PROPERTIES LABELS "cluster;test_compat" TIMEOUT 120 PASS_REGULAR_EXPRESSION "${expected}.*exit code 0")
 endfunction()
 

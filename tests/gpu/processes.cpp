@@ -22,8 +22,6 @@ using namespace std::chrono_literals;
 process start(const std::string& devices, std::vector<std::string> arguments = {}, std::vector<std::string> variables = {}) {
     arguments.insert(arguments.begin(), program("gpu_processes"));
     for (const char* each : {"COVEY_GPU_PROCESSES=1", "COVEY_THREADS=2"}) variables.emplace_back(each);
-    // Tests run side by side. A peer that gets the port of another test's killed peer would otherwise join that test's mesh.
-    variables.push_back("COVEY_CLUSTER=test-" + std::to_string(::getpid()));
     variables.push_back("CUDA_VISIBLE_DEVICES=" + devices);
     return process(std::move(arguments), {.environment = std::move(variables)});
 }

@@ -66,6 +66,7 @@ TEST_CASE("a host that vanishes is declared dead in time, calls to it end with p
     agent& lost = agents[4];
     REQUIRE(call(agents[0], lost) == "well");
     const std::string pending = agents[0].begin("sleep", lost.id() + " 600000");
+    lost.expect("sleeping");
 
     const auto vanished = steady::now();
     net->unplug(4);

@@ -23,6 +23,8 @@ TEST_CASE("a mesh of five hosts is cut 3|2 for 20 s: both sides see it and go on
     REQUIRE(call(agents[4], agents[1]) == "well");
     const std::string from_three = agents[0].begin("sleep", agents[3].id() + " 600000");
     const std::string from_two = agents[4].begin("sleep", agents[1].id() + " 600000");
+    agents[3].expect("sleeping");
+    agents[1].expect("sleeping");
 
     // 20 s, and more only if that is not enough: in simulation the two of five know all three dead by then in nine cuts of ten, and
     // after 29 s in every one of a thousand. They have but each other to confirm a suspicion.

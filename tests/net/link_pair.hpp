@@ -38,7 +38,8 @@ inline frame_header header(frame_kind kind, std::uint32_t slot = 0) {
 
 inline std::string pattern(std::size_t size, unsigned salt = 0) {
     std::string text(size, '\0');
-    for (std::size_t i = 0; i < size; ++i) text[i] = static_cast<char>((i * 7 + i / 251 + salt) & 0xff);
+    char* const bytes = text.data();
+    for (std::size_t i = 0; i < size; ++i) bytes[i] = static_cast<char>((i * 7 + i / 251 + salt) & 0xff);
     return text;
 }
 

@@ -34,7 +34,7 @@ def settled(count, without=()):
     def is_good(each):
         return each["state"] == "running" and each["pid"] not in without and each["machine"] not in without
 
-    return until(lambda: app()["replicas"], lambda replicas: len(replicas) == count and all(map(is_good, replicas)), pause=0.5)
+    return until(lambda: app()["replicas"], lambda replicas: len(replicas) == count and all(map(is_good, replicas)))
 
 
 def get(address, path="/", timeout=200):

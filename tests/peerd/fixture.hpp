@@ -5,6 +5,7 @@
 
 #include <catch2/catch.hpp>
 
+#include <algorithm>
 #include <chrono>
 #include <deque>
 #include <optional>
@@ -25,10 +26,13 @@ inline words operator+(words a, const words& b) {
 
 template <class Condition>
 bool comes_true(Condition holds) {
-    const auto until = std::chrono::steady_clock::now() + limit(std::chrono::seconds(150));
+    using std::chrono::milliseconds;
+    const auto start = std::chrono::steady_clock::now();
     while (!holds()) {
-        if (std::chrono::steady_clock::now() >= until) return false;
-        std::this_thread::sleep_for(std::chrono::milliseconds(100));
+        const auto waited = std::chrono::duration_cast<milliseconds>(std::chrono::steady_clock::now() - start);
+        if (waited >= limit(std::chrono::seconds(150))) return false;
+        // Most conditions start a command, so a long wait asks less often.
+        std::this_thread::sleep_for(std::clamp(waited / 4, milliseconds(100), milliseconds(1000)));
     }
     return true;
 }

@@ -51,5 +51,5 @@ def status_of(name):
 
 def running(name, count):
     """Returns the pids of the app's replicas once it has so many, and all run."""
-    replicas = until(lambda: status_of(name)["replicas"], lambda all_: [each["state"] for each in all_] == ["running"] * count, pause=0.3)
+    replicas = until(lambda: status_of(name)["replicas"], lambda all_: [each["state"] for each in all_] == ["running"] * count)
     return {each["pid"] for each in replicas}

@@ -4,6 +4,8 @@ import contextlib
 import json
 import os
 import re
+import resource
+import shutil
 import signal
 import subprocess
 import sys
@@ -14,7 +16,9 @@ from pathlib import Path
 PEERD = os.environ["COVEY_TEST_PEERD"]
 NO_ANSWER = 3  # peerd's exit code
 PATIENT_MESH = "suspicion_floor=10min"  # nobody is declared dead when a busy machine pauses a process
+MAX_PAUSE_S = 2
 cleanup = contextlib.ExitStack()
+outputs: list[Path] = []  # of each Process
 
 
 def skip(reason):
@@ -27,25 +31,56 @@ def need_state_directories():
         skip("peerd has no --state-dir without SQLite")
 
 
-def until(read, holds=bool, pause=0.2):
-    """Returns read() once it satisfies the condition. A part that is still missing does not satisfy it."""
-    deadline = time.monotonic() + 240
+def printed_bytes():
+    return sum(path.stat().st_size for path in outputs if path.exists())
+
+
+def page_faults_of_commands():
+    """It grows with each command that has ended."""
+    return resource.getrusage(resource.RUSAGE_CHILDREN).ru_minflt
+
+
+def until(read, holds=bool, pause=None):
+    """Returns read() once it satisfies the condition. A part that is still missing does not satisfy it.
+
+    `pause` is the time between two reads, for a state that does not last. Without it, a read that has run a command is repeated when a
+    daemon or another Process has printed something, and otherwise at intervals that grow with the wait.
+    """
+    start = time.monotonic()
     while True:
+        printed, faults = printed_bytes(), page_faults_of_commands()
         value = read()
         with contextlib.suppress(LookupError, TypeError):
             if holds(value):
                 return value
-        assert time.monotonic() < deadline, value
-        time.sleep(pause)
+        waited = time.monotonic() - start
+        assert waited < 240, value
+        if pause is not None or page_faults_of_commands() == faults:
+            time.sleep(0.2 if pause is None else pause)
+            continue
+        next_read = time.monotonic() + min(waited / 2, MAX_PAUSE_S)
+        time.sleep(0.2)
+        while time.monotonic() < next_read and printed_bytes() == printed:
+            time.sleep(0.05)
+
+
+def until_answered(run):
+    """Repeats a command while its exit code says that no member has answered, as a script should, and prints each cause."""
+    def is_answered(result):
+        if result.returncode == NO_ANSWER:
+            print("REPEATING", result.args, result.stderr)
+        return result.returncode != NO_ANSWER
+
+    return until(run, is_answered)
 
 
 def peerd(*arguments, code=0, program=PEERD, stdin=""):
-    """Returns a command's output, or its errors if it is expected to fail. A paused daemon may make it try again."""
+    """Returns a command's output, or its errors if it is expected to fail."""
     def run():
         return subprocess.run([program, *arguments], input=stdin, capture_output=True, text=True, errors="replace", timeout=240,
                               check=False)
 
-    result = until(run, lambda result: result.returncode != NO_ANSWER)
+    result = until_answered(run)
     assert result.returncode == code, result
     return result.stdout if code == 0 else result.stderr
 
@@ -59,6 +94,7 @@ class Process:
         with tempfile.NamedTemporaryFile(dir=".", delete=False) as output:
             self.path = Path(output.name)
             self.child = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        outputs.append(self.path)
         cleanup.push(self.close)
 
     def output(self):
@@ -66,7 +102,7 @@ class Process:
 
     def expect(self, pattern):
         """Returns the first group of the pattern once the output has it."""
-        until(self.output, lambda text: re.search(pattern, text) or self.child.poll() is not None)
+        until(self.output, lambda text: re.search(pattern, text) or self.child.poll() is not None, pause=0.05)
         match = re.search(pattern, self.output())
         assert match, f"it has ended without printing {pattern}"
         return match[1]
@@ -103,6 +139,8 @@ def run_case(case):
     for name in [name for name in os.environ if name.startswith("COVEY_") and not name.startswith("COVEY_TEST_")]:
         del os.environ[name]
     os.environ["COVEY_MEMBERSHIP"] = PATIENT_MESH
+    if shutil.which("python3") != sys.executable:  # jobs get this interpreter too
+        os.environ["PATH"] = f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with cleanup:
         os.chdir(cleanup.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))

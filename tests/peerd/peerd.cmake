@@ -96,7 +96,7 @@ endif()
 function(covey_add_peerd_script prefix script label)
   math(EXPR seconds "400 * ${covey_script_time_factor}")
   foreach(case IN LISTS ARGN)
-    add_test(NAME ${prefix}.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/${script} ${case})
+    add_test(NAME ${prefix}.${case} COMMAND ${covey_isolated} ${Python3_EXECUTABLE} -B ${here}/${script} ${case})
     set_tests_properties(${prefix}.${case} PROPERTIES LABELS "cluster;${label}" SKIP_RETURN_CODE 77 TIMEOUT ${seconds}
       PROCESSORS ${script_quarters} ENVIRONMENT "${python_environment}")
   endforeach()
@@ -115,7 +115,8 @@ if(TARGET hello)
   add_dependencies(test_launch peerd peerd-run hello)
   add_dependencies(covey_tests test_launch)
   foreach(case runs jobs apps init options closed_output unreachable)
-    add_test(NAME launch.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/launch/processes.py ${case} $<TARGET_FILE:peerd-run> $<TARGET_FILE:hello>)
+    add_test(NAME launch.${case}
+      COMMAND ${covey_isolated} ${Python3_EXECUTABLE} -B ${here}/launch/processes.py ${case} $<TARGET_FILE:peerd-run> $<TARGET_FILE:hello>)
     set_tests_properties(launch.${case} PROPERTIES LABELS "cluster;test_launch" SKIP_RETURN_CODE 77 TIMEOUT 600
       PROCESSORS ${script_quarters} ENVIRONMENT "${python_environment}")
   endforeach()
@@ -174,7 +175,8 @@ if(COVEY_SANITIZE STREQUAL "none")
   list(APPEND cases slurm)
 endif()
 foreach(case IN LISTS cases)
-  add_test(NAME autoscale.${case} COMMAND ${Python3_EXECUTABLE} -B ${here}/autoscale/processes.py ${case} $<TARGET_FILE:autoscale_burst>)
+  add_test(NAME autoscale.${case}
+    COMMAND ${covey_isolated} ${Python3_EXECUTABLE} -B ${here}/autoscale/processes.py ${case} $<TARGET_FILE:autoscale_burst>)
   set_tests_properties(autoscale.${case} PROPERTIES LABELS "cluster;test_autoscale" SKIP_RETURN_CODE 77 TIMEOUT 900
     PROCESSORS ${script_quarters} ENVIRONMENT "${python_environment}")
 endforeach()

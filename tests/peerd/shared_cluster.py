@@ -6,7 +6,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from harness import NO_ANSWER, PEERD, Process, need_state_directories, skip, until
+from harness import PEERD, Process, need_state_directories, skip, until, until_answered
 
 DURABLE_JOB = str(Path(PEERD).with_name("durable_job"))
 
@@ -29,8 +29,7 @@ class Person:
                               check=False)
 
     def result(self, *arguments, stdin=""):
-        """A paused daemon may make it try again."""
-        return until(lambda: self.attempt(*arguments, stdin=stdin), lambda result: result.returncode != NO_ANSWER)
+        return until_answered(lambda: self.attempt(*arguments, stdin=stdin))
 
     def __call__(self, *arguments, code=0, stdin=""):
         """Returns a command's output, or its errors if it is expected to fail."""

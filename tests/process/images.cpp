@@ -215,7 +215,7 @@ TEST_CASE("a build ends with its time or a request to stop, and leaves no proces
     CHECK(all_gone({std::stoi(log.substr(log.find("pid ") + 4))}, 60s));
 }
 
-TEST_CASE("apt installs a package into a Debian root", "[long][timeout=900]") {
+TEST_CASE("apt installs a package into a Debian root", "[long][downloads][timeout=900]") {
     if (!has_buildah()) return;
     if (shell("command -v mmdebstrap && test -f /etc/debian_version") != 0) return covey_test::skip("it needs Debian and mmdebstrap");
     const workshop shop;

@@ -1,4 +1,4 @@
-# test_python builds the package into the virtual environment python/ of the build folder, and cases.py makes each pytest function a test.
+# test_python builds the package into the virtual environment python/ of the build folder, and cases.py makes each pytest file a test.
 # programs/NAME.cpp is a program bin/python_NAME that the tests start.
 add_custom_target(test_python)
 file(GLOB programs CONFIGURE_DEPENDS programs/*.cpp)

@@ -7,7 +7,7 @@ import sqlite3
 import time
 
 import covey
-import pytest
+from lazy_pytest import pytest
 from support import first_time, until, wait_for_file
 
 pytestmark = pytest.mark.usefixtures("two_workers")

@@ -1,6 +1,6 @@
 """What a script changes in another module does not reach the workers, which is reported."""
 
-import pytest
+from lazy_pytest import pytest
 from support import script, write
 
 CONFIG = """

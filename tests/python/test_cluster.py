@@ -9,7 +9,7 @@ import zipfile
 
 import cloudpickle
 import covey
-import pytest
+from lazy_pytest import pytest
 from support import OWN_LIBRARIES, PEERD, TOP, run, script, started, until, write
 
 pytestmark = pytest.mark.unsanitized

@@ -5,7 +5,7 @@ import socket
 import subprocess
 import sys
 
-import pytest
+from lazy_pytest import pytest
 from support import LIMIT_S, script, started, write
 
 

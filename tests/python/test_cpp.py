@@ -9,8 +9,8 @@ from dataclasses import dataclass
 
 import covey
 import numpy as np
-import pytest
 from helpers import mapped_file
+from lazy_pytest import pytest
 from support import PYTHON_FOR_CPP, RUN, program, run, write
 
 

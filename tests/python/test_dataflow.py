@@ -12,7 +12,7 @@ from pathlib import Path
 
 import covey
 import numpy as np
-import pytest
+from lazy_pytest import pytest
 from support import IS_SANITIZED, errors_so_far, first_time, is_running, kill_worker, script, until, wait_for_file
 
 pytestmark = pytest.mark.usefixtures("two_workers")

@@ -14,8 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import covey
-import pytest
 from app_support import cluster, daemon, deploy, home  # noqa: F401
+from lazy_pytest import pytest
 from support import PEERD, is_running, run, script, started, until, write
 
 pytestmark = pytest.mark.unsanitized

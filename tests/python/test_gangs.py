@@ -8,7 +8,7 @@ from pathlib import Path
 
 import covey
 import numpy as np
-import pytest
+from lazy_pytest import pytest
 from support import PYTHON_FOR_CPP, RUN, first_time, is_running, kill_worker, script, until
 
 ON_THREE_PEERS = [*RUN, "-n", "4", "--threads", "2"]

@@ -3,7 +3,7 @@
 import os
 import sys
 
-import pytest
+from lazy_pytest import pytest
 from support import RUN, script
 
 FOUR_GPUS = {"CUDA_VISIBLE_DEVICES": "4,5,6,7"}
@@ -288,6 +288,10 @@ def test_a_wait_for_resources_is_reported():
         sys.stderr = sys.__stderr__
         covey.kill(covey.remote(gpus=1)(Model).remote())
         assert "all that time waiting" in str(covey.remote(gpus=1, timeout=0.1)(abs).remote(1).exception())
+        queued = covey.remote(gpus=1)(abs).remote(1)
+        time.sleep(0.2)  # it may be sent to the busy worker, and then comes back
+        while not queued.cancel():
+            time.sleep(0.01)
         del first
         assert second.ping.remote().result() == task.result() == 1 and "gpus=4" not in log.getvalue()
         """,

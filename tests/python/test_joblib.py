@@ -5,7 +5,7 @@ import time
 
 import covey.joblib  # noqa: F401
 import joblib
-import pytest
+from lazy_pytest import pytest
 from support import first_time, is_running, until
 
 

@@ -7,8 +7,8 @@ import signal
 
 import covey
 import numpy as np
-import pytest
 from helpers import mapped_file
+from lazy_pytest import pytest
 from support import RUN, is_running, script, until
 
 pytestmark = pytest.mark.usefixtures("two_workers")
@@ -44,6 +44,10 @@ def test_random_arrays_equal_their_originals(seed):
     for view in (array, array.swapaxes(0, -1), array[1::2]) if shape else (array,):
         for copy in (covey.put(view).get(), apply.remote(np.asarray, covey.put(view)).result()):
             assert copy.dtype == array.dtype and np.array_equal(copy, view)
+
+
+def test_a_reference_that_is_an_argument_by_itself_arrives_as_its_value():
+    assert covey.remote(lambda first, second: (first, second)).remote(covey.put(1), second=covey.put(2)).result() == (1, 2)
 
 
 def test_a_reference_inside_a_value_stays_one():

@@ -11,7 +11,7 @@ import threading
 import time
 
 import covey
-import pytest
+from lazy_pytest import pytest
 from support import errors_so_far, first_time, is_running, kill_worker, until, wait_for_file
 
 pytestmark = pytest.mark.usefixtures("two_workers")

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
+from lazy_pytest import pytest
 from support import LIMIT_S, RUN, TOP, is_running, run, sanitizer_options, script, started, until, write
 
 

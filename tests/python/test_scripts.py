@@ -4,7 +4,7 @@ import doctest
 import inspect
 
 import covey
-import pytest
+from lazy_pytest import pytest
 from support import script, write
 
 

@@ -8,7 +8,7 @@ import subprocess
 import time
 
 import covey
-import pytest
+from lazy_pytest import pytest
 from support import is_running, script, until
 
 pytestmark = pytest.mark.usefixtures("two_workers")

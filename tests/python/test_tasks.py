@@ -11,8 +11,7 @@ import threading
 import time
 
 import covey
-import numpy as np
-import pytest
+from lazy_pytest import pytest
 from support import first_time, until, wait_for_file
 
 pytestmark = pytest.mark.usefixtures("two_workers")
@@ -72,6 +71,8 @@ def test_a_cancelled_call_never_runs_and_cancels_its_dependents(tmp_path):
 
 
 def test_futures_are_arguments():
+    import numpy as np  # here, because dozens of nested calls each import this module in a process of their own
+
     one, large = apply.remote(int, "1"), apply.remote(np.ones, 100_000)
     assert apply.remote(lambda a, b: (a, b), [one, {"k": one}], b=one).result() == ([1, {"k": 1}], 1)
     before = apply.remote(np.sum, large)

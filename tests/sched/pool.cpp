@@ -576,17 +576,37 @@ TEST_CASE("what is put off runs after the other work of its thread", "[sched]") 
     CHECK(put_off == 100);
 }
 
+// Posts `other` and puts `work` off while the second thread is busy: waking it can take the 20 us after which post_after() declines.
+task<bool> put_off_without_waking(pool& on, counted& work, counted& other) {
+    struct holding : work_item {
+        holding() : work_item([](work_item* self) { static_cast<holding*>(self)->go(); }) {}
+        void go() {
+            step = 1;
+            wait_until([this] { return step == 2; });
+            step = 3;
+        }
+        std::atomic<int> step{0};
+    } hold;
+    on.post(hold.handle());
+    wait_until([&] { return hold.step == 1; });
+    co_await schedule();
+    on.post(other.handle());
+    const bool is_accepted = on.post_after(work.handle());
+    hold.step = 2;
+    wait_until([&] { return hold.step == 3; });
+    co_return is_accepted;
+}
+
 TEST_CASE("what is put off runs elsewhere when its own thread computes", "[sched]") {
     pool two({.threads = 2});
     const auto round = [](pool& on, counted& put_off, counted& other, std::size_t& all) -> task<bool> {
-        on.post(other.handle());
-        all = on.post_after(put_off.handle()) ? 2 : 1;
+        const bool is_accepted = co_await put_off_without_waking(on, put_off, other);
+        all = is_accepted ? 2 : 1;
         // Holds this thread, as a long computation would.
         co_return wait_until([&] { return put_off.total->load() == all; });
     };
-    // post_after() declines when waking the other thread took over 20 us, which is common on a busy machine.
     std::size_t accepted = 0;
-    for (std::size_t i = 0; i < repeats(300, 50) || (accepted == 0 && i < 10'000); ++i) {
+    for (std::size_t i = 0; i < repeats(300, 50); ++i) {
         std::atomic<std::size_t> total{0};
         counted put_off, other;
         put_off.total = other.total = &total;
@@ -600,15 +620,14 @@ TEST_CASE("what is put off runs elsewhere when its own thread computes", "[sched
 TEST_CASE("when what was put off has run elsewhere, others sleep though its thread still computes", "[sched]") {
     pool two({.threads = 2});
     const auto round = [](pool& on, counted& put_off, counted& other) -> task<std::optional<duration>> {
-        on.post(other.handle());
-        if (!on.post_after(put_off.handle())) co_return std::nullopt;
+        if (!co_await put_off_without_waking(on, put_off, other)) co_return std::nullopt;
         if (!wait_until([&] { return put_off.total->load() == 2; })) co_return std::nullopt;
         const auto before = cpu_time();
         for (const time_point end = on.now() + 300ms; on.now() < end;) {}
         co_return cpu_time() - before;
     };
     std::optional<duration> used;  // by all threads
-    for (int i = 0; i < 10'000 && !used; ++i) {
+    for (int i = 0; i < 50 && !used; ++i) {
         std::atomic<std::size_t> total{0};
         counted put_off, other;
         put_off.total = other.total = &total;

@@ -72,6 +72,7 @@ TEST_CASE("news is with everybody within a second, whoever came before", "[sim][
         for (sim::host_index h = 50; h < 60; ++h) {
             CAPTURE(h);
             const covey::peer_id gone = f.node(h)->id();
+            seen.lines.clear();  // they are counted after each event
             f.leave(h);
             REQUIRE(f.run_until([&] { return seen.count(sim::sighting::what::left, gone) == 99; }, 1s));
             f.run_for(5s);

@@ -22,7 +22,8 @@ file(GLOB aws CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/build/tools/awscli/bin/aws
 function(covey_test_s3_settings library program)
   foreach(suite Settings Roles)
     string(TOLOWER s3.${library}.${suite} name)
-    add_test(NAME ${name} COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/s3_settings.py ${library} $<TARGET_FILE:${program}> ${suite})
+    add_test(NAME ${name}
+      COMMAND ${covey_isolated} ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/s3_settings.py ${library} $<TARGET_FILE:${program}> ${suite})
     set_tests_properties(${name} PROPERTIES LABELS "cluster;test_${library}" SKIP_RETURN_CODE 77 TIMEOUT 400 ENVIRONMENT COVEY_TEST_AWS=${aws})
   endforeach()
 endfunction()

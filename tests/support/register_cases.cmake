@@ -5,6 +5,7 @@
 #   [waits]      it mostly sleeps, so it takes a quarter of a core
 #   [busy]       it takes a whole core
 #   [long]       it is a test only with COVEY_TEST_LONG set, as in .ci/full
+#   [downloads]  it has the machine's network instead of its own (isolate_test.cpp)
 #   [serial]     nothing else runs at the same time
 # Shares of a core apply when COVEY_TEST_QUARTER_CORES is set; `ctest -j` then counts quarters. tools/test does this.
 
@@ -29,7 +30,10 @@ function(covey_register_case name filter tags)
   elseif(tags MATCHES "\\[busy\\]")
     set(quarters 4)
   endif()
-  add_test("${test}" "${program}" "${filter}")
+  if(tags MATCHES "\\[downloads\\]")
+    list(APPEND environment COVEY_TEST_SHARED_NETWORK=1)
+  endif()
+  add_test("${test}" "${bin}/isolate_test" "${program}" "${filter}")
   set_tests_properties("${test}" PROPERTIES LABELS "${label};${target}" TIMEOUT ${seconds} PROCESSORS ${quarters}
     ENVIRONMENT "${environment}" SKIP_RETURN_CODE 77 FAIL_REGULAR_EXPRESSION "No test cases matched;No tests ran")
   if(tags MATCHES "\\[serial\\]")
@@ -38,6 +42,7 @@ function(covey_register_case name filter tags)
 endfunction()
 
 function(covey_register_cases target program label quarters time_factor environment)
+  cmake_path(GET program PARENT_PATH bin)
   if(DEFINED ENV{COVEY_TEST_TIME_FACTOR})
     set(time_factor $ENV{COVEY_TEST_TIME_FACTOR})
   endif()

@@ -52,6 +52,7 @@ template struct covey::expose<waits::compute>;
 
 int main(int argc, char** argv) {
     covey::peer_config config;
+    config.cluster = covey::peer_config::from_environment().cluster;
     config.threads = 1;
     config.name = argc > 1 ? argv[1] : "main";
     if (argc > 2) config.join = {argv[2]};

@@ -14,8 +14,9 @@ covey::task<void> fetch(covey::peer_id from) {
 }
 
 int main() {
-    covey::peer reader({.threads = 1, .rdma_device = "absent"});
-    const covey::peer holder({.join = {to_string(reader.address())}, .threads = 1, .rdma_device = "none"});
+    const std::string cluster = covey::peer_config::from_environment().cluster;
+    covey::peer reader({.cluster = cluster, .threads = 1, .rdma_device = "absent"});
+    const covey::peer holder({.join = {to_string(reader.address())}, .cluster = cluster, .threads = 1, .rdma_device = "none"});
     reader.run(reader.wait_for_members(2, std::chrono::seconds(30)));
     for (int i = 0; i < 2; ++i) reader.run(fetch(holder.id()));
     std::printf("ready %s\n", to_string(reader.address()).c_str());

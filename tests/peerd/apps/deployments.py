@@ -12,15 +12,14 @@ import urllib.request
 from pathlib import Path
 
 from gateways import GUARDED, TOKEN, running, start_daemon, status_of
-from harness import NO_ANSWER, PEERD, Process, peerd, run_case, skip, until
+from harness import PEERD, Process, peerd, run_case, skip, until, until_answered
 from replicas import start
 
 APP = str(Path(__file__).resolve().with_name("deployment_app.py"))
 
 
 def attempt(*arguments):
-    return until(lambda: subprocess.run([PEERD, *arguments], capture_output=True, text=True, timeout=300, check=False),
-                 lambda result: result.returncode != NO_ANSWER)
+    return until_answered(lambda: subprocess.run([PEERD, *arguments], capture_output=True, text=True, timeout=300, check=False))
 
 
 def deploy(*options, kind="good", host="127.0.0.1", name="web", code=0):

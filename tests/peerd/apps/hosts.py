@@ -80,7 +80,7 @@ def failures():
     load = Load([each.port for each in hosts], clients=6, timeout=20)
     load.check()
     os.kill(victim, signal.SIGKILL)
-    until(lambda: {each["machine"] for each in settled(3, without=[victim])}, lambda machines: len(machines) == 3, pause=1)
+    until(lambda: {each["machine"] for each in settled(3, without=[victim])}, lambda machines: len(machines) == 3)
     load.check()
 
     hosts[0].use()
@@ -91,7 +91,7 @@ def failures():
     hosts[1].start()
     leader, second, last = by_role(hosts)
     last.use()
-    until(lambda: {each["machine"] for each in settled(3)}, lambda machines: len(machines) == 3, pause=1)
+    until(lambda: {each["machine"] for each in settled(3)}, lambda machines: len(machines) == 3)
     load.finish()
 
     load = Load([each.port for each in hosts], clients=6, timeout=20)

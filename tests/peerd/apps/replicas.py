@@ -31,7 +31,7 @@ def start(names, *options):
 
 def spread_without(pid):
     """Returns one replica on each daemon. A successor may start beside the other replica, one of which then moves."""
-    return until(lambda: settled(2, without=[pid]), lambda both: {each["machine"] for each in both} == {"a", "b"}, pause=0.5)
+    return until(lambda: settled(2, without=[pid]), lambda both: {each["machine"] for each in both} == {"a", "b"})
 
 
 def health():
@@ -96,7 +96,7 @@ def draining():
     Path("broken").touch()
     os.kill(successor, signal.SIGKILL)
     until(lambda: subprocess.run([PEERD, "app", "list"], capture_output=True, text=True, timeout=200, check=False).stderr,
-          lambda text: "app web: " in text and "cannot load the model" in text, pause=0.5)
+          lambda text: "app web: " in text and "cannot load the model" in text)
 
 
 def resources():

@@ -13,7 +13,7 @@ import app_clients
 import mock_kubernetes
 import slurm
 from cluster import Cluster, adopt_orphans
-from harness import NO_ANSWER, PATIENT_MESH, PEERD, Process, cleanup, peerd, run_case, until
+from harness import NO_ANSWER, PATIENT_MESH, PEERD, Process, cleanup, peerd, run_case, until, until_answered
 
 CASE, BURST = sys.argv[1], os.path.abspath(sys.argv[2])
 LOCAL = 'kind = "local"\ndirectory = "nodes"'
@@ -207,8 +207,7 @@ def case_drained(cluster):
     peerd("submit", "--id", "second", *job)
     assert drained not in cluster.job("second")["machines"]
     assert not Path("nodes/last-failure.log").exists()
-    logs = until(lambda: subprocess.run([PEERD, "logs", "first"], capture_output=True, text=True, timeout=240, check=False),
-                 lambda result: result.returncode != NO_ANSWER)
+    logs = until_answered(lambda: subprocess.run([PEERD, "logs", "first"], capture_output=True, text=True, timeout=240, check=False))
     assert "the job ran there" not in logs.stderr, logs  # it printed nothing, so nothing is lost
 
     cluster.configure(LOCAL, SMALL)

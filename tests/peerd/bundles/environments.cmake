@@ -5,6 +5,7 @@ add_dependencies(covey_tests test_environments)
 covey_add_peerd_script(environments bundles/environments.py test_environments archives programs containerfile registry pip pip_inputs pip_in_image conda)
 set_tests_properties(environments.registry environments.pip_inputs environments.pip_in_image environments.conda
   PROPERTIES LABELS "cluster;full" TIMEOUT 1200)
+covey_tests_download(environments.pip_in_image environments.conda)
 
 # What a program can rely on, however it is started.
 add_dependencies(test_environments peerd-sandbox)
@@ -13,6 +14,7 @@ target_link_libraries(launch_command PRIVATE covey::process)
 covey_add_peerd_script(launches bundles/launches.py test_environments host image pip conda)
 set_tests_properties(launches.image launches.pip PROPERTIES TIMEOUT 900)
 set_tests_properties(launches.conda PROPERTIES LABELS "cluster;full" TIMEOUT 1200)
+covey_tests_download(launches.conda)
 covey_add_peerd_script(projects bundles/projects.py test_environments ignored working_directory scripts libraries drivers builds hosts sandbox)
 
 # Projects run as they do in their own folder.

@@ -54,13 +54,15 @@ public:
         std::vector<char*> pointers;
         for (std::string& each : argv) pointers.push_back(each.data());
         pointers.push_back(nullptr);
+        const std::string cluster = own_cluster();
         m_pid = forkpty(&m_terminal, nullptr, nullptr, &size);
         if (m_pid == 0) {
             setenv("TERM", "xterm", 1);
+            setenv("COVEY_CLUSTER", cluster.c_str(), 1);
             unsetenv("NO_COLOR");
             setenv("HISTFILE", "/dev/null", 1);  // a shell would shorten that of whoever runs the test
-            for (const char* const name : {"COVEY_KEY_FILE", "COVEY_CLUSTER", "COVEY_CERTIFICATE_FILE", "COVEY_PRIVATE_KEY_FILE",
-                                           "COVEY_AUTHORITY_FILE", "COVEY_MEMBERSHIP", "COVEY_PROFILE"}) {
+            for (const char* const name : {"COVEY_KEY_FILE", "COVEY_CERTIFICATE_FILE", "COVEY_PRIVATE_KEY_FILE", "COVEY_AUTHORITY_FILE",
+                                           "COVEY_MEMBERSHIP", "COVEY_PROFILE"}) {
                 unsetenv(name);
             }
             execv(pointers[0], pointers.data());

@@ -173,6 +173,7 @@ def submitted():
     ranks = check_layout(peerd("submit", "--ranks", "2:16", "--gpus", "1", *RANK), [3, 3, 2])
     assert [each["CUDA_VISIBLE_DEVICES"] for each in ranks] == ["0,1,2"] * 6 + ["1,2"] * 2
     check_layout(peerd("run", "--address", daemons["a"].address, "--ranks", "4", *RANK), [2, 2])
+    peerd("submit", "--ranks", "8", "--gpus", "1", "true")  # starts once the daemons have reported that `run` gave its GPUs back
     check_layout(peerd("submit", "--ranks", "4", "--gpus", "1", *RANK), [2, 2])
     for command in (["submit", "--gpus", "1"], ["run", "--address", daemons["a"].address]):
         check_layout(peerd(*command, "--ranks", "2:16", "--ranks-per-host", "2", *RANK), [2, 2, 2])

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from bundles import environments
-from harness import NO_ANSWER, PEERD, Process, peerd, run_case, until
+from harness import PEERD, Process, peerd, run_case, until, until_answered
 from jobs.arrays import job, start_daemon
 from shared_cluster import Cluster, write
 
@@ -22,10 +22,7 @@ case $1 in 4) touch checkpoint;; 8) printf c > in/file;; 12) rm in/file;; 16) to
 
 def run(*arguments, stdin=subprocess.DEVNULL):
     """Returns both streams of a command that succeeds."""
-    result = until(
-        lambda: subprocess.run([PEERD, *arguments], stdin=stdin, capture_output=True, text=True, check=False),
-        lambda result: result.returncode != NO_ANSWER,
-    )
+    result = until_answered(lambda: subprocess.run([PEERD, *arguments], stdin=stdin, capture_output=True, text=True, check=False))
     assert result.returncode == 0, result
     return result
 

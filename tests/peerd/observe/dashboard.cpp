@@ -176,7 +176,8 @@ TEST_CASE("peerd dashboard: a program's metrics appear once for each process") {
     covey::metrics::gauge("covey_members", "Taken.").set(9);
     const covey::metrics::histogram times("app_seconds", "Times.", {}, {0.1, 1});
     for (const double each : {0.0625, 0.5, 4.0}) times.observe(each);
-    covey::peer a({.threads = 1}), b({.join = {to_string(a.address())}, .threads = 1});
+    covey::peer a({.cluster = own_cluster(), .threads = 1});
+    covey::peer b({.join = {to_string(a.address())}, .cluster = own_cluster(), .threads = 1});
     const dashboard d(to_string(a.address()));
     const std::string peer = "{peer=\"" + to_string(std::min(a.id(), b.id())) + "\"";
     REQUIRE(until(20s, [&] { return has(d.get("/metrics"), "app_depth" + peer); }));

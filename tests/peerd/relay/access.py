@@ -33,6 +33,15 @@ def basic(token):
     return f"Authorization: Basic {base64.b64encode(f'user:{token}'.encode()).decode()}\r\n"
 
 
+def short_token():
+    """It counts only as a whole credential."""
+    relay = Relay()
+    replica = add_app(relay, "web", "token=sesame")
+    for sent in ("sesame", "", "s", "sesam", "esame", "sesame!", "sesame sesame", "SESAME"):
+        for header in (f"Authorization: Bearer {sent}\r\n", f"X-API-Key: {sent}\r\n", f"Cookie: token={sent}\r\n", basic(sent)):
+            assert outcome(relay, [replica], request(headers=header)) == ("web" if sent == "sesame" else 401), header
+
+
 def credentials():
     relay = Relay()
     relay("app", "web", f"token={TOKEN}")
@@ -179,4 +188,4 @@ def prefix():
 
 
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (credentials, public, smuggling, rotation, selection, large_bodies, prefix)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (credentials, short_token, public, smuggling, rotation, selection, large_bodies, prefix)}[sys.argv[1]])

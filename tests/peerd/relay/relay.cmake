@@ -12,7 +12,7 @@ covey_add_peerd_script(relay relay/protocol.py test_relay framing headers hops i
 covey_add_peerd_script(relay relay/routing.py test_relay balance keys waiting burst starvation retries withdrawal silence secrets closing lost)
 covey_add_peerd_script(relay relay/prompts.py test_relay prefixes overload bodies models)
 covey_add_peerd_script(relay relay/completions.py test_relay tokens garbage unbegun)
-covey_add_peerd_script(relay relay/access.py test_relay credentials public smuggling rotation selection large_bodies prefix)
+covey_add_peerd_script(relay relay/access.py test_relay credentials short_token public smuggling rotation selection large_bodies prefix)
 covey_add_peerd_script(relay relay/http2.py test_relay translation interruptions early_answers choices)
 covey_add_peerd_script(sessions relay/sessions.py test_relay changes mentions own_cookie failures)
 covey_add_peerd_script(browsers relay/browsers.py test_relay login accidents cors prefixes timeout access_log)

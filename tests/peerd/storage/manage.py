@@ -166,6 +166,8 @@ def jobs():
         assert [each["target"] for each in listing("volume", "list", "v", "latest")] == [target]
     peerd("volume", "delete", "v", "latest")
     assert fetch("v") == {"f/g": b"2", "h": b"3"}
+    shell("printf 1 > a/f; printf 2 > b/f", "--volume", "first=a", "--volume", "second=b")
+    assert (fetch("first"), fetch("second")) == ({"f": b"1"}, {"f": b"2"})
     # The layout of a Hugging Face cache, while the job runs and after its end.
     links = "cd cache; mkdir blobs snapshot; printf 1 > blobs/a; printf 2 > blobs/b; ln -s ../blobs/a snapshot/model; "
     relink = gate("relink") + "; ln -sf ../blobs/b snapshot/model"
