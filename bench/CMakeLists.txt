@@ -1,8 +1,9 @@
 # bench/<name>.cpp is the program bin/bench_<name>, bench/<room>/<name>.cpp is bin/bench_<room>_<name>, and so is a folder
 # bench/<room>/<name>/ that has a main.cpp. Each is a driver of its own with bench/support/report.hpp, but for files that include
 # <benchmark/benchmark.h>: those use Google Benchmark. A file that includes that or oneTBB is left out where it is missing.
-# gRPC, CAF and Open MPI, which one each can be compared with, are used where they are. A folder with .cu files needs nvcc.
+# gRPC, CAF, Open MPI and OpenMP, which some can be compared with, are used where they are. A folder with .cu files needs nvcc.
 find_package(TBB QUIET CONFIG)
+find_package(OpenMP QUIET COMPONENTS CXX)
 find_package(PkgConfig QUIET)
 if(PkgConfig_FOUND)
   pkg_check_modules(GRPC QUIET IMPORTED_TARGET grpc++)
@@ -79,15 +80,19 @@ foreach(source IN LISTS sources)
     target_link_libraries(${name} PRIVATE ${CAF_CORE_LIBRARY})
     target_compile_definitions(${name} PRIVATE COVEY_BENCH_CAF)
   endif()
-  if(source MATCHES "^(group/collectives|path)$" AND TARGET PkgConfig::OPENMPI)
+  if(source MATCHES "^(graphs|group/collectives|path)$" AND TARGET PkgConfig::OPENMPI)
     target_link_libraries(${name} PRIVATE PkgConfig::OPENMPI)
     set_source_files_properties(${parts} PROPERTIES COMPILE_DEFINITIONS COVEY_BENCH_MPI)
+  endif()
+  if(source STREQUAL "graphs" AND TARGET OpenMP::OpenMP_CXX)
+    target_link_libraries(${name} PRIVATE OpenMP::OpenMP_CXX)
+    set_source_files_properties(${parts} PROPERTIES SKIP_PRECOMPILE_HEADERS ON)
   endif()
   if(source STREQUAL "path")
     set_target_properties(${name} PROPERTIES OUTPUT_NAME latency_program)  # all.py runs whatever is named bench_*
   elseif(source STREQUAL "fabric.cpp")
     target_link_libraries(${name} PRIVATE covey::fabric)
-  elseif(source STREQUAL "mesh_sim.cpp")
+  elseif(source MATCHES "^(mesh|steps)_sim\\.cpp$")
     target_link_libraries(${name} PRIVATE covey::sim)
   elseif(source MATCHES "^(data|tpch)\\.cpp$")
     target_link_libraries(${name} PRIVATE covey::data)

@@ -45,6 +45,7 @@ SHORT_ARGUMENTS = {
     ],
     "fabric": ["--mib 64 --repeat 5"],
     "flow": ["--runs 50 --repeat 5"],
+    "graphs": ["--repeat 1"],
     "growth": ["--repeat 1"],
     "python": ["--repeat 1"],
     "scale": ["--repeat 1"],
@@ -71,6 +72,8 @@ SHORT_ARGUMENTS = {
     "sched_parallel": ["--threads 2 --repeat 3"],
     "sched_primitives": ["--repeat 5"],
     "spread": ["--mib 128"],
+    "steps": ["--shapes 2x1,16x1 --repeat 1"],
+    "steps_sim": ["--peers 100"],
     "volumes": ["--files 5000 --model-bytes 100000000 --repeat 1 --commits 3"],
 }
 NOTHING_TO_MEASURE = 77  # the exit status of a program that needs a GPU or a tool, where there is none
