@@ -95,6 +95,7 @@ inline task<object_answer> find_object(context& ctx, object_question q) {
         }
     }
     if (object == nullptr || !object->is_here()) co_return a;
+    std::erase(q.failed, calls.self());  // it has failed as a relay, before it had all of the object
     const bool may_map = q.may_map && object->bytes() >= small_object_max && all->let_map(ctx.caller(), calls.process_of(ctx.caller()));
     std::shared_ptr<const content> here = object->here();
     if (here == nullptr && may_map && !(q.stays_distant && !object->distant().empty())) {
