@@ -48,7 +48,8 @@ COVEY_INLINE task<void> names::activate(std::shared_ptr<names> self, std::string
     try {
         co_await remote(on(where), fn<hold_name>, name, plan);
     } catch (const error& e) {
-        if (e.code() != errc::name_taken && !call_options().retry_on.contains(e.code())) throw;
+        constexpr error_set is_elsewhere{errc::name_taken, errc::actor_lost, errc::shut_down};  // the caller looks for it again
+        if (!is_elsewhere.contains(e.code()) && !call_options().retry_on.contains(e.code())) throw;
     }
 }
 
