@@ -7,6 +7,7 @@
 #include <covey/actor/detail/name_keeper.hpp>
 #include <covey/actor/detail/named_method.hpp>
 #include <covey/actor/detail/tenure.hpp>
+#include <covey/actor/detail/voter_copies.hpp>
 #include <covey/actor/lease.hpp>
 #include <covey/call/service.hpp>
 #include <covey/task/async_mutex.hpp>
@@ -18,6 +19,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <span>
 #include <string>
 #include <utility>
@@ -116,6 +118,14 @@ private:
         std::uint64_t host = 0;
     };
 
+    struct voter {
+        std::uint64_t version = 0;  // of the record, when it was last read or written
+        int failures = 0;
+        bool is_busy = false;
+    };
+    /// A term under a lease has the token above these bits.
+    static constexpr int term_bits = 20;
+
     /// With the mutex held: counts the hosts, other than this one, of the keepers that have at least this version.
     std::size_t hosts_with(std::uint64_t version) const;
 
@@ -153,6 +163,20 @@ private:
     task<void> give_lease_back();
     /// With the mutex held: it needs none, or has it at this moment.
     bool has_lease() const { return m_record->plan.voters.empty() || m_lease.is_held(); }
+    /// With the lease: continues from the voters' state, unless the keepers had a later one.
+    task<void> recover_state();
+    /// Returns the newest copy that a majority has. Throws errc::actor_lost.
+    task<voter_copy> read_voters();
+    /// Until a majority has reached this version. Throws errc::actor_lost.
+    task<void> wait_for_voters(std::uint64_t version);
+    /// With the mutex held: starts `sync_voter` for those that are idle and below this version.
+    void sync_voters(call_service& calls, std::uint64_t version);
+    /// One attempt to read its copy during the recovery, and afterwards to write it.
+    static task<void> sync_voter(std::shared_ptr<named_actor> self, peer_id who);
+    /// With the mutex held: keeps an idle actor's copies from expiring.
+    void refresh_voters(call_service& calls);
+    /// Drops the copies if the actor has ended for good.
+    void release_voters(call_service& calls);
     /// What it has taken, when it is over.
     void give_resources_back() noexcept;
     /// In a turn.
@@ -166,6 +190,9 @@ private:
     std::shared_ptr<const name_record> m_record;  // as the keepers are to have it
     std::shared_ptr<resource_place> m_resources;
     std::map<peer_id, copy> m_keepers;
+    std::map<peer_id, voter> m_voters;        // only with replicas, from when it has the lease
+    std::optional<voter_copy> m_newest_copy;  // during the recovery
+    time_point m_next_refresh{};
     std::shared_ptr<actor_state> m_instance;  // null: not yet
     deliveries m_calls;
     time_point m_used{};
@@ -194,4 +221,5 @@ private:
 #ifndef COVEY_COMPILED
 #include <covey/actor/impl/named_actor.ipp>
 #include <covey/actor/impl/named_actor_life.ipp>
+#include <covey/actor/impl/named_actor_voters.ipp>
 #endif

@@ -128,7 +128,7 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
             // Whether that peer is gone the membership says.
         } catch (const stopped&) {}
         if (is_told) {
-            failures = 0;
+            bool is_refused = false;
             if (said.is_leaving && !calls.is_closed()) {  // first, so that a reply does not rely on this copy
                 const std::shared_ptr<names> all = names::of(calls);
                 all->note_leaving(calls, keeper);
@@ -137,16 +137,20 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
             {
                 const std::lock_guard lock(self->m_mutex);
                 const auto at = self->m_keepers.find(keeper);
-                // After a handoff, a keeper that knows the successor needs nothing more.
-                const bool is_superseded = self->m_is_handing_over && said.is != name_answer::state::wanted;
+                // Once the actor is over here, a keeper that knows the successor needs nothing more.
+                const bool is_superseded = self->m_is_over && said.is != name_answer::state::wanted;
                 if (is_superseded || (said.is == name_answer::state::held && said.held == news->held)) {
                     if (at != self->m_keepers.end()) at->second.version = std::max(at->second.version, news->version);
                 } else {
+                    is_refused = self->m_is_over;  // so it has nothing new to say
                     self->read(said, news->held);
                 }
             }
             self->has_changed();
-            continue;
+            if (!is_refused) {
+                failures = 0;
+                continue;
+            }
         }
         bool gives_up = false;
         try {
@@ -166,7 +170,9 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
 
 COVEY_INLINE void named_actor::read(const name_answer& said, const tenure& told) {
     if (told != m_record->held || m_is_over) return;
-    const bool is_only_wanted = said.is == name_answer::state::wanted;
+    // A peer that was cut off takes the name before it asks for the lease, and has run nothing.
+    const bool has_later_lease = m_instance != nullptr && m_lease.is_held() && said.held.term >> term_bits <= m_lease.token();
+    const bool is_only_wanted = said.is == name_answer::state::wanted || (has_later_lease && !said.has_ended());
     change([&](name_record& r) {
         if (is_only_wanted) {
             // Somebody has missed this peer, and was wrong.
@@ -203,6 +209,7 @@ COVEY_INLINE void named_actor::set_keepers(call_service& calls, std::span<const 
         m_host = host;
         if (m_record->keepers != all) change([&](name_record& r) { r.keepers = all; });
         tell_keepers(calls);
+        refresh_voters(calls);
     }
     has_changed();  // there may be fewer to wait for
 }
@@ -287,12 +294,13 @@ COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes, const task_cont
     call_service& calls = calls_of(co_await get_context());
     const std::uint64_t view = calls.members()->number;
     std::size_t replicas = 0;
-    bool lacks_keepers = false;
+    bool lacks_keepers = false, has_voters = false;
     {
         const std::lock_guard lock(m_mutex);
         check_held();
         replicas = m_record->plan.replicas;
         if (replicas == 0 || m_changes_kept >= changes) co_return;
+        has_voters = !m_voters.empty();
         lacks_keepers = hosts_with(0) < replicas && std::exchange(m_keepers_view, view) != view;
     }
     if (lacks_keepers) {
@@ -315,6 +323,7 @@ COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes, const task_cont
         kept = m_changes;
         version = m_rests ? m_record->version : change([&](name_record& r) { store_state(r, saved); });
     }
+    if (has_voters) co_await wait_for_voters(version);
     co_await spread(version, replicas);
     const std::lock_guard lock(m_mutex);
     check_held();

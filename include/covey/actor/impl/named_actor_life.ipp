@@ -23,6 +23,7 @@ namespace covey::detail {
 struct kept_state {
     std::string instance;
     std::vector<deliveries::sender_record> calls;
+    state_stamp stamp;
 };
 
 inline kept_state load_state(const name_record& from) {
@@ -38,6 +39,7 @@ COVEY_INLINE task<void> named_actor::begin(std::shared_ptr<actors> home) {
     co_await spread(about->version, copies);
     if (!about->plan.voters.empty()) {
         co_await take_lease();
+        if (about->plan.replicas != 0) co_await recover_state();
         about = record();
         co_await spread(about->version, copies);
     }
@@ -113,10 +115,24 @@ COVEY_INLINE task<void> named_actor::take_lease() {
     {
         // Beyond that of anybody who has the name and waits for the lease: where the mesh was cut the actor that has done something stays.
         const std::lock_guard lock(m_mutex);
-        change([this](name_record& r) { r.held.term = std::max(r.held.term, m_lease.token() << 20); });
+        change([this](name_record& r) { r.held.term = std::max(r.held.term, m_lease.token() << term_bits); });
         for (auto& [who, has] : m_keepers) has.version = 0;
     }
     calls.run_detached(watch_lease(weak_from_this(), m_lease.lost()), calls.root_context());
+}
+
+COVEY_INLINE task<void> named_actor::recover_state() {
+    voter_copy newest = co_await read_voters();
+    const state_stamp own = load_state(*record()).stamp;
+    const std::lock_guard lock(m_mutex);
+    check_held();
+    m_newest_copy.reset();
+    ++m_changes;  // only a minority may have this state, so even the reply to a read waits until it is written again
+    if (newest.stamp < own || newest.state.empty()) co_return;
+    change([&newest](name_record& r) {
+        r.state.swap(newest.state);
+        r.objects.swap(newest.objects);
+    });
 }
 
 /// Somebody else has it then, or nobody: whoever gets it goes on.
@@ -290,6 +306,7 @@ COVEY_INLINE task<void> named_actor::end(std::string why) {
     }
     give_resources_back();
     has_changed();
+    release_voters(calls_of(co_await get_context()));
     co_await give_lease_back();
     const call_options soon{.deadline = std::chrono::seconds(2), .retries = 3};
     if (!keepers.empty()) co_await on_every(soon, keepers, control_fn<end_name>(), last->name, last->held, last->why);
@@ -378,7 +395,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
 }
 
 COVEY_INLINE void named_actor::store_state(name_record& to, const encoded_value& instance) const {
-    const kept_state all{std::string(as_text(instance.bytes.view())), m_calls.save()};
+    const kept_state all{std::string(as_text(instance.bytes.view())), m_calls.save(), {m_lease.token(), to.version}};
     byte_buffer out;
     const writing_handles in_replies;
     wire::encode(out, all);
