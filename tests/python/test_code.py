@@ -62,7 +62,7 @@ def test_a_function_sees_the_current_values_of_its_variables():
             return -x
         assert scaled.remote(1).result() == -3
         closures()
-        assert sorted(covey.remote(lambda x: table.append(x) or len(table)).map(range(5))) == [table.append(x) or len(table) for x in range(5)]
+        assert covey.remote(lambda x: table.append(x) or len(table)).map(range(5)) == [len(table) + 1] * 5
     """)
     assert done.stderr.startswith("covey: warning: a task has changed the global 'table'") and done.stderr.count("\n") == 1
 

@@ -7,11 +7,12 @@ import select
 import signal
 import socket
 import struct
+import sys
 import threading
 from typing import Any
 
 from . import _native
-from ._protocol import CANCEL, INTERRUPT, PRINTED
+from ._protocol import CANCEL, INTERRUPT, PRINTED, WARNING
 
 HAS_LINKS, HAS_PRINTER, IS_FROM_SCRIPT, REPORTS_START, ENDS_BATCH, IS_SHARED = 1, 2, 4, 8, 16, 32
 INTERRUPT_SIGNAL = signal.SIGRTMIN + 2  # says that there is something to read
@@ -184,6 +185,12 @@ def job_of_thread() -> Job | None:
     return unfinished[0] if len(unfinished) == 1 else None
 
 
+def is_in_plain_task() -> bool:
+    """Returns False where state lasts: in a script, an actor, and the processes of an executor with an initializer."""
+    job = current.get()
+    return job is not None and job.actor is None and not job.initializer
+
+
 def printing_job() -> Job | None:
     job = job_of_thread()
     return job if job is not None and job.flags & HAS_PRINTER else None
@@ -195,3 +202,9 @@ def send_output(kind: int, data: bytes) -> bool:
     if job is not None and channel is not None:
         channel.send(job, PRINTED, data, kind)
     return job is not None
+
+
+def warn(text: str) -> None:
+    """Warns the script, or else on this process's standard error, which the launcher shows."""
+    if not send_output(WARNING, text.encode(errors="backslashreplace")):
+        print(f"covey: warning: {text}", file=sys.stderr, flush=True)

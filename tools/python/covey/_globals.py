@@ -8,7 +8,6 @@ import contextlib
 import enum
 import importlib.util
 import io
-import logging
 import pickle
 import sys
 import types
@@ -16,64 +15,37 @@ import warnings
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _channel, _classes, _pickling
+from . import _channel, _classes, _guards, _kept, _pickling
+from ._changes import can_change, is_random_generator
+from ._kept import Key, namespace
 from ._pickling import PROTOCOL, Links
-from ._protocol import ATOMS, WARNING, Payload
+from ._protocol import ATOMS, Payload
 
-# A module and the name of its variable; "" and the identity of a class; or _VALUE, for what is being pickled.
-Key = tuple[str, str]
-_VALUE: Key = "", ""
-_MAX_CLASSES = 1024
+_VALUE: Key = "", ""  # stands for what is being pickled
 _MAX_WARNINGS = 64
-_MAX_WATCHED_BYTES = 256 << 20
 
-_namespaces: dict[str, dict[str, Any]] = {}  # of modules other than the script, for their local functions
-_digests: dict[Key, int] = {}  # of the variables that this process has received
-with_handles: set[Key] = set()
 _warned: set[str] = set()
-_watched: "dict[Key, _Watch]" = {}
-
-_UNCHANGING = (
-    *(*ATOMS, tuple, frozenset, range, type, enum.Enum, logging.Logger),
-    *(types.CodeType, types.ModuleType, types.BuiltinFunctionType, types.MappingProxyType, types.GenericAlias, types.UnionType),
-)
-_UNCHANGING_MODULES = frozenset({"typing", "dataclasses", "re", "pathlib", "numpy.dtypes", "covey._objects", "covey._options"})
-_UNCHANGING_NAMES = frozenset({"dtype", "ufunc", "device", "ActorHandle", "ActorClass", "Description", "_ArrayFunctionDispatcher"})
-_GENERATORS = {"random": ("Random",), "numpy.random": ("RandomState", "BitGenerator", "Generator"), "torch": ("Generator",)}
-
-
-def _namespace(module: str) -> dict[str, Any]:
-    if module == "__main__":
-        return vars(sys.modules[module])
-    return _namespaces.get(module) or _namespaces.setdefault(module, {"__name__": module})
 
 
 def _module_of(variables: dict[str, Any]) -> str | None:
     """Returns None for globals that no module has, such as those of a function that a task has returned."""
     name = variables.get("__name__")
     is_known = isinstance(name, str) and (
-        variables is getattr(sys.modules.get(name), "__dict__", None) or variables is _namespaces.get(name)
+        variables is getattr(sys.modules.get(name), "__dict__", None) or variables is _kept.namespaces.get(name)
     )
     return name if is_known and name else None
 
 
 def _make_function(code: types.CodeType, module: str, names: dict[str, Any], closure: Any) -> types.FunctionType:
-    variables = _namespace(module)
+    variables = namespace(module)
     variables.update(names)
+    _guards.note_function(code)
     return types.FunctionType(code, variables, None, None, closure)
-
-
-def _is_generator(value: Any) -> bool:
-    module = type(value).__module__
-    if not isinstance(module, str) or not module.startswith(("random", "numpy.random", "torch")):
-        return False
-    kinds = tuple(getattr(sys.modules[module], name) for module, names in _GENERATORS.items() if module in sys.modules for name in names)
-    return isinstance(value, kinds) and type(value).__name__ != "SystemRandom" and not _pickling.is_hidden_generator(value)
 
 
 def check_generator(value: Any, title: str) -> None:
     """Warns once if the value is a random generator, which each interpreter gets a copy of."""
-    if _classes.current is not None or not _is_generator(value):
+    if _classes.current is not None or not is_random_generator(value):
         return
     warn_once(
         title,
@@ -119,7 +91,7 @@ class _PartPickler(_pickling.Pickler):
 
     def _add_own_name(self, value: Any) -> None:
         """pickle, and so multiprocessing, looks for a function or class under its name."""
-        if value.__module__ == "__main__" and _namespace("__main__").get(value.__qualname__) is value:
+        if value.__module__ == "__main__" and namespace("__main__").get(value.__qualname__) is value:
             self._found.setdefault(("__main__", value.__qualname__), value)
 
     def reduce_function(self, function: types.FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
@@ -145,13 +117,6 @@ class _PartPickler(_pickling.Pickler):
         self._add_own_name(kind)
         self.classes.append(("", identity))
         return empty
-
-
-def _can_change(value: Any) -> bool:
-    kind = type(value)
-    if isinstance(value, _UNCHANGING) or kind.__module__ in _UNCHANGING_MODULES or kind.__name__ in _UNCHANGING_NAMES:
-        return False
-    return not callable(value) or not _pickling.is_importable(value, value)
 
 
 class _Group:
@@ -225,50 +190,15 @@ def _join_sharing(parts: list[_Group], found: dict[Key, Any], links: Links) -> l
     for part in parts[1:]:
         for address, (_, value) in part.objects().items():
             owner = owners.setdefault(address, (part, value))[0]
-            if owner is not part and _can_change(value):
+            if owner is not part and can_change(value):
                 leaders[leader_of(part)] = leader_of(owner)
     for address in owners.keys() & parts[0].objects().keys() if owners else ():
-        if _can_change(owners[address][1]):
+        if can_change(owners[address][1]):
             leaders[leader_of(parts[0])] = leader_of(owners[address][0])
     members: dict[_Group, list[_Group]] = {}
     for part in _in_order(sorted(parts, key=lambda each: each.keys)):
         members.setdefault(leader_of(part), []).append(part)
     return [same[0] if len(same) == 1 else _Group([each.keys[0] for each in same], found, links) for same in members.values()]
-
-
-class _Installs:
-    count = 0
-
-
-class _Watch:
-    """Notices that a task has changed a global in place, which later tasks see in one process and not in another. Filling a cache is fine."""
-
-    def __init__(self, key: Key, value: Any) -> None:
-        self._key, self._value, self._uses = key, value, 0
-        self._filled = self._count_filled()
-        self._state = self._pickled()
-
-    def _count_filled(self) -> int:
-        entries = self._value if isinstance(self._value, dict) else getattr(self._value, "__dict__", {})
-        return sum(each is not None for each in entries.values())
-
-    def _pickled(self) -> Any:
-        with contextlib.suppress(Exception):
-            return importlib.util.source_hash(_Group([self._key], {self._key: self._value}, ([], None, [])).data)
-        return None
-
-    def check(self) -> None:
-        """Pickling takes time, so it does that ever more rarely."""
-        self._uses += 1
-        if self._uses & (self._uses - 1):
-            return
-        is_cache = _namespace(self._key[0]).get(self._key[1]) is not self._value or self._count_filled() > self._filled
-        if not is_cache and self._pickled() == self._state:
-            return
-        del _watched[self._key]
-        if not is_cache:
-            text = f"a task has changed the global {self._key[1]!r}, which only later tasks in its process see; change a copy instead"
-            _channel.send_output(WARNING, text.encode())
 
 
 class Bundle(NamedTuple):
@@ -278,62 +208,33 @@ class Bundle(NamedTuple):
     # The classes without their attributes. They come first, so that no `__init_subclass__` or metaclass of the script runs for them again.
     classes: bytes | None
 
-    def open(self, loaded: list[Any] | None = None) -> Any:
-        """Updates the globals and classes, and returns the value. `loaded` keeps that for further calls; it is empty at first."""
-        if loaded and loaded[1] == _Installs.count and not _watched:
+    def open(self, loaded: list[Any] | None = None, has_come_with_call: bool = True) -> Any:
+        """Updates the globals and classes, and returns the value.
+
+        `loaded` keeps that for further calls, if it uses only immutable values. It is empty at first.
+        """
+        if loaded and loaded[1] == _kept.Generation.number:
             return loaded[0]
-        if len(_classes.installed) > _MAX_CLASSES:
-            _classes.installed.clear()
+        _kept.limit_classes()
         if _classes.current is not None:
             _classes.current.update(name for keys, _, _ in self.groups for module, name in keys if not module)
-        loaded = [] if loaded is None else loaded
-        job = _channel.current.get()
-        is_task = job is not None and job.actor is None and not job.initializer
+        is_task = _channel.is_in_plain_task()
+        is_watched, loaded = is_task and loaded is None, [] if loaded is None else loaded
         classes = None  # keeps them alive
         for keys, digest, data in self.groups:
-            if digest is not None and all(loaded if key == _VALUE else _digest_of(key) == digest for key in keys):
-                for key in _watched.keys() & keys if _watched else ():
-                    _watched[key].check()
-                continue
-            classes = classes or (self.classes and pickle.loads(self.classes))
-            for key, value in zip(keys, pickle.loads(data), strict=True):
-                if key == _VALUE:
-                    loaded[:] = [value, None]
-                else:
-                    _install(key, digest, value)
-                    _watched.pop(key, None)
-                    is_data = key[0] and type(value) is not types.FunctionType and not _is_generator(value)
-                    if is_task and is_data and digest and _VALUE not in keys and len(data) < _MAX_WATCHED_BYTES and _can_change(value):
-                        _watched[key] = _Watch(key, value)
-        if all(module or not name for keys, _, _ in self.groups for module, name in keys):  # it has no classes
-            loaded[1] = _Installs.count
+            if digest is None or not all(loaded if key == _VALUE else _kept.digest_of(key) == digest for key in keys):
+                classes = classes or (self.classes and pickle.loads(self.classes))
+                for key, value in zip(keys, pickle.loads(data), strict=True):
+                    if key == _VALUE:
+                        loaded[:] = [value, None]
+                    else:
+                        _kept.install(key, digest, value)
+        for keys, digest, _ in self.groups if is_watched else ():
+            if digest and _VALUE not in keys:
+                _kept.watch(keys, has_come_with_call)
+        if not is_watched and all(module or not name for keys, _, _ in self.groups for module, name in keys):  # it has no classes
+            loaded[1] = _kept.Generation.number
         return loaded[0]
-
-
-def _digest_of(key: Key) -> int | None:
-    return _digests.get(key) if key[0] else _classes.installed.get(key[1], (None, None))[1]
-
-
-def _install(key: Key, digest: int | None, value: Any) -> None:
-    module, name = key
-    _Installs.count += 1
-    if not module:
-        _classes.installed[name] = value, digest
-        return
-    _namespace(module)[name] = value
-    if digest is None:
-        _digests.pop(key, None)
-        with_handles.add(key)
-    else:
-        _digests[key] = digest
-        with_handles.discard(key)
-
-
-def release_handles() -> None:
-    """After a task, its globals must not keep actors and objects alive."""
-    while with_handles:
-        module, name = with_handles.pop()
-        _namespace(module).pop(name, None)
 
 
 def dump(value: Any, links: Links) -> bytes:
@@ -383,7 +284,7 @@ def share_with_spawned_processes() -> None:
 
     def get_preparation_data(name: str) -> dict[str, Any]:
         definitions = []
-        for value in list(_namespace("__main__").values()):
+        for value in list(namespace("__main__").values()):
             if isinstance(value, (type, types.FunctionType)) and value.__module__ == "__main__":
                 with contextlib.suppress(Exception):  # it uses what cannot be pickled, and only matters if the child needs it
                     data, handles = dump_code(value)

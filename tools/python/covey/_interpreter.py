@@ -19,7 +19,7 @@ import threading
 import types
 from typing import Any, NoReturn
 
-from . import _channel, _classes, _context, _globals, _loading, _modules, _native, _output, _proxy, _session, _settings, _sharing
+from . import _channel, _classes, _context, _globals, _kept, _loading, _modules, _native, _output, _proxy, _session, _settings, _sharing
 from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
@@ -308,6 +308,8 @@ class _Runner:
 
     def _answer(self, job: Job, status: int, payload: Payload, must_end: bool = False) -> None:
         _native.refuse_if_forked()  # a child of the task has returned from it
+        if _kept.in_use and not _generators:
+            _kept.undo_changes()
         if job.unsent:
             _output.flush(job)
         if payload[1]:
@@ -317,8 +319,8 @@ class _Runner:
         self._channel.send(job, status, payload[0], must_end)
         if job.actor is None:
             _session.forget_arguments()
-        if _globals.with_handles and job.actor is None and not _generators:
-            _globals.release_handles()
+        if _kept.with_handles and job.actor is None and not _generators:
+            _kept.release_handles()
 
 
 def _release() -> None:
@@ -449,4 +451,5 @@ def main(number: int, connection: socket.socket, connector: socket.socket, worke
     _session.become_interpreter(_proxy.session, gpu_count)
     _channel.channel = Channel(connection)
     _MainRunner(_channel.channel).serve(number)
+    _kept.report_unnoticed_changes()
     _exit()

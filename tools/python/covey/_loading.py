@@ -78,7 +78,7 @@ def _function(key: int) -> Any:
             return first[0]
     source, loaded = known
     if type(source) is _globals.Bundle:
-        return source.open(loaded if key & REUSABLE else None)
+        return source.open(loaded if key & REUSABLE else None, has_come_with_call=False)
     return loaded[0] if key & REUSABLE else pickle.loads(source)[0]
 
 

@@ -1,0 +1,96 @@
+"""What a worker keeps between tasks."""
+
+from support import script
+
+
+def test_each_call_starts_from_the_script_s_values_and_keeps_its_model():
+    done = script("""
+        import collections, os, types, numpy, covey
+        covey.init(1)
+        rows, seen, counts, groups, settings = [], set(), collections.Counter(), {}, {"rate": 0.1}
+        small, large, config, nested = numpy.zeros(2), numpy.zeros(100_000), types.SimpleNamespace(seed=None), ({"inner": [0]},)
+        model, models = None, {}
+        class Registry:
+            names, total = [], 0
+        def remember(item, items=[]):
+            items.append(item)
+            return len(items)
+
+        def work(number):
+            global model
+            if model is None:
+                model = os.urandom(8)
+            if "a" not in models:
+                models["a"] = os.urandom(8)
+            before = repr((rows, seen, counts, groups, settings, small, large.sum(), config, nested, Registry.names, Registry.total))
+            before += repr((hasattr(Registry, "extra"), remember(number)))
+            rows.append(number), seen.add(number), counts.update("ab"), groups.setdefault(number, []).append(1)
+            if number % 3 == 2:
+                settings.update(momentum=0.9)
+            small[0] = large[5] = config.seed = nested[0]["inner"][0] = Registry.total = Registry.extra = number + 1
+            Registry.names.append(number)
+            return before, model, models["a"]
+
+        def items():
+            for number in range(2):
+                rows.append(number)
+                yield len(rows)
+
+        assert covey.remote(lambda: rows.append(1) or 1 / 0).remote().exception()
+        assert [list(covey.remote(items).remote()) for _ in range(2)] == [[1, 2]] * 2
+        found = {*covey.remote(work).map(range(9)), *(covey.remote(work).remote(each).result() for each in range(4))}
+        assert [each[0] for each in found] == [work(0)[0]], found
+    """)
+    assert "the global 'settings' in place, which neither" in done.stderr and "the class 'Registry'" in done.stderr
+    assert "model" not in done.stderr
+
+
+def test_what_is_filled_along_with_a_model_stays_or_goes_with_it():
+    done = script("""
+        import functools, os, covey
+        covey.init(1)
+        is_ready, model, words, labels, units = False, None, [], {}, []
+        def fill():
+            labels[0] = "cat"
+        def load():
+            global model
+            if model is not None:
+                return
+            model = object()
+            fill()
+        @functools.cache
+        def prepare():
+            units.append("m")
+        class Lazy:
+            def __init__(self):
+                self.is_loaded = False
+            def get(self):
+                if not self.is_loaded:
+                    self.weights, self.is_loaded = os.urandom(8), True
+                return self.weights
+        lazy = Lazy()
+        def work(_):
+            global is_ready
+            if not is_ready:
+                words.append("a")
+                is_ready = True
+            load(), prepare()
+            return words, labels, units, lazy.get()
+        found = covey.remote(work).map(range(4))
+        assert found == [(["a"], {0: "cat"}, ["m"], found[0][3])] * 4, found
+    """)
+    assert "so they load 'model' again too" in done.stderr and "lazy" not in done.stderr
+
+
+def test_a_change_that_later_tasks_may_see_is_reported():
+    done = script("""
+        import covey
+        covey.init(1)
+        state, large = {"model": None, "calls": 0}, bytearray(1 << 20)
+        def work(number):
+            state["model"] = state["model"] or object()
+            state["calls"] += 1
+            large[0] |= number == 9
+        covey.remote(work).map(range(40))
+    """)
+    assert "'state' in place, which later tasks in its process see" in done.stderr and "'large' in place" in done.stderr

@@ -1,0 +1,182 @@
+"""The script's globals and classes that an interpreter has received, and what it keeps of them between tasks.
+
+Each task starts from the script's values, apart from what earlier tasks have assigned or loaded. To undo a change, this module forgets the
+digest of the value, so that the next call that uses it loads it again.
+"""
+
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from . import _channel, _classes, _guards
+from ._changes import Snapshot
+from ._protocol import ATOMS
+
+# A module and the name of its variable, or "" and the identity of a class.
+Key = tuple[str, str]
+_MAX_CLASSES = 1024
+_MAX_WARNINGS = 64
+_LARGE_BYTES = 16 << 10
+_WORK_PER_CHECK = 10  # a large value is compared again after so many times the duration of the last comparison
+
+namespaces: dict[str, dict[str, Any]] = {}  # of modules other than the script, for their local functions
+with_handles: set[Key] = set()
+in_use: "dict[_Watch, bool]" = {}  # by the running task, and whether the value has come with that call
+_variables: dict[Key, tuple[Any, int]] = {}  # as they were received, with their digests
+_watches: "dict[Key, _Watch]" = {}
+_warned: set[str] = set()
+
+
+class Generation:
+    """Changes whenever a value is installed or forgotten."""
+
+    number = 0
+
+
+def namespace(module: str) -> dict[str, Any]:
+    if module == "__main__":
+        return vars(sys.modules[module])
+    return namespaces.get(module) or namespaces.setdefault(module, {"__name__": module})
+
+
+def _received(key: Key) -> tuple[Any, int | None]:
+    return (_variables.get(key) if key[0] else _classes.installed.get(key[1])) or (None, None)
+
+
+def digest_of(key: Key) -> int | None:
+    return _received(key)[1]
+
+
+def _name_of(key: Key) -> str:
+    return key[1] if key[0] else getattr(_received(key)[0], "__name__", "")
+
+
+def install(key: Key, digest: int | None, value: Any) -> None:
+    """A value without a digest has handles."""
+    module, name = key
+    Generation.number += 1
+    _watches.pop(key, None)
+    if not module:
+        _classes.installed[name] = value, digest
+        return
+    namespace(module)[name] = value
+    if digest is None:
+        _variables.pop(key, None)
+        with_handles.add(key)
+    else:
+        _variables[key] = value, digest
+        with_handles.discard(key)
+
+
+def _forget(keys: Iterable[Key]) -> None:
+    Generation.number += 1
+    for key in keys:
+        if (watched := _watches.pop(key, None)) is not None:
+            watched.snapshot.remove_new_attributes()
+        if key[0]:
+            _variables.pop(key, None)
+        else:
+            _classes.installed.pop(key[1], None)
+
+
+def limit_classes() -> None:
+    if len(_classes.installed) > _MAX_CLASSES:
+        _classes.installed.clear()
+        for key in [key for key in _watches if not key[0]]:
+            del _watches[key]
+
+
+def release_handles() -> None:
+    """After a task, its globals must not keep actors and objects alive."""
+    while with_handles:
+        module, name = with_handles.pop()
+        namespace(module).pop(name, None)
+
+
+def _is_assigned(key: Key) -> bool:
+    return key in _variables and namespace(key[0]).get(key[1]) is not _variables[key][0]
+
+
+def _kept_values() -> Iterator[tuple[Key, frozenset[str]]]:
+    """Yields each global or class in which tasks may have left something, with the names that the code which loads it uses."""
+    for key in [*_variables, *(key for key in _watches if not key[0])]:
+        places = {key[1]} if _is_assigned(key) else set()
+        if (watched := _watches.get(key)) is not None:
+            places |= watched.snapshot.cached_names | watched.snapshot.loaded_names
+            places |= {key[1]} if watched.snapshot.has_loaded() else set()
+        if places:
+            yield key, _guards.names_behind(frozenset(places))
+
+
+class _Watch:
+    """Follows the values of one pickle."""
+
+    def __init__(self, keys: list[Key]) -> None:
+        self.keys = keys
+        self.snapshot = Snapshot([_received(key)[0] for key in keys if key[0]], [_received(key)[0] for key in keys if not key[0]])
+        self.unchecked = 0  # the calls since the last comparison
+        self._calls = 0
+        self._due = 0.0
+
+    def has_changed_in_call(self, has_come_with_call: bool) -> bool:
+        """The short calls of a map must not each pay for a large value, and no call for a growing cache."""
+        self._calls += 1
+        self.unchecked += 1
+        if not self.snapshot.has_loaded() and (has_come_with_call or self.snapshot.size < _LARGE_BYTES):
+            return self.has_changed()
+        if (start := time.monotonic()) < self._due and self._calls & (self._calls - 1):
+            return False
+        has_changed = self.has_changed()
+        self._due = start + _WORK_PER_CHECK * (time.monotonic() - start)
+        return has_changed
+
+    def has_changed(self) -> bool:
+        snapshot = self.snapshot
+        has_loaded = (self._calls == 1 or snapshot.has_loaded()) and snapshot.accept_loads()  # first, so that no model is pickled
+        if not has_loaded and snapshot.has_changed() and not snapshot.accept_loads():
+            return True
+        self.unchecked = 0
+        return False
+
+
+def _undo(changed: _Watch) -> None:
+    names = [_name_of(key) for key in changed.keys]
+    text = f"a task has changed the {'global' if changed.keys[0][0] else 'class'} {' or '.join(map(repr, names))} in place"
+    if changed.snapshot.has_loaded():
+        text += ", which later tasks in its process see, because it also holds something that a task has loaded"
+    else:
+        # A flag or a model must not stay without a table that was filled along with it.
+        others = [key for key, used in _kept_values() if key not in changed.keys and not used.isdisjoint(names)]
+        text += ", which some later tasks may have seen" if changed.unchecked > 1 else ", which neither the script nor later tasks see"
+        text += f", so they load {_name_of(others[0])!r} again too" if others else ""
+        _forget([*changed.keys, *others])
+    if text not in _warned and len(_warned) < _MAX_WARNINGS:
+        _warned.add(text)
+        _channel.warn(f"{text}; change a copy, or keep the value in an actor")
+
+
+def watch(keys: list[Key], has_come_with_call: bool) -> None:
+    """Says that the running task uses these installed values."""
+    watched = _watches.get(keys[0])
+    if watched is None:
+        if len(keys) == 1 and type(_received(keys[0])[0]) in ATOMS:
+            return
+        watched = _Watch(keys)
+        _watches.update(dict.fromkeys(keys, watched))
+    in_use[watched] = has_come_with_call
+
+
+def undo_changes() -> None:
+    """Runs after each task."""
+    used = list(in_use.items())
+    in_use.clear()
+    for changed in [each for each, has_come in used if _watches.get(each.keys[0]) is each and each.has_changed_in_call(has_come)]:
+        _undo(changed)
+
+
+def report_unnoticed_changes() -> None:
+    """Runs at the end of the process."""
+    for watched in set(_watches.values()):
+        if watched.unchecked > 1 and watched.has_changed():
+            _undo(watched)
