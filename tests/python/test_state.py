@@ -1,6 +1,6 @@
 """What a worker keeps between tasks."""
 
-from support import script
+from support import script, write
 
 
 def test_each_call_starts_from_the_script_s_values_and_keeps_its_model():
@@ -94,3 +94,47 @@ def test_a_change_that_later_tasks_may_see_is_reported():
         covey.remote(work).map(range(40))
     """)
     assert "'state' in place, which later tasks in its process see" in done.stderr and "'large' in place" in done.stderr
+
+
+def test_tasks_can_be_threads_that_share_their_modules():
+    write("state.py", "import threading\nboth = threading.Barrier(2)")
+    script(
+        """
+        import asyncio, os, time, covey, state
+        covey.init(1, env={"COVEY_PYTHON_THREADS": "2", "COVEY_GPUS": "2"})
+
+        @covey.remote(gpus=1)
+        def meet(_):
+            state.both.wait(100)
+            return covey.gpus()
+        assert sorted(meet.map(range(2))) == [[0], [1]]
+        assert covey.remote(covey.gpus).options(cores=2).remote().result() == []
+
+        class Box:
+            def size(self):
+                return SIZE
+        @covey.remote
+        def read():
+            rows.append(Box().size())
+            state.both.wait(100)
+            return rate, rows
+        rows, futures, SIZE = [], [], 7
+        for rate in range(4):
+            futures.append(read.remote())
+        assert covey.get(futures) == [(each, [7]) for each in range(4)]
+
+        async def items():
+            for each in range(3):
+                yield await asyncio.sleep(0, each)
+        def spin():
+            while True:
+                time.sleep(0.01)
+        pid = covey.remote(os.getpid).remote().result()
+        assert list(zip(covey.remote(items).remote(), covey.remote(items).remote())) == [(0, 0), (1, 1), (2, 2)]
+        assert isinstance(covey.remote(spin).options(time_limit=0.05).remote().exception(), covey.TimedOutError)
+        assert covey.remote(lambda _: covey.remote(os.getpid).remote().result()).map(range(4)) == [pid] * 4
+        assert isinstance(covey.remote(os._exit).remote(1).exception(), covey.WorkerLostError)
+        assert sorted(meet.map(range(2))) == [[0], [1]]
+        """,
+        COVEY_PYTHON_SHARED="1",
+    )

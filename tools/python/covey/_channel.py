@@ -170,6 +170,7 @@ class Channel:
 
 
 channel: Channel | None = None  # in an interpreter
+is_threaded = False  # the interpreter runs several tasks at a time
 only_actor: Any = None  # unless the interpreter is shared
 current: contextvars.ContextVar[Job | None] = contextvars.ContextVar("job", default=None)
 

@@ -14,6 +14,8 @@ installed: dict[str, tuple[type, int | None]] = {}
 # In an interpreter, the classes that its current call or its actor has brought, and that are therefore up to date. Any other class may be
 # older than the one in a pickle. None in a script, whose classes never change.
 current: set[str] | None = None
+# While it is a list, it collects the updates of classes that other threads may be using, whose new methods still lack their globals.
+postponed: list[tuple[type, SetState, Any]] | None = None
 
 
 def identify(kind: type, arguments: tuple[Any, ...]) -> str:
@@ -34,6 +36,9 @@ def make(maker: Callable[..., type], arguments: tuple[Any, ...]) -> type:
 
 
 def fill(kind: type, setter: SetState, state: Any) -> type:
+    if postponed is not None and kind not in _empty:
+        postponed.append((kind, setter, state))
+        return kind
     setter(kind, state)
     _empty.discard(kind)
     return kind

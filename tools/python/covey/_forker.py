@@ -21,7 +21,7 @@ from ._proxy import NUMBER
 from ._signals import reset_in_forked_children
 
 _START, _INTERRUPT, _KILL, _CLOSE = range(4)
-_COMMAND = struct.Struct("=5Q")
+_COMMAND = struct.Struct("=6Q")
 _CLOSE_TIMEOUT_S = 3.0
 _END_TIMEOUT_S = 1.0
 _SET_PARENT_DEATH_SIGNAL, _SET_CHILD_SUBREAPER = 1, 36
@@ -37,6 +37,7 @@ class Start(NamedTuple):
     gpus: int  # a bit for each
     task_index: int | None  # among those for tasks without GPUs
     connection: socket.socket
+    is_threaded: bool = False
 
 
 def _set(option: int, value: int) -> None:
@@ -110,9 +111,10 @@ class _Forker:
         os._exit(0)
 
     def _obey(self, command: bytes, files: list[int]) -> Start | None:
-        verb, number, threads, gpus, runs_tasks = _COMMAND.unpack(command)
+        verb, number, threads, gpus, runs_tasks, is_threaded = _COMMAND.unpack(command)
         if verb == _START:
-            return self._fork(number, threads, gpus, bool(runs_tasks), files[0])
+            started = self._fork(number, threads, gpus, bool(runs_tasks), files[0])
+            return None if started is None else started._replace(is_threaded=bool(is_threaded))
         if number in self._pids and verb == _CLOSE:
             self._deadlines[number] = time.monotonic() + _CLOSE_TIMEOUT_S
         elif number in self._pids:

@@ -25,6 +25,7 @@ _VALUE: Key = "", ""  # stands for what is being pickled
 _MAX_WARNINGS = 64
 
 _warned: set[str] = set()
+_call_namespaces: dict[str, dict[str, Any]] = {}  # of the call that a threaded interpreter is loading
 
 
 def _module_of(variables: dict[str, Any]) -> str | None:
@@ -37,7 +38,7 @@ def _module_of(variables: dict[str, Any]) -> str | None:
 
 
 def _make_function(code: types.CodeType, module: str, names: dict[str, Any], closure: Any) -> types.FunctionType:
-    variables = namespace(module)
+    variables = _call_namespaces.setdefault(module, {"__name__": module}) if _channel.is_threaded else namespace(module)
     variables.update(names)
     _guards.note_function(code)
     return types.FunctionType(code, variables, None, None, closure)
@@ -218,6 +219,8 @@ class Bundle(NamedTuple):
         _kept.limit_classes()
         if _classes.current is not None:
             _classes.current.update(name for keys, _, _ in self.groups for module, name in keys if not module)
+        if _channel.is_threaded:
+            return self._open_for_thread([] if loaded is None else loaded)
         is_task = _channel.is_in_plain_task()
         is_watched, loaded = is_task and loaded is None, [] if loaded is None else loaded
         classes = None  # keeps them alive
@@ -235,6 +238,27 @@ class Bundle(NamedTuple):
         if not is_watched and all(module or not name for keys, _, _ in self.groups for module, name in keys):  # it has no classes
             loaded[1] = _kept.Generation.number
         return loaded[0]
+
+    def _open_for_thread(self, loaded: list[Any]) -> Any:
+        """Calls that run at the same time may have different values of a global, so each gets namespaces of its own."""
+        _call_namespaces.clear()
+        _classes.postponed = []
+        try:
+            alive: list[Any] = [self.classes and pickle.loads(self.classes)]
+            for keys, _, data in self.groups:
+                alive.append(pickle.loads(data))
+                for (module, name), value in zip(keys, alive[-1], strict=True):
+                    if module:
+                        _call_namespaces.setdefault(module, {"__name__": module})[name] = value
+                    elif not name:
+                        result = value
+            for kind, setter, state in _classes.postponed:
+                setter(kind, state)
+        finally:
+            _call_namespaces.clear()
+            _classes.postponed = None
+        loaded[:] = [result, _kept.Generation.number]
+        return result
 
 
 def dump(value: Any, links: Links) -> bytes:

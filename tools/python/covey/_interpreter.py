@@ -330,7 +330,7 @@ def _release() -> None:
 
 
 class _SharedRunner(_Runner):
-    """The thread of an actor that shares the interpreter."""
+    """The thread of an actor or task that shares the interpreter."""
 
     ending: list[threading.Thread] = []  # noqa: RUF012
 
@@ -357,16 +357,34 @@ class _SharedRunner(_Runner):
             action, function = self._jobs[0].action, self._jobs[0].function
             self.run(self._jobs.popleft())
             _release()
+            if _channel.is_threaded:
+                continue
             if (action == DROP and not function) or (action == CREATE and (self._actor is None or self._actor.instance is None)):
                 break
         if self._loop is not None:
             self._loop.close()
 
 
+class _TaskThreads:
+    """Gives each task a thread that has no other. A generator keeps its thread, whose event loop it may use."""
+
+    def __init__(self, channel: Channel) -> None:
+        self._channel = channel
+        self._latest: dict[_SharedRunner, Job] = {}
+
+    def put(self, job: Job) -> None:
+        own = (each for each, last in self._latest.items() if job.target and last.target == job.target)
+        free = (each for each, last in self._latest.items() if last.is_done and (last.target, 0) not in _generators)
+        runner = next(own, None) or next(free, None) or _SharedRunner(self._channel)
+        self._latest[runner] = job
+        runner.put(job)
+
+
 class _MainRunner(_Runner):
     def serve(self, number: int) -> None:
         channel, jobs = self._channel, self._channel.jobs
         shared: dict[int, _SharedRunner] = {}
+        threads = _TaskThreads(channel)
         while True:
             if not jobs:
                 if _proxy.released:
@@ -392,6 +410,8 @@ class _MainRunner(_Runner):
                     del channel.unfinished[job.number]
                 if job.flags & ENDS_BATCH:
                     _native.end_batch(number, job.ticket)
+            elif _channel.is_threaded:
+                threads.put(job)
             elif job.target not in shared:
                 self.run(job)
             elif job.action == DROP and not job.function:
@@ -443,13 +463,13 @@ def prepare() -> None:
     _Forked.kib = _anonymous_kib()
 
 
-def main(number: int, connection: socket.socket, connector: socket.socket, worker: int, gpu_count: int) -> NoReturn:
+def main(number: int, connection: socket.socket, connector: socket.socket, worker: int, gpu_count: int, is_threaded: bool) -> NoReturn:
     """Exits when the worker has closed the connection."""
     sys.modules["__mp_main__"] = sys.modules["__main__"] = types.ModuleType("__main__")  # for the script's globals
     _native.become_interpreter()
     _proxy.attach(connector, worker, number)
     _session.become_interpreter(_proxy.session, gpu_count)
-    _channel.channel = Channel(connection)
+    _channel.channel, _channel.is_threaded = Channel(connection), is_threaded
     _MainRunner(_channel.channel).serve(number)
     _kept.report_unnoticed_changes()
     _exit()

@@ -20,6 +20,8 @@ _MAX_DESCRIPTORS = 16
 _END_TIMEOUT_S = 10
 _ORDERLY_END = b"ended 0 exit code 0"  # without it, the job counts as failed
 
+_FOR_WORKERS = ("COVEY_PYTHON_SHARED",)  # also for those on other hosts
+
 _PROGRAM = "import os, sys\n" + WORKER
 
 # What a launcher says about one process, and neither its children nor a job within it must inherit.
@@ -50,6 +52,7 @@ class Launcher:
         if remote_options:
             if workers is not None:
                 variables = {"COVEY_PYTHON_THREADS": os.environ.get("COVEY_PYTHON_THREADS", "1"), **variables}
+            variables = {**{name: os.environ[name] for name in _FOR_WORKERS if name in os.environ}, **variables}
             settings = [word for name, value in variables.items() for word in ("--env", f"{name}={value}")]
             command = [f"{_PACKAGE}/bin/peerd", "run", *arguments, *remote_options, *settings, sys.executable, "-c", _PROGRAM, ""]
         else:

@@ -4,7 +4,7 @@ import pickle
 import threading
 from typing import Any
 
-from . import _classes, _globals, _modules, _pickling, _proxy, _settings
+from . import _channel, _classes, _globals, _modules, _pickling, _proxy, _settings
 from ._channel import HAS_LINKS, IS_FROM_SCRIPT, Job
 from ._code import REUSABLE
 from ._errors import error
@@ -37,7 +37,7 @@ class Context:
 
 
 class _State:
-    lock = threading.RLock()  # of the actors that share the interpreter
+    lock = threading.RLock()  # of the actors or tasks that share the interpreter
     contexts: dict[int, Context] = {}  # noqa: RUF012
     functions: dict[int, tuple[Any, list[Any]]] = {}  # noqa: RUF012
     cached_bytes = 0
@@ -146,11 +146,13 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
 
 
 def load_task(job: Job) -> Loaded:
-    _settings.restore_directory()
+    if not _channel.is_threaded:
+        _settings.restore_directory()
     if has_objects := job.flags & HAS_LINKS:
         _pickling.read_in_place(True)
     try:
-        return _load(job, _context(job.context), is_method=False, takes_settings=True)
+        with _State.lock:
+            return _load(job, _context(job.context), is_method=False, takes_settings=True)
     finally:
         if has_objects:
             _pickling.read_in_place(False)

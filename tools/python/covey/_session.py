@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import cloudpickle
 
-from . import _native, _settings
+from . import _channel, _native, _proxy, _settings
 from ._code import Publisher
 from ._errors import error
 from ._exceptions import Error
@@ -359,10 +359,15 @@ def workers() -> list[str]:
 def gpus() -> list[int]:
     """Returns the indices of the GPUs that the running task or actor holds. It sees no others, so they count from 0.
 
+    With `COVEY_PYTHON_SHARED=1`, a task sees all GPUs of its host, and these are indices among them.
+
     Examples:
         >>> covey.remote(covey.gpus).remote().result()
         []
     """
+    if _channel.is_threaded:
+        held = sum(int(each.removeprefix("GPUS=")) for each in _proxy.request("describe")[2])
+        return [index for index in range(held.bit_length()) if held >> index & 1]
     return list(range(_gpu_count))
 
 

@@ -83,12 +83,14 @@ def _become_forker(control: socket.socket, connector: socket.socket, share: _Sha
     _interpreter.prepare()
     started = _forker.serve(control)
     _set_threads(started.threads, share)
-    _interpreter.main(started.number, started.connection, connector, worker, _set_gpus(started.gpus, started.task_index, share))
+    gpu_count = 0 if started.is_threaded else _set_gpus(started.gpus, started.task_index, share)
+    _interpreter.main(started.number, started.connection, connector, worker, gpu_count, started.is_threaded)
 
 
 def main() -> None:
     is_companion = "companion_of=" in os.environ.get("COVEY_LABELS", "")
     share = _take_share(is_companion)
+    threaded = share.workers if _number("COVEY_PYTHON_SHARED") else 0
     if (temporary := os.environ.pop("COVEY_PYTHON_TMPDIR", None)) is not None:
         os.environ["TMPDIR"] = temporary
         if not temporary:
@@ -110,7 +112,7 @@ def main() -> None:
     labels = ",".join(filter(None, [os.environ.get("COVEY_LABELS"), f"python_workers={share.workers} {share.slots}"]))
     variables = {"COVEY_ROLE": "serve", "COVEY_ISOLATE": "0", "COVEY_THREADS": str(share.cores), "COVEY_LABELS": labels}
     with _session.peer_environment(variables, " companion" if is_companion else ""):
-        native = _native.start_worker(control.fileno() if share.slots else -1, share.slots)
+        native = _native.start_worker(control.fileno() if share.slots else -1, share.slots, threaded)
     _native.set_parent_job(None)  # allocates this thread's variables of the module, which the handler of a fatal signal reads
     _native.let_worker_join()
     from . import _bridge

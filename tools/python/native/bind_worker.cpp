@@ -36,9 +36,9 @@ std::optional<py_job> find_job(std::uint64_t interpreter_number, std::uint64_t j
     return py_job{std::move(found)};
 }
 
-py_session start_worker(int forker, unsigned slots) {
+py_session start_worker(int forker, unsigned slots, unsigned threaded) {
     has_had_peer = true;
-    worker = start_worker_peer(forker, slots);
+    worker = start_worker_peer(forker, slots, threaded);
     return {owned<session>(worker.operations), owned<main_peer>(nullptr)};
 }
 

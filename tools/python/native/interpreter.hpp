@@ -19,6 +19,7 @@ struct interpreter_kind {
     std::uint64_t gpus = 0;     ///< a bit for each
     std::uint64_t initializer = 0;
     std::uint64_t holder = 0;  ///< of the GPUs
+    bool is_threaded = false;  ///< it runs several tasks at a time, and sees all GPUs
 
     friend bool operator==(const interpreter_kind&, const interpreter_kind&) = default;
 };

@@ -19,6 +19,7 @@ namespace {
 // For `on_start`, which captures nothing.
 int worker_forker = -1;
 unsigned worker_slots = 0;
+unsigned worker_threaded = 0;
 
 std::promise<worker_peer>& started_worker() {
     static auto* const one = new std::promise<worker_peer>;
@@ -39,7 +40,7 @@ covey::task<int> never_main(covey::peer* /*self*/) { co_return 2; }
     defaults.for_gpus_only = worker_slots == 0;
     defaults.on_start = [](covey::peer& self) {
         const worker_peer made{self.services().get<session>(), self.services().get<interpreter_pool>()};
-        made.interpreters->open(worker_forker, worker_slots);
+        made.interpreters->open(worker_forker, worker_slots, worker_threaded);
         started_worker().set_value(made);
         permission_to_join().get_future().wait();
     };
@@ -68,11 +69,12 @@ main_peer::main_peer() {
 
 main_peer::~main_peer() { m_peer->leave(covey::peer::farewell::give_up); }
 
-worker_peer start_worker_peer(int forker, unsigned slots) {
+worker_peer start_worker_peer(int forker, unsigned slots, unsigned threaded) {
     foreign::set_interpreter(&run_for_cpp);
     std::future<worker_peer> started = started_worker().get_future();
     worker_forker = forker;
     worker_slots = slots;
+    worker_threaded = threaded;
     std::thread(&run_worker).detach();
     return started.get();
 }

@@ -33,7 +33,7 @@ struct worker_peer {
 
 /// Runs covey::run on another thread, and returns once its peer exists. When that ends, so does the process, after its interpreters.
 /// See interpreter_pool::open for the arguments. With no slots, the peer offers nothing.
-worker_peer start_worker_peer(int forker, unsigned slots);
+worker_peer start_worker_peer(int forker, unsigned slots, unsigned threaded);
 /// The peer waits for this before it joins, so that Python can change the environment while no other thread reads it.
 void let_worker_join();
 

@@ -16,7 +16,8 @@ using namespace std::chrono_literals;
 
 interpreter_pool::interpreter_pool(covey::service_host& host) : m_workers(host.calls().env().workers()), m_host(&host) {}
 
-void interpreter_pool::open(int forker, unsigned slots) {
+void interpreter_pool::open(int forker, unsigned slots, unsigned threaded) {
+    m_threaded.resize(threaded);
     m_forker = forker;
     m_slot_count = slots;
     m_slots.release(slots);
@@ -37,6 +38,7 @@ void interpreter_pool::on_close() {
     m_all.clear();
     m_idle.clear();
     m_shared.clear();
+    std::ranges::fill(m_threaded, threaded_interpreter());
 }
 
 void interpreter_pool::spawn(covey::task<void> work) {
@@ -53,8 +55,9 @@ void interpreter_pool::release_ticket(const covey::task_context& call) noexcept 
 }
 
 void interpreter_pool::command(verb what, const interpreter& to, int socket) const noexcept {
-    std::array<std::uint64_t, 5> words{static_cast<std::uint64_t>(what), to.number, to.kind.threads, to.kind.gpus,
-                                       to.is_for_tasks ? 1U : 0U};
+    std::array<std::uint64_t, 6> words{
+        static_cast<std::uint64_t>(what), to.number, to.kind.threads, to.kind.gpus, to.is_for_tasks ? 1U : 0U,
+        to.kind.is_threaded ? 1U : 0U};
     iovec part{words.data(), sizeof words};
     alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof socket)> rights{};
     msghdr message{};
@@ -139,7 +142,21 @@ interpreter_ptr interpreter_pool::take_idle(const interpreter_kind& kind) {
     return taken;
 }
 
+interpreter_ptr interpreter_pool::take_threaded() {
+    const std::lock_guard lock(m_shared_mutex);
+    threaded_interpreter& chosen = *std::ranges::min_element(m_threaded, {}, &threaded_interpreter::tasks);
+    if (chosen.process == nullptr || !chosen.process->is_alive()) chosen = {fork({.is_threaded = true}, false), 0};
+    ++chosen.tasks;
+    return chosen.process;
+}
+
 void interpreter_pool::give_back(interpreter_ptr done) {
+    if (done->kind.is_threaded) {
+        const std::lock_guard lock(m_shared_mutex);
+        const auto found = std::ranges::find(m_threaded, done, &threaded_interpreter::process);
+        if (found != m_threaded.end()) --found->tasks;
+        return;
+    }
     if (!done->is_alive() || (done->kind.gpus != 0 && done->kind.holder == 0)) return done->close();
     const covey::time_point now = m_workers.now();
     const std::lock_guard lock(m_mutex);

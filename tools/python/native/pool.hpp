@@ -30,14 +30,17 @@ public:
     enum class verb : std::uint8_t { start, interrupt, kill, close };
 
     explicit interpreter_pool(covey::service_host& host);
-    /// `forker` is a socket that stays open. `slots` tasks run at a time.
-    void open(int forker, unsigned slots);
+    /// `forker` is a socket that stays open. `slots` tasks run at a time, as threads of `threaded` interpreters unless that is 0.
+    void open(int forker, unsigned slots, unsigned threaded);
     void on_close();
 
     /// Starts an interpreter, once those of other holders have left its GPUs. Throws errc::overloaded.
     covey::task<interpreter_ptr> start(interpreter_kind kind, bool runs_tasks);
     /// Returns the oldest idle interpreter of that kind, or null.
     interpreter_ptr take_idle(const interpreter_kind& kind);
+    bool has_threaded_tasks() const noexcept { return !m_threaded.empty(); }
+    /// Returns the threaded interpreter that has the fewest tasks.
+    interpreter_ptr take_threaded();
     /// Its task is over, or was stopped. It is kept for another, unless it has had GPUs for that task alone.
     void give_back(interpreter_ptr done);
     /// Returns one of the interpreters that actors share.
@@ -72,6 +75,11 @@ private:
         covey::time_point since;
     };
 
+    struct threaded_interpreter {
+        interpreter_ptr process;
+        std::size_t tasks = 0;
+    };
+
     interpreter_ptr fork(const interpreter_kind& kind, bool runs_tasks);
     covey::task<void> read_exits();
     void retire_idle();
@@ -84,7 +92,8 @@ private:
     std::atomic<std::int64_t> m_actors{0};
     std::atomic<std::int64_t> m_actor_kib{0};
 
-    std::mutex m_shared_mutex;  // guards the next two, and is locked first
+    std::mutex m_shared_mutex;                     // guards the next three, and is locked first
+    std::vector<threaded_interpreter> m_threaded;  // its size is fixed
     std::vector<interpreter_ptr> m_shared;
     std::size_t m_shared_uses = 0;
 

@@ -48,7 +48,7 @@ covey::task<void> close_generator(std::shared_ptr<interpreter_pool> pool, interp
     try {
         co_await covey::timeout(drop->ended.wait(), std::chrono::seconds(5));
     } catch (const covey::error&) {
-        process->kill("its generator was closed");
+        if (process->is_for_tasks) process->kill("its generator was closed");
     }
     pool->give_back(std::move(process));
 }
@@ -71,6 +71,7 @@ covey::stream<outcome> items_of(order what, std::uint64_t gpus, std::vector<cove
     outcome answer = outcome_of(found.lost);
     if (found.lost.empty()) answer = co_await opening.run();
     process = std::move(opening.process);
+    next.variables = opening.what.variables;
     opening = {};
     for (;;) {
         const bool is_last = answer.is != status::returned;
@@ -119,9 +120,11 @@ covey::task<outcome> task_run::run() {
     if (!what.start.start() && work == nullptr) co_return outcome_of(status::cancelled);
     const terms& how = what.how;
     const interpreter_kind kind{how.threads, gpus, how.initializer, gpus != 0 ? how.holder : 0};
+    const bool is_threaded = pool.has_threaded_tasks() && how.initializer == 0;
+    if (is_threaded) what.variables.assign(1, "GPUS=" + std::to_string(gpus));
     for (std::uint32_t losses = 0, crashes = 0;; work = nullptr) {
         const bool is_new = work == nullptr;
-        if (is_new) process = pool.take_idle(kind);
+        if (is_new) process = is_threaded ? pool.take_threaded() : pool.take_idle(kind);
         if (process == nullptr) process = co_await pool.start(kind, true);
         if (is_new) work = std::make_shared<job>(what, target, here, fetched);
         const covey::time_point began = pool.workers().now();
@@ -134,7 +137,8 @@ covey::task<outcome> task_run::run() {
             pool.give_back(std::move(process));
             throw;
         }
-        if (is_new && what.what == action::call) host.get<batches>()->learn(what, pool.workers().now() - began);
+        if (is_new && !pool.has_threaded_tasks() && what.what == action::call)
+            host.get<batches>()->learn(what, pool.workers().now() - began);
         if (target == 0 || answer.is != status::returned) pool.give_back(std::exchange(process, nullptr));
         if (answer.is == status::stale) continue;  // only an interpreter that has run other tasks says so
         if (answer.is != status::crashed) co_return answer;
