@@ -321,3 +321,37 @@ def test_short_tasks_do_not_wait_behind_a_long_one():
         assert covey.get(futures) == [-number if number == 2000 else number for number in wanted] and covey.cancel(blocked)
         assert sorted(map(int, open("log").read().split())) == [-2000, *wanted]
     """)
+
+
+def test_a_task_that_resumes_takes_a_worker_again():
+    """A task goes on without one after 5 s, which a slow host can reach."""
+    script("""
+        import asyncio, os, threading, time, covey
+        covey.init(1)
+        async def await_it(future):
+            await future
+        def poll(future):
+            while not future.done():
+                time.sleep(0.01)
+        @covey.remote
+        def work(barrier, wait):
+            asked = time.monotonic()
+            wait(barrier.wait.remote())
+            start = time.monotonic()
+            time.sleep(0.1)
+            return start, time.monotonic(), asked
+        ways = [covey.get, covey.get, poll, lambda f: covey.wait([f]), lambda f: asyncio.run(await_it(f))]
+        barrier = covey.remote(max_concurrency=5)(threading.Barrier).remote(5)
+        spans = sorted(work.map([barrier] * 5, ways))
+        opened = max(each[2] for each in spans)
+        assert all(later[0] >= min(earlier[1], opened + 5) for earlier, later in zip(spans, spans[1:])), spans
+
+        @covey.remote
+        def meet(barrier, number):
+            barrier.wait.remote().result()
+            os.mkdir(str(number))
+            while not os.path.exists(str(1 - number)):
+                time.sleep(0.05)
+            return number
+        assert meet.map([covey.remote(max_concurrency=2)(threading.Barrier).remote(2)] * 2, range(2)) == [0, 1]
+    """)

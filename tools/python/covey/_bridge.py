@@ -177,35 +177,54 @@ class _Connection:
                 left -= len(piece)
             raise
 
+    def _resume(self, call: _native.Call | None = None) -> None:
+        """Waits until the task has a worker again. One whose wait has timed out goes on at once, so that it can cancel the call."""
+        if self._job is not None:
+            if call is not None:
+                self._job.note_poll(call)
+            self._wait(self._job.wait_for_slot, None)
+
     def poll(self, call: _native.Call) -> bool:
-        """A task gives up its worker for good, because it may now wait in any way."""
-        if not call.poll():
-            self._count_waits(1)
-        return call.is_done()
+        """A task gives up its worker until the call is done, because it may now wait in any way."""
+        is_done = call.poll()
+        self._resume(call)
+        return is_done
 
     def wait(self, group: _native.Group, seconds: float | None) -> bool:
         self._count_waits(1)
         try:
-            return bool(self._wait(group.wait, seconds))
+            is_done = bool(self._wait(group.wait, seconds))
         finally:
             self._count_waits(-1)
+        if is_done:
+            self._resume()
+        return is_done
 
     def wait_for_call(self, call: _native.Call, seconds: float | None, frees_worker: bool) -> tuple[bool, Any]:
-        job = self._job if frees_worker and not call.is_done() else None
-        if job is None:
-            return self._wait(lambda limit: call.wait(limit, False), seconds), call.result()
+        if self._job is not None and frees_worker and not call.is_done():
+            is_done = self._wait_without_worker(self._job, call, seconds)
+        else:
+            is_done = self._wait(lambda limit: call.wait(limit, False), seconds)
+        if is_done and frees_worker:
+            self._resume(call)
+        return is_done, call.result() if is_done else None
+
+    def _wait_without_worker(self, job: _native.Job, call: _native.Call, seconds: float | None) -> bool:
         is_stuck = self._is_own_thread and seconds is None
         note_wait = functools.partial(job.set_awaited, call) if is_stuck else None  # which lets the runtime find a deadlock
         job.count_waits(1)
         try:
-            return self._wait(lambda limit: call.wait(limit, False), seconds, note_wait), call.result()
+            return bool(self._wait(lambda limit: call.wait(limit, False), seconds, note_wait))
         finally:
             if is_stuck:
                 job.set_awaited(None)
             job.count_waits(-1)
 
     def subscribe(self, call: _native.Call, token: int) -> bool:
-        return self._session.subscribe(_Subscriber(self._client, token), call)  # type: ignore[arg-type]
+        is_pending = self._session.subscribe(_Subscriber(self._client, token), call)  # type: ignore[arg-type]
+        if not is_pending:
+            self._resume(call)
+        return is_pending
 
     def wait_for_news(self) -> list[int] | None:
         def take(limit: float) -> list[int]:

@@ -29,6 +29,11 @@ nb::object links_of_job(const py_job& self) {
     return nb::make_tuple(to_python(worker.operations, handles, self.self->fetched)[1], inputs);
 }
 
+bool wait_for_slot(const py_job& self, double seconds) {
+    job& work = *self.self;
+    return work.wait_for_slot({}) || wait_interruptibly(seconds, [&work](covey::duration limit) { return work.wait_for_slot(limit); });
+}
+
 std::optional<py_job> find_job(std::uint64_t interpreter_number, std::uint64_t job_number) {
     const interpreter_ptr process = worker.interpreters->find(interpreter_number);
     job_ptr found = process != nullptr ? process->find(job_number) : nullptr;
@@ -53,6 +58,8 @@ void bind_worker(nb::module_& m) {
                  return std::tuple(self.self->what.attempt, self.self->what.how.resources, self.self->what.variables);
              })
         .def("adopt", [](const py_job& self, const py_call& method) { self.self->adopt(method.self.get(), method.home.get()); })
+        .def("note_poll", [](const py_job& self, const py_call& other) { self.self->note_poll(other.self.get()); })
+        .def("wait_for_slot", &wait_for_slot)
         .def("count_waits", [](const py_job& self, int change) { self.self->count_waits(change); })
         .def(
             "set_awaited",

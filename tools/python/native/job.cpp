@@ -1,8 +1,9 @@
 #include <python/native/job.hpp>
-#include <python/native/pool.hpp>
+#include <python/native/serving.hpp>
 #include <python/native/session.hpp>
 
 #include <covey/task/when_all.hpp>
+#include <covey/task/when_any.hpp>
 
 namespace pycovey {
 
@@ -47,17 +48,30 @@ bool job::settle(outcome answer) {
 }
 
 covey::task<outcome> job::follow(worker_slot* held) {
+    bool has_given_up = false;
+    const at_exit release([&] {
+        if (has_given_up) let_resume();
+    });
     for (;;) {
         call_ptr awaited;
-        bool is_waiting = false;
+        bool gives_up = false;
         {
             const std::lock_guard lock(m_mutex);
             if (m_answer) break;
             m_changed.reset();
             awaited = m_awaited;
-            is_waiting = m_waits > 0;
+            gives_up = held != nullptr && is_waiting();
+            m_lacks_slot = has_given_up = has_given_up || gives_up;
         }
-        if (held != nullptr) held->set_waiting(is_waiting);
+        if (gives_up) {
+            held->give_up();
+            m_may_resume.notify_all();
+        } else if (has_given_up && !held->try_resume()) {
+            co_await covey::when_any(held->resume(what.printer), wait_until_set(&m_changed));
+            continue;
+        } else if (std::exchange(has_given_up, false)) {
+            let_resume();
+        }
         if (awaited != nullptr && awaited->running) {
             co_await await_until_set(std::move(awaited), &m_changed);
         } else {
@@ -73,6 +87,29 @@ void job::count_waits(int change) {
         m_waits += change;
     }
     m_changed.set();
+}
+
+void job::note_poll(const call_ptr& other) {
+    const auto is_over = [](const call_ptr& polled) { return polled == nullptr || polled->is_done(); };
+    std::unique_lock lock(m_mutex);
+    const bool was_waiting = is_waiting();
+    if (!other->is_done()) m_polled.insert(other);
+    if (other->is_done()) m_polled.erase(other);
+    while (!m_polled.empty() && is_over(m_polled.begin()->lock())) m_polled.erase(m_polled.begin());
+    if (was_waiting == is_waiting()) return;
+    lock.unlock();
+    m_changed.set();
+}
+
+bool job::wait_for_slot(covey::duration limit) {
+    std::unique_lock lock(m_mutex);
+    return m_may_resume.wait_for(lock, limit, [this] { return !m_lacks_slot || is_waiting(); });
+}
+
+void job::let_resume() {
+    const std::lock_guard lock(m_mutex);
+    m_lacks_slot = false;
+    m_may_resume.notify_all();
 }
 
 void job::set_awaited(call_ptr other) {

@@ -3,6 +3,7 @@
 
 #include <python/native/call.hpp>
 
+#include <set>
 #include <vector>
 
 namespace pycovey {
@@ -32,6 +33,10 @@ public:
 
     /// A positive sum means that Python waits for other calls.
     void count_waits(int change);
+    /// Python has asked whether a call is done, and may wait for it in any way. That counts as a wait until it finds all such calls done.
+    void note_poll(const call_ptr& other);
+    /// Blocks while the task has stopped waiting and lacks its slot. Returns false if the time has passed first.
+    bool wait_for_slot(covey::duration limit);
     /// Names the call without which Python cannot go on, or null. The runtime then sees that wait when it looks for deadlocks.
     void set_awaited(call_ptr other);
     /// The handles of the answer that follows, or its several results. @{
@@ -44,10 +49,17 @@ public:
     void abort_children();
 
 private:
+    /// With the mutex held.
+    bool is_waiting() const noexcept { return m_waits > 0 || !m_polled.empty(); }
+    void let_resume();
+
     covey::event m_changed;
     std::mutex m_mutex;  // guards the rest
     std::optional<outcome> m_answer;
     int m_waits = 0;
+    std::set<std::weak_ptr<call>, std::owner_less<>> m_polled;
+    bool m_lacks_slot = false;
+    std::condition_variable m_may_resume;
     call_ptr m_awaited;
     std::vector<handle> m_attached;
     std::vector<payload> m_parts;

@@ -1,4 +1,6 @@
 #include <python/native/pool.hpp>
+#include <python/native/serving.hpp>
+#include <python/native/submission.hpp>
 
 #include <covey/place/placement.hpp>
 #include <covey/sched/machine.hpp>
@@ -239,12 +241,31 @@ covey::task<void> worker_slot::take() {
     m_has_permit = true;
 }
 
-void worker_slot::set_waiting(bool is_waiting) noexcept {
-    if (m_is_counted != is_waiting) return;
-    m_is_counted = !is_waiting;
+void worker_slot::give_up() noexcept {
+    if (!std::exchange(m_is_counted, false)) return;
     if (std::exchange(m_has_permit, false)) m_pool.m_slots.release();
-    if (!is_waiting) try_take();
-    m_pool.m_placement->occupy_workers(is_waiting ? -1 : 1, {});
+    if (std::exchange(m_is_extra, false)) --m_pool.m_extra_tasks;
+    m_pool.m_placement->occupy_workers(-1, {});
+}
+
+bool worker_slot::try_resume() noexcept {
+    if (!std::exchange(m_is_counted, true)) m_pool.m_placement->occupy_workers(1, {});  // which keeps new tasks away
+    return m_has_permit || m_is_extra || try_take();
+}
+
+covey::task<void> worker_slot::resume(covey::peer_id printer) {
+    co_await m_pool.m_first_to_resume.acquire();
+    const at_exit release([this] { m_pool.m_first_to_resume.release(); });
+    const std::chrono::seconds limit = 5s * (m_pool.m_extra_tasks.load() + 1);
+    try {
+        co_await covey::timeout(take(), limit);
+    } catch (const covey::error&) {
+        m_is_extra = !m_has_permit;
+    }
+    if (!m_is_extra || ++m_pool.m_extra_tasks != m_pool.m_slot_count + 1) co_return;
+    m_pool.spawn(send_warning(printer,
+                              "a host runs more than twice as many tasks as it has workers, because tasks that had waited for other calls "
+                              "found no free worker for a long time; pass futures as arguments, or limit the tasks with memory_mib"));
 }
 
 }  // namespace pycovey

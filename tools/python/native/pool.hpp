@@ -89,6 +89,8 @@ private:
     int m_forker = -1;
     unsigned m_slot_count = 0;
     covey::semaphore m_slots{0};
+    covey::semaphore m_first_to_resume{1};
+    std::atomic<unsigned> m_extra_tasks{0};  // that have resumed without a slot
     std::atomic<std::int64_t> m_actors{0};
     std::atomic<std::int64_t> m_actor_kib{0};
 
@@ -112,19 +114,25 @@ public:
     worker_slot(interpreter_pool& pool, const covey::task_context& call) noexcept;
     worker_slot(const worker_slot&) = delete;
     worker_slot& operator=(const worker_slot&) = delete;
-    ~worker_slot() { set_waiting(true); }
+    ~worker_slot() { give_up(); }
 
     /// One of these two takes it. @{
     bool try_take() noexcept { return m_has_permit = m_pool.m_slots.try_acquire(); }
     covey::task<void> take();
     /// @}
-    /// A task that waits for other calls gives it up. It goes on at once afterwards, even if that makes one too many.
-    void set_waiting(bool is_waiting) noexcept;
+    /// For a task that waits for other calls.
+    void give_up() noexcept;
+    /// Afterwards, one of these two takes it again. The tasks that have the slots may be waiting for this one in a way that the peer
+    /// cannot see, so the second goes on without a slot if none becomes free for a while. `printer` hears when many have done so. @{
+    bool try_resume() noexcept;
+    covey::task<void> resume(covey::peer_id printer);
+    /// @}
 
 private:
     interpreter_pool& m_pool;
     bool m_is_counted = true;
     bool m_has_permit = false;
+    bool m_is_extra = false;
 };
 
 }  // namespace pycovey
