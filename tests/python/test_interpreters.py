@@ -355,3 +355,15 @@ def test_a_task_that_resumes_takes_a_worker_again():
             return number
         assert meet.map([covey.remote(max_concurrency=2)(threading.Barrier).remote(2)] * 2, range(2)) == [0, 1]
     """)
+
+
+def test_max_calls_replaces_a_process():
+    done = script("""
+        import collections, os, covey
+        covey.init(1)
+        pid = lambda _: os.getpid()
+        assert list(collections.Counter(covey.remote(max_calls=3)(pid).map(range(9))).values()) == [3, 3, 3]
+        with covey.Executor(max_tasks_per_child=1) as executor:
+            assert len(set(executor.map(pid, range(3)))) == 3
+    """)
+    assert done.stderr == ""

@@ -56,6 +56,7 @@ class Executor(concurrent.futures.Executor):
         retries: How often a call is repeated if its process or host is lost. The default is 3.
         initializer: Runs once in each process before its first call. Those processes serve only this executor.
         initargs: The arguments of `initializer`.
+        max_tasks_per_child: After so many calls, a process is replaced, as with the option `max_calls`.
 
     Examples:
         >>> with covey.Executor() as executor:
@@ -82,12 +83,13 @@ class Executor(concurrent.futures.Executor):
         retries: int | None = None,
         initializer: Callable[..., object] | None = None,
         initargs: Iterable[Any] = (),
+        max_tasks_per_child: int | None = None,
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
         if max_workers is not None and max_workers <= 0:
             raise ValueError("max_workers must be greater than 0")
-        self._options = _options.DEFAULT.updated({"retries": retries})
+        self._options = _options.DEFAULT.updated({"retries": retries, "max_calls": max_tasks_per_child})
         settings = _session.settings_of(
             address=address, key_file=key_file, pip=pip, conda=conda, image=image, working_dir=working_dir, env=env
         )

@@ -9,7 +9,7 @@ from . import _native
 from ._session import joined
 
 _PLACEMENT = ("cores", "gpus", "memory_mib", "resources", "where")
-FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout", "time_limit", "returns", "within")
+FOR_FUNCTIONS = (*_PLACEMENT, "retries", "retry_on", "timeout", "time_limit", "returns", "within", "max_calls")
 FOR_GENERATORS = (*_PLACEMENT, "timeout", "time_limit", "returns", "within")
 FOR_ACTORS = (*_PLACEMENT, "name", "restarts", "retries", "max_concurrency", "shared", "within")
 FOR_METHODS = ("retries", "timeout", "time_limit", "returns")
@@ -60,7 +60,7 @@ class Options:
         self.retry_on: tuple[type[BaseException], ...] = tuple(retry_on) if isinstance(retry_on, (tuple, list)) else (retry_on,)
         if not all(isinstance(each, type) and issubclass(each, BaseException) for each in self.retry_on):
             raise TypeError(f"retry_on must be an exception class or a tuple of them, not {retry_on!r}")
-        for name in ("timeout", "time_limit", "max_concurrency"):
+        for name in ("timeout", "time_limit", "max_concurrency", "max_calls"):
             if given.get(name) == 0:
                 raise ValueError(f"{name} must be greater than 0; use None for the default")
         for name, kind in (("name", str), ("shared", bool)):
@@ -104,6 +104,7 @@ class Options:
                 "timeout": _number(given, "timeout", float),
                 "time_limit": _number(given, "time_limit", float),
                 "holder": holder,
+                "max_calls": _number(given, "max_calls", int),
                 "name": given.get("name") or "",
                 "restarts": _number(given, "restarts", int),
                 "shared": int(bool(given.get("shared"))),

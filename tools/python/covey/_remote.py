@@ -175,6 +175,7 @@ def remote(
     max_concurrency: int | None = None,
     shared: bool | None = None,
     within: Slot | None = None,
+    max_calls: int | None = None,
 ) -> _Decorator: ...
 def remote(target: Any = None, /, **options: Any) -> Any:
     """Makes a function, generator or class remote, as `@covey.remote` or `@covey.remote(gpus=1)`.
@@ -197,6 +198,7 @@ def remote(target: Any = None, /, **options: Any) -> Any:
         shared: Whether the actor shares a process, with its globals and its fate, with other such actors. By default it does so,
             with a warning, only on a host that is crowded with actors.
         within: A slot of a `Reservation`, whose host and resources it uses.
+        max_calls: After so many calls of this function, a process ends, which frees whatever they have leaked or loaded.
         returns: How many values a function returns or yields. Its `remote` then gives a tuple with a future for each.
 
     Raises:

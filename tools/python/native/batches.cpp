@@ -8,7 +8,7 @@ namespace pycovey {
 bool batches::suits(const order& what) const noexcept {
     constexpr std::size_t max_size = 2048;
     return m_limits[index_of(what)].load(std::memory_order_relaxed) != 0 && what.how.time_limit_s == 0 && what.how.threads == 0 &&
-           what.data->bytes.size() <= max_size;
+           what.how.max_calls == 0 && what.data->bytes.size() <= max_size;
 }
 
 void batches::learn(const order& what, covey::duration took) noexcept {

@@ -29,6 +29,7 @@ py_options make_options(const nb::dict& given) {
     made.how.is_shared = count("shared") != 0;
     made.how.returns = nb::cast<std::uint16_t>(given["returns"]);
     made.how.resources = text("held");
+    made.how.max_calls = count("max_calls");
     made.may_share = count("may_share") != 0;
     return made;
 }

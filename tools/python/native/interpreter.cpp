@@ -204,6 +204,13 @@ void interpreter::cancel(const job_ptr& work) {
     if (find(work->number) != nullptr) write(*work, action::cancel);
 }
 
+void interpreter::count_call(const terms& how) {
+    std::unique_lock lock(m_mutex);
+    if (++m_calls[how.title] < how.max_calls) return;
+    lock.unlock();
+    close();
+}
+
 void interpreter::kill(std::string why) {
     if (m_is_alive.exchange(false)) {
         const std::lock_guard lock(m_mutex);

@@ -52,6 +52,8 @@ public:
     /// The same, but a method that is no coroutine runs to its end.
     void cancel(const job_ptr& work);
 
+    /// Counts a finished call that has `max_calls`, and closes the interpreter at that limit.
+    void count_call(const terms& how);
     /// Ends the process at once.
     void kill(std::string why);
     /// Lets the process exit, and kills it if that takes seconds.
@@ -97,7 +99,8 @@ private:
     std::unordered_map<std::uint64_t, job_ptr> m_jobs;
     std::deque<outgoing> m_unsent;  // at most two for each job
     std::string m_ending;
-    bool m_has_reader = false;  // while there are jobs
+    std::map<std::string, std::uint32_t> m_calls;  // by title
+    bool m_has_reader = false;                     // while there are jobs
     bool m_was_quick = false;
     covey::time_point m_sent_at{};
     bool m_is_at_end = false;

@@ -121,6 +121,7 @@ struct terms {
     bool is_shared = false;         ///< with other actors
     std::uint16_t returns = 0;      ///< the number of results, if it is several
     std::string resources{};        ///< what it holds, for `covey.context`
+    std::uint32_t max_calls = 0;    ///< with this title, after which the interpreter ends; 0: no limit
 };
 
 struct order {

@@ -120,7 +120,7 @@ covey::task<outcome> task_run::run() {
     if (!what.start.start() && work == nullptr) co_return outcome_of(status::cancelled);
     const terms& how = what.how;
     const interpreter_kind kind{how.threads, gpus, how.initializer, gpus != 0 ? how.holder : 0};
-    const bool is_threaded = pool.has_threaded_tasks() && how.initializer == 0;
+    const bool is_threaded = pool.has_threaded_tasks() && how.initializer == 0 && how.max_calls == 0;
     if (is_threaded) what.variables.assign(1, "GPUS=" + std::to_string(gpus));
     for (std::uint32_t losses = 0, crashes = 0;; work = nullptr) {
         const bool is_new = work == nullptr;
@@ -139,6 +139,7 @@ covey::task<outcome> task_run::run() {
         }
         if (is_new && !pool.has_threaded_tasks() && what.what == action::call)
             host.get<batches>()->learn(what, pool.workers().now() - began);
+        if (how.max_calls != 0) process->count_call(how);
         if (target == 0 || answer.is != status::returned) pool.give_back(std::exchange(process, nullptr));
         if (answer.is == status::stale) continue;  // only an interpreter that has run other tasks says so
         if (answer.is != status::crashed) co_return answer;
