@@ -165,3 +165,32 @@ def test_of_many_callers_one_creates_the_actor():
         covey.get_or_create(covey.remote(list).options(name="only"))
     covey.stop(covey.get_actor("only"))
     assert covey.get_or_create(kind, 99).add.remote(0).result() == 99
+
+
+def never_stop(marker):
+    while True:
+        with contextlib.suppress(BaseException):
+            first_time(marker)
+            time.sleep(600)
+
+
+def test_a_pool_replaces_an_instance_that_does_not_stop(capfd):
+    with covey.Pool(Model, 1) as pool:
+        pid, stuck = pool.run.remote(os.getpid).result(), pool.run.remote(never_stop, "started")
+        wait_for_file("started")
+        assert covey.cancel(stuck) and pool.run.options(retries=0).remote(os.getpid).result() != pid
+        assert not is_running(pid) and "its pool replaces the instance" in errors_so_far(capfd)
+
+
+@pytest.mark.parametrize("options", [{}, {"max_concurrency": 2}, {"shared": True}], ids=str)
+def test_kill_does_not_wait_for_a_method_that_does_not_stop(options):
+    kind, pids = covey.remote(Model).options(**options), set()
+    for marker, target in (("pool", covey.Pool(kind, 1)), ("actor", kind.remote())):
+        pids.add(target.run.remote(os.getpid).result())
+        calls = [target.run.remote(never_stop, marker) for _ in range(3)]
+        wait_for_file(marker)
+        covey.kill(target)
+        assert all(each.cancelled() or isinstance(each.exception(), covey.ActorLostError) for each in calls)
+    for pid in pids if "shared" in options else ():
+        os.kill(pid, signal.SIGKILL)  # a thread cannot be killed
+    until(lambda: not any(map(is_running, pids)))

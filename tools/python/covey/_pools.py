@@ -89,7 +89,7 @@ class Pool(Generic[T]):
         self._description, data, links = dump_constructor(session, remote, tuple(args), dict(kwargs or {}))
         concurrency = self._description.max_concurrency or 1
         self._capacity = most * concurrency
-        self._native = session.native.spawn_pool(remote._options.native, least, most, concurrency, data, links)
+        self._native = session.native.spawn_pool(remote._options.native, least, most, concurrency, self._description.identity, data, links)
 
     def __getattr__(self, name: str) -> PoolMethod:
         if (name.startswith("_") and name != "__call__") or name not in self._description.methods:
@@ -124,6 +124,7 @@ class Pool(Generic[T]):
 
     def _kill(self) -> None:
         self._session.native.interrupt_calls(self._native)
+        finish(self._session.native.kill_everywhere(self._description.identity), self._session)
         self._stop()
 
     def __reduce__(self) -> NoReturn:

@@ -50,6 +50,14 @@ task<std::vector<covey::peer_id>> hosts_of(covey::actor<instance> which) {
     co_return hosts;
 }
 
+task<bool> kill_on(covey::peer_id host, std::string identity) {
+    try {
+        co_return co_await covey::remote(covey::on(host), covey::control_fn<kill_resident>(), identity);
+    } catch (const covey::error&) {
+        co_return false;  // that host has gone
+    }
+}
+
 }  // namespace
 
 task<covey::actor<instance>> position::reach(bool after_begin) {
@@ -152,14 +160,16 @@ task<result> send_kill(call_ptr creation, std::string identity) {
     const auto to = std::get<covey::actor<instance>>(created->data.handles.at(0));
     const std::vector<covey::peer_id> hosts = co_await hosts_of(to);
     for (const covey::peer_id each : hosts) {
-        try {
-            const bool is_killed = co_await covey::remote(covey::on(each), covey::control_fn<kill_resident>(), identity);
-            if (is_killed) break;
-        } catch (const covey::error&) {
-            // That host has gone.
-        }
+        const bool is_killed = co_await kill_on(each, identity);
+        if (is_killed) break;
     }
     co_await end_lost_actor(to);
+    co_return result();
+}
+
+task<result> send_kill_everywhere(std::string identity) {
+    const std::vector<covey::peer_id> hosts = worker_peers(*co_await own_calls());
+    for (const covey::peer_id each : hosts) co_await kill_on(each, identity);
     co_return result();
 }
 

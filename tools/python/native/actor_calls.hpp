@@ -83,6 +83,7 @@ covey::task<result> send_find(std::string name);
 covey::task<result> send_method(call* self, position place, submission what, bool is_concurrent);
 covey::task<result> send_stop(position place, weak_calls concurrent);
 covey::task<result> send_kill(call_ptr creation, std::string identity);
+covey::task<result> send_kill_everywhere(std::string identity);
 covey::task<result> send_interrupt(call_ptr what, covey::peer_id origin);
 /// Its result is that of the whole generator, which the reader looks at after an `ended`.
 covey::task<result> read_items(request_guard requests, std::optional<position> place, submission what, bool is_concurrent);

@@ -104,12 +104,15 @@ actor_handle submit_actor(const py_session& self, const py_options& options, std
 }
 
 actor_handle submit_pool(const py_session& self, const py_options& options, std::uint32_t min_size, std::uint32_t max_size,
-                         std::uint32_t concurrency, nb::handle bytes, nb::handle links) {
+                         std::uint32_t concurrency, std::string identity, nb::handle bytes, nb::handle links) {
     covey::actor_pool_options sizes{
         .min_instances = min_size, .max_instances = max_size, .max_concurrency = concurrency, .max_queued = 1 << 22};
     covey::detail::copy_needs(options.for_actor, sizes);
     submission what = submission_of(self, action::create, options, nullptr, bytes, links);
-    return actor_handle::of(self.self.get(), self.self->spawn_pool(std::move(what), sizes, {}));
+    actor_plan plan;
+    plan.identity = std::move(identity);
+    plan.is_pooled = true;
+    return actor_handle::of(self.self.get(), self.self->spawn_pool(std::move(what), sizes, std::move(plan)));
 }
 
 void interrupt_calls(const py_session& self, const actor_handle& pool) {
@@ -204,7 +207,7 @@ void bind_session(nb::module_& m) {
              "is_pool"_a = false)
         .def("generate", &submit_generator, "options"_a, "actor"_a.none(), "is_concurrent"_a, "modules"_a, "data"_a, "links"_a.none())
         .def("spawn", &submit_actor, "options"_a, "identity"_a, "description"_a, "data"_a, "links"_a.none())
-        .def("spawn_pool", &submit_pool, "options"_a, "min_size"_a, "max_size"_a, "concurrency"_a, "data"_a, "links"_a.none())
+        .def("spawn_pool", &submit_pool, "options"_a, "min_size"_a, "max_size"_a, "concurrency"_a, "identity"_a, "data"_a, "links"_a.none())
         .def("stop_pool",
              [](const py_session& self, const actor_handle& pool) { return self.wrap(self.self->stop_pool(link_of(self, pool))); })
         .def("interrupt_calls", &interrupt_calls)
@@ -216,6 +219,8 @@ void bind_session(nb::module_& m) {
         .def("call_cpp", &submit_to_cpp)
         .def("kill", [](const py_session& self, const actor_handle& actor,
                         std::string identity) { return self.wrap(self.self->kill_actor(link_of(self, actor), std::move(identity))); })
+        .def("kill_everywhere", [](const py_session& self,
+                                   std::string identity) { return self.wrap(self.self->run(send_kill_everywhere(std::move(identity)))); })
         .def("take_unseen_failures", &take_unseen_failures)
         .def("take_long_waits", [](const py_session& self) { return self.self->news()->take_long_waits(); })
         .def("find", [](const py_session& self, std::string name) { return self.wrap(self.self->find_actor(std::move(name))); })

@@ -186,6 +186,11 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
     if (is_exclusive && m_last != nullptr) co_await m_last->ended.wait();
     const covey::task_context& here = co_await covey::get_context();
     running sent{nullptr, std::make_shared<job>(std::move(what), target, here, std::move(fetched))};
+    if (m_plan.is_pooled) {
+        sent.work->replace_instance = [weak = weak_from_this()] {
+            if (const std::shared_ptr<resident> self = weak.lock()) self->kill();
+        };
+    }
     const order& placed = sent.work->what;
     const call_key key(placed.origin, placed.id);
     std::unique_lock lock(m_mutex);
@@ -203,7 +208,7 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
     } else {
         sent.process = m_process;
         sent.process->send(sent.work, is_exclusive);  // with the lock, so that an interruption follows it
-        if (is_exclusive) m_last = sent.work;
+        if (is_exclusive) m_blocking = m_last = sent.work;
     }
     sent.asked_at = m_pool->workers().now();
     if (m_calls.size() >= m_sweep_at) {
@@ -335,12 +340,14 @@ void resident::kill() {
     const outcome lost = failure_of(covey::errc::actor_lost, m_loss);
     const interpreter_ptr process = m_process;
     const std::map<call_key, running> calls = m_calls;
+    const job_ptr blocking = m_blocking.lock();
     lock.unlock();
     if (m_ranks != nullptr) m_ranks->fail("a rank was killed");
     if (process != nullptr && !m_is_shared) return process->kill("the actor was killed");
     for (const auto& [key, sent] : calls) {
         if (sent.process != nullptr) sent.process->stop(sent.work, lost);
     }
+    if (blocking != nullptr) blocking->ended.set();  // its thread may never return, and queued calls must fail
 }
 
 covey::task<void> instance::on_start(covey::context& about) { return m_self->start(about.self(), about.gpus()); }
@@ -376,12 +383,13 @@ covey::task<void> interrupt_method(covey::peer_id origin, std::uint64_t id) {
 
 covey::task<bool> kill_resident(std::string identity) {
     residents& all = *covey::service_host::of(co_await covey::get_context()).get<residents>();
+    bool is_found = false;
     for (const std::shared_ptr<resident>& each : all.list()) {
         if (each->plan().identity != identity) continue;
         each->kill();
-        co_return true;
+        is_found = true;
     }
-    co_return false;
+    co_return is_found;
 }
 
 covey::task<std::string> describe_resident(std::string name) {

@@ -72,7 +72,8 @@ private:
     std::mutex m_mutex;  // guards the rest
     interpreter_ptr m_process;
     bool m_is_constructed = false;
-    std::string m_loss;  // why it has ended for good
+    std::weak_ptr<job> m_blocking;  // the same as m_last, for other threads
+    std::string m_loss;             // why it has ended for good
     std::map<call_key, running> m_calls;
     std::size_t m_sweep_at = 64;
 };
@@ -106,7 +107,7 @@ private:
 /// Remote functions for the peer of an actor, because any method would wait for the one that is running. @{
 /// Stops a call, also one that has not arrived yet.
 covey::task<void> interrupt_method(covey::peer_id origin, std::uint64_t id);
-/// Returns false if the actor is not here.
+/// Kills an actor, or the instances of a pool. Returns false if none is here.
 covey::task<bool> kill_resident(std::string identity);
 /// Returns the description of the actor with this name, or nothing if it is not here.
 covey::task<std::string> describe_resident(std::string name);

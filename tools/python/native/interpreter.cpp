@@ -192,6 +192,20 @@ void interpreter::stop(const job_ptr& work, outcome answer) {
     const bool has_settled = work->settle(std::move(answer));
     if (!is_for_tasks) interrupt(work);  // afterwards, or the method's own answer could come first
     if (has_settled) work->abort_children();
+    if (has_settled && !is_for_tasks) m_pool->spawn(expect_end(shared_from_this(), work->number));
+}
+
+covey::task<void> interpreter::expect_end(std::shared_ptr<interpreter> self, std::uint64_t job_number) {
+    const std::weak_ptr<interpreter> weak = std::exchange(self, nullptr);
+    co_await covey::schedule_after(std::chrono::seconds(10));
+    self = weak.lock();
+    const job_ptr work = self != nullptr && self->is_alive() ? self->find(job_number) : nullptr;
+    if (work == nullptr) co_return;
+    std::string text = work->what.how.title + " has not ended 10 s after it was stopped";
+    text +=
+        work->replace_instance ? ", so its pool replaces the instance" : ", and keeps its thread until it returns or its process is killed";
+    co_await send_warning(work->what.printer, std::move(text));
+    if (work->replace_instance) work->replace_instance();
 }
 
 void interpreter::interrupt(const job_ptr& work) {

@@ -89,6 +89,8 @@ private:
     covey::task<bool> read_frames(std::string received);
     static covey::task<void> read(std::shared_ptr<interpreter> self, std::string received);
     void on_answer(const frame& head, std::string bytes);
+    /// Reports a job that goes on although it was interrupted.
+    static covey::task<void> expect_end(std::shared_ptr<interpreter> self, std::uint64_t job_number);
     static covey::task<void> enforce_time_limit(std::shared_ptr<interpreter> self, job_ptr work);
 
     const std::shared_ptr<interpreter_pool> m_pool;

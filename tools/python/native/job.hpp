@@ -3,6 +3,7 @@
 
 #include <python/native/call.hpp>
 
+#include <functional>
 #include <set>
 #include <vector>
 
@@ -25,6 +26,7 @@ public:
     covey::event settled;           ///< set when it has its outcome
     covey::event ended;             ///< set when the interpreter is done with it, which may be long after it was abandoned
     std::atomic<bool> has_printed{false};
+    std::function<void()> replace_instance;  ///< in a pool, for a method that does not stop
 
     /// Gives it its outcome. Returns false if it has one.
     bool settle(outcome answer);

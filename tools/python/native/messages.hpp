@@ -149,6 +149,7 @@ struct actor_plan {
     bool reports_start = false;  ///< its creator waits to hear that it has its resources
     std::string gang{};          ///< its name, if the actor is a rank of one
     std::vector<covey::peer_id> rank_peers{};
+    bool is_pooled = false;  ///< all instances of a pool have one identity
 };
 
 struct outcome {

@@ -1,6 +1,8 @@
 #include <python/native/session.hpp>
 #include <python/native/submission.hpp>
 
+#include <covey/mesh/view.hpp>
+
 namespace pycovey {
 
 using covey::errc;
@@ -56,6 +58,15 @@ void throw_refused(const foreign::candidates& peers) {
 }
 
 task<covey::call_service*> own_calls() { co_return &covey::service_host::of(co_await covey::get_context()).calls(); }
+
+std::vector<covey::peer_id> worker_peers(const covey::call_service& calls) {
+    std::vector<covey::peer_id> all;
+    const std::shared_ptr<const covey::mesh::view> view = calls.members();
+    for (const covey::member& each : view->members) {
+        if (covey::call_service::runs_this_build(each) && each.threads() != 0 && each.label("python_workers")) all.push_back(each.id());
+    }
+    return all;
+}
 
 void rethrow_with_remark(const covey::error& e, const std::string& remark) {
     if (e.code() != errc::timed_out || remark.empty()) throw;

@@ -26,6 +26,8 @@ void set_inputs(order& what, std::vector<covey::byte_object>& needed, std::size_
 result with_handle(handle what);
 inline result with_status(status is) { return result(outcome_of(is)); }
 covey::task<covey::call_service*> own_calls();
+/// Returns the peers that run this build's tasks and actors.
+std::vector<covey::peer_id> worker_peers(const covey::call_service& calls);
 [[noreturn]] void throw_refused(const foreign::candidates& peers);
 /// In a handler: rethrows the error, with a remark if it is a timeout.
 [[noreturn]] void rethrow_with_remark(const covey::error& e, const std::string& remark);
