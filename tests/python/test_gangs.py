@@ -182,3 +182,40 @@ def test_tasks_and_actors_run_within_reserved_slots():
         CUDA_VISIBLE_DEVICES="4,5",
         COVEY_GPUS="2",
     )
+
+
+@pytest.mark.parametrize("launcher", [[], ON_THREE_PEERS], ids=["one peer", "three peers"])
+def test_collectives_belong_to_one_call(launcher):
+    script(
+        """
+        import covey
+        @covey.remote(cores=0.25)
+        class Rank:
+            def __init__(self, fault=None):
+                self.step(fault)
+            def step(self, fault=None):
+                covey.collective.barrier()
+                if fault == "all raise" or (fault == "raise" and covey.context().rank == 1):
+                    raise ValueError("a bad batch")
+                if fault != "return" or covey.context().rank != 1:
+                    covey.collective.barrier()
+        def failure_of(action):
+            try:
+                action()
+            except Exception as error:
+                return error
+        gang = covey.Gang(Rank, 3, layout="spread")
+        assert all(type(each.exception()) is ValueError for each in gang.step.remote("all raise"))
+        assert [each.result() for each in [gang.step.remote() for _ in range(20)]] == [[None] * 3] * 20
+        for fault, kind, cause in (("raise", ValueError, "raised ValueError: a bad batch in"), ("return", covey.GroupBrokenError, "returned from")):
+            futures = gang.step.remote(fault)
+            assert type(failure_of(futures.result)) is kind
+            errors = [futures[rank].exception() for rank in (0, 2)]
+            assert all(f"rank 1 has {cause} Rank.step" in str(each) for each in errors), errors
+            gang.reform()
+        first, second = gang.step.remote("return"), gang.step.remote()
+        assert all(type(each.exception()) is covey.GroupBrokenError for each in [first[0], first[2], *second])
+        assert "rank 1 has returned from Rank" in str(failure_of(lambda: gang.reform(args=["return"])))
+        """,
+        *launcher,
+    )

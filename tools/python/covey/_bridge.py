@@ -154,6 +154,10 @@ class _Connection:
         if self._job is not None:
             self._job.adopt(call)
 
+    def set_exception_text(self, text: str) -> None:
+        if self._job is not None:
+            self._job.set_exception_text(text)
+
     def describe(self) -> Any:
         return (0, "", []) if self._job is None else self._job.describe()
 

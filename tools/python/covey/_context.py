@@ -2,6 +2,8 @@
 
 import contextlib
 import os
+import sys
+import traceback
 from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -80,3 +82,14 @@ def become_rank(gang: str) -> None:
     os.environ.pop("TORCHELASTIC_USE_AGENT_STORE", None)
     os.environ.update(variables)
     Rank.gang, Rank.number, Rank.count = gang, int(variables["RANK"]), int(variables["WORLD_SIZE"])
+
+
+def report_failure_of_rank(failure: BaseException) -> None:
+    """Gives the cause to the ranks that wait for this one. covey cannot see those that wait in PyTorch."""
+    text = traceback.format_exception_only(type(failure), failure)[0].strip()[:500]
+    _proxy.request("set_exception_text", text.encode(errors="backslashreplace").decode())
+    if Rank.count > 1 and getattr(sys.modules.get("torch.distributed"), "is_initialized", bool)():
+        _channel.warn(
+            f"a rank that uses torch.distributed has raised {type(failure).__name__}; if it has skipped a collective, "
+            "the other ranks wait there and would combine the data of different calls, so call the gang's reform()"
+        )

@@ -2,20 +2,23 @@
 
 import contextlib
 import os
+import re
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Generic, Literal, TypeVar, get_args
 
 from . import _native, _session
-from ._actors import ActorClass, ActorHandle, actor_class_of, dump_constructor
+from ._actors import ActorClass, ActorHandle, ActorMethod, actor_class_of, dump_constructor
 from ._errors import error_of
+from ._exceptions import GroupBrokenError
 from ._future import Future, finish
 from ._options import FOR_SLOTS, Options, Slot
 from ._protocol import FAILED
-from ._waiting import all_results
+from ._waiting import all_results, wait
 
 T = TypeVar("T")
 Layout = Literal["pack", "spread", "strict_pack", "strict_spread"]
+_CAUSE_TIMEOUT_S = 30
 _LOSSES = frozenset({"actor_lost", "peer_lost", "link_lost", "unreachable", "unknown_peer"})
 
 
@@ -91,7 +94,15 @@ class GangFutures(list[Future[Any]]):
 
     def result(self, timeout: float | None = None) -> list[Any]:
         """Returns all results. It raises the first failure at once, because the other ranks may wait for that one for ever."""
-        return all_results(self, timeout)
+        try:
+            return all_results(self, timeout)
+        except GroupBrokenError as broken:
+            # The failure of a rank that has waited can arrive before its cause.
+            culprit = re.search(r"because rank (\d+) (has raised|was stopped)", str(broken))
+            if culprit is None or not wait([self[int(culprit[1])]], timeout=_CAUSE_TIMEOUT_S)[0]:
+                raise
+            failure = self[int(culprit[1])].exception() or broken
+        raise failure
 
 
 class GangMethod:
@@ -103,7 +114,8 @@ class GangMethod:
     def remote(self, /, *args: Any, **kwargs: Any) -> GangFutures:
         """Starts a call on each rank with the same arguments, as for a remote function."""
         ranks = self._gang._ranks
-        futures = GangFutures(getattr(each, self._name).options(**self._options).remote(*args, **kwargs) for each in ranks)
+        options = getattr(ranks[0], self._name)._options.for_group(self._options)
+        futures = GangFutures(ActorMethod(each, self._name, options).remote(*args, **kwargs) for each in ranks)
         alive = weakref.ref(ranks)
 
         def end_all_after_loss(future: Future[Any]) -> None:

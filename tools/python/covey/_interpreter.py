@@ -293,6 +293,8 @@ class _Runner:
             raise failure
         if job.action == NEXT and not job.is_cancelled:
             _generators.pop((job.target, job.function), None)
+        if _context.Rank.gang and job.action == CALL_METHOD and not job.is_cancelled:
+            _context.report_failure_of_rank(failure)
         if job.is_cancelled:
             self._answer(job, CANCELLED, _NOTHING)
         elif isinstance(failure, _loading.Stale):

@@ -117,8 +117,11 @@ class Options:
         if self.returns:
             raise TypeError("a map gives one result for each call; leave out returns")
         limits = [self.given[name] for name in ("timeout", "time_limit") if self.given.get(name)]
-        holder = int.from_bytes(os.urandom(8), "little") | 1
-        return Options({**self.given, "timeout": None, "time_limit": min(limits, default=None)}, *self._rules, holder)
+        return self.for_group({"timeout": None, "time_limit": min(limits, default=None)})
+
+    def for_group(self, changes: Mapping[str, Any]) -> "Options":
+        """Returns options whose calls belong together, as those of one map or on all ranks of a gang do."""
+        return Options({**self.given, **changes}, *self._rules, int.from_bytes(os.urandom(8), "little") | 1)
 
     def updated(self, changes: Mapping[str, Any]) -> "Options":
         return Options({**self.given, **changes}, *self._rules)

@@ -1,13 +1,13 @@
 """Collectives for the ranks of a `covey.Gang`, on NumPy arrays and PyTorch's CPU tensors.
 
-All ranks call the same operations in the same order, with the same shape and element type. Otherwise, and after the loss of a rank, all
-raise GroupBrokenError until the gang is formed again.
+All ranks call the same operations in the same order and in the same call of the gang, with the same shape and element type. Otherwise,
+and after the loss of a rank, all raise GroupBrokenError until the gang is formed again.
 """
 
 import sys
 from typing import Any, Literal, TypeVar, get_args
 
-from . import _objects, _session
+from . import _channel, _objects, _session
 from ._context import Rank
 from ._exceptions import Error
 from ._future import finish
@@ -63,7 +63,9 @@ def _run(what: str, numbers: list[int], data: Any = None, array: Any = None, is_
         what += f" of {tuple(data.shape)} {str(data.dtype).removeprefix('torch.')}"
     if size and is_sent:
         blob = _objects.store(session, [(0, array.ravel().view("u1"))], size)
-    call = session.native.collective(Rank.gang, Rank.number, what, numbers if size else [_BARRIER, 0, 0, 0], size, blob)
+    job = _channel.current.get()  # a background thread belongs to no call
+    numbers = [*(numbers if size else [_BARRIER, 0, 0, 0]), int(job is not None and not job.is_done)]
+    call = session.native.collective(Rank.gang, Rank.number, what, numbers, size, blob)
     try:
         call.wait(None, False)
     except BaseException:

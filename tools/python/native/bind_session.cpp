@@ -140,7 +140,7 @@ py_call submit_gang(const py_session& self, const py_options& options, std::size
                                            std::move(plan)));
 }
 
-/// `numbers` are the kind, the element, the reduction and the root.
+/// `numbers` are the kind, the element, the reduction, the root, and whether it belongs to the running call.
 py_call submit_collective(const py_session& self, std::string gang, std::uint32_t rank, std::string signature,
                           const std::vector<std::uint32_t>& numbers, std::size_t size, const blob* data) {
     collective what{std::move(gang), rank, std::move(signature)};
@@ -149,6 +149,7 @@ py_call submit_collective(const py_session& self, std::string gang, std::uint32_
     what.how = static_cast<collective::reduction>(numbers.at(2));
     what.root = numbers.at(3);
     what.size = size;
+    if (numbers.at(4) != 0 && parent_job() != nullptr) what.gang_call = parent_job()->what.how.holder;
     if (data != nullptr) what.data = data->self->data;
     return self.wrap(self.self->run_collective(std::move(what)));
 }

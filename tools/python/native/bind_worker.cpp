@@ -58,6 +58,7 @@ void bind_worker(nb::module_& m) {
                  return std::tuple(self.self->what.attempt, self.self->what.how.resources, self.self->what.variables);
              })
         .def("adopt", [](const py_job& self, const py_call& method) { self.self->adopt(method.self.get(), method.home.get()); })
+        .def("set_exception_text", [](const py_job& self, nb::handle text) { self.self->set_exception_text(text_from_python(text)); })
         .def("note_poll", [](const py_job& self, const py_call& other) { self.self->note_poll(other.self.get()); })
         .def("wait_for_slot", &wait_for_slot)
         .def("count_waits", [](const py_job& self, int change) { self.self->count_waits(change); })

@@ -1,4 +1,5 @@
 #include <python/native/collectives.hpp>
+#include <python/native/serving.hpp>
 #include <python/native/submission.hpp>
 
 #include <covey/group/cpu_group.hpp>
@@ -67,6 +68,41 @@ std::string describe_loss(const std::vector<covey::peer_id>& peers, covey::peer_
     return signature + " cannot finish, because " + who + std::to_string(last) + " (peer " + to_string(lost) + ") has failed or left";
 }
 
+task<std::shared_ptr<local_ranks>> find_ranks(std::string gang) {
+    known_gangs& all = *covey::service_host::of(co_await covey::get_context()).get<known_gangs>();
+    const std::lock_guard lock(all.mutex);
+    const auto found = all.by_name.find(gang);
+    co_return found != all.by_name.end() ? found->second.lock() : nullptr;
+}
+
+/// Notes the call that a rank is in. Throws if an earlier rank is in another.
+void require_same_call(std::uint64_t& common, std::uint64_t gang_call, std::uint32_t rank) {
+    if (common == 0) common = gang_call;
+    if (gang_call == 0 || gang_call == common) return;
+    throw covey::error(errc::bad_argument,
+                       "rank " + std::to_string(rank) +
+                           " is in another call of the gang than the ranks before it, because one has raised or returned early");
+}
+
+}  // namespace
+
+/// Without a call, the gang has failed for that cause.
+task<void> receive_departure(std::string gang, departure left) {
+    const std::shared_ptr<local_ranks> ranks = co_await find_ranks(std::move(gang));
+    if (ranks != nullptr && left.gang_call == 0) ranks->fail(left.cause);
+    if (ranks != nullptr && left.gang_call != 0) ranks->note(left);
+}
+
+namespace {
+
+task<void> send_departure(covey::peer_id to, std::string gang, departure left) {
+    try {
+        co_await covey::remote(covey::on(to, {.idempotent = true}), covey::control_fn<receive_departure>(), gang, left);
+    } catch (const covey::error&) {
+        // The loss of that host breaks the group.
+    }
+}
+
 }  // namespace
 
 struct local_ranks::round {
@@ -83,8 +119,14 @@ std::string own_host(const covey::call_service& calls) {
     return text;
 }
 
-local_ranks::local_ranks(const actor_plan& plan, covey::peer_id self)
-    : m_name(plan.gang), m_peers(plan.rank_peers), m_count(static_cast<std::size_t>(std::ranges::count(m_peers, self))) {}
+local_ranks::local_ranks(const actor_plan& plan, covey::service_host& host)
+    : m_pool(host.get<interpreter_pool>()),
+      m_name(plan.gang),
+      m_peers(plan.rank_peers),
+      m_count(static_cast<std::size_t>(std::ranges::count(m_peers, host.calls().self()))) {
+    std::ranges::unique_copy(m_peers, std::back_inserter(m_other_hosts));
+    std::erase(m_other_hosts, host.calls().self());
+}
 
 std::shared_ptr<local_ranks> local_ranks::of(covey::service_host& host, const actor_plan& plan, std::vector<std::string>* variables) {
     variables->push_back("COVEY_INTERFACE=" + interface_with(own_host(host.calls())));
@@ -92,7 +134,7 @@ std::shared_ptr<local_ranks> local_ranks::of(covey::service_host& host, const ac
     const std::lock_guard lock(all.mutex);
     std::erase_if(all.by_name, [](const auto& each) { return each.second.expired(); });
     std::shared_ptr<local_ranks> found = all.by_name[plan.gang].lock();
-    if (found == nullptr) all.by_name[plan.gang] = found = std::make_shared<local_ranks>(plan, host.calls().self());
+    if (found == nullptr) all.by_name[plan.gang] = found = std::make_shared<local_ranks>(plan, host);
     return found;
 }
 
@@ -103,6 +145,44 @@ void local_ranks::fail(const std::string& why) {
     const std::shared_ptr<covey::cpu_group> hosts = std::move(m_hosts);
     lock.unlock();
     if (open != nullptr) open->is_over.set();
+}
+
+void local_ranks::leave(std::uint64_t gang_call, std::string cause) {
+    std::unique_lock lock(m_mutex);
+    const departure left{gang_call, m_rounds, std::move(cause)};
+    lock.unlock();
+    if (!note(left)) return;
+    for (const covey::peer_id each : m_other_hosts) m_pool->spawn(send_departure(each, m_name, left));
+}
+
+const departure* local_ranks::departure_from(std::uint64_t gang_call) const {
+    const auto found = std::ranges::find(m_departures, gang_call, &departure::gang_call);
+    return found != m_departures.end() ? &*found : nullptr;
+}
+
+bool local_ranks::note(const departure& left) {
+    constexpr std::size_t max_departures = 1024;  // a rank that is further behind fails when another enters a collective
+    std::unique_lock lock(m_mutex);
+    if (departure_from(left.gang_call) != nullptr) return false;
+    if (m_departures.size() == max_departures) m_departures.pop_back();
+    m_departures.push_front(left);
+    lock.unlock();
+    fail_if_deserted();
+    return true;
+}
+
+void local_ranks::fail_if_deserted() {
+    departure failure;
+    std::unique_lock lock(m_mutex);
+    if (m_round == nullptr) return;
+    for (const auto& [rank, each] : m_round->calls) {
+        const departure* const left = departure_from(each.gang_call);
+        if (left != nullptr && left->rounds <= m_rounds) failure.cause = each.signature + " cannot finish, because " + left->cause;
+    }
+    lock.unlock();
+    if (failure.cause.empty()) return;
+    for (const covey::peer_id each : m_other_hosts) m_pool->spawn(send_departure(each, m_name, failure));
+    fail(failure.cause);
 }
 
 task<void> local_ranks::join_hosts() {
@@ -126,13 +206,17 @@ task<result> local_ranks::perform(const std::map<std::uint32_t, collective>* cal
     const std::shared_ptr<covey::cpu_group> hosts = m_hosts;
     lock.unlock();
     if (hosts == nullptr && m_count != m_peers.size()) throw covey::error(errc::group_broken, "the gang's hosts are not connected");
+    std::uint64_t gang_call = 0;
+    for (const auto& [rank, each] : *calls) require_same_call(gang_call, each.gang_call, rank);
     std::vector<std::size_t> sizes;  // of each host's ranks together
     if (hosts != nullptr) {
-        const std::pair<std::uint32_t, std::string> own(first.rank, first.signature);
-        std::vector<std::pair<std::uint32_t, std::string>> all;
+        const std::tuple<std::uint32_t, std::string, std::uint64_t> own(first.rank, first.signature, std::exchange(gang_call, 0));
+        std::vector<std::tuple<std::uint32_t, std::string, std::uint64_t>> all;
         co_await hosts->all_gather(own, all);
-        for (const auto& [rank, signature] : all) {
-            if (signature != all.front().second) throw covey::error(errc::bad_argument, mismatch(0, all.front().second, rank, signature));
+        const std::string& expected = std::get<std::string>(all.front());
+        for (const auto& [rank, signature, its_call] : all) {
+            require_same_call(gang_call, its_call, rank);
+            if (signature != expected) throw covey::error(errc::bad_argument, mismatch(0, expected, rank, signature));
         }
         for (const covey::peer_id each : hosts->members())
             sizes.push_back(first.size * static_cast<std::size_t>(std::ranges::count(m_peers, each)));
@@ -174,12 +258,14 @@ task<result> local_ranks::run(collective what) {
     if (problem.empty()) now->calls.emplace(what.rank, std::move(what));
     const bool is_last = problem.empty() && now->calls.size() == m_count;
     lock.unlock();
+    fail_if_deserted();
     try {
         if (is_last) {
             result output = co_await perform(&now->calls);
             lock.lock();
             if (m_round == now) now->output = std::move(output);
             if (m_round == now) m_round = nullptr;
+            ++m_rounds;
             lock.unlock();
             now->is_over.set();
         }
@@ -197,11 +283,7 @@ task<result> local_ranks::run(collective what) {
 }
 
 task<result> take_part(collective what) {
-    known_gangs& all = *covey::service_host::of(co_await covey::get_context()).get<known_gangs>();
-    std::unique_lock lock(all.mutex);
-    const auto found = all.by_name.find(what.gang);
-    const std::shared_ptr<local_ranks> ranks = found != all.by_name.end() ? found->second.lock() : nullptr;
-    lock.unlock();
+    const std::shared_ptr<local_ranks> ranks = co_await find_ranks(what.gang);
     if (ranks == nullptr) throw covey::error(errc::group_broken, "the gang has ended");
     co_return co_await ranks->run(std::move(what));
 }

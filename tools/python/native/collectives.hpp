@@ -5,11 +5,15 @@
 
 #include <covey/call/service_host.hpp>
 
+#include <deque>
+
 namespace covey {
 class cpu_group;
 }
 
 namespace pycovey {
+
+class interpreter_pool;
 
 /// One rank's call.
 struct collective {
@@ -26,14 +30,22 @@ struct collective {
     element of = element::float32;
     reduction how = reduction::sum;
     std::uint32_t root = 0;
-    std::size_t size = 0;       ///< of each rank's data, in bytes
-    covey::byte_object data{};  ///< empty where the operation does not read it
+    std::size_t size = 0;         ///< of each rank's data, in bytes
+    covey::byte_object data{};    ///< empty where the operation does not read it
+    std::uint64_t gang_call = 0;  ///< the call on all ranks that it belongs to, or 0
+};
+
+/// The end of one rank's part in a call on all ranks.
+struct departure {
+    std::uint64_t gang_call = 0;
+    std::uint64_t rounds = 0;  ///< the collectives that the gang had finished by then
+    std::string cause;
 };
 
 /// The ranks of one gang on this peer. Thread-safe.
 class local_ranks {
 public:
-    local_ranks(const actor_plan& plan, covey::peer_id self);
+    local_ranks(const actor_plan& plan, covey::service_host& host);
     /// Finds or makes them, and adds the variable that names this host's network interface.
     static std::shared_ptr<local_ranks> of(covey::service_host& host, const actor_plan& plan, std::vector<std::string>* variables);
 
@@ -43,12 +55,23 @@ public:
     covey::task<result> run(collective what);
     /// Fails the current and all later operations, here and on the other hosts.
     void fail(const std::string& why);
+    /// A rank on this peer has ended its part in a call, so further collectives of that call fail on all hosts.
+    void leave(std::uint64_t gang_call, std::string cause);
+    /// Returns false if another rank has left that call before.
+    bool note(const departure& left);
 
 private:
     struct round;
 
     covey::task<result> perform(const std::map<std::uint32_t, collective>* calls);
 
+    /// With the mutex held. Returns null if no rank has left that call.
+    const departure* departure_from(std::uint64_t gang_call) const;
+    /// Fails the gang if the current operation waits for a rank that has left.
+    void fail_if_deserted();
+
+    const std::shared_ptr<interpreter_pool> m_pool;
+    std::vector<covey::peer_id> m_other_hosts;
     const std::string m_name;
     const std::vector<covey::peer_id> m_peers;  // by rank, and sorted
     const std::size_t m_count;
@@ -60,6 +83,8 @@ private:
     std::shared_ptr<round> m_round;
     std::shared_ptr<covey::cpu_group> m_hosts;  // null if all ranks are here, and after a failure
     std::string m_failure;
+    std::uint64_t m_rounds = 0;
+    std::deque<departure> m_departures;  // the newest first
 };
 
 covey::task<result> take_part(collective what);

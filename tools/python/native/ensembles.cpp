@@ -177,6 +177,7 @@ task<result> send_spawn_gang(call* self, std::shared_ptr<mailbox> news, submissi
     const std::vector<std::size_t> order_of_slots = slots_by_rank(slots);
     for (const std::size_t each : order_of_slots) plan.rank_peers.push_back(slots.peer(each));
     plan.gang = plan.identity;
+    what.what.how.holder = 1;  // the constructors are its first call
     const std::vector<std::string> rendezvous =
         co_await covey::remote(covey::on(plan.rank_peers.front()), covey::control_fn<offer_rendezvous>());
     std::vector<task<covey::actor<instance>>> starting;

@@ -71,6 +71,17 @@ resident::~resident() {
     if (m_counted_kib) m_pool->count_actor(-1, -*m_counted_kib);
 }
 
+void resident::leave_gang_call(job& work, status how) {
+    if (m_ranks == nullptr || work.what.how.holder == 0 || how == status::crashed) return;
+    std::string cause = "rank " + m_plan.identity.substr(m_plan.gang.size() + 1);
+    if (how == status::raised) {
+        cause += " has raised " + work.exception_text() + " in ";
+    } else {
+        cause += how == status::returned ? " has returned from " : " was stopped in ";
+    }
+    m_ranks->leave(work.what.how.holder, cause + work.what.how.title);
+}
+
 covey::task<outcome> resident::construct() {
     const interpreter_kind kind{.threads = m_create.how.threads, .gpus = m_gpus};
     interpreter_ptr process;
@@ -94,6 +105,7 @@ covey::task<outcome> resident::construct() {
         throw;
     }
     m_constructed_at = m_pool->workers().now();
+    if (answer.is == status::returned) leave_gang_call(*work, answer.is);  // a failure ends all ranks
     const std::lock_guard lock(m_mutex);
     m_is_constructed = answer.is == status::returned;
     co_return answer;
@@ -234,6 +246,7 @@ covey::task<outcome> resident::finish(running sent, bool is_exclusive) {
     for (std::uint32_t repeats = 0;; ++repeats) {
         outcome answer = co_await sent.work->follow(nullptr);
         answer.by = self;
+        leave_gang_call(*sent.work, answer.is);
         if (answer.is != status::crashed) co_return answer;
         co_await covey::shield(restart());
         const order& what = sent.work->what;

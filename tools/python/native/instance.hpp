@@ -46,6 +46,8 @@ private:
     };
 
     covey::task<outcome> construct();
+    /// Tells the other ranks, if the job is a part of a call on all of them.
+    void leave_gang_call(job& work, status how);
     /// Constructs the object again if its process has ended, or else makes the actor lost.
     covey::task<void> restart();
     /// `is_exclusive`: it first waits for an earlier job whose caller has given up.

@@ -132,6 +132,16 @@ void job::take_attached(outcome& answer) {
     answer.parts.swap(m_parts);
 }
 
+void job::set_exception_text(std::string text) {
+    const std::lock_guard lock(m_mutex);
+    m_exception_text = std::move(text);
+}
+
+std::string job::exception_text() {
+    const std::lock_guard lock(m_mutex);
+    return m_exception_text;
+}
+
 void job::adopt(const call_ptr& child, const std::shared_ptr<session>& home) {
     const std::lock_guard lock(m_mutex);
     if (home != nullptr) m_home = home;

@@ -45,6 +45,10 @@ public:
     void attach(std::vector<handle> handles, std::vector<payload> parts);
     void take_attached(outcome& answer);
     /// @}
+    /// What a rank has raised, in words, for the other ranks. @{
+    void set_exception_text(std::string text);
+    std::string exception_text();
+    /// @}
     /// Notes a call that it has started, and that ends with it. A method also needs its session.
     void adopt(const call_ptr& child, const std::shared_ptr<session>& home = nullptr);
     /// Cancels those that are unfinished.
@@ -63,6 +67,7 @@ private:
     bool m_lacks_slot = false;
     std::condition_variable m_may_resume;
     call_ptr m_awaited;
+    std::string m_exception_text;
     std::vector<handle> m_attached;
     std::vector<payload> m_parts;
     weak_calls m_children;

@@ -117,7 +117,7 @@ struct terms {
     std::uint32_t retries = 0;      ///< after its interpreter has ended
     double time_limit_s = 0;        ///< of running time; 0: none
     std::uint64_t initializer = 0;  ///< the key of code that the interpreter runs first
-    std::uint64_t holder = 0;       ///< the calls of one map hold their GPUs together; 0: it is alone
+    std::uint64_t holder = 0;       ///< the same for the calls of one map, which hold their GPUs together, or of one gang call; or 0
     bool is_shared = false;         ///< with other actors
     std::uint16_t returns = 0;      ///< the number of results, if it is several
     std::string resources{};        ///< what it holds, for `covey.context`
