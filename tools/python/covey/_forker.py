@@ -22,7 +22,6 @@ from ._signals import reset_in_forked_children
 
 _START, _INTERRUPT, _KILL, _CLOSE = range(4)
 _COMMAND = struct.Struct("=6Q")
-_CLOSE_TIMEOUT_S = 3.0
 _END_TIMEOUT_S = 1.0
 _SET_PARENT_DEATH_SIGNAL, _SET_CHILD_SUBREAPER = 1, 36
 
@@ -66,7 +65,9 @@ def _ignore(*arguments: object) -> None:
 
 
 class _Forker:
-    def __init__(self, control: socket.socket) -> None:
+    def __init__(self, control: socket.socket, grace_s: int) -> None:
+        self._grace_s = grace_s
+        self._overdue: set[int] = set()
         self._control = control
         self._numbers: dict[int, int] = {}  # by pid
         self._pids: dict[int, int] = {}
@@ -104,6 +105,7 @@ class _Forker:
                     self._deadlines = dict.fromkeys(self._pids, time.monotonic() + _END_TIMEOUT_S)
             for number in [number for number, deadline in self._deadlines.items() if deadline < time.monotonic()]:
                 os.kill(self._pids[number], signal.SIGKILL)
+                self._overdue.add(number)
             with contextlib.suppress(OSError):  # the socket is full, or the worker has gone
                 while self._unsent:
                     self._control.send(self._unsent[0], socket.MSG_DONTWAIT)
@@ -116,7 +118,7 @@ class _Forker:
             started = self._fork(number, threads, gpus, bool(runs_tasks), files[0])
             return None if started is None else started._replace(is_threaded=bool(is_threaded))
         if number in self._pids and verb == _CLOSE:
-            self._deadlines[number] = time.monotonic() + _CLOSE_TIMEOUT_S
+            self._deadlines[number] = time.monotonic() + self._grace_s
         elif number in self._pids:
             os.kill(self._pids[number], signal.SIGKILL if verb == _KILL else INTERRUPT_SIGNAL)
         return None
@@ -153,7 +155,10 @@ class _Forker:
                     del self._pids[number]
                     self._task_indices.pop(number, None)
                     self._deadlines.pop(number, None)
-                    self._unsent.append(NUMBER.pack(number) + _describe(ended[1]).encode())
+                    is_cut_off = number in self._overdue and ended[1] != 0
+                    self._overdue.discard(number)
+                    text = f"it was killed after {self._grace_s} s" if is_cut_off else _describe(ended[1])  # pool.cpp knows these words
+                    self._unsent.append(NUMBER.pack(number) + text.encode())
         self._end_orphans()
 
     def _end_orphans(self) -> None:
@@ -170,13 +175,16 @@ class _Forker:
                 os.waitpid(pid, 0)
 
 
-def serve(control: socket.socket) -> Start:
-    """Returns in each new interpreter. The forker exits after the worker has closed the socket."""
+def serve(control: socket.socket, grace_s: int) -> Start:
+    """Returns in each new interpreter. The forker exits after the worker has closed the socket.
+
+    An interpreter that is closed has `grace_s` to exit.
+    """
     # A launcher signals all processes of a worker, whose peer then lets the running calls finish.
     for number in (signal.SIGTERM, signal.SIGINT, INTERRUPT_SIGNAL):
         signal.signal(number, _ignore)
     _set(_SET_CHILD_SUBREAPER, 1)
     gc.freeze()  # a collection in an interpreter would copy the pages of these objects
-    started = _Forker(control).serve()
+    started = _Forker(control, grace_s).serve()
     reset_in_forked_children((signal.SIGTERM, signal.SIGINT), _ignore)
     return started

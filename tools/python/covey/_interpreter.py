@@ -1,15 +1,11 @@
 """Runs the jobs of one interpreter: tasks, one actor, or the actors that share it."""
 
-import atexit
 import collections
 import contextlib
 import contextvars
-import ctypes
 import faulthandler
 import functools
-import gc
 import inspect
-import io
 import itertools
 import os
 import pickle
@@ -25,6 +21,7 @@ from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
 from ._errors import Raises, dump_exception, error
 from ._exceptions import RemoteTraceback
+from ._exiting import cancel_coroutines, exit_process
 from ._pickling import dump_value
 from ._protocol import (
     CALL,
@@ -49,7 +46,6 @@ from ._protocol import (
 
 _NOTHING: Payload = b"", None
 _END = object()
-_flush_c_files = ctypes.CDLL(None).fflush
 _COPIED_KIB = 2048  # about what an interpreter writes of the pages that it has inherited
 
 _generators: dict[tuple[int, int], tuple[Any, _loading.Context]] = {}  # by target and opening job; the latter is 0 for a function
@@ -163,6 +159,11 @@ class _Runner:
             if self._loop.is_closed():
                 self._loop = None
                 return
+
+    def _end(self) -> None:
+        cancel_coroutines(self._loop)
+        if self._actor is not None:
+            self._actor.instance = None
 
     def run(self, job: Job) -> None:
         if self._coroutines:
@@ -338,12 +339,13 @@ class _SharedRunner(_Runner):
 
     def __init__(self, channel: Channel) -> None:
         super().__init__(channel)
-        self._jobs: collections.deque[Job] = collections.deque()
+        self._jobs: collections.deque[Job | None] = collections.deque()
         self._has_jobs = threading.Event()
         self.thread = threading.Thread(target=self._serve, name="covey-actor", daemon=True)
         self.thread.start()
 
-    def put(self, job: Job) -> None:
+    def put(self, job: Job | None) -> None:
+        """None ends the thread."""
         self._jobs.append(job)
         self._has_jobs.set()
         if (loop := self._loop) is not None:
@@ -356,13 +358,17 @@ class _SharedRunner(_Runner):
             if not self._jobs:
                 self._run_loop(is_brief=False) if self._loop is not None else self._has_jobs.wait()
                 continue
-            action, function = self._jobs[0].action, self._jobs[0].function
-            self.run(self._jobs.popleft())
+            if (job := self._jobs.popleft()) is None:
+                break
+            action, function = job.action, job.function
+            self.run(job)
+            del job
             _release()
             if _channel.is_threaded:
                 continue
             if (action == DROP and not function) or (action == CREATE and (self._actor is None or self._actor.instance is None)):
                 break
+        self._end()
         if self._loop is not None:
             self._loop.close()
 
@@ -395,9 +401,10 @@ class _MainRunner(_Runner):
                 if self._loop is not None and (self._coroutines or self._actor is not None) and not self._wait_in_loop():
                     continue
                 if not channel.read():
-                    if self._actor is not None:
-                        self._actor.instance = None
-                    for each in _SharedRunner.ending:
+                    for runner in shared.values():
+                        runner.put(None)
+                    self._end()
+                    for each in [*_SharedRunner.ending, *(runner.thread for runner in shared.values())]:
                         each.join()  # the forker kills a process that takes too long
                     return
                 continue
@@ -436,22 +443,6 @@ class _MainRunner(_Runner):
         return True
 
 
-def _exit() -> NoReturn:
-    """Python's own exit would copy every page that the forker has shared, to free what is in it."""
-    threading._shutdown()  # type: ignore[attr-defined]
-    atexit._run_exitfuncs()
-    vars(sys.modules["__main__"]).clear()
-    gc.collect()
-    for each in [each for each in gc.get_objects() if issubclass(type(each), io.IOBase.__base__)]:
-        with contextlib.suppress(Exception):
-            (each.close if type(each).__module__ in ("gzip", "bz2", "lzma") else each.flush)()
-    for each in (sys.stdout, sys.stderr):
-        with contextlib.suppress(Exception):
-            each.flush()
-    _flush_c_files(None)
-    os._exit(0)
-
-
 def prepare() -> None:
     """Does once, before the forks, what each interpreter needs."""
     sys.path[:] = [os.path.abspath(each) for each in sys.path]  # tasks follow the script to other folders
@@ -473,5 +464,4 @@ def main(number: int, connection: socket.socket, connector: socket.socket, worke
     _session.become_interpreter(_proxy.session, gpu_count)
     _channel.channel, _channel.is_threaded = Channel(connection), is_threaded
     _MainRunner(_channel.channel).serve(number)
-    _kept.report_unnoticed_changes()
-    _exit()
+    exit_process()

@@ -175,8 +175,10 @@ def undo_changes() -> None:
         _undo(changed)
 
 
-def report_unnoticed_changes() -> None:
-    """Runs at the end of the process."""
+def forget_all() -> None:
+    """Runs at the end of the process, and reports the changes that have gone unnoticed."""
     for watched in set(_watches.values()):
         if watched.unchecked > 1 and watched.has_changed():
             _undo(watched)
+    _watches.clear()
+    _variables.clear()

@@ -20,7 +20,7 @@ _MAX_DESCRIPTORS = 16
 _END_TIMEOUT_S = 10
 _ORDERLY_END = b"ended 0 exit code 0"  # without it, the job counts as failed
 
-_FOR_WORKERS = ("COVEY_PYTHON_SHARED",)  # also for those on other hosts
+_FOR_WORKERS = ("COVEY_PYTHON_SHARED", "COVEY_PYTHON_STOP_GRACE")  # also for those on other hosts
 
 _PROGRAM = "import os, sys\n" + WORKER
 

@@ -90,6 +90,7 @@ class Pool(Generic[T]):
         concurrency = self._description.max_concurrency or 1
         self._capacity = most * concurrency
         self._native = session.native.spawn_pool(remote._options.native, least, most, concurrency, self._description.identity, data, links)
+        session.pools.add(self)
 
     def __getattr__(self, name: str) -> PoolMethod:
         if (name.startswith("_") and name != "__call__") or name not in self._description.methods:

@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 import warnings
+import weakref
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -44,6 +45,7 @@ class Session:
         self.actor_calls = native.make_group(0)
         self.reporter = Reporter(native)
         self.executors: list[_native.Group] = []
+        self.pools: weakref.WeakSet[Any] = weakref.WeakSet()
         self.arguments: Arguments | None = None
         self.is_closed = False
         self.is_kept = False  # after its last executor
@@ -112,10 +114,8 @@ class Session:
             if count := group.unfinished():
                 self.reporter.warn(f"{event} while calls of {what} are unfinished, and drops them: {count}; wait for their futures")
 
-    def _rescue_results(self) -> None:
-        """The program may read its futures when the workers have gone."""
-        rescue = self.native.rescue_results()
-        while not rescue.wait(0.1, False) and not (self.launcher is not None and self.launcher.has_ended()):
+    def _wait_for(self, call: _native.Call) -> None:
+        while not call.wait(0.1, False) and not (self.launcher is not None and self.launcher.has_ended()):
             self.print_output()
 
     def close(self, waits: bool = True) -> None:
@@ -124,7 +124,12 @@ class Session:
         try:
             try:
                 if not _is_exiting:
-                    self._rescue_results()
+                    self._wait_for(self.native.rescue_results())  # the program may read its futures when the workers have gone
+                if waits:
+                    self._wait_for(self.native.wind_down())
+                    for stopping in [self.native.stop_pool(each._native) for each in self.pools]:  # or they would replace their instances
+                        if not self.actor_calls.unfinished():
+                            self._wait_for(stopping)
             finally:
                 self.native.close()
             if waits and threading.current_thread() is not self._thread:

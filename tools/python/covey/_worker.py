@@ -10,6 +10,7 @@ from typing import NamedTuple, NoReturn
 
 from . import _native, _session
 
+_STOP_GRACE_S = 30
 _THREAD_VARIABLES = ("OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "NUMBA_NUM_THREADS", "NUMEXPR_NUM_THREADS", "RAYON_NUM_THREADS")
 
 
@@ -81,7 +82,7 @@ def _become_forker(control: socket.socket, connector: socket.socket, share: _Sha
             with contextlib.suppress(OSError):
                 os.close(int(value))
     _interpreter.prepare()
-    started = _forker.serve(control)
+    started = _forker.serve(control, _number("COVEY_PYTHON_STOP_GRACE") or _STOP_GRACE_S)
     _set_threads(started.threads, share)
     gpu_count = 0 if started.is_threaded else _set_gpus(started.gpus, started.task_index, share)
     _interpreter.main(started.number, started.connection, connector, worker, gpu_count, started.is_threaded)

@@ -1,5 +1,6 @@
 // The operations that Python starts on a peer.
 #include <python/native/bindings.hpp>
+#include <python/native/ending.hpp>
 
 #include <deque>
 
@@ -216,6 +217,7 @@ void bind_session(nb::module_& m) {
         .def("collective", &submit_collective, "gang"_a, "rank"_a, "signature"_a, "numbers"_a, "size"_a, "data"_a.none())
         .def("reserve", &reserve_slots)
         .def("rescue_results", [](const py_session& self) { return self.wrap(self.self->rescue_results()); })
+        .def("wind_down", [](const py_session& self) { return self.wrap(self.self->run(wind_down(self.self->news()))); })
         .def("name", [](const py_session& self) { return self.self->name(); })
         .def("call_cpp", &submit_to_cpp)
         .def("kill", [](const py_session& self, const actor_handle& actor,

@@ -212,7 +212,7 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
         lock.lock();
     }
     if (!m_loss.empty()) {
-        outcome refusal = failure_of(covey::errc::actor_lost, m_loss);
+        outcome refusal = failure_of(m_loss_code, m_loss);
         refusal.has_run = false;
         sent.work->settle(std::move(refusal));
     } else if (m_all->take_interrupted(key) || !placed.start.start()) {
@@ -231,6 +231,8 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
     }
     m_calls[key] = sent;
     lock.unlock();
+    if (sent.process == nullptr && m_loss_code == covey::errc::shut_down && placed.origin != placed.printer)
+        co_await send_warning(placed.printer, "a call of " + placed.how.title + " is dropped, because its actor ends with the workers");
     co_return sent;
 }
 
@@ -253,7 +255,7 @@ covey::task<outcome> resident::finish(running sent, bool is_exclusive) {
         std::unique_lock lock(m_mutex);
         const std::string loss = m_loss;
         lock.unlock();
-        if (!loss.empty()) co_return failure_of(covey::errc::actor_lost, loss);
+        if (!loss.empty()) co_return failure_of(m_loss_code, loss);
         const std::string text = "the actor's process has ended during " + what.how.title + ": " + answer.data.bytes;
         if (repeats >= what.how.retries || what.what != action::call_method)
             co_return failure_of(covey::errc::peer_lost, text + "; the actor has restarted, and the call is not repeated");
@@ -361,6 +363,23 @@ void resident::kill() {
         if (sent.process != nullptr) sent.process->stop(sent.work, lost);
     }
     if (blocking != nullptr) blocking->ended.set();  // its thread may never return, and queued calls must fail
+}
+
+void resident::retire() {
+    std::unique_lock lock(m_mutex);
+    if (!m_loss.empty()) return;
+    m_loss = "covey has shut down";
+    m_loss_code = covey::errc::shut_down;
+    const outcome dropped = failure_of(m_loss_code, m_loss);
+    const std::map<call_key, running> calls = m_calls;
+    lock.unlock();
+    for (const auto& [key, sent] : calls) {
+        if (sent.process != nullptr) sent.process->stop(sent.work, dropped);
+    }
+}
+
+void retire_residents(covey::service_host& host) {
+    for (const std::shared_ptr<resident>& each : host.get<residents>()->list()) each->retire();
 }
 
 covey::task<void> instance::on_start(covey::context& about) { return m_self->start(about.self(), about.gpus()); }

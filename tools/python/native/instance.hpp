@@ -37,6 +37,8 @@ public:
     bool interrupt(const call_key& key);
     /// Fails all calls from now on, and ends the interpreter unless it is shared.
     void kill();
+    /// At the end of the job: stops its calls, and fails all further ones.
+    void retire();
 
 private:
     struct running {
@@ -76,6 +78,7 @@ private:
     bool m_is_constructed = false;
     std::weak_ptr<job> m_blocking;  // the same as m_last, for other threads
     std::string m_loss;             // why it has ended for good
+    std::atomic<covey::errc> m_loss_code{covey::errc::actor_lost};
     std::map<call_key, running> m_calls;
     std::size_t m_sweep_at = 64;
 };
@@ -105,6 +108,9 @@ public:
 private:
     std::shared_ptr<resident> m_self;
 };
+
+/// Retires all actors of this peer.
+void retire_residents(covey::service_host& host);
 
 /// Remote functions for the peer of an actor, because any method would wait for the one that is running. @{
 /// Stops a call, also one that has not arrived yet.

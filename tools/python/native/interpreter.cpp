@@ -73,6 +73,7 @@ void interpreter::send(const job_ptr& work, bool may_block) {
         return work->ended.set();
     }
     m_jobs.emplace(work->number, work);
+    if (m_title.empty()) std::tie(m_title, m_printer) = std::tie(work->what.how.title, work->what.printer);
     const bool starts_reading = !std::exchange(m_has_reader, true);
     const bool blocks = may_block && m_was_quick;
     m_sent_at = m_pool->workers().now();
@@ -242,6 +243,17 @@ void interpreter::close() {
 std::string interpreter::ending() {
     const std::lock_guard lock(m_mutex);
     return m_ending;
+}
+
+bool interpreter::has_jobs() {
+    const std::lock_guard lock(m_mutex);
+    return !m_jobs.empty();
+}
+
+covey::task<void> interpreter::report_cut_off(const std::string& description) {
+    const std::lock_guard lock(m_mutex);
+    return send_warning(m_printer, "the process that has run " + m_title + " did not exit: " + description +
+                                       ", in a method, destructor, exit handler or thread; COVEY_PYTHON_STOP_GRACE gives it more seconds");
 }
 
 void interpreter::on_exit(std::string description) {

@@ -56,15 +56,18 @@ public:
     void count_call(const terms& how);
     /// Ends the process at once.
     void kill(std::string why);
-    /// Lets the process exit, and kills it if that takes seconds.
+    /// Lets the process exit, and kills it if that takes longer than the forker allows.
     void close();
     /// Returns false from the moment that it is known to end.
     bool is_alive() const noexcept { return m_is_alive; }
     /// Returns how it has ended.
     std::string ending();
 
-    /// For the pool.
+    /// For the pool. @{
+    bool has_jobs();
     void on_exit(std::string description);
+    covey::task<void> report_cut_off(const std::string& description);
+    /// @}
 
 private:
     struct outgoing {
@@ -101,6 +104,8 @@ private:
     std::unordered_map<std::uint64_t, job_ptr> m_jobs;
     std::deque<outgoing> m_unsent;  // at most two for each job
     std::string m_ending;
+    std::string m_title;  // these two: of its first job
+    covey::peer_id m_printer{};
     std::map<std::string, std::uint32_t> m_calls;  // by title
     bool m_has_reader = false;                     // while there are jobs
     bool m_was_quick = false;

@@ -93,7 +93,10 @@ covey::task<void> interpreter_pool::read_exits() {
         const auto found = m_all.extract(number);
         m_used_claims.reset(number % max_interpreters);
         lock.unlock();
-        if (found) found.mapped()->on_exit(std::string(message.data() + sizeof number, message.data() + size));
+        if (!found) continue;
+        std::string description(message.data() + sizeof number, message.data() + size);
+        if (description.starts_with("it was killed")) co_await found.mapped()->report_cut_off(description);
+        found.mapped()->on_exit(std::move(description));
     }
 }
 
@@ -196,6 +199,23 @@ interpreter_ptr interpreter_pool::shared_by_actors() {
     interpreter_ptr& next = m_shared[m_shared_uses++ % m_shared.size()];
     if (next == nullptr || !next->is_alive()) next = fork({}, false);
     return next;
+}
+
+covey::task<void> interpreter_pool::close_unused() {
+    constexpr std::size_t at_once = 64;  // their time is limited, so they must not compete with thousands
+    std::vector<interpreter_ptr> unused;
+    {
+        const std::lock_guard lock(m_mutex);
+        for (const auto& [number, each] : m_all) {
+            if (!each->is_for_tasks || !each->is_alive()) unused.push_back(each);
+        }
+        for (idle_interpreter& each : std::exchange(m_idle, {})) unused.push_back(std::move(each.process));
+    }
+    std::erase_if(unused, [](const interpreter_ptr& each) { return each->kind.is_threaded && each->has_jobs(); });
+    for (std::size_t i = 0; i < unused.size() + at_once; ++i) {
+        if (i >= at_once) co_await unused[i - at_once]->ended.wait();
+        if (i < unused.size()) unused[i]->close();
+    }
 }
 
 interpreter_ptr interpreter_pool::find(std::uint64_t number) {

@@ -45,6 +45,8 @@ public:
     void give_back(interpreter_ptr done);
     /// Returns one of the interpreters that actors share.
     interpreter_ptr shared_by_actors();
+    /// Closes all interpreters but those that run tasks, and waits for their processes.
+    covey::task<void> close_unused();
     /// Returns null once it has ended.
     interpreter_ptr find(std::uint64_t number);
 

@@ -143,6 +143,11 @@ std::string session::name() {
     return self != nullptr ? std::string(self->name()) : std::string();
 }
 
+weak_calls session::nested_calls() {
+    const std::lock_guard lock(m_mutex);
+    return m_nested;
+}
+
 call_ptr session::start_with(call_ptr made, covey::function_ref<task<result>(const covey::task_context&)> make_body) {
     in_flight counted(made, m_idle);
     if (m_idle->in_flight > max_in_flight)
@@ -157,6 +162,7 @@ call_ptr session::start_with(call_ptr made, covey::function_ref<task<result>(con
         caller.job = parent->context.job;
         caller.ancestry = parent->context.ancestry;
     }
+    if (!m_idle->are_used && made->owner() != nullptr) m_nested.add(made);
     task<result> body = make_body(caller);
     task<void> running = in_flight::run(std::move(counted), std::move(body), m_news.get());
     made->running = covey::detail::begin_beside(m_host->calls(), caller, std::move(running), true, true);

@@ -27,6 +27,9 @@ public:
     /// Returns this peer's name.
     std::string name();
 
+    /// On a worker, returns the calls of functions and methods that its tasks and actors have made.
+    weak_calls nested_calls();
+
     call_ptr call_function(submission what);
     /// `link` is null for a function.
     std::shared_ptr<item_requests> open_generator(submission what, actor_link* link, bool is_concurrent);
@@ -94,6 +97,7 @@ private:
     covey::service_host* m_host;
     std::unordered_map<std::uint64_t, std::weak_ptr<const payload>> m_code;
     std::size_t m_code_sweep_at = 64;
+    weak_calls m_nested;
 };
 
 }  // namespace pycovey
