@@ -150,3 +150,35 @@ def test_restarts():
     mortal = Log.remote()
     os.kill(mortal.run.remote(os.getpid).result(), signal.SIGKILL)
     assert isinstance(mortal.read.remote().exception(), covey.Error)
+
+
+def test_the_handles_of_one_actor_are_equal():
+    log, other = Log.options(name="equal").remote(), Log.remote()
+    assert apply.remote(lambda *handles: set(handles), log, covey.get_actor("equal"), other).result() == {log, other}
+    assert log != other and log != "equal"
+    covey.stop(log)
+
+
+class Slow:
+    def __init__(self, marker, divisor=1):
+        wait_for_file(marker)
+        vars(self)["balance"] = 100 // divisor
+
+    def balance(self):
+        return self.balance
+
+
+def test_passing_a_handle_does_not_wait_for_the_constructor():
+    def ask(actor):
+        return actor.balance.remote().result()
+
+    kind = covey.remote(Slow)
+    slow, broken, endless = kind.remote("go"), kind.remote("go", 0), kind.remote("never")
+    returned = apply.remote(lambda actor: actor, slow).result()
+    calls = [apply.remote(ask, slow), apply.remote(lambda: ask(slow)), apply.remote(ask, covey.put(slow)), returned.balance.remote()]
+    failing = apply.remote(ask, broken)
+    apply.remote(covey.kill, endless).result()
+    first_time("go")
+    assert covey.get(calls) == [100] * 4 and returned == slow
+    assert type(failing.exception()) is type(broken.balance.remote().exception()) is ZeroDivisionError
+    assert isinstance(endless.balance.remote().exception(), covey.ActorLostError)

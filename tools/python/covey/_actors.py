@@ -1,6 +1,7 @@
 """Remote classes, and the handles of their instances."""
 
 import builtins
+import contextlib
 import functools
 import inspect
 import os
@@ -16,7 +17,7 @@ from . import _assignments, _channel, _native, _pickling, _session
 from ._calls import dump_call, futures_of
 from ._code import Wrapper
 from ._errors import error
-from ._exceptions import ActorNotFoundError, NameTakenError
+from ._exceptions import ActorNotFoundError, NameTakenError, ShutdownError
 from ._future import Future, Outcome, finish
 from ._options import FOR_ACTORS, FOR_METHODS, Options
 from ._pickling import is_importable, look_up
@@ -149,13 +150,16 @@ class ActorMethod:
 class ActorHandle(Generic[T]):
     """Refers to an instance in a process of its own, whose public methods start in the order of their calls through this handle.
 
-    It can be passed to tasks and actors. An actor without a name ends with its last handle.
+    It can be passed to tasks and actors, also while the constructor runs. The handles of one actor are equal. An actor without a name ends
+    with its last handle.
 
     Examples:
         >>> counter = covey.remote(collections.Counter).remote("aab")
         >>> counter.most_common.remote(1).result()
         [('a', 2)]
     """
+
+    _follows_creation = False  # of another handle
 
     def __init__(self, native: _native.Actor, description: Description, session: _session.Session) -> None:
         self._native, self._description, self._session = native, description, session
@@ -175,8 +179,21 @@ class ActorHandle(Generic[T]):
 
     def __reduce__(self) -> tuple[Any, ...]:
         _pickling.links_of_pickle("an actor")
+        creation = self._native.creation
+        if not creation.is_done() and (source := creation.input()) is not None:
+            shared = source.share()
+            finish(shared.creation, self._session)
+            return _follow_actor, (_pickling.write_handle(shared, "an actor"), self._description)
         self._wait_for_constructor()
         return _read_actor, (_pickling.write_handle(self._native, "an actor"), self._description)
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, ActorHandle):
+            return NotImplemented
+        return self._description.identity == other._description.identity
+
+    def __hash__(self) -> int:
+        return hash(self._description.identity)
 
     def __copy__(self) -> "ActorHandle[T]":
         return self
@@ -190,6 +207,16 @@ class ActorHandle(Generic[T]):
 
 def _read_actor(index: int, description: Description) -> ActorHandle[Any]:
     return ActorHandle(_pickling.read_handle(index), description, _session.kept())
+
+
+def _follow_actor(index: int, description: Description) -> ActorHandle[Any]:
+    """Loads a handle that was sent before its constructor had returned."""
+    actor = _read_actor(index, description)
+    with contextlib.suppress(ShutdownError):  # which its calls raise too
+        creation = actor._native.follow()
+        creation.dismiss_failure()  # its creator reports that
+        actor._native, actor._follows_creation = creation.as_actor(), True
+    return actor
 
 
 class ActorClass(Wrapper, Generic[T]):
@@ -379,6 +406,8 @@ def kill(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
     """
     if not isinstance(actor, ActorHandle):
         return actor._kill()
+    while actor._follows_creation and not actor._native.creation.wait(0.1, True):  # only its creator can cancel that
+        finish(actor._session.native.kill_everywhere(actor._description.identity), actor._session)
     call = actor._session.native.kill(actor._native, actor._description.identity)
     call.wait(None, True)
     finish(call, actor._session)

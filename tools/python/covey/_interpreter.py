@@ -111,6 +111,15 @@ def _dump_results(values: Any, count: int, retry_on: Any) -> list[Payload]:
     return payloads
 
 
+def _method_of(instance: Any, name: str) -> Any:
+    """Data of the instance does not hide a method of the same name, because a handle offers only methods."""
+    method = getattr(instance, name)
+    if callable(method):
+        return method
+    method = inspect.getattr_static(type(instance), name)
+    return method.__get__(instance, type(instance)) if hasattr(method, "__get__") else method
+
+
 async def _construct(kind: Any, /, *args: Any, **kwargs: Any) -> Any:
     instance = kind.__new__(kind) if kind.__new__ is object.__new__ else kind.__new__(kind, *args, **kwargs)
     await instance.__init__(*args, **kwargs)
@@ -191,7 +200,7 @@ class _Runner:
             return _Call(function.__wrapped__ if isinstance(function, Wrapper) else function, args, kwargs, retry_on, context)
         if action == CALL_METHOD or action == OPEN_METHOD:
             name, args, kwargs, _, context = _loading.load_method(job)
-            return _Call(getattr(job.actor.instance, name), args, kwargs, (), context)
+            return _Call(_method_of(job.actor.instance, name), args, kwargs, (), context)
         if action == NEXT:
             generator, context = _generators[job.target, job.function]
             if hasattr(generator, "__anext__"):

@@ -83,6 +83,7 @@ void bind_calls(nb::module_& m) {
         .def("result", &result_to_python)
         .def("poll", &poll_call)
         .def("part", [](const py_call& self, std::size_t index) { return py_call{self.self, self.home, index}; })
+        .def("as_actor", [](const py_call& self) { return actor_handle::of(self.home.get(), self.self.get()); })
         .def("input", &input_of)
         .def("subscribe", [](const py_call& self, std::uint64_t token) { return self.self->subscribe(self.home->news(), token); })
         .def("cancel", [](const py_call& self) { return self.self->cancel(); })
