@@ -252,3 +252,10 @@ def test_an_executor_limits_its_calls_on_shared_workers(tmp_path):
     with covey.Executor(1) as executor:
         assert list(executor.map(alone, range(20))) == [None] * 20
     assert apply.remote(abs, -1).result() == 1
+
+
+def test_cluster_resources_are_what_a_task_can_hold():
+    total = covey.cluster_resources()
+    assert total["licence"] == 2 and total["memory_mib"] > 0
+    assert apply.options(cores=total["cores"], memory_mib=total["memory_mib"]).remote(covey.cluster_resources).result() == total
+    assert isinstance(apply.options(cores=total["cores"] + 1).remote(int).exception(), covey.ResourceError)

@@ -41,7 +41,7 @@ from ._pools import Pool
 from ._programs import Program
 from ._queue import Queue
 from ._remote import RemoteFunction, RemoteGenerator, remote
-from ._session import gpus, init, shutdown, workers
+from ._session import cluster_resources, gpus, init, shutdown, workers
 from ._streams import Stream
 from ._waiting import wait
 
@@ -108,6 +108,7 @@ __all__ = [
     "__version__",
     "batched",
     "cancel",
+    "cluster_resources",
     "collective",
     "context",
     "durable",

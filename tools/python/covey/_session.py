@@ -361,6 +361,19 @@ def workers() -> list[str]:
     return workers_of(kept())
 
 
+def cluster_resources() -> dict[str, int]:
+    """Returns the `cores`, `gpus`, `memory_mib` and custom resources of all workers together, whether they are in use or not.
+
+    Examples:
+        >>> covey.cluster_resources()["cores"] >= 2
+        True
+    """
+    totals = {"cores": 0, "gpus": 0, "memory_mib": 0}
+    for name, amount in kept().native.resources():
+        totals[name] = totals.get(name, 0) + amount
+    return totals
+
+
 def gpus() -> list[int]:
     """Returns the indices of the GPUs that the running task or actor holds. It sees no others, so they count from 0.
 

@@ -202,6 +202,7 @@ void bind_session(nb::module_& m) {
         .def_static("start_main", &start_main)
         .def("close", &close_main)
         .def("members", [](const py_session& self) { return self.self->members(); })
+        .def("resources", [](const py_session& self) { return self.self->resources(); })
         .def("make_group", [](const py_session&, std::size_t limit) { return py_group{owned<group>(std::make_shared<group>(limit))}; })
         .def("call", &submit_function, "options"_a, "group"_a, "function"_a.none(), "modules"_a, "initializer"_a.none(), "data"_a,
              "links"_a.none())

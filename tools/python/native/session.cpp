@@ -136,6 +136,20 @@ std::vector<std::tuple<std::string, std::string, std::string>> session::members(
     return all;
 }
 
+std::vector<std::pair<std::string, std::uint32_t>> session::resources() {
+    const std::lock_guard lock(m_mutex);
+    std::vector<std::pair<std::string, std::uint32_t>> all;
+    if (m_host == nullptr) return all;
+    const std::shared_ptr<const covey::mesh::view> view = m_host->calls().members();
+    for (const covey::peer_id id : worker_peers(m_host->calls())) {
+        const covey::member* const each = view->find(id);
+        if (each == nullptr || each->label("python_workers") == "0 0") continue;  // another peer has its share of the host
+        all.insert(all.end(), {{"cores", each->threads()}, {"gpus", each->gpus()}, {"memory_mib", each->memory_mib()}});
+        all.insert(all.end(), each->resources().begin(), each->resources().end());
+    }
+    return all;
+}
+
 std::string session::name() {
     const std::lock_guard lock(m_mutex);
     const std::shared_ptr<const covey::mesh::view> view = m_host != nullptr ? m_host->calls().members() : nullptr;

@@ -24,6 +24,8 @@ public:
     void use_idle_workers() noexcept { m_idle->are_used = true; }
     /// Returns each live member's name, version of Python, and the label of its workers, which is empty unless it runs this build.
     std::vector<std::tuple<std::string, std::string, std::string>> members();
+    /// Returns what each worker offers, as names and amounts.
+    std::vector<std::pair<std::string, std::uint32_t>> resources();
     /// Returns this peer's name.
     std::string name();
 
