@@ -138,3 +138,71 @@ def test_tasks_can_be_threads_that_share_their_modules():
         """,
         COVEY_PYTHON_SHARED="1",
     )
+
+
+def test_what_the_script_clears_is_cleared():
+    done = script("""
+        import functools, os, types, covey
+        covey.init(1)
+        rate, threshold, model, models = 1, 0, None, {}
+        def load():
+            return types.SimpleNamespace(rate=rate, mark=os.urandom(8))
+        cached = functools.cache(load)
+        class Shop:
+            @staticmethod
+            @functools.lru_cache(4)
+            def prices():
+                return load()
+        @covey.remote
+        def work():
+            global model
+            if model is None:
+                model = load()
+            try:
+                other = models["a"]
+            except KeyError:
+                other = models["a"] = load()
+            return [cached(), Shop.prices(), model, other][threshold * 0 :]
+        for rate in (1, 2, 3):
+            cached.cache_clear(), Shop.prices.cache_clear(), models.clear()
+            model, first = None, work.remote().result()
+            threshold += 1
+            assert [each.rate for each in first] == [rate] * 4 and work.remote().result() == first
+        assert cached() is cached() and not cached.cache_clear() and cached.cache_info().currsize == 0
+    """)
+    assert done.stderr == ""
+
+
+def test_a_name_that_is_looked_up_at_run_time_is_never_stale():
+    script("""
+        import covey
+        covey.init(1)
+        query = lambda text: eval(text.replace("@", ""))
+        named, queried, hidden = map(covey.remote, [lambda: LIMIT, lambda: query("1 + @LIMIT"), lambda name: globals()[name]])
+        for LIMIT in range(3):
+            assert type(hidden.remote("LIMIT").exception()) is KeyError
+            assert queried.remote().result() == LIMIT + 1 and named.remote().result() == LIMIT
+    """)
+
+
+def test_the_methods_of_an_object_keep_their_model():
+    script("""
+        import os, covey
+        covey.init(1)
+        model, rate, rows = None, 1, []
+        class Corpus:
+            def embed(self):
+                global model
+                model = model or os.urandom(8)
+                return model, rate
+        class Table:
+            def embed(self):
+                global rate
+                rate += 1
+                rows.append(rate)
+                return rows
+        embed = covey.remote(lambda corpus: corpus.embed())
+        assert len(set(embed.map([covey.put(Corpus()), covey.put(Corpus())] * 3))) == 1
+        rate = 2
+        assert embed.remote(covey.put(Corpus())).result()[1] == 2 and embed.map([covey.put(Table())] * 3) == [[3]] * 3
+    """)

@@ -118,7 +118,10 @@ class _Place(NamedTuple):
 class Snapshot:
     """The state of some values and of the attributes of some classes, with what their functions have captured."""
 
-    def __init__(self, values: list[Any], classes: list[type]) -> None:
+    def __init__(self, values: list[Any], classes: list[type], has_own_globals: bool) -> None:
+        """With `has_own_globals`, the globals of the functions are a part of the state."""
+        self._has_own_globals = has_own_globals
+        self._namespaces: dict[int, dict[str, Any]] = {}
         self.loaded_names: set[str] = set()  # of the attributes that hold loaded values
         self.cached_names: set[str] = set()  # of the functions with `functools.cache`
         self.size = 0
@@ -166,10 +169,17 @@ class Snapshot:
         for cell in code.__closure__ or ():
             with contextlib.suppress(ValueError):  # it is empty
                 captured.append(cell.cell_contents)
+        variables = code.__globals__
+        if self._has_own_globals and "__spec__" not in variables and id(variables) not in self._namespaces:
+            self._namespaces[id(variables)] = variables
+            self._places.append(_Place("", variables, frozenset(), [name for name in variables if variables[name] is None]))
+            captured += [each for name, each in variables.items() if not name.startswith("__")]
         return captured
 
     def _read(self) -> Any:
         state: list[Any] = [[(name, id(value)) for name, value in _attributes(each).items()] for each in self._classes]
+        for variables in self._namespaces.values():
+            state.append([id(value) for name, value in variables.items() if not name.startswith("__")])
         if not self._roots:
             return state
         file = io.BytesIO()

@@ -44,8 +44,12 @@ def fill(kind: type, setter: SetState, state: Any) -> type:
     return kind
 
 
+def may_fill(kind: type, identity: str) -> bool:
+    return kind in _empty or (current is not None and identity not in current and kind in _received)
+
+
 def fill_if_needed(kind: type, parts: tuple[str, SetState, Any]) -> None:
     identity, setter, state = parts
-    if kind in _empty or (current is not None and identity not in current and kind in _received):
+    if may_fill(kind, identity):
         installed.pop(identity, None)
         fill(kind, setter, state)

@@ -70,7 +70,8 @@ class _Captured:
         return is_importable(value, value) or (kind is types.FunctionType and self._add_function(value))
 
     def _add_function(self, function: types.FunctionType) -> bool:
-        variables = [(function.__globals__, name) for name in set(_global_names(function.__code__))]
+        names = {*_global_names(function.__code__), *(_globals.names_in_queries(function.__code__) or ())}
+        variables = [(function.__globals__, name) for name in names]
         variables += [(each, name) for each in (function.__kwdefaults__ or {}, function.__dict__) for name in each]
         attributes = [(cell, "cell_contents") for cell in function.__closure__ or ()]
         if function.__defaults__ is not None:

@@ -4,11 +4,14 @@ The functions of a script share one namespace in the interpreter, as they do in 
 are a *part* with a pickle and a digest of its own. Parts that share a mutable object are pickled together, so they still share it.
 """
 
+import collections
 import contextlib
 import enum
+import functools
 import importlib.util
 import io
 import pickle
+import re
 import sys
 import types
 import warnings
@@ -23,8 +26,10 @@ from ._protocol import ATOMS, Payload
 
 _VALUE: Key = "", ""  # stands for what is being pickled
 _MAX_WARNINGS = 64
+_LOOKUPS = frozenset({"eval", "evaluate", "exec", "f_globals", "globals", "query"})
 
 _warned: set[str] = set()
+_opened: "collections.deque[Bundle]" = collections.deque(maxlen=2)  # those of the last function and its arguments
 _call_namespaces: dict[str, dict[str, Any]] = {}  # of the call that a threaded interpreter is loading
 
 
@@ -66,6 +71,16 @@ def warn_once(title: str, message: str) -> None:
     warnings.warn(message, RuntimeWarning, stacklevel=level)
 
 
+@functools.lru_cache(maxsize=1024)
+def names_in_queries(code: types.CodeType) -> tuple[str, ...] | None:
+    """Returns None unless the code may look names up at run time. Its texts then name variables as pandas does, with `@`."""
+    codes = list(_guards.with_inner_code(code))
+    if all(_LOOKUPS.isdisjoint(each.co_names) for each in codes):
+        return None
+    names = {name for each in codes for text in each.co_consts if type(text) is str for name in re.findall(r"(?<!\w)@(\w+)", text)}
+    return tuple(sorted(names.difference(*((*each.co_varnames, *each.co_cellvars, *each.co_freevars) for each in codes))))
+
+
 class _Attributes:
     """Sets the attributes of a class when it is loaded."""
 
@@ -84,6 +99,7 @@ class _PartPickler(_pickling.Pickler):
         super().__init__(self.file, protocol=PROTOCOL)
         self.classes: list[Key] = []
         self._found, self._title = found, title
+        self.looks_up_names = False
 
     def reducer_override(self, value: Any) -> Any:
         if self._title is not None:
@@ -109,6 +125,10 @@ class _PartPickler(_pickling.Pickler):
         for name, value in state[1]["__globals__"].items():
             self._found.setdefault((module, name), value)
         state[1]["__globals__"] = {}
+        if (queried := names_in_queries(code)) is not None:
+            self.looks_up_names = True
+            for name in filter(function.__globals__.__contains__, queried):
+                self._found.setdefault((module, name), function.__globals__[name])
         # With `__file__`, multiprocessing would run the script in the processes that it spawns.
         kept = {name: names[name] for name in ("__package__", "__path__") if name in names}
         return _make_function, (code, module, kept, closure), state, *rest
@@ -140,6 +160,9 @@ class _Group:
         _pickling.dump_with(self.pickler, self.values, links)
         self.data, self.classes = self.pickler.file.getvalue(), self.pickler.classes
         self.has_handles = before != (len(links[0]), len(links[1] or ()))
+
+    def looks_up_names(self) -> bool:
+        return self.pickler is not None and self.pickler.looks_up_names
 
     def objects(self) -> dict[int, tuple[int, Any]]:
         return {} if self.pickler is None else self.pickler.memo.copy()  # type: ignore[no-any-return]
@@ -208,12 +231,15 @@ class Bundle(NamedTuple):
     groups: list[tuple[list[Key], int | None, bytes]]
     # The classes without their attributes. They come first, so that no `__init_subclass__` or metaclass of the script runs for them again.
     classes: bytes | None
+    looks_up_names: bool
 
     def open(self, loaded: list[Any] | None = None, has_come_with_call: bool = True) -> Any:
         """Updates the globals and classes, and returns the value.
 
         `loaded` keeps that for further calls, if it uses only immutable values. It is empty at first.
         """
+        if not _channel.is_threaded:
+            _opened.append(self)
         if loaded and loaded[1] == _kept.Generation.number:
             return loaded[0]
         _kept.limit_classes()
@@ -223,6 +249,8 @@ class Bundle(NamedTuple):
             return self._open_for_thread([] if loaded is None else loaded)
         is_task = _channel.is_in_plain_task()
         is_watched, loaded = is_task and loaded is None, [] if loaded is None else loaded
+        if is_task:
+            self._drop_old_values()
         classes = None  # keeps them alive
         for keys, digest, data in self.groups:
             if digest is None or not all(loaded if key == _VALUE else _kept.digest_of(key) == digest for key in keys):
@@ -238,6 +266,10 @@ class Bundle(NamedTuple):
         if not is_watched and all(module or not name for keys, _, _ in self.groups for module, name in keys):  # it has no classes
             loaded[1] = _kept.Generation.number
         return loaded[0]
+
+    def _drop_old_values(self) -> None:
+        if (job := _channel.current.get()) is not None and job.flags & _channel.IS_FROM_SCRIPT:
+            _kept.drop_outdated_loads({key: digest for keys, digest, _ in self.groups if digest for key in keys if key[0]})
 
     def _open_for_thread(self, loaded: list[Any]) -> Any:
         """Calls that run at the same time may have different values of a global, so each gets namespaces of its own."""
@@ -261,11 +293,18 @@ class Bundle(NamedTuple):
         return result
 
 
+def finish_call() -> None:
+    """Runs when a call's function and arguments are loaded."""
+    if _opened and (_opened[0].looks_up_names or _opened[-1].looks_up_names) and _channel.is_in_plain_task():
+        _kept.hide_all_but({key for bundle in _opened for keys, _, _ in bundle.groups for key in keys})
+    _opened.clear()
+
+
 def dump(value: Any, links: Links) -> bytes:
     """Returns the pickle of a Bundle, or of a list with only the value if that uses no globals and classes."""
     found: dict[Key, Any] = {_VALUE: value}
     parts = [_Group([_VALUE], found, links)]
-    if len(found) == 1:
+    if len(found) == 1 and not parts[0].looks_up_names():
         return parts[0].data
     while len(parts) < len(found):
         parts += [_Group([key], found, links) for key in list(found)[len(parts) :]]
@@ -273,9 +312,8 @@ def dump(value: Any, links: Links) -> bytes:
     kinds = [each.parts[0] for each in found.values() if type(each) is _Attributes and not issubclass(each.parts[0], enum.Enum)]
     has_hooks = any(type(each) in kinds or "__init_subclass__" in vars(each) for each in kinds)
     classes = _Group([_VALUE], {_VALUE: kinds}, links).data if has_hooks else None
-    return pickle.dumps(
-        Bundle([(each.keys, 0 if each.keys == [_VALUE] else each.digest(), each.data) for each in groups], classes), PROTOCOL
-    )
+    pickles = [(each.keys, 0 if each.keys == [_VALUE] else each.digest(), each.data) for each in groups]
+    return pickle.dumps(Bundle(pickles, classes, any(map(_Group.looks_up_names, parts))), PROTOCOL)
 
 
 def dump_code(value: Any) -> Payload:

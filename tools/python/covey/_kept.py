@@ -4,6 +4,7 @@ Each task starts from the script's values, apart from what earlier tasks have as
 digest of the value, so that the next call that uses it loads it again.
 """
 
+import inspect
 import sys
 import time
 from collections.abc import Iterable, Iterator
@@ -25,6 +26,8 @@ with_handles: set[Key] = set()
 in_use: "dict[_Watch, bool]" = {}  # by the running task, and whether the value has come with that call
 _variables: dict[Key, tuple[Any, int]] = {}  # as they were received, with their digests
 _watches: "dict[Key, _Watch]" = {}
+_script_digests: dict[Key, int] = {}  # those of nested calls differ although nothing has changed
+_stored: set[Key] = set()  # the classes in the object that is being read
 _warned: set[str] = set()
 
 
@@ -109,12 +112,38 @@ def _kept_values() -> Iterator[tuple[Key, frozenset[str]]]:
             yield key, _guards.names_behind(frozenset(places))
 
 
+def drop_outdated_loads(digests: dict[Key, int]) -> None:
+    """Takes the digests of a call of the script, before its values are installed.
+
+    A script that empties a place which only its workers have filled changes nothing that could be sent. So a loaded value goes when the
+    script changes a global that was used to load it.
+    """
+    changed = {key[1] for key, digest in digests.items() if _script_digests.get(key, digest) != digest}
+    _script_digests.update(digests)
+    if changed:
+        _forget([key for key, used in _kept_values() if used & changed and _holds_loaded_value(key)])
+
+
+def _holds_loaded_value(key: Key) -> bool:
+    return (_is_assigned(key) and _variables[key][0] is None) or (key in _watches and _watches[key].snapshot.has_loaded())
+
+
+def hide_all_but(brought: set[Key]) -> None:
+    """For a call that looks names up at run time. It must not find the old data of other functions, unless a loaded value needs that."""
+    others = [key for key, (value, _) in _variables.items() if key not in brought and not callable(value) and not inspect.ismodule(value)]
+    needed = {name for _, used in _kept_values() for name in used} if others else set()
+    for module, name in [key for key in others if key[1] not in needed]:
+        _forget([(module, name)])
+        namespace(module).pop(name, None)
+
+
 class _Watch:
     """Follows the values of one pickle."""
 
-    def __init__(self, keys: list[Key]) -> None:
+    def __init__(self, keys: list[Key], has_own_globals: bool) -> None:
         self.keys = keys
-        self.snapshot = Snapshot([_received(key)[0] for key in keys if key[0]], [_received(key)[0] for key in keys if not key[0]])
+        values, classes = [_received(key)[0] for key in keys if key[0]], [_received(key)[0] for key in keys if not key[0]]
+        self.snapshot = Snapshot(values, classes, has_own_globals)
         self.unchecked = 0  # the calls since the last comparison
         self._calls = 0
         self._due = 0.0
@@ -156,15 +185,33 @@ def _undo(changed: _Watch) -> None:
         _channel.warn(f"{text}; change a copy, or keep the value in an actor")
 
 
-def watch(keys: list[Key], has_come_with_call: bool) -> None:
+def watch(keys: list[Key], has_come_with_call: bool, has_own_globals: bool = False) -> None:
     """Says that the running task uses these installed values."""
     watched = _watches.get(keys[0])
     if watched is None:
         if len(keys) == 1 and type(_received(keys[0])[0]) in ATOMS:
             return
-        watched = _Watch(keys)
+        watched = _Watch(keys, has_own_globals)
         _watches.update(dict.fromkeys(keys, watched))
     in_use[watched] = has_come_with_call
+
+
+def fill_stored_class(kind: type, parts: tuple[str, _classes.SetState, Any, int]) -> None:
+    """Loads a class in an object of `put`, whose methods have copies of their globals. Tasks keep those while the digest is the same."""
+    identity, setter, state, digest = parts
+    if _channel.is_threaded or not _channel.is_in_plain_task() or not _classes.may_fill(kind, identity):
+        return _classes.fill_if_needed(kind, parts[:3])
+    if digest_of(("", identity)) != digest:
+        limit_classes()
+        install(("", identity), digest, _classes.fill(kind, setter, state))
+    _stored.add(("", identity))
+
+
+def watch_stored_classes() -> None:
+    """Runs when the whole object is loaded."""
+    while _stored:
+        if digest_of(key := _stored.pop()) is not None:
+            watch([key], has_come_with_call=False, has_own_globals=True)
 
 
 def undo_changes() -> None:

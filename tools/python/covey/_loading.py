@@ -134,6 +134,7 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
                 target, args, kwargs, retry_on = _globals.unpack(pickle.loads(job.data))
             job.data = None
         finally:
+            _globals.finish_call()
             if context.generation != _modules.generation():
                 _compare(context)
     except _modules.Mismatch as failure:

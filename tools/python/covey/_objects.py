@@ -1,13 +1,14 @@
 """Immutable values that the processes of a host read in the same memory."""
 
 import concurrent.futures
+import importlib.util
 import pickle
 import sys
 import time
 from collections.abc import Generator, Iterable, Sequence
 from typing import Any, Generic, TypeVar, overload
 
-from . import _layout, _native, _pickling, _session, _tensors
+from . import _classes, _kept, _layout, _native, _pickling, _session, _tensors
 from ._future import SKIP_COUNT, Future, cancel, finish, skip_ahead
 
 T = TypeVar("T")
@@ -33,7 +34,9 @@ class Ref(Generic[T]):
         """Returns the value. Its NumPy arrays and Arrow buffers are read-only, and its tensors copy the pages that are written."""
         whole = memoryview(fetch(self._blob, self._session))  # type: ignore[arg-type]
         parts = [whole[offset : offset + size] for offset, size in _layout.ranges_of(whole)]
-        return _pickling.load((parts[0], self._handles or None), buffers=parts[1:])  # type: ignore[no-any-return]
+        value: T = _pickling.load((parts[0], self._handles or None), buffers=parts[1:])
+        _kept.watch_stored_classes()
+        return value
 
     def __await__(self) -> Generator[Any, None, T]:
         if self._blob.memory() is None:
@@ -73,7 +76,16 @@ def store(session: _session.Session, parts: Sequence[tuple[int, Any]], size: int
     return blob
 
 
-class _SharingPickler(_pickling.Pickler):
+class _ObjectPickler(_pickling.Pickler):
+    def reduce_class(self, kind: type, identity: str, empty: tuple[Any, ...], setter: _classes.SetState, state: Any) -> tuple[Any, ...]:
+        handles: list[Any] = []
+        digest = hash(importlib.util.source_hash(_pickling.dump(kind, (handles, None, None))))
+        if handles:  # the same bytes can stand for different ones
+            return super().reduce_class(kind, identity, empty, setter, state)
+        return *empty, (identity, setter, state, digest), None, None, _kept.fill_stored_class
+
+
+class _SharingPickler(_ObjectPickler):
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
         self._storages: dict[Any, Any] = {}
@@ -105,7 +117,7 @@ def put(value: T, *, replicas: int = 0) -> Ref[T]:
         replicas = min(replicas, peers - _session.is_interpreter())  # the workers of one host have one copy
     handles: list[Any] = []
     buffers: list[pickle.PickleBuffer] = []
-    pickler = _SharingPickler if "torch" in sys.modules else _pickling.Pickler
+    pickler = _SharingPickler if "torch" in sys.modules else _ObjectPickler
     data = _pickling.dump(value, (handles, None, None), pickler, buffer_callback=buffers.append)
     return Ref(store(session, *_layout.lay_out(data, buffers), replicas), handles, session)
 
