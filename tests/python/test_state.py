@@ -1,6 +1,7 @@
 """What a worker keeps between tasks."""
 
-from support import script, write
+from lazy_pytest import pytest
+from support import PYTHON_FOR_CPP, RUN, script, write
 
 
 def test_each_call_starts_from_the_script_s_values_and_keeps_its_model():
@@ -206,3 +207,20 @@ def test_the_methods_of_an_object_keep_their_model():
         rate = 2
         assert embed.remote(covey.put(Corpus())).result()[1] == 2 and embed.map([covey.put(Table())] * 3) == [[3]] * 3
     """)
+
+
+@pytest.mark.parametrize(("launcher", "seed"), [([], "random"), ([], "7"), ([*RUN, "-n", "2"], "")], ids=["alone", "seeded", "peerd"])
+def test_all_workers_hash_alike(launcher, seed):
+    script(
+        f"""
+        import covey
+        from support import kill_worker
+        first = covey.remote(hash).remote("word").result()
+        kill_worker()
+        assert covey.remote(hash).remote("word").result() == first
+        assert {seed != "7"} or first == hash("word")
+        """,
+        *launcher,
+        PYTHONHASHSEED=seed,
+        **PYTHON_FOR_CPP,
+    )

@@ -21,4 +21,8 @@ def become_worker_if_asked() -> None:
     if os.environ.get("COVEY_ROLE", "").strip().lower() != "serve":
         return
     sys.stdout.flush()
+    if not os.environ.get("PYTHONHASHSEED", "").isdigit():
+        import zlib
+
+        os.environ["PYTHONHASHSEED"] = str(zlib.crc32(os.fsencode(os.environ.get("COVEY_CLUSTER", ""))) or 1)  # one for the whole job
     os.execv(sys.executable, [sys.executable, "-c", "import os, sys\n" + WORKER, *sys.path])

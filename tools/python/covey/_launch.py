@@ -47,6 +47,8 @@ class Launcher:
         """Without `remote_options`, the workers run on this host, where one peer stands for them all."""
         self.workers = workers
         self._owner = os.getpid()
+        seed = variables.get("PYTHONHASHSEED", os.environ.get("PYTHONHASHSEED", ""))
+        variables = {**variables, "PYTHONHASHSEED": seed if seed.isdigit() else str(int.from_bytes(os.urandom(4), "little") or 1)}
         peers = workers if remote_options else 1
         arguments = ["--attach", "--isolate"] + (["-n", str(peers + 1)] if peers is not None else [])
         if remote_options:
