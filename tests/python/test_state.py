@@ -224,3 +224,33 @@ def test_all_workers_hash_alike(launcher, seed):
         PYTHONHASHSEED=seed,
         **PYTHON_FOR_CPP,
     )
+
+
+def test_a_mapped_file_stays_mapped_or_is_read_only():
+    done = script("""
+        import os, time, numpy, covey
+        covey.init(1)
+        def fill(array, value, *after):
+            array[...] = value
+            getattr(array, "flush", int)()
+        remote = covey.remote(fill)
+        output, expected = numpy.lib.format.open_memmap("out put.npy", "w+", "f8", (400, 400)), numpy.zeros((400, 400))
+        for value, view in enumerate([lambda a: a, lambda a: a[300:], lambda a: a.T[::-3, 5], lambda a: numpy.asarray(a)[7]], 1):
+            remote.remote(view(output), value).result()
+            fill(view(expected), value)
+        covey.remote(lambda row: remote.remote(output[row], row).result()).map([10, 11])
+        remote.remote(numpy.memmap("out put.npy", "f8", "r+", output.offset + 3200 * 12, 400), 12).result()
+        expected[10:13] = [[10], [11], [12]]
+        covey.get([remote.remote(each, -1) for each in (output[0].copy(), numpy.load("out put.npy", "c"))])
+        for each in (numpy.load("out put.npy", "r"), covey.put(output), covey.remote(lambda: output[0]).remote()):
+            assert "read-only" in str(remote.remote(each, -1).exception())
+        assert (numpy.load("out put.npy") == expected).all()
+
+        late = remote.remote(output, -1, covey.remote(lambda: [time.sleep(0.01) for _ in iter(lambda: os.path.exists("go"), True)]).remote())
+        os.remove("out put.npy")
+        numpy.save("out put.npy", expected * 0)
+        os.mkdir("go")
+        assert "deleted or replaced" in str(late.exception()) and "read-only" in str(remote.remote(output, -1).exception())
+        assert covey.remote(numpy.sum).remote(output).result() == expected.sum() and not numpy.load("out put.npy").any()
+    """)
+    assert "read-only copy of the mapped file" in done.stderr and "in place" not in done.stderr

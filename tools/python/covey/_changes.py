@@ -16,7 +16,7 @@ import zlib
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from . import _pickling
+from . import _mapped, _pickling
 from ._protocol import ATOMS
 
 _MAX_PLAIN_SIZE = 1000
@@ -96,6 +96,8 @@ class _Pickler(pickle.Pickler):
             return int, (id(value),)
         if _is_code(value):
             return int, (id(getattr(value, "__code__", type(value))),)
+        if (file := _mapped.file_of(value)) is not None:
+            return int, (file.origin,)
         return (int, (id(value),)) if is_random_generator(value) or _pickling.is_hidden_generator(value) else NotImplemented
 
 

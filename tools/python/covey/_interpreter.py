@@ -15,7 +15,22 @@ import threading
 import types
 from typing import Any, NoReturn
 
-from . import _channel, _classes, _context, _globals, _kept, _loading, _modules, _native, _output, _proxy, _session, _settings, _sharing
+from . import (
+    _channel,
+    _classes,
+    _context,
+    _globals,
+    _kept,
+    _loading,
+    _mapped,
+    _modules,
+    _native,
+    _output,
+    _proxy,
+    _session,
+    _settings,
+    _sharing,
+)
 from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
@@ -303,6 +318,8 @@ class _Runner:
             raise failure
         if job.action == NEXT and not job.is_cancelled:
             _generators.pop((job.target, job.function), None)
+        if _mapped.last_copied and type(failure) is ValueError and "read-only" in str(failure):
+            _channel.warn(f"a call has a read-only copy of the mapped file {_mapped.last_copied}; return the values instead")
         if _context.Rank.gang and job.action == CALL_METHOD and not job.is_cancelled:
             _context.report_failure_of_rank(failure)
         if job.is_cancelled:

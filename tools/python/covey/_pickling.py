@@ -13,7 +13,7 @@ from typing import Any
 
 import cloudpickle
 
-from . import _classes, _layout, _native, _tensors
+from . import _classes, _layout, _mapped, _native, _tensors
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
@@ -117,6 +117,10 @@ _REDUCERS: dict[str, Callable[[Any], Any]] = {
 }
 
 
+def _is_writing_call() -> bool:
+    return _state.writing is not None and _state.writing[2] is not None
+
+
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """A function that is pickled by value takes a copy of the globals that it uses."""
 
@@ -134,6 +138,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             maker, arguments, state, _, _, setter = reduced
             state[0].pop("__slotnames__", None)  # a cache of pickle's
             return self.reduce_class(value, _classes.identify(value, arguments), (_classes.make, (maker, arguments)), setter, state)
+        if kind.__name__ in ("ndarray", "memmap") and (mapped := _mapped.reduce(value, _is_writing_call())) is not None:
+            return mapped
         if kind.__name__ == "ndarray" and self.may_share_arrays and _state.reduce_array is not None:
             return _state.reduce_array(value)
         reducer = _REDUCERS.get(kind.__name__)

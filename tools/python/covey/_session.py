@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import cloudpickle
 
-from . import _channel, _native, _proxy, _settings
+from . import _channel, _mapped, _native, _proxy, _settings
 from ._code import Publisher
 from ._errors import error
 from ._exceptions import Error
@@ -211,6 +211,7 @@ def _start(workers: int | None, settings: Settings) -> Session:
         raise
     session = Session(native, launcher, int(launcher.variables["COVEY_PEERS"]))
     session.settings = settings
+    _mapped.are_workers_local = not options
     return session
 
 

@@ -1,0 +1,114 @@
+"""Sends a NumPy array in a mapped file as its place in that file. A receiver that cannot reach the file gets a read-only copy."""
+
+import contextlib
+import functools
+import mmap
+import os
+import sys
+import weakref
+from typing import Any, NamedTuple
+
+from ._exceptions import Error
+
+_MAX_SPARE_BYTES = 1 << 20  # up to this size, a copy goes along even to this host, in case the file is deleted meanwhile
+
+are_workers_local = False
+last_copied = ""  # the path of a writable file of which this process has only a copy
+
+
+class _File(NamedTuple):
+    path: str
+    identity: tuple[str, int, int] | None  # None: it is deleted
+    origin: int  # the address that its first byte would have
+
+
+_files: "weakref.WeakKeyDictionary[mmap.mmap, _File | None]" = weakref.WeakKeyDictionary()
+_opened: "weakref.WeakValueDictionary[Any, mmap.mmap]" = weakref.WeakValueDictionary()  # each holds a descriptor
+
+
+@functools.cache
+def _host() -> str:
+    """Hosts that share a file system do not share their mappings, and would overwrite each other's pages."""
+    with contextlib.suppress(OSError), open("/proc/sys/kernel/random/boot_id") as file:
+        return file.read()
+    return os.uname().nodename
+
+
+def _identity(file: str | int) -> tuple[str, int, int] | None:
+    with contextlib.suppress(OSError):
+        about = os.stat(file)
+        return _host(), about.st_dev, about.st_ino
+    return None
+
+
+def _file_at(address: int) -> _File | None:
+    with open("/proc/self/maps", "rb") as lines:
+        for line in lines:
+            span, rights, offset, _, _, *name = line.rstrip(b"\n").split(None, 5)
+            start, end = (int(each, 16) for each in span.split(b"-"))
+            if start <= address < end:
+                path = os.fsdecode(b"".join(name))
+                is_file = rights.endswith(b"s") and not path.startswith("/dev/zero")
+                return _File(path, _identity(path), start - int(offset, 16)) if is_file else None
+    return None
+
+
+def file_of(array: Any) -> _File | None:
+    """Returns None unless it is an array whose elements are those of a file. A private mapping is not."""
+    if type(array).__name__ not in ("ndarray", "memmap") or not type(array).__module__.startswith("numpy"):
+        return None
+    owner = array.base
+    while owner is not None and not isinstance(owner, mmap.mmap):
+        owner = owner.obj if isinstance(owner, memoryview) else getattr(owner, "base", None)
+    if owner is None or not array.size or array.dtype.hasobject:
+        return None
+    if owner not in _files:
+        _files[owner] = _file_at(array.ctypes.data)
+    return _files[owner]
+
+
+def reduce(array: Any, is_for_call: bool) -> Any:
+    """Returns None for an array that is sent as any other.
+
+    A result or object keeps its value when the file changes, so it is a copy. That is read-only if a write was meant for the file.
+    """
+    is_memmap = type(array).__name__ == "memmap"
+    file = file_of(array) if is_for_call or (is_memmap and array.flags.writeable) else None
+    if file is None:
+        return None
+    is_reachable = is_for_call and are_workers_local and file.identity is not None and file.identity == _identity(file.path)
+    copy = None if is_reachable and array.nbytes > _MAX_SPARE_BYTES else sys.modules["numpy"].array(array)
+    layout = {"shape": array.shape, "dtype": array.dtype, "offset": array.ctypes.data - file.origin, "strides": array.strides}
+    end = layout["offset"] + array.itemsize + sum((count - 1) * max(step, 0) for count, step in zip(array.shape, array.strides))
+    return _load, (file.path, file.identity if is_for_call else None, end, layout, array.flags.writeable, is_memmap, copy)
+
+
+def _map(path: str, identity: tuple[str, int, int] | None, size: int, is_writable: bool) -> mmap.mmap | None:
+    if identity is None or _identity(path) != identity:
+        return None
+    with contextlib.suppress(OSError), open(path, "r+b" if is_writable else "rb") as file:
+        if _identity(file.fileno()) != identity or os.fstat(file.fileno()).st_size < size:
+            return None
+        mapping = _opened.get((identity, is_writable))
+        if mapping is None or mapping.closed or len(mapping) < size:
+            access = mmap.ACCESS_WRITE if is_writable else mmap.ACCESS_READ
+            mapping = _opened[identity, is_writable] = mmap.mmap(file.fileno(), 0, access=access)
+        return mapping
+    return None
+
+
+def _load(path: str, identity: Any, end: int, layout: dict[str, Any], is_writable: bool, is_memmap: bool, copy: Any) -> Any:
+    global last_copied
+    import numpy
+
+    mapping = _map(path, identity, end, is_writable)
+    if mapping is None:
+        if copy is None:
+            raise Error(f"cannot map {path}: it was deleted or replaced after the call was made; keep it until the call has ended")
+        last_copied = path if is_writable else last_copied
+        copy.flags.writeable = False
+        return copy.view(numpy.memmap) if is_memmap else copy
+    array: Any = numpy.ndarray.__new__(numpy.memmap if is_memmap else numpy.ndarray, buffer=mapping, **layout)
+    if is_memmap:
+        array._mmap, array.filename, array.offset, array.mode = mapping, path, layout["offset"], "r+" if is_writable else "r"
+    return array
