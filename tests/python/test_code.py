@@ -178,3 +178,28 @@ def test_another_installation_of_the_same_python_is_used():
     os.symlink(os.path.dirname(sys.modules["cloudpickle"].__file__ or ""), "site-packages/cloudpickle")
     driver = "import sys, covey\nprint(covey.remote(lambda: sys.executable).remote().result())"
     assert job_by_hand(driver, ("site-packages", ["/usr/bin/python3", "-c", "import covey"]))[0] == "/usr/bin/python3\n"
+
+
+def test_a_dropped_function_frees_what_it_has_captured():
+    script("""
+        import gc, os, sys, time, covey
+        covey.init(1)
+        class Model:
+            def pid(self):
+                return os.getpid()
+        def use(data):
+            model = covey.remote(Model).remote()
+            class Client:
+                def pid(self):
+                    return data and model.pid.remote().result()
+            for function in (lambda data=data: len(data), lambda: len(data), lambda: model.pid.remote().result(), lambda: Client().pid(), Client):
+                remote = covey.remote(function) if function is not Client else covey.remote(os.getpid)
+                covey.get([each for _ in range(3) for each in (executor.submit(function), remote.remote())])
+            return covey.remote(Client).remote().pid.remote().result()
+        executor = covey.Executor()
+        for data in (os.urandom(100), bytearray(100)):
+            references, pid = sys.getrefcount(data), use(data)
+            while os.path.exists(f"/proc/{pid}") or sys.getrefcount(data) > references:
+                gc.collect()
+                time.sleep(0.2)
+    """)

@@ -13,7 +13,7 @@ import types
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
-from . import _assignments, _channel, _native, _pickling, _session
+from . import _assignments, _channel, _kept, _native, _pickling, _session
 from ._calls import dump_call, futures_of
 from ._code import Wrapper
 from ._errors import error
@@ -206,7 +206,10 @@ class ActorHandle(Generic[T]):
 
 
 def _read_actor(index: int, description: Description) -> ActorHandle[Any]:
-    return ActorHandle(_pickling.read_handle(index), description, _session.kept())
+    actor: ActorHandle[Any] = ActorHandle(_pickling.read_handle(index), description, _session.kept())
+    if _channel.is_in_plain_task():
+        _kept.new_handles[id(actor)] = actor
+    return actor
 
 
 def _follow_actor(index: int, description: Description) -> ActorHandle[Any]:

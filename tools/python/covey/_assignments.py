@@ -12,6 +12,7 @@ import functools
 import importlib.util
 import sys
 import types
+import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -29,7 +30,7 @@ class _Constant(NamedTuple):
     literal: Any
 
 
-_known: dict[int, tuple[Any, list[_Constant], set[str]]] = {}  # by the id of a code object or class, which the entry keeps alive
+_known: dict[int, tuple[Any, list[_Constant], set[str]]] = {}  # by the id of a code object or class, with a weak reference to it
 _set_by_initializers: set[str] = set()
 
 
@@ -214,7 +215,7 @@ def check(function: Any) -> None:
             _known.clear()
         reach = _Reach(function)
         distinct = {(id(each.variables), each.name): each for each in reach.constants if each.name not in reach.assigned}
-        known = _known[id(key)] = key, list(distinct.values()), reach.unloaded
+        known = _known[id(key)] = weakref.ref(key, functools.partial(_known.pop, id(key))), list(distinct.values()), reach.unloaded
     for each in known[1]:
         if _has_changed(each) and each.name not in _set_by_initializers:
             title = f"{each.variables['__name__']}.{each.name}"

@@ -89,8 +89,8 @@ class Channel:
             return False
         return bool(data)
 
-    def has_unread(self) -> bool:
-        return bool(self.jobs or self._readable.poll(0))
+    def has_unread(self, timeout_ms: int = 0) -> bool:
+        return bool(self.jobs or self._readable.poll(timeout_ms))
 
     def _complete(self, start: bytes, size: int) -> bytearray:
         whole = bytearray(size)

@@ -1,12 +1,14 @@
 """Sends a function once, instead of with every call, where that cannot change a result."""
 
 import dis
+import functools
 import importlib.util
 import logging
 import os
 import pickle
 import sys
 import types
+import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -38,7 +40,9 @@ def _global_names(code: types.CodeType) -> Iterator[str]:
 class _Captured:
     """The variables that a function's pickle contains. Their values cannot change, so it stays right until one is assigned."""
 
-    def __init__(self) -> None:
+    def __init__(self, root: Any = None) -> None:
+        """It does not keep `root` alive, unless that refers to itself."""
+        self._root = id(root)
         self._variables: list[tuple[dict[str, Any], str, Any]] = []
         self._attributes: list[tuple[Any, str, Any]] = []
         self._seen: set[int] = set()
@@ -74,14 +78,15 @@ class _Captured:
         variables = [(function.__globals__, name) for name in names]
         variables += [(each, name) for each in (function.__kwdefaults__ or {}, function.__dict__) for name in each]
         attributes = [(cell, "cell_contents") for cell in function.__closure__ or ()]
+        same = weakref.proxy(function) if id(function) == self._root else function
         if function.__defaults__ is not None:
-            attributes.append((function, "__defaults__"))  # type: ignore[arg-type]
+            attributes.append((same, "__defaults__"))  # type: ignore[arg-type]
         try:
             new_attributes = [(owner, name, getattr(owner, name)) for owner, name in attributes]
         except ValueError:
             return False
         new_variables = [(owner, name, owner.get(name, _MISSING)) for owner, name in variables]
-        self._attributes += [(function, "__code__", function.__code__), *new_attributes]
+        self._attributes += [(same, "__code__", function.__code__), *new_attributes]
         self._variables += new_variables
         return all(self.add(each[2]) for each in [*new_attributes, *new_variables])
 
@@ -137,15 +142,18 @@ class Publisher:
             self._functions.clear()
         if known is None and "<" not in getattr(function, "__qualname__", "<"):
             _check_imported_generators(function)
-        captured = _Captured()
+        captured = _Captured(function)
         is_transient = not isinstance(function, Wrapper) and "<" in getattr(function, "__qualname__", "<")
         if (known is None and is_transient) or not captured.add(function):
-            if isinstance(function, Wrapper) or not getattr(function, "__closure__", None) or _Captured().add(function):
-                self._functions[id(function)] = function, None, None  # unless that would keep its data alive
+            self._remember(function, None, None)
             return None
         code = self._publish(*_globals.dump_code(function), REUSABLE)
-        self._functions[id(function)] = function, captured, code
+        self._remember(function, captured, code)
         return code
+
+    def _remember(self, function: Any, captured: _Captured | None, code: _native.Code | None) -> None:
+        """The entry ends with the function, so that it keeps neither data nor actors alive."""
+        self._functions[id(function)] = weakref.ref(function, functools.partial(self._functions.pop, id(function))), captured, code
 
     def for_map(self, function: Callable[..., Any]) -> Published:
         _check_imported_generators(function)

@@ -5,6 +5,7 @@ import contextlib
 import contextvars
 import faulthandler
 import functools
+import gc
 import inspect
 import itertools
 import os
@@ -61,6 +62,7 @@ from ._protocol import (
 
 _NOTHING: Payload = b"", None
 _END = object()
+_IDLE_MS = 100
 _COPIED_KIB = 2048  # about what an interpreter writes of the pages that it has inherited
 
 _generators: dict[tuple[int, int], tuple[Any, _loading.Context]] = {}  # by target and opening job; the latter is 0 for a function
@@ -421,6 +423,9 @@ class _MainRunner(_Runner):
         threads = _TaskThreads(channel)
         while True:
             if not jobs:
+                if _kept.new_handles and not self._coroutines and not channel.has_unread(_IDLE_MS):
+                    _kept.new_handles.clear()
+                    gc.collect()
                 if _proxy.released:
                     _release()
                 # The background work of an actor goes on between its calls, and that of a task does not.

@@ -7,6 +7,7 @@ digest of the value, so that the next call that uses it loads it again.
 import inspect
 import sys
 import time
+import weakref
 from collections.abc import Iterable, Iterator
 from typing import Any
 
@@ -23,6 +24,8 @@ _WORK_PER_CHECK = 10  # a large value is compared again after so many times the 
 
 namespaces: dict[str, dict[str, Any]] = {}  # of modules other than the script, for their local functions
 with_handles: set[Key] = set()
+# By id, the handles of actors that tasks have got since the last collection. A class or a recursive function holds them in a cycle.
+new_handles: "weakref.WeakValueDictionary[int, Any]" = weakref.WeakValueDictionary()
 in_use: "dict[_Watch, bool]" = {}  # by the running task, and whether the value has come with that call
 _variables: dict[Key, tuple[Any, int]] = {}  # as they were received, with their digests
 _watches: "dict[Key, _Watch]" = {}
@@ -62,6 +65,7 @@ def install(key: Key, digest: int | None, value: Any) -> None:
     _watches.pop(key, None)
     if not module:
         _classes.installed[name] = value, digest
+        (with_handles.add if digest is None else with_handles.discard)(key)
         return
     namespace(module)[name] = value
     if digest is None:
@@ -94,7 +98,10 @@ def release_handles() -> None:
     """After a task, its globals must not keep actors and objects alive."""
     while with_handles:
         module, name = with_handles.pop()
-        namespace(module).pop(name, None)
+        if module:
+            namespace(module).pop(name, None)
+        else:
+            _classes.installed.pop(name, None)
 
 
 def _is_assigned(key: Key) -> bool:

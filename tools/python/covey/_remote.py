@@ -26,7 +26,12 @@ class _Function(Wrapper):
     def __init__(self, function: Callable[..., Any], options: Options, original: "_Function | None" = None) -> None:
         functools.update_wrapper(self, function, updated=())
         self._options = options
-        self._original: Any = original or self  # the one that has the name in the module
+        self._derived_from = original
+
+    @property
+    def _original(self) -> Any:
+        """The one that has the name in the module. As an attribute, it would keep what the function has captured in a cycle."""
+        return self._derived_from or self
 
     @overload
     def options(self, *, returns: int, **options: Any) -> Any: ...
