@@ -194,3 +194,38 @@ def test_kill_does_not_wait_for_a_method_that_does_not_stop(options):
     for pid in pids if "shared" in options else ():
         os.kill(pid, signal.SIGKILL)  # a thread cannot be killed
     until(lambda: not any(map(is_running, pids)))
+
+
+def test_a_pool_of_existing_actors():
+    def run(actor, function):
+        return actor.run.remote(function)
+
+    pool = covey.ActorPool(covey.remote(Model).remote(10) for _ in range(2))
+    for function in (lambda: wait_for_file("go") or "slow", lambda: "quick", lambda: divmod(1, 0), lambda: "last"):
+        pool.submit(run, function)
+    assert pool.get_next_unordered() == "quick"
+    with pytest.raises(TimeoutError):
+        pool.get_next(0.01)
+    with pytest.raises(RuntimeError, match="earlier calls"):
+        pool.map(run, [int])
+    first_time("go")
+    assert pool.get_next() == "slow"
+    with pytest.raises(ZeroDivisionError):
+        pool.get_next()
+    assert pool.get_next() == "last" and not pool.has_next()
+    actors = [pool.pop_idle() for _ in range(3)]
+    assert actors[2] is None and not pool.has_free()
+    pool.push(actors[0])
+    assert sorted(pool.map_unordered(lambda actor, value: actor.add.remote(value), range(5))) == list(range(10, 15))
+    with pytest.raises(StopIteration):
+        pool.get_next()
+
+
+def test_a_task_gets_the_futures_of_a_map():
+    values = [1, "text", (2, 3), {"a": 4}, None]
+    futures = covey.remote(lambda value: wait_for_file("go") or value).map_futures(values)
+    gathered = covey.remote(lambda some: (covey.get(some), covey.get(some[2]), covey.wait(some, 5)[1])).remote(futures)
+    first_time("go")
+    assert gathered.result() == (values, (2, 3), []) and covey.get(covey.Pool(Model, 1).add.map_futures([1, 2])) == [1, 2]
+    assert covey.remote(covey.get).remote(covey.remote(lambda: [covey.put(5)]).remote()).result() == [5]
+    assert isinstance(covey.remote(covey.get).remote([1]).exception(), TypeError)

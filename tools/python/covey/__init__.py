@@ -11,6 +11,7 @@ with contextlib.suppress(ImportError):
     import _ssl  # noqa: F401  # loads Python's OpenSSL, which the extension module then shares
 
 from . import _session, collective, tune
+from ._actor_pool import ActorPool
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
 from ._context import Context, context
 from ._exceptions import (
@@ -70,6 +71,7 @@ __all__ = [
     "ActorHandle",
     "ActorLostError",
     "ActorNotFoundError",
+    "ActorPool",
     "App",
     "CodeMismatchError",
     "Context",

@@ -32,6 +32,7 @@ class Job:
     task: Any = None  # of asyncio, once it is a coroutine
     thread: int | None = None  # while a function runs on it
     unsent: dict[int, str] | None = None  # the unfinished line of each file
+    inputs: dict[int, Any] | None = None  # by id, the values that have arrived in place of futures
     is_cancelled = False
     is_interrupted = False
     is_done = False

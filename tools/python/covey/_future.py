@@ -28,10 +28,6 @@ SKIP_COUNT = 256
 _attach_lock = threading.Lock()
 
 
-def _same(value: T) -> T:
-    return value
-
-
 class _OnLoop:
     """A callback that runs on the event loop that has added it."""
 
@@ -144,7 +140,7 @@ class Future(concurrent.futures.Future[T]):
             raise TypeError("a function that is sent once, as by map, cannot refer to a future; pass that as an argument")
         source = None if self._session.is_closed else self._call.input()
         if inputs is not None and source is None:
-            return _same, (self.result(),)
+            return _pickling.note_input, (self.result(),)
         if inputs is not None:
             inputs.append(source)
             return _pickling.read_input, (len(inputs) - 1,)

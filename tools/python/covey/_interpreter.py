@@ -345,7 +345,7 @@ class _Runner:
             _output.flush(job)
         if payload[1]:
             _proxy.request("attach", payload[1], [])
-        job.is_done, job.data, self._must_end = True, None, must_end or status == STALE
+        job.is_done, job.data, job.inputs, self._must_end = True, None, None, must_end or status == STALE
         self._channel.unfinished.pop(job.number, None)
         self._channel.send(job, status, payload[0], must_end)
         if job.actor is None:

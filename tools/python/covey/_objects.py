@@ -1,5 +1,6 @@
 """Immutable values that the processes of a host read in the same memory."""
 
+import collections
 import concurrent.futures
 import importlib.util
 import pickle
@@ -122,6 +123,12 @@ def put(value: T, *, replicas: int = 0) -> Ref[T]:
     return Ref(store(session, *_layout.lay_out(data, buffers), replicas), handles, session)
 
 
+def _has_futures(value: Any) -> bool:
+    if isinstance(value, (list, tuple, set, frozenset, collections.deque)):
+        return any(map(_has_futures, value))
+    return isinstance(value, (Ref, concurrent.futures.Future))
+
+
 def _result_in_batch(items: list[Any], index: int) -> Any:
     future = items[index]
     if not future._call.is_done():
@@ -137,7 +144,7 @@ def get(what: Any, timeout: float | None = None) -> Any:
     """Returns the value of an object or a future, or a list of the values of several. Ctrl-C stops the calls that it waits for.
 
     Args:
-        what: A `Ref`, a future, or several of them.
+        what: A `Ref`, a future, or several of them. In a task, a value that has arrived in place of a future stands for itself.
         timeout: The seconds to wait for all futures. The calls go on afterwards.
 
     Raises:
@@ -152,6 +159,8 @@ def get(what: Any, timeout: float | None = None) -> Any:
         return what.get()
     if isinstance(what, concurrent.futures.Future):
         return what.result(timeout)
+    if _pickling.is_input(what) and not _has_futures(what):
+        return what
     if isinstance(what, (str, bytes, dict)) or not isinstance(what, Iterable):
         raise TypeError(f"covey.get takes a Ref, a future or several of them, not {type(what).__name__}")
     items = list(what)

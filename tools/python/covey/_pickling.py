@@ -13,7 +13,7 @@ from typing import Any
 
 import cloudpickle
 
-from . import _classes, _layout, _mapped, _native, _tensors
+from . import _channel, _classes, _layout, _mapped, _native, _tensors
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
@@ -248,4 +248,17 @@ def read_handle(index: int) -> Any:
 
 def read_input(index: int) -> Any:
     assert _state.inputs is not None
-    return load_result(_state.inputs[index])
+    return note_input(load_result(_state.inputs[index]))
+
+
+def note_input(value: Any) -> Any:
+    if (job := _channel.current.get()) is not None:
+        job.inputs = job.inputs or {}
+        job.inputs[id(value)] = value
+    return value
+
+
+def is_input(value: Any) -> bool:
+    """Returns whether the running call has got this value in place of a future."""
+    job = _channel.job_of_thread()
+    return job is not None and id(value) in (job.inputs or ())

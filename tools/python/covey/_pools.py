@@ -35,6 +35,13 @@ class PoolMethod:
             lambda args: Future(self._start(options, args, {}), self._pool._session), iterables, self._name if progress else None
         )
 
+    def map_futures(self, *iterables: Iterable[Any]) -> list[Future[Any]]:
+        """As that of a remote function."""
+        if not iterables:
+            raise TypeError("map_futures needs at least one iterable")
+        options = self._options.for_map()
+        return [Future(self._start(options, args, {}), self._pool._session) for args in zip(*iterables)]
+
     def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[Any]:
         """As that of a remote function. `in_flight` is by default twice what the pool can run."""
         options = self._options.for_map()
@@ -58,7 +65,7 @@ class PoolMethod:
 class Pool(Generic[T]):
     """Instances of a class that share its calls. It replaces one whose process or host is lost, and repeats that call, with a warning.
 
-    Its attributes are the methods, with `remote`, `map` and `map_as_completed`. Its length is the number of instances that are ready. It
+    Its attributes are the methods, with `remote` and the maps of a function. Its length is the number of instances that are ready. It
     ends with `covey.stop`, its `with` block or its last reference, and cannot be sent to other processes.
 
     Args:

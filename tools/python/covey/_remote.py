@@ -100,6 +100,22 @@ class RemoteFunction(_Function, Generic[T]):
             lambda args: Future(_calls.start(session, options, session.calls, function, args, {}), session), iterables, label
         )
 
+    def map_futures(self, *iterables: Iterable[Any]) -> list[Future[T]]:
+        """Starts all calls of a `map`, and returns their futures without waiting.
+
+        Args:
+            iterables: One for each parameter.
+
+        Examples:
+            >>> covey.remote(sum).remote(covey.remote(pow).map_futures([2, 3], [10, 2])).result()
+            1033
+        """
+        if not iterables:
+            raise TypeError("map_futures needs at least one iterable")
+        session = _session.kept()
+        function, options = session.code.for_map(self._original), self._options.for_map()
+        return [Future(_calls.start(session, options, session.calls, function, args, {}), session) for args in zip(*iterables)]
+
     def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[T]:
         """Calls it as `map` does, and yields the results as they finish. It reads its inputs as it goes, so they may be endless.
 

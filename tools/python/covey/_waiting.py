@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 from ._future import Future, cancel
 from ._objects import Ref
+from ._pickling import is_input
 from ._protocol import RETURNED
 from ._streams import Stream
 
@@ -21,7 +22,7 @@ def _future_of(what: Any) -> concurrent.futures.Future[Any] | None:
         return what
     if isinstance(what, Stream):
         return None if what._has_ended else what._pending()
-    if isinstance(what, Ref):
+    if isinstance(what, Ref) or is_input(what):
         return None
     raise TypeError(f"covey.wait takes futures, not {type(what).__name__}")
 
