@@ -70,6 +70,35 @@ def test_a_failure_stops_the_rest_of_a_graph_of_dask(two_workers):
     until(lambda: not is_running(os.listdir()[0].split()[1]))
 
 
+@pytest.mark.parametrize("lock", [True, False])
+@pytest.mark.parametrize("size", [4, 400_000])
+def test_dask_stores_chunks_of_the_workers_in_an_array_of_the_script(two_workers, lock, size):
+    target = np.zeros(size)
+    pids = dask.array.zeros(size, chunks=size // 4).map_blocks(lambda block: block + os.getpid(), dtype=float)
+    pids.store(target, lock=lock, scheduler=covey.dask.get)
+    assert target.all() and os.getpid() not in target
+
+
+def test_xarray_writes_netcdf_and_zarr(two_workers):
+    import xarray
+    import zarr
+
+    plain = xarray.Dataset({"heat": (("x", "y"), np.arange(48.0).reshape(8, 6)), "rain": ("x", np.arange(8))})
+    plain.to_netcdf("input.nc")
+    memory = zarr.storage.MemoryStore()
+    with dask.config.set(scheduler=covey.dask.get), xarray.open_dataset("input.nc", chunks={"x": 4}) as source:
+        changed = source - source.mean("x")
+        changed.to_netcdf("now.nc")
+        changed.to_netcdf("scipy.nc", engine="scipy")
+        changed.to_netcdf("later.nc", compute=False).compute()
+        changed.to_zarr("now.zarr", consolidated=False)
+        changed.to_zarr("later.zarr", consolidated=False, compute=False).compute()
+        changed.to_zarr(memory, consolidated=False)
+    found = [xarray.load_dataset(each) for each in ("now.nc", "scipy.nc", "later.nc")]
+    for each in found + [xarray.open_zarr(each, chunks=None, consolidated=False) for each in ("now.zarr", "later.zarr", memory)]:
+        xarray.testing.assert_equal(each, plain - plain.mean("x"))
+
+
 def test_a_shuffle_on_disk_is_refused_on_several_hosts():
     text = "import covey.dask, dask.bag; dask.bag.range(9, 3).groupby(str, shuffle='disk').compute(scheduler=covey.dask.get)"
     assert "would lose the rows" in script(text, *RUN, "-n", "3", "--threads", "1", code=1).stderr

@@ -8,11 +8,11 @@ from collections.abc import Hashable, Mapping
 from typing import Any
 
 import dask
-from dask._task_spec import convert_legacy_graph
+from dask._task_spec import GraphNode, convert_legacy_graph
 from dask.core import flatten
 from dask.order import order
 
-from . import _calls, _session
+from . import _calls, _dask_stores, _session
 from ._exceptions import Error
 from ._future import Future
 from ._options import FOR_FUNCTIONS, Options
@@ -62,6 +62,18 @@ def _refuse_shuffle_on_disk(graph: Mapping[Any, Any], session: _session.Session)
         raise Error("this graph shuffles on one host's disk, and would lose the rows of the others; use the method 'tasks'", "bad_argument")
 
 
+def _run_here(nodes: dict[Hashable, Any], wanted: set[Hashable], results: dict[Hashable, Future[Any]], values: dict[Hashable, Any]) -> None:
+    """Runs the nodes in order, and leaves the wanted ones in `values`. It holds each input only until its last use."""
+    readers = collections.Counter(each for node in nodes.values() for each in node.dependencies)
+    for key, node in nodes.items():
+        values.update({each: results.pop(each).result() for each in node.dependencies if each not in values})
+        values[key] = node({each: values[each] for each in node.dependencies})
+        for each in node.dependencies:
+            readers[each] -= 1
+            if not readers[each] and each not in wanted:
+                del values[each]
+
+
 def _nested(keys: Any, values: Mapping[Hashable, Any]) -> Any:
     return tuple(_nested(each, values) for each in keys) if isinstance(keys, list) else values[keys]
 
@@ -83,11 +95,15 @@ def get(graph: Any, keys: Any, **options: Any) -> Any:
     """
     wanted = set(flatten(keys)) if isinstance(keys, list) else {keys}
     nodes = convert_legacy_graph(dict(graph if isinstance(graph, Mapping) else graph.__dask_graph__()))
-    nodes = _needed(nodes, wanted)
+    whole, own = _dask_stores.split(_needed(nodes, wanted))
+    inputs_of_own = {each for key in own for each in whole[key].dependencies}.difference(own)
+    values = {key: value for key in inputs_of_own if not isinstance(value := _dask_stores.value_of(whole[key], whole), GraphNode)}
+    fetched = (wanted | inputs_of_own).difference(own, values)
+    nodes = _needed(whole, fetched)
     session = _session.kept()
     _refuse_shuffle_on_disk(nodes, session)
     given = {name: value for name, value in options.items() if name in FOR_FUNCTIONS and name != "returns"}
-    chains = _chains(nodes, wanted)
+    chains = _chains(nodes, fetched)
     readers = collections.Counter(each for chain in chains for each in nodes[chain[0]].dependencies)
     by_name: dict[str, Options] = {}  # the runtime expects the results of one name to have similar sizes
     results: dict[Hashable, Future[Any]] = {}
@@ -103,9 +119,10 @@ def get(graph: Any, keys: Any, **options: Any) -> Any:
             results[last]._call.dismiss_failure()  # it reaches a wanted key
             for each in inputs:
                 readers[each] -= 1
-                if not readers[each] and each not in wanted:
+                if not readers[each] and each not in fetched:
                     del results[each]
-        return _nested(keys, dict(zip(results, all_results(list(results.values())), strict=True)))
+        _run_here({key: whole[key] for key in own}, wanted, results, values)
+        return _nested(keys, values | dict(zip(results, all_results(list(results.values())), strict=True)))
     except BaseException:
         if not session.is_closed:
             group.cancel(session.native, 0, True)
