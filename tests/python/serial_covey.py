@@ -3,6 +3,7 @@
 import concurrent.futures
 import copy
 import random
+import sys
 
 IS_SERIAL = True
 
@@ -58,9 +59,13 @@ class _Function:
 
     def remote(self, *args):
         state = random.getstate()
+        script = sys.modules["__main__"]
+        options, seen, table = dict(script.OPTIONS), list(script.SEEN), list(script.TABLE)
         try:
             return _finished(self.function, *args)
         finally:
+            vars(script).update(OPTIONS=options, SEEN=seen)  # a call changes copies
+            script.TABLE[:] = table
             random.setstate(state)
 
     def map(self, items):

@@ -1,6 +1,7 @@
 """Starts scripts and waits for conditions."""
 
 import contextlib
+import json
 import os
 import re
 import signal
@@ -98,6 +99,26 @@ def started(*command, **options):
             yield child
         finally:
             child.kill()
+
+
+@contextlib.contextmanager
+def daemons(variables, monkeypatch, tmp_path):
+    """Starts one on loopback for each name, with its variables. Yields the address of the first."""
+    run(PEERD, "keygen", "key")
+    monkeypatch.setenv("COVEY_KEY_FILE", str(tmp_path / "key"))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    with contextlib.ExitStack() as stack:
+        addresses: list[str] = []
+        for name in variables:
+            join = ["--join", addresses[0]] if addresses else []
+            command = [PEERD, "up", "--json", "--deploy", "--bind", "127.0.0.1:0", "--name", name, "--state-dir", name, *join]
+            daemon = stack.enter_context(
+                started(*command, "--storage", tmp_path / "storage", stderr=subprocess.DEVNULL, env=os.environ | variables[name])
+            )
+            addresses.append(next(each["address"] for each in map(json.loads, daemon.stdout) if each["event"] == "up"))
+        for name in list(variables)[1:]:
+            until(lambda name=name: f'"{name}"' in run(PEERD, "members", "--json", "--address", addresses[0]).stdout)
+        yield addresses[0]
 
 
 def first_time(marker):

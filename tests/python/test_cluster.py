@@ -1,16 +1,14 @@
 """One script on daemons, each of which counts as a host on loopback."""
 
-import contextlib
 import json
 import os
-import subprocess
 import sys
 import zipfile
 
 import cloudpickle
 import covey
 from lazy_pytest import pytest
-from support import OWN_LIBRARIES, PEERD, TOP, run, script, started, until, write
+from support import OWN_LIBRARIES, PEERD, TOP, daemons, run, script, started, until, write
 
 pytestmark = pytest.mark.unsanitized
 
@@ -34,20 +32,8 @@ def gpus():
 
 @pytest.fixture
 def address(gpus, monkeypatch, tmp_path):
-    run(PEERD, "keygen", "key")
-    monkeypatch.setenv("COVEY_KEY_FILE", str(tmp_path / "key"))
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    with contextlib.ExitStack() as daemons:
-        addresses: list[str] = []
-        for name in "ab":
-            join = ["--join", addresses[0]] if addresses else []
-            command = [PEERD, "up", "--json", "--deploy", "--bind", "127.0.0.1:0", "--name", name, "--state-dir", name, *join]
-            daemon = daemons.enter_context(
-                started(*command, "--storage", tmp_path / "storage", stderr=subprocess.DEVNULL, env=os.environ | gpus[name])
-            )
-            addresses.append(next(each["address"] for each in map(json.loads, daemon.stdout) if each["event"] == "up"))
-        until(lambda: '"b"' in run(PEERD, "members", "--json", "--address", addresses[0]).stdout)
-        yield addresses[0]
+    with daemons(gpus, monkeypatch, tmp_path) as first:
+        yield first
 
 
 def test_peerd_run(address):

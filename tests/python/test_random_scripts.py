@@ -3,15 +3,20 @@
 import os
 import random
 import sys
+from pathlib import Path
 
 import pytest
-from support import TOP, run, write
+from support import PEERD, TOP, daemons, run, write
 
 START = """\
-import functools, os, random, signal, sys, time
+import atexit, functools, os, random, signal, sys, time
 covey = __import__(sys.argv[1])
 IS_SERIAL = hasattr(covey, "IS_SERIAL")
 covey.init({workers})
+import numpy
+FOLDER = sys.argv[2]
+MAPPED = numpy.memmap(f"{{FOLDER}}/mapped", "i8", "w+", shape=40)
+OPTIONS, SEEN, MODELS, FEE = {{"rate": 1}}, [], {{}}, 1
 RATE, TABLE, model, results = 1, [1], None, []
 ALIAS = {{"table": TABLE}}
 
@@ -36,7 +41,7 @@ def helper(x):
     return x
 
 def first_time(name):
-    name = f"{{IS_SERIAL}}-{{name}}"
+    name = f"{{FOLDER}}/{{name}}"
     is_first = not os.path.exists(name)
     open(name, "w").close()
     return is_first
@@ -68,6 +73,36 @@ def killed_once(name):
 def nested(x):
     return sum(covey.remote(compute).map(range(x)))
 
+@functools.cache
+def fee(x):
+    return x * FEE
+
+def charge(x):
+    if x not in MODELS:
+        MODELS[x] = bytes(FEE)
+    return fee(x), len(MODELS[x])
+
+def change(x):
+    OPTIONS[f"option {{x}}"] = x
+    SEEN.append(x)
+    TABLE.append(x)
+    return OPTIONS, SEEN, compute(x)
+
+def fill(view, x):
+    view += x
+
+def partition(part):
+    time.sleep(0.02)
+    return [word for word in map(str, range(30)) if hash(word) % 6 == part]
+
+class Saver:
+    def open(self, name):
+        self.name = name
+        atexit.register(first_time, f"{{name}}.handler.saved")
+    def __del__(self):
+        time.sleep(0.05)
+        first_time(f"{{self.name}}.saved")
+
 class Walker:
     steps = []
     def __init__(self, seed):
@@ -92,7 +127,7 @@ class AsyncWalker(Walker):
         return Walker.step(self)
 
 def cancel_running(future, name):
-    while not os.path.exists(f"{{IS_SERIAL}}-{{name}}") and not future.done():
+    while not os.path.exists(f"{{FOLDER}}/{{name}}") and not future.done():
         time.sleep(0.002)
     covey.cancel(future)
     return future
@@ -109,6 +144,8 @@ def show():
             print(value, value.price() if isinstance(value, Item) else "")
     print(Item.bonus, Walker.steps, random.random())
 
+savers = []
+atexit.register(savers.clear if IS_SERIAL else int)  # before Python takes the modules apart
 random.seed(0)
 actors = [covey.remote(Walker).remote(0)]
 """
@@ -143,6 +180,16 @@ STEPS = [
     "results.append(cancel_running({actor}.run.remote(endless, {i}), {i}))",
     "show(); results.append({actor}.crash_once.remote({i})); show()",
     "show(); covey.kill({actor})",
+    "FEE = {n}; fee.cache_clear(); MODELS.clear()",
+    "print(covey.remote(charge).map([1, 2, {n}] * 2))",
+    "OPTIONS['rate'] = {n}; SEEN.append({n})",
+    "results.append(covey.remote(change).remote({n}))",
+    "print(covey.remote(change).map(range({n})))",
+    "covey.remote(fill).remote(MAPPED[{i} :: -{n}], {n}).result(); print(MAPPED.tolist())",
+    "covey.remote(lambda at: fill(MAPPED[at : at + 1], {n})).map(range({n})); print(MAPPED.tolist())",
+    "print(sorted(sum(covey.remote(partition).map(range(6)), [])))",
+    "savers.append(covey.remote(Saver).remote()); savers[-1].open.remote({i})",
+    "del savers[:1]",
     "show()",
 ]
 
@@ -151,7 +198,7 @@ def generate(seed):
     choose = random.Random(seed)
     lines = [
         choose.choice(STEPS).format(n=choose.randrange(1, 6), i=index, actor=f"actors[{choose.randrange(9)} % len(actors)]")
-        for index in range(40)
+        for index in range(50)
     ]
     return START.format(workers=choose.randrange(1, 4)) + "\n".join([*lines, "show()"])
 
@@ -161,9 +208,25 @@ def seeds():
     return range(int(first), int(last) + 1) if last else range(int(first))
 
 
+def compare(seed, *launcher):
+    script = os.path.abspath(write("script.py", generate(seed)))
+    folders = Path("serial").resolve(), Path("parallel").resolve()
+    for each in folders:
+        each.mkdir()
+    serial = run(sys.executable, script, "serial_covey", folders[0], PYTHONPATH=str(TOP / "tests/python"), PYTHONDONTWRITEBYTECODE="1")
+    parallel = run(*launcher, sys.executable, script, "covey", folders[1])
+    assert parallel.stdout == serial.stdout, parallel.stderr
+    expected, saved = ({each.name for each in folder.glob("*.saved")} for folder in folders)
+    assert saved == expected, parallel.stderr
+
+
 @pytest.mark.parametrize("seed", seeds())
 def test_a_script_prints_what_its_serial_run_prints(seed):
-    script = write("script.py", generate(seed))
-    serial = run(sys.executable, script, "serial_covey", PYTHONPATH=str(TOP / "tests/python"), PYTHONDONTWRITEBYTECODE="1")
-    parallel = run(sys.executable, script, "covey")
-    assert parallel.stdout == serial.stdout, parallel.stderr
+    compare(seed)
+
+
+@pytest.mark.unsanitized
+@pytest.mark.parametrize("seed", seeds() if "COVEY_PYTHON_SEEDS" in os.environ else range(10, 12))
+def test_a_script_prints_the_same_on_three_daemons(seed, monkeypatch, tmp_path):
+    with daemons({name: {} for name in "abc"}, monkeypatch, tmp_path) as address:
+        compare(seed, PEERD, "run", "--address", address, "-n", "4", "--threads", "1")
