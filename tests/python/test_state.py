@@ -254,3 +254,16 @@ def test_a_mapped_file_stays_mapped_or_is_read_only():
         assert covey.remote(numpy.sum).remote(output).result() == expected.sum() and not numpy.load("out put.npy").any()
     """)
     assert "read-only copy of the mapped file" in done.stderr and "in place" not in done.stderr
+
+
+def test_the_script_clears_the_cache_of_a_module():
+    write("library.py", "import functools, os\n@functools.cache\ndef load(): return os.urandom(8)\ndef work(_): return load()")
+    script("""
+        import covey, library
+        covey.init(1)
+        seen = set()
+        for count in (1, 2, 3):
+            seen.update(covey.remote(library.work).map(range(3)))
+            assert len(seen) == count
+            library.load.cache_clear()
+    """)

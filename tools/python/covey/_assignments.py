@@ -16,8 +16,8 @@ import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _globals, _modules
-from ._pickling import is_by_value
+from . import _caches, _globals, _modules
+from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
 _MAX_KNOWN = 512
@@ -170,7 +170,10 @@ class _Reach:
 
 
 def _unwrapped(value: Any) -> Any:
-    """Looks only at known types, because an attribute of another value could run its code."""
+    """Looks only at known types, because an attribute of another value could run its code.
+
+    Calls use the caches that it passes, so it has their clearings counted.
+    """
     for _ in range(8):
         kind = type(value)
         if kind is types.FunctionType and not value.__dict__:
@@ -182,6 +185,8 @@ def _unwrapped(value: Any) -> Any:
         elif kind in (staticmethod, classmethod, types.MethodType):
             value = value.__func__
         elif (kind is types.FunctionType or str(kind.__module__).startswith(("covey.", "functools"))) and hasattr(value, "__wrapped__"):
+            if kind.__name__ == "_lru_cache_wrapper" and "cache_clear" not in vars(value) and is_importable(value, value):
+                _caches.count_clearings(value, is_imported=True)
             value = value.__wrapped__
         else:
             break

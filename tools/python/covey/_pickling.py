@@ -7,13 +7,12 @@ import pickle
 import sys
 import threading
 import types
-import weakref
 from collections.abc import Callable, Iterable
 from typing import Any
 
 import cloudpickle
 
-from . import _channel, _classes, _layout, _mapped, _native, _tensors
+from . import _caches, _channel, _classes, _layout, _mapped, _native, _tensors
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
@@ -63,30 +62,10 @@ def _marshal(code: types.CodeType, file: str) -> bytes:
     return marshal.dumps(code)
 
 
-class _CountedClear:
-    """Takes the place of a cache's `cache_clear`. Its count is in the cache's pickle, so a clearing reaches the workers."""
-
-    def __init__(self, cache: Any) -> None:
-        self._cache, self.count = weakref.ref(cache), 0
-
-    def __call__(self) -> None:
-        self.count += 1
-        if (cache := self._cache()) is not None:
-            type(cache).cache_clear(cache)
-
-
-def _make_cache(function: Callable[..., Any], parameters: dict[str, Any], clearings: int = 0) -> Any:
-    cache: Any = functools.lru_cache(**parameters)(function)
-    cache.cache_clear = _CountedClear(cache)
-    cache.cache_clear.count = clearings
-    return cache
-
-
 def _reduce_cache(cache: Any) -> Any:
     if is_importable(cache, cache):
         return NotImplemented
-    clear = vars(cache).setdefault("cache_clear", _CountedClear(cache))
-    return _make_cache, (cache.__wrapped__, cache.cache_parameters(), getattr(clear, "count", 0))
+    return _caches.make, (cache.__wrapped__, cache.cache_parameters(), _caches.count_clearings(cache))
 
 
 def _reduce_cached_property(value: Any) -> Any:

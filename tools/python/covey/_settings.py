@@ -7,9 +7,10 @@ import pickle
 import re
 import sys
 import warnings
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from . import _channel
+from . import _caches, _channel
 from ._protocol import LOG_RECORD, WARNING
 
 # A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
@@ -25,6 +26,7 @@ class Settings(NamedTuple):
     loggers: dict[str, LoggerState]
     disabled_level: int
     authkey: bytes | None
+    clearings: Mapping[tuple[str, str], int]
 
 
 def _directory() -> str:
@@ -49,7 +51,7 @@ def current() -> Settings:
     root: Any = logging.root
     # Each change of a level clears `_cache`, and each new handler is in `_handlerList`.
     handlers = len(logging._handlerList)  # type: ignore[attr-defined]
-    signs = _directory(), warnings.filters, _MARK in root._cache, len(root.handlers), handlers, len(sys.modules)
+    signs = _directory(), warnings.filters, _MARK in root._cache, len(root.handlers), handlers, len(sys.modules), _caches.imported
     if _current is not None and signs == _current[0]:
         return _current[1]
     root._cache[_MARK] = False
@@ -63,6 +65,7 @@ def current() -> Settings:
         {name: state for name, state in states.items() if state != _PLAIN_LOGGER or not name},
         root.manager.disable,
         bytes(process.current_process().authkey) if hasattr(process, "current_process") else None,  # type: ignore[union-attr]
+        _caches.imported,
     )
     if _current is not None and settings == _current[1]:
         settings = _current[1]
@@ -179,6 +182,7 @@ def apply_before_loading(theirs: Settings) -> None:
 def apply(theirs: Settings) -> None:
     """Comes after the imports, as the settings of a script do."""
     before, Applied.settings = Applied.settings, theirs
+    _caches.clear_imported(theirs.clearings)
     if before is None or before.filters != theirs.filters:
         own = [each for each in warnings.filters if each not in Applied.filters] if before is not None else []
         Applied.filters = [(action, text, _category(names), *rest) for action, text, names, *rest in theirs.filters]
