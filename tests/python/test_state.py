@@ -267,3 +267,17 @@ def test_the_script_clears_the_cache_of_a_module():
             assert len(seen) == count
             library.load.cache_clear()
     """)
+
+
+@pytest.mark.parametrize("is_compared", [False, True])
+def test_a_script_that_hashes_as_its_tasks_do_is_warned(is_compared):
+    text = f"""
+        import covey
+        def part(word):
+            return hash(word) % 4
+        @covey.remote
+        def work(word):
+            return part(word)
+        work.remote("a").result() == {"part('a')" if is_compared else 0}
+    """
+    assert ("PYTHONHASHSEED=1" in script(text, PYTHONHASHSEED="random").stderr) == is_compared

@@ -6,13 +6,16 @@ are a *part* with a pickle and a digest of its own. Parts that share a mutable o
 
 import collections
 import contextlib
+import dis
 import enum
 import functools
 import importlib.util
 import io
+import os
 import pickle
 import re
 import sys
+import traceback
 import types
 import warnings
 from collections.abc import Iterator
@@ -58,6 +61,33 @@ def check_generator(value: Any, title: str) -> None:
         f"covey copies the random generator {title} to each process, so calls can draw the same numbers; "
         "pass each call a seed, or make the generator in the task or actor",
     )
+
+
+@functools.lru_cache(maxsize=1024)
+def _check_hashing(code: types.CodeType) -> None:
+    """Warns if a function that is sent calls `hash`, and the script may do so too."""
+    if _classes.current is not None or os.environ.get("PYTHONHASHSEED", "").isdigit() or code.co_name == "__hash__":
+        return
+    if "hash" in _guards.names_in(code) and "hash" not in namespace("__main__") and "hash" in _names_of_script():
+        warn_once(
+            "hash()",
+            f"{code.co_name} calls hash(), which for strings is the same on all of covey's workers, but differs in this script; "
+            "start it with PYTHONHASHSEED=1, or use zlib.crc32",
+        )
+
+
+def _names_of_script() -> set[str]:
+    """Returns the names in the script's running code, and in the plain functions that it names."""
+    variables = namespace("__main__")
+    codes = [frame.f_code for frame, _ in traceback.walk_stack(sys._getframe()) if frame.f_globals is variables]
+    names: set[str] = set()
+    while codes:
+        code = codes.pop()
+        new = {each.argval for each in dis.get_instructions(code) if each.opname in ("LOAD_NAME", "LOAD_GLOBAL")} - names
+        names |= new
+        codes += [each for each in code.co_consts if isinstance(each, types.CodeType) and each.co_name.startswith("<")]
+        codes += [variables[name].__code__ for name in new if type(variables.get(name)) is types.FunctionType]
+    return names
 
 
 def warn_once(title: str, message: str) -> None:
@@ -122,6 +152,7 @@ class _PartPickler(_pickling.Pickler):
         if module is None:
             return reduced
         self._add_own_name(function)
+        _check_hashing(code)
         for name, value in state[1]["__globals__"].items():
             self._found.setdefault((module, name), value)
         state[1]["__globals__"] = {}

@@ -38,7 +38,7 @@ def with_inner_code(code: types.CodeType) -> Iterator[types.CodeType]:
 
 
 @functools.lru_cache(maxsize=_MAX_FUNCTIONS)
-def _names_in(code: types.CodeType) -> frozenset[str]:
+def names_in(code: types.CodeType) -> frozenset[str]:
     return _names_of(dis.get_instructions(code))
 
 
@@ -51,7 +51,7 @@ def _names_of(steps: Iterable[dis.Instruction]) -> frozenset[str]:
     names: set[str] = set()
     for each in steps:
         if isinstance(each.argval, types.CodeType):
-            names |= _names_in(each.argval)
+            names |= names_in(each.argval)
         elif each.opcode in dis.hasname:
             names.add("." + each.argval if each.opname.endswith(("_ATTR", "_METHOD")) else each.argval)
     return frozenset(names)
@@ -80,7 +80,7 @@ def _with_callees(names: frozenset[str]) -> frozenset[str]:
     """Adds the names in the functions and classes that have these names, and so on."""
     while True:
         called = [each for each in list(_functions) if not names.isdisjoint(_names_for(each))]
-        more = names.union(*map(_names_in, called))
+        more = names.union(*map(names_in, called))
         if more == names:
             return names
         names = more
@@ -90,7 +90,7 @@ def _with_callees(names: frozenset[str]) -> frozenset[str]:
 def names_behind(places: frozenset[str]) -> frozenset[str]:
     """Returns the names that the loading of a value may use. `places` name the global, attributes or cached function that hold it."""
     found = _with_callees(places)
-    for code in [inner for each in list(_functions) for inner in with_inner_code(each) if places & _names_in(inner)]:
+    for code in [inner for each in list(_functions) for inner in with_inner_code(each) if places & names_in(inner)]:
         for branch in _branches(code):
             if places & branch.earlier and places & (branch.tested | (inside := _with_callees(branch.inside))):
                 found |= inside
