@@ -122,6 +122,23 @@ def test_a_grid_search_gives_the_serial_result_while_a_worker_is_killed(tmp_path
     np.testing.assert_array_equal(parallel.cv_results_["mean_test_score"], serial.cv_results_["mean_test_score"])
 
 
+def test_a_global_data_frame_or_model_is_restored_only_after_a_change():
+    done = script("""
+        import covey, pandas
+        from sklearn.preprocessing import StandardScaler
+        covey.init(1)
+        read, changed = (pandas.DataFrame({"x": [1, 2], "name": ["a", "b"]}) for _ in range(2))
+        read["y"] = pandas.to_datetime(["2020", "2021"])
+        fitted, unfitted, LIMIT = StandardScaler().fit([[0], [2]]), StandardScaler(), 1
+        assert covey.remote(lambda _: read.groupby("name").x.sum().sum() + len(read.query("x > @LIMIT").values)).map(range(3)) == [4] * 3
+        def work(_):
+            changed["x"] += 4
+            return changed.x.tolist(), fitted.transform([[3]]).item(), unfitted.partial_fit([[1]]).n_samples_seen_
+        assert covey.remote(work).map(range(3)) == [([5, 6], 2, 1)] * 3
+    """)
+    assert [name for name in ("read", "changed", "fitted", "unfitted") if repr(name) in done.stderr] == ["changed", "unfitted"]
+
+
 def test_a_notebook():
     manager, client = start_new_kernel(startup_timeout=LIMIT_S)
 

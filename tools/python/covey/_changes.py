@@ -94,6 +94,8 @@ class _Pickler(pickle.Pickler):
             return NotImplemented
         if isinstance(value, type):
             return int, (id(value),)
+        if hasattr(type(value), "_ndarray") and type(value).__module__.startswith("pandas"):  # its pickle has a cache that reading fills
+            return int, (value._ndarray, value.dtype)
         if _is_code(value):
             return int, (id(getattr(value, "__code__", type(value))),)
         if (file := _mapped.file_of(value)) is not None:
