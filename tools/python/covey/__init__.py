@@ -11,6 +11,7 @@ with contextlib.suppress(ImportError):
     import _ssl  # noqa: F401  # loads Python's OpenSSL, which the extension module then shares
 
 from . import _session, collective, tune
+from ._actor_pool import ActorPool
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
 from ._context import Context, context
 from ._exceptions import (
@@ -41,7 +42,7 @@ from ._pools import Pool
 from ._programs import Program
 from ._queue import Queue
 from ._remote import RemoteFunction, RemoteGenerator, remote
-from ._session import gpus, init, shutdown, workers
+from ._session import cluster_resources, gpus, init, shutdown, workers
 from ._streams import Stream
 from ._waiting import wait
 
@@ -70,6 +71,7 @@ __all__ = [
     "ActorHandle",
     "ActorLostError",
     "ActorNotFoundError",
+    "ActorPool",
     "App",
     "CodeMismatchError",
     "Context",
@@ -108,6 +110,7 @@ __all__ = [
     "__version__",
     "batched",
     "cancel",
+    "cluster_resources",
     "collective",
     "context",
     "durable",

@@ -12,11 +12,12 @@ import functools
 import importlib.util
 import sys
 import types
+import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _globals, _modules
-from ._pickling import is_by_value
+from . import _caches, _globals, _modules
+from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
 _MAX_KNOWN = 512
@@ -29,7 +30,7 @@ class _Constant(NamedTuple):
     literal: Any
 
 
-_known: dict[int, tuple[Any, list[_Constant], set[str]]] = {}  # by the id of a code object or class, which the entry keeps alive
+_known: dict[int, tuple[Any, list[_Constant], set[str]]] = {}  # by the id of a code object or class, with a weak reference to it
 _set_by_initializers: set[str] = set()
 
 
@@ -169,7 +170,10 @@ class _Reach:
 
 
 def _unwrapped(value: Any) -> Any:
-    """Looks only at known types, because an attribute of another value could run its code."""
+    """Looks only at known types, because an attribute of another value could run its code.
+
+    Calls use the caches that it passes, so it has their clearings counted.
+    """
     for _ in range(8):
         kind = type(value)
         if kind is types.FunctionType and not value.__dict__:
@@ -181,6 +185,8 @@ def _unwrapped(value: Any) -> Any:
         elif kind in (staticmethod, classmethod, types.MethodType):
             value = value.__func__
         elif (kind is types.FunctionType or str(kind.__module__).startswith(("covey.", "functools"))) and hasattr(value, "__wrapped__"):
+            if kind.__name__ == "_lru_cache_wrapper" and "cache_clear" not in vars(value) and is_importable(value, value):
+                _caches.count_clearings(value, is_imported=True)
             value = value.__wrapped__
         else:
             break
@@ -214,7 +220,7 @@ def check(function: Any) -> None:
             _known.clear()
         reach = _Reach(function)
         distinct = {(id(each.variables), each.name): each for each in reach.constants if each.name not in reach.assigned}
-        known = _known[id(key)] = key, list(distinct.values()), reach.unloaded
+        known = _known[id(key)] = weakref.ref(key, functools.partial(_known.pop, id(key))), list(distinct.values()), reach.unloaded
     for each in known[1]:
         if _has_changed(each) and each.name not in _set_by_initializers:
             title = f"{each.variables['__name__']}.{each.name}"

@@ -7,11 +7,12 @@ import select
 import signal
 import socket
 import struct
+import sys
 import threading
 from typing import Any
 
 from . import _native
-from ._protocol import CANCEL, INTERRUPT, PRINTED
+from ._protocol import CANCEL, INTERRUPT, PRINTED, WARNING
 
 HAS_LINKS, HAS_PRINTER, IS_FROM_SCRIPT, REPORTS_START, ENDS_BATCH, IS_SHARED = 1, 2, 4, 8, 16, 32
 INTERRUPT_SIGNAL = signal.SIGRTMIN + 2  # says that there is something to read
@@ -31,6 +32,7 @@ class Job:
     task: Any = None  # of asyncio, once it is a coroutine
     thread: int | None = None  # while a function runs on it
     unsent: dict[int, str] | None = None  # the unfinished line of each file
+    inputs: dict[int, Any] | None = None  # by id, the values that have arrived in place of futures
     is_cancelled = False
     is_interrupted = False
     is_done = False
@@ -88,8 +90,8 @@ class Channel:
             return False
         return bool(data)
 
-    def has_unread(self) -> bool:
-        return bool(self.jobs or self._readable.poll(0))
+    def has_unread(self, timeout_ms: int = 0) -> bool:
+        return bool(self.jobs or self._readable.poll(timeout_ms))
 
     def _complete(self, start: bytes, size: int) -> bytearray:
         whole = bytearray(size)
@@ -169,6 +171,7 @@ class Channel:
 
 
 channel: Channel | None = None  # in an interpreter
+is_threaded = False  # the interpreter runs several tasks at a time
 only_actor: Any = None  # unless the interpreter is shared
 current: contextvars.ContextVar[Job | None] = contextvars.ContextVar("job", default=None)
 
@@ -184,6 +187,12 @@ def job_of_thread() -> Job | None:
     return unfinished[0] if len(unfinished) == 1 else None
 
 
+def is_in_plain_task() -> bool:
+    """Returns False where state lasts: in a script, an actor, and the processes of an executor with an initializer."""
+    job = current.get()
+    return job is not None and job.actor is None and not job.initializer
+
+
 def printing_job() -> Job | None:
     job = job_of_thread()
     return job if job is not None and job.flags & HAS_PRINTER else None
@@ -195,3 +204,9 @@ def send_output(kind: int, data: bytes) -> bool:
     if job is not None and channel is not None:
         channel.send(job, PRINTED, data, kind)
     return job is not None
+
+
+def warn(text: str) -> None:
+    """Warns the script, or else on this process's standard error, which the launcher shows."""
+    if not send_output(WARNING, text.encode(errors="backslashreplace")):
+        print(f"covey: warning: {text}", file=sys.stderr, flush=True)

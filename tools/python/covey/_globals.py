@@ -4,82 +4,90 @@ The functions of a script share one namespace in the interpreter, as they do in 
 are a *part* with a pickle and a digest of its own. Parts that share a mutable object are pickled together, so they still share it.
 """
 
+import collections
 import contextlib
+import dis
 import enum
+import functools
 import importlib.util
 import io
-import logging
+import os
 import pickle
+import re
 import sys
+import traceback
 import types
 import warnings
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _channel, _classes, _pickling
+from . import _channel, _classes, _guards, _kept, _pickling
+from ._changes import can_change, is_random_generator
+from ._kept import Key, namespace
 from ._pickling import PROTOCOL, Links
-from ._protocol import ATOMS, WARNING, Payload
+from ._protocol import ATOMS, Payload
 
-# A module and the name of its variable; "" and the identity of a class; or _VALUE, for what is being pickled.
-Key = tuple[str, str]
-_VALUE: Key = "", ""
-_MAX_CLASSES = 1024
+_VALUE: Key = "", ""  # stands for what is being pickled
 _MAX_WARNINGS = 64
-_MAX_WATCHED_BYTES = 256 << 20
+_LOOKUPS = frozenset({"eval", "evaluate", "exec", "f_globals", "globals", "query"})
 
-_namespaces: dict[str, dict[str, Any]] = {}  # of modules other than the script, for their local functions
-_digests: dict[Key, int] = {}  # of the variables that this process has received
-with_handles: set[Key] = set()
 _warned: set[str] = set()
-_watched: "dict[Key, _Watch]" = {}
-
-_UNCHANGING = (
-    *(*ATOMS, tuple, frozenset, range, type, enum.Enum, logging.Logger),
-    *(types.CodeType, types.ModuleType, types.BuiltinFunctionType, types.MappingProxyType, types.GenericAlias, types.UnionType),
-)
-_UNCHANGING_MODULES = frozenset({"typing", "dataclasses", "re", "pathlib", "numpy.dtypes", "covey._objects", "covey._options"})
-_UNCHANGING_NAMES = frozenset({"dtype", "ufunc", "device", "ActorHandle", "ActorClass", "Description", "_ArrayFunctionDispatcher"})
-_GENERATORS = {"random": ("Random",), "numpy.random": ("RandomState", "BitGenerator", "Generator"), "torch": ("Generator",)}
-
-
-def _namespace(module: str) -> dict[str, Any]:
-    if module == "__main__":
-        return vars(sys.modules[module])
-    return _namespaces.get(module) or _namespaces.setdefault(module, {"__name__": module})
+_opened: "collections.deque[Bundle]" = collections.deque(maxlen=2)  # those of the last function and its arguments
+_call_namespaces: dict[str, dict[str, Any]] = {}  # of the call that a threaded interpreter is loading
 
 
 def _module_of(variables: dict[str, Any]) -> str | None:
     """Returns None for globals that no module has, such as those of a function that a task has returned."""
     name = variables.get("__name__")
     is_known = isinstance(name, str) and (
-        variables is getattr(sys.modules.get(name), "__dict__", None) or variables is _namespaces.get(name)
+        variables is getattr(sys.modules.get(name), "__dict__", None) or variables is _kept.namespaces.get(name)
     )
     return name if is_known and name else None
 
 
 def _make_function(code: types.CodeType, module: str, names: dict[str, Any], closure: Any) -> types.FunctionType:
-    variables = _namespace(module)
+    variables = _call_namespaces.setdefault(module, {"__name__": module}) if _channel.is_threaded else namespace(module)
     variables.update(names)
+    _guards.note_function(code)
     return types.FunctionType(code, variables, None, None, closure)
-
-
-def _is_generator(value: Any) -> bool:
-    module = type(value).__module__
-    if not isinstance(module, str) or not module.startswith(("random", "numpy.random", "torch")):
-        return False
-    kinds = tuple(getattr(sys.modules[module], name) for module, names in _GENERATORS.items() if module in sys.modules for name in names)
-    return isinstance(value, kinds) and type(value).__name__ != "SystemRandom" and not _pickling.is_hidden_generator(value)
 
 
 def check_generator(value: Any, title: str) -> None:
     """Warns once if the value is a random generator, which each interpreter gets a copy of."""
-    if _classes.current is not None or not _is_generator(value):
+    if _classes.current is not None or not is_random_generator(value):
         return
     warn_once(
         title,
         f"covey copies the random generator {title} to each process, so calls can draw the same numbers; "
         "pass each call a seed, or make the generator in the task or actor",
     )
+
+
+@functools.lru_cache(maxsize=1024)
+def _check_hashing(code: types.CodeType) -> None:
+    """Warns if a function that is sent calls `hash`, and the script may do so too."""
+    if _classes.current is not None or os.environ.get("PYTHONHASHSEED", "").isdigit() or code.co_name == "__hash__":
+        return
+    if "hash" in _guards.names_in(code) and "hash" not in namespace("__main__") and "hash" in _names_of_script():
+        warn_once(
+            "hash()",
+            f"{code.co_name} calls hash(), which for strings is the same on all of covey's workers, but differs in this script; "
+            "start it with PYTHONHASHSEED=1, or use zlib.crc32",
+        )
+
+
+def _names_of_script() -> set[str]:
+    """Returns the names in the script's running code, and in the plain functions that it names."""
+    variables = namespace("__main__")
+    codes = [frame.f_code for frame, _ in traceback.walk_stack(sys._getframe()) if frame.f_globals is variables]
+    names: set[str] = set()
+    while codes:
+        code = codes.pop()
+        new = {each.argval for each in dis.get_instructions(code) if each.opname in ("LOAD_NAME", "LOAD_GLOBAL")} - names
+        names |= new
+        codes += [each for each in code.co_consts if isinstance(each, types.CodeType) and each.co_name.startswith("<")]
+        codes += [variables[name].__code__ for name in new if type(variables.get(name)) is types.FunctionType]
+    return names
 
 
 def warn_once(title: str, message: str) -> None:
@@ -91,6 +99,16 @@ def warn_once(title: str, message: str) -> None:
     while frame.f_back is not None and frame.f_globals.get("__package__") in (__package__, "cloudpickle", "concurrent.futures"):
         frame, level = frame.f_back, level + 1
     warnings.warn(message, RuntimeWarning, stacklevel=level)
+
+
+@functools.lru_cache(maxsize=1024)
+def names_in_queries(code: types.CodeType) -> tuple[str, ...] | None:
+    """Returns None unless the code may look names up at run time. Its texts then name variables as pandas does, with `@`."""
+    codes = list(_guards.with_inner_code(code))
+    if all(_LOOKUPS.isdisjoint(each.co_names) for each in codes):
+        return None
+    names = {name for each in codes for text in each.co_consts if type(text) is str for name in re.findall(r"(?<!\w)@(\w+)", text)}
+    return tuple(sorted(names.difference(*((*each.co_varnames, *each.co_cellvars, *each.co_freevars) for each in codes))))
 
 
 class _Attributes:
@@ -111,6 +129,7 @@ class _PartPickler(_pickling.Pickler):
         super().__init__(self.file, protocol=PROTOCOL)
         self.classes: list[Key] = []
         self._found, self._title = found, title
+        self.looks_up_names = False
 
     def reducer_override(self, value: Any) -> Any:
         if self._title is not None:
@@ -119,7 +138,7 @@ class _PartPickler(_pickling.Pickler):
 
     def _add_own_name(self, value: Any) -> None:
         """pickle, and so multiprocessing, looks for a function or class under its name."""
-        if value.__module__ == "__main__" and _namespace("__main__").get(value.__qualname__) is value:
+        if value.__module__ == "__main__" and namespace("__main__").get(value.__qualname__) is value:
             self._found.setdefault(("__main__", value.__qualname__), value)
 
     def reduce_function(self, function: types.FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
@@ -133,9 +152,14 @@ class _PartPickler(_pickling.Pickler):
         if module is None:
             return reduced
         self._add_own_name(function)
+        _check_hashing(code)
         for name, value in state[1]["__globals__"].items():
             self._found.setdefault((module, name), value)
         state[1]["__globals__"] = {}
+        if (queried := names_in_queries(code)) is not None:
+            self.looks_up_names = True
+            for name in filter(function.__globals__.__contains__, queried):
+                self._found.setdefault((module, name), function.__globals__[name])
         # With `__file__`, multiprocessing would run the script in the processes that it spawns.
         kept = {name: names[name] for name in ("__package__", "__path__") if name in names}
         return _make_function, (code, module, kept, closure), state, *rest
@@ -145,13 +169,6 @@ class _PartPickler(_pickling.Pickler):
         self._add_own_name(kind)
         self.classes.append(("", identity))
         return empty
-
-
-def _can_change(value: Any) -> bool:
-    kind = type(value)
-    if isinstance(value, _UNCHANGING) or kind.__module__ in _UNCHANGING_MODULES or kind.__name__ in _UNCHANGING_NAMES:
-        return False
-    return not callable(value) or not _pickling.is_importable(value, value)
 
 
 class _Group:
@@ -174,6 +191,9 @@ class _Group:
         _pickling.dump_with(self.pickler, self.values, links)
         self.data, self.classes = self.pickler.file.getvalue(), self.pickler.classes
         self.has_handles = before != (len(links[0]), len(links[1] or ()))
+
+    def looks_up_names(self) -> bool:
+        return self.pickler is not None and self.pickler.looks_up_names
 
     def objects(self) -> dict[int, tuple[int, Any]]:
         return {} if self.pickler is None else self.pickler.memo.copy()  # type: ignore[no-any-return]
@@ -225,50 +245,15 @@ def _join_sharing(parts: list[_Group], found: dict[Key, Any], links: Links) -> l
     for part in parts[1:]:
         for address, (_, value) in part.objects().items():
             owner = owners.setdefault(address, (part, value))[0]
-            if owner is not part and _can_change(value):
+            if owner is not part and can_change(value):
                 leaders[leader_of(part)] = leader_of(owner)
     for address in owners.keys() & parts[0].objects().keys() if owners else ():
-        if _can_change(owners[address][1]):
+        if can_change(owners[address][1]):
             leaders[leader_of(parts[0])] = leader_of(owners[address][0])
     members: dict[_Group, list[_Group]] = {}
     for part in _in_order(sorted(parts, key=lambda each: each.keys)):
         members.setdefault(leader_of(part), []).append(part)
     return [same[0] if len(same) == 1 else _Group([each.keys[0] for each in same], found, links) for same in members.values()]
-
-
-class _Installs:
-    count = 0
-
-
-class _Watch:
-    """Notices that a task has changed a global in place, which later tasks see in one process and not in another. Filling a cache is fine."""
-
-    def __init__(self, key: Key, value: Any) -> None:
-        self._key, self._value, self._uses = key, value, 0
-        self._filled = self._count_filled()
-        self._state = self._pickled()
-
-    def _count_filled(self) -> int:
-        entries = self._value if isinstance(self._value, dict) else getattr(self._value, "__dict__", {})
-        return sum(each is not None for each in entries.values())
-
-    def _pickled(self) -> Any:
-        with contextlib.suppress(Exception):
-            return importlib.util.source_hash(_Group([self._key], {self._key: self._value}, ([], None, [])).data)
-        return None
-
-    def check(self) -> None:
-        """Pickling takes time, so it does that ever more rarely."""
-        self._uses += 1
-        if self._uses & (self._uses - 1):
-            return
-        is_cache = _namespace(self._key[0]).get(self._key[1]) is not self._value or self._count_filled() > self._filled
-        if not is_cache and self._pickled() == self._state:
-            return
-        del _watched[self._key]
-        if not is_cache:
-            text = f"a task has changed the global {self._key[1]!r}, which only later tasks in its process see; change a copy instead"
-            _channel.send_output(WARNING, text.encode())
 
 
 class Bundle(NamedTuple):
@@ -277,70 +262,80 @@ class Bundle(NamedTuple):
     groups: list[tuple[list[Key], int | None, bytes]]
     # The classes without their attributes. They come first, so that no `__init_subclass__` or metaclass of the script runs for them again.
     classes: bytes | None
+    looks_up_names: bool
 
-    def open(self, loaded: list[Any] | None = None) -> Any:
-        """Updates the globals and classes, and returns the value. `loaded` keeps that for further calls; it is empty at first."""
-        if loaded and loaded[1] == _Installs.count and not _watched:
+    def open(self, loaded: list[Any] | None = None, has_come_with_call: bool = True) -> Any:
+        """Updates the globals and classes, and returns the value.
+
+        `loaded` keeps that for further calls, if it uses only immutable values. It is empty at first.
+        """
+        if not _channel.is_threaded:
+            _opened.append(self)
+        if loaded and loaded[1] == _kept.Generation.number:
             return loaded[0]
-        if len(_classes.installed) > _MAX_CLASSES:
-            _classes.installed.clear()
+        _kept.limit_classes()
         if _classes.current is not None:
             _classes.current.update(name for keys, _, _ in self.groups for module, name in keys if not module)
-        loaded = [] if loaded is None else loaded
-        job = _channel.current.get()
-        is_task = job is not None and job.actor is None and not job.initializer
+        if _channel.is_threaded:
+            return self._open_for_thread([] if loaded is None else loaded)
+        is_task = _channel.is_in_plain_task()
+        is_watched, loaded = is_task and loaded is None, [] if loaded is None else loaded
+        if is_task:
+            self._drop_old_values()
         classes = None  # keeps them alive
         for keys, digest, data in self.groups:
-            if digest is not None and all(loaded if key == _VALUE else _digest_of(key) == digest for key in keys):
-                for key in _watched.keys() & keys if _watched else ():
-                    _watched[key].check()
-                continue
-            classes = classes or (self.classes and pickle.loads(self.classes))
-            for key, value in zip(keys, pickle.loads(data), strict=True):
-                if key == _VALUE:
-                    loaded[:] = [value, None]
-                else:
-                    _install(key, digest, value)
-                    _watched.pop(key, None)
-                    is_data = key[0] and type(value) is not types.FunctionType and not _is_generator(value)
-                    if is_task and is_data and digest and _VALUE not in keys and len(data) < _MAX_WATCHED_BYTES and _can_change(value):
-                        _watched[key] = _Watch(key, value)
-        if all(module or not name for keys, _, _ in self.groups for module, name in keys):  # it has no classes
-            loaded[1] = _Installs.count
+            if digest is None or not all(loaded if key == _VALUE else _kept.digest_of(key) == digest for key in keys):
+                classes = classes or (self.classes and pickle.loads(self.classes))
+                for key, value in zip(keys, pickle.loads(data), strict=True):
+                    if key == _VALUE:
+                        loaded[:] = [value, None]
+                    else:
+                        _kept.install(key, digest, value)
+        for keys, digest, _ in self.groups if is_watched else ():
+            if digest and _VALUE not in keys:
+                _kept.watch(keys, has_come_with_call)
+        if not is_watched and all(module or not name for keys, _, _ in self.groups for module, name in keys):  # it has no classes
+            loaded[1] = _kept.Generation.number
         return loaded[0]
 
+    def _drop_old_values(self) -> None:
+        if (job := _channel.current.get()) is not None and job.flags & _channel.IS_FROM_SCRIPT:
+            _kept.drop_outdated_loads({key: digest for keys, digest, _ in self.groups if digest for key in keys if key[0]})
 
-def _digest_of(key: Key) -> int | None:
-    return _digests.get(key) if key[0] else _classes.installed.get(key[1], (None, None))[1]
+    def _open_for_thread(self, loaded: list[Any]) -> Any:
+        """Calls that run at the same time may have different values of a global, so each gets namespaces of its own."""
+        _call_namespaces.clear()
+        _classes.postponed = []
+        try:
+            alive: list[Any] = [self.classes and pickle.loads(self.classes)]
+            for keys, _, data in self.groups:
+                alive.append(pickle.loads(data))
+                for (module, name), value in zip(keys, alive[-1], strict=True):
+                    if module:
+                        _call_namespaces.setdefault(module, {"__name__": module})[name] = value
+                    elif not name:
+                        result = value
+            for kind, setter, state in _classes.postponed:
+                setter(kind, state)
+        finally:
+            _call_namespaces.clear()
+            _classes.postponed = None
+        loaded[:] = [result, _kept.Generation.number]
+        return result
 
 
-def _install(key: Key, digest: int | None, value: Any) -> None:
-    module, name = key
-    _Installs.count += 1
-    if not module:
-        _classes.installed[name] = value, digest
-        return
-    _namespace(module)[name] = value
-    if digest is None:
-        _digests.pop(key, None)
-        with_handles.add(key)
-    else:
-        _digests[key] = digest
-        with_handles.discard(key)
-
-
-def release_handles() -> None:
-    """After a task, its globals must not keep actors and objects alive."""
-    while with_handles:
-        module, name = with_handles.pop()
-        _namespace(module).pop(name, None)
+def finish_call() -> None:
+    """Runs when a call's function and arguments are loaded."""
+    if _opened and (_opened[0].looks_up_names or _opened[-1].looks_up_names) and _channel.is_in_plain_task():
+        _kept.hide_all_but({key for bundle in _opened for keys, _, _ in bundle.groups for key in keys})
+    _opened.clear()
 
 
 def dump(value: Any, links: Links) -> bytes:
     """Returns the pickle of a Bundle, or of a list with only the value if that uses no globals and classes."""
     found: dict[Key, Any] = {_VALUE: value}
     parts = [_Group([_VALUE], found, links)]
-    if len(found) == 1:
+    if len(found) == 1 and not parts[0].looks_up_names():
         return parts[0].data
     while len(parts) < len(found):
         parts += [_Group([key], found, links) for key in list(found)[len(parts) :]]
@@ -348,9 +343,8 @@ def dump(value: Any, links: Links) -> bytes:
     kinds = [each.parts[0] for each in found.values() if type(each) is _Attributes and not issubclass(each.parts[0], enum.Enum)]
     has_hooks = any(type(each) in kinds or "__init_subclass__" in vars(each) for each in kinds)
     classes = _Group([_VALUE], {_VALUE: kinds}, links).data if has_hooks else None
-    return pickle.dumps(
-        Bundle([(each.keys, 0 if each.keys == [_VALUE] else each.digest(), each.data) for each in groups], classes), PROTOCOL
-    )
+    pickles = [(each.keys, 0 if each.keys == [_VALUE] else each.digest(), each.data) for each in groups]
+    return pickle.dumps(Bundle(pickles, classes, any(map(_Group.looks_up_names, parts))), PROTOCOL)
 
 
 def dump_code(value: Any) -> Payload:
@@ -383,7 +377,7 @@ def share_with_spawned_processes() -> None:
 
     def get_preparation_data(name: str) -> dict[str, Any]:
         definitions = []
-        for value in list(_namespace("__main__").values()):
+        for value in list(namespace("__main__").values()):
             if isinstance(value, (type, types.FunctionType)) and value.__module__ == "__main__":
                 with contextlib.suppress(Exception):  # it uses what cannot be pickled, and only matters if the child needs it
                     data, handles = dump_code(value)

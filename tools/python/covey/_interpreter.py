@@ -1,15 +1,12 @@
 """Runs the jobs of one interpreter: tasks, one actor, or the actors that share it."""
 
-import atexit
 import collections
 import contextlib
 import contextvars
-import ctypes
 import faulthandler
 import functools
 import gc
 import inspect
-import io
 import itertools
 import os
 import pickle
@@ -19,12 +16,28 @@ import threading
 import types
 from typing import Any, NoReturn
 
-from . import _channel, _classes, _context, _globals, _loading, _modules, _native, _output, _proxy, _session, _settings, _sharing
+from . import (
+    _channel,
+    _classes,
+    _context,
+    _globals,
+    _kept,
+    _loading,
+    _mapped,
+    _modules,
+    _native,
+    _output,
+    _proxy,
+    _session,
+    _settings,
+    _sharing,
+)
 from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
 from ._errors import Raises, dump_exception, error
 from ._exceptions import RemoteTraceback
+from ._exiting import cancel_coroutines, exit_process
 from ._pickling import dump_value
 from ._protocol import (
     CALL,
@@ -49,7 +62,7 @@ from ._protocol import (
 
 _NOTHING: Payload = b"", None
 _END = object()
-_flush_c_files = ctypes.CDLL(None).fflush
+_IDLE_MS = 100
 _COPIED_KIB = 2048  # about what an interpreter writes of the pages that it has inherited
 
 _generators: dict[tuple[int, int], tuple[Any, _loading.Context]] = {}  # by target and opening job; the latter is 0 for a function
@@ -115,6 +128,15 @@ def _dump_results(values: Any, count: int, retry_on: Any) -> list[Payload]:
     return payloads
 
 
+def _method_of(instance: Any, name: str) -> Any:
+    """Data of the instance does not hide a method of the same name, because a handle offers only methods."""
+    method = getattr(instance, name)
+    if callable(method):
+        return method
+    method = inspect.getattr_static(type(instance), name)
+    return method.__get__(instance, type(instance)) if hasattr(method, "__get__") else method
+
+
 async def _construct(kind: Any, /, *args: Any, **kwargs: Any) -> Any:
     instance = kind.__new__(kind) if kind.__new__ is object.__new__ else kind.__new__(kind, *args, **kwargs)
     await instance.__init__(*args, **kwargs)
@@ -164,6 +186,11 @@ class _Runner:
                 self._loop = None
                 return
 
+    def _end(self) -> None:
+        cancel_coroutines(self._loop)
+        if self._actor is not None:
+            self._actor.instance = None
+
     def run(self, job: Job) -> None:
         if self._coroutines:
             self._run_loop(is_brief=True)  # methods start in the order of their calls
@@ -190,7 +217,7 @@ class _Runner:
             return _Call(function.__wrapped__ if isinstance(function, Wrapper) else function, args, kwargs, retry_on, context)
         if action == CALL_METHOD or action == OPEN_METHOD:
             name, args, kwargs, _, context = _loading.load_method(job)
-            return _Call(getattr(job.actor.instance, name), args, kwargs, (), context)
+            return _Call(_method_of(job.actor.instance, name), args, kwargs, (), context)
         if action == NEXT:
             generator, context = _generators[job.target, job.function]
             if hasattr(generator, "__anext__"):
@@ -293,6 +320,10 @@ class _Runner:
             raise failure
         if job.action == NEXT and not job.is_cancelled:
             _generators.pop((job.target, job.function), None)
+        if _mapped.last_copied and type(failure) is ValueError and "read-only" in str(failure):
+            _channel.warn(f"a call has a read-only copy of the mapped file {_mapped.last_copied}; return the values instead")
+        if _context.Rank.gang and job.action == CALL_METHOD and not job.is_cancelled:
+            _context.report_failure_of_rank(failure)
         if job.is_cancelled:
             self._answer(job, CANCELLED, _NOTHING)
         elif isinstance(failure, _loading.Stale):
@@ -308,17 +339,19 @@ class _Runner:
 
     def _answer(self, job: Job, status: int, payload: Payload, must_end: bool = False) -> None:
         _native.refuse_if_forked()  # a child of the task has returned from it
+        if _kept.in_use and not _generators:
+            _kept.undo_changes()
         if job.unsent:
             _output.flush(job)
         if payload[1]:
             _proxy.request("attach", payload[1], [])
-        job.is_done, job.data, self._must_end = True, None, must_end or status == STALE
+        job.is_done, job.data, job.inputs, self._must_end = True, None, None, must_end or status == STALE
         self._channel.unfinished.pop(job.number, None)
         self._channel.send(job, status, payload[0], must_end)
         if job.actor is None:
             _session.forget_arguments()
-        if _globals.with_handles and job.actor is None and not _generators:
-            _globals.release_handles()
+        if _kept.with_handles and job.actor is None and not _generators:
+            _kept.release_handles()
 
 
 def _release() -> None:
@@ -328,18 +361,19 @@ def _release() -> None:
 
 
 class _SharedRunner(_Runner):
-    """The thread of an actor that shares the interpreter."""
+    """The thread of an actor or task that shares the interpreter."""
 
     ending: list[threading.Thread] = []  # noqa: RUF012
 
     def __init__(self, channel: Channel) -> None:
         super().__init__(channel)
-        self._jobs: collections.deque[Job] = collections.deque()
+        self._jobs: collections.deque[Job | None] = collections.deque()
         self._has_jobs = threading.Event()
         self.thread = threading.Thread(target=self._serve, name="covey-actor", daemon=True)
         self.thread.start()
 
-    def put(self, job: Job) -> None:
+    def put(self, job: Job | None) -> None:
+        """None ends the thread."""
         self._jobs.append(job)
         self._has_jobs.set()
         if (loop := self._loop) is not None:
@@ -352,30 +386,56 @@ class _SharedRunner(_Runner):
             if not self._jobs:
                 self._run_loop(is_brief=False) if self._loop is not None else self._has_jobs.wait()
                 continue
-            action, function = self._jobs[0].action, self._jobs[0].function
-            self.run(self._jobs.popleft())
+            if (job := self._jobs.popleft()) is None:
+                break
+            action, function = job.action, job.function
+            self.run(job)
+            del job
             _release()
+            if _channel.is_threaded:
+                continue
             if (action == DROP and not function) or (action == CREATE and (self._actor is None or self._actor.instance is None)):
                 break
+        self._end()
         if self._loop is not None:
             self._loop.close()
+
+
+class _TaskThreads:
+    """Gives each task a thread that has no other. A generator keeps its thread, whose event loop it may use."""
+
+    def __init__(self, channel: Channel) -> None:
+        self._channel = channel
+        self._latest: dict[_SharedRunner, Job] = {}
+
+    def put(self, job: Job) -> None:
+        own = (each for each, last in self._latest.items() if job.target and last.target == job.target)
+        free = (each for each, last in self._latest.items() if last.is_done and (last.target, 0) not in _generators)
+        runner = next(own, None) or next(free, None) or _SharedRunner(self._channel)
+        self._latest[runner] = job
+        runner.put(job)
 
 
 class _MainRunner(_Runner):
     def serve(self, number: int) -> None:
         channel, jobs = self._channel, self._channel.jobs
         shared: dict[int, _SharedRunner] = {}
+        threads = _TaskThreads(channel)
         while True:
             if not jobs:
+                if _kept.new_handles and not self._coroutines and not channel.has_unread(_IDLE_MS):
+                    _kept.new_handles.clear()
+                    gc.collect()
                 if _proxy.released:
                     _release()
                 # The background work of an actor goes on between its calls, and that of a task does not.
                 if self._loop is not None and (self._coroutines or self._actor is not None) and not self._wait_in_loop():
                     continue
                 if not channel.read():
-                    if self._actor is not None:
-                        self._actor.instance = None
-                    for each in _SharedRunner.ending:
+                    for runner in shared.values():
+                        runner.put(None)
+                    self._end()
+                    for each in [*_SharedRunner.ending, *(runner.thread for runner in shared.values())]:
                         each.join()  # the forker kills a process that takes too long
                     return
                 continue
@@ -390,6 +450,8 @@ class _MainRunner(_Runner):
                     del channel.unfinished[job.number]
                 if job.flags & ENDS_BATCH:
                     _native.end_batch(number, job.ticket)
+            elif _channel.is_threaded:
+                threads.put(job)
             elif job.target not in shared:
                 self.run(job)
             elif job.action == DROP and not job.function:
@@ -412,22 +474,6 @@ class _MainRunner(_Runner):
         return True
 
 
-def _exit() -> NoReturn:
-    """Python's own exit would copy every page that the forker has shared, to free what is in it."""
-    threading._shutdown()  # type: ignore[attr-defined]
-    atexit._run_exitfuncs()
-    vars(sys.modules["__main__"]).clear()
-    gc.collect()
-    for each in [each for each in gc.get_objects() if issubclass(type(each), io.IOBase.__base__)]:
-        with contextlib.suppress(Exception):
-            (each.close if type(each).__module__ in ("gzip", "bz2", "lzma") else each.flush)()
-    for each in (sys.stdout, sys.stderr):
-        with contextlib.suppress(Exception):
-            each.flush()
-    _flush_c_files(None)
-    os._exit(0)
-
-
 def prepare() -> None:
     """Does once, before the forks, what each interpreter needs."""
     sys.path[:] = [os.path.abspath(each) for each in sys.path]  # tasks follow the script to other folders
@@ -441,12 +487,12 @@ def prepare() -> None:
     _Forked.kib = _anonymous_kib()
 
 
-def main(number: int, connection: socket.socket, connector: socket.socket, worker: int, gpu_count: int) -> NoReturn:
+def main(number: int, connection: socket.socket, connector: socket.socket, worker: int, gpu_count: int, is_threaded: bool) -> NoReturn:
     """Exits when the worker has closed the connection."""
     sys.modules["__mp_main__"] = sys.modules["__main__"] = types.ModuleType("__main__")  # for the script's globals
     _native.become_interpreter()
     _proxy.attach(connector, worker, number)
     _session.become_interpreter(_proxy.session, gpu_count)
-    _channel.channel = Channel(connection)
+    _channel.channel, _channel.is_threaded = Channel(connection), is_threaded
     _MainRunner(_channel.channel).serve(number)
-    _exit()
+    exit_process()

@@ -20,6 +20,8 @@ _MAX_DESCRIPTORS = 16
 _END_TIMEOUT_S = 10
 _ORDERLY_END = b"ended 0 exit code 0"  # without it, the job counts as failed
 
+_FOR_WORKERS = ("COVEY_PYTHON_SHARED", "COVEY_PYTHON_STOP_GRACE")  # also for those on other hosts
+
 _PROGRAM = "import os, sys\n" + WORKER
 
 # What a launcher says about one process, and neither its children nor a job within it must inherit.
@@ -45,11 +47,14 @@ class Launcher:
         """Without `remote_options`, the workers run on this host, where one peer stands for them all."""
         self.workers = workers
         self._owner = os.getpid()
+        seed = variables.get("PYTHONHASHSEED", os.environ.get("PYTHONHASHSEED", ""))
+        variables = {**variables, "PYTHONHASHSEED": seed if seed.isdigit() else str(int.from_bytes(os.urandom(4), "little") or 1)}
         peers = workers if remote_options else 1
         arguments = ["--attach", "--isolate"] + (["-n", str(peers + 1)] if peers is not None else [])
         if remote_options:
             if workers is not None:
                 variables = {"COVEY_PYTHON_THREADS": os.environ.get("COVEY_PYTHON_THREADS", "1"), **variables}
+            variables = {**{name: os.environ[name] for name in _FOR_WORKERS if name in os.environ}, **variables}
             settings = [word for name, value in variables.items() for word in ("--env", f"{name}={value}")]
             command = [f"{_PACKAGE}/bin/peerd", "run", *arguments, *remote_options, *settings, sys.executable, "-c", _PROGRAM, ""]
         else:

@@ -12,7 +12,7 @@ from typing import Any
 
 import cloudpickle
 
-from . import _classes, _layout, _native, _tensors
+from . import _caches, _channel, _classes, _layout, _mapped, _native, _tensors
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
@@ -62,12 +62,10 @@ def _marshal(code: types.CodeType, file: str) -> bytes:
     return marshal.dumps(code)
 
 
-def _make_cache(function: Callable[..., Any], parameters: dict[str, Any]) -> Any:
-    return functools.lru_cache(**parameters)(function)
-
-
 def _reduce_cache(cache: Any) -> Any:
-    return NotImplemented if is_importable(cache, cache) else (_make_cache, (cache.__wrapped__, cache.cache_parameters()))
+    if is_importable(cache, cache):
+        return NotImplemented
+    return _caches.make, (cache.__wrapped__, cache.cache_parameters(), _caches.count_clearings(cache))
 
 
 def _reduce_cached_property(value: Any) -> Any:
@@ -98,6 +96,10 @@ _REDUCERS: dict[str, Callable[[Any], Any]] = {
 }
 
 
+def _is_writing_call() -> bool:
+    return _state.writing is not None and _state.writing[2] is not None
+
+
 class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
     """A function that is pickled by value takes a copy of the globals that it uses."""
 
@@ -115,6 +117,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             maker, arguments, state, _, _, setter = reduced
             state[0].pop("__slotnames__", None)  # a cache of pickle's
             return self.reduce_class(value, _classes.identify(value, arguments), (_classes.make, (maker, arguments)), setter, state)
+        if kind.__name__ in ("ndarray", "memmap") and (mapped := _mapped.reduce(value, _is_writing_call())) is not None:
+            return mapped
         if kind.__name__ == "ndarray" and self.may_share_arrays and _state.reduce_array is not None:
             return _state.reduce_array(value)
         reducer = _REDUCERS.get(kind.__name__)
@@ -223,4 +227,17 @@ def read_handle(index: int) -> Any:
 
 def read_input(index: int) -> Any:
     assert _state.inputs is not None
-    return load_result(_state.inputs[index])
+    return note_input(load_result(_state.inputs[index]))
+
+
+def note_input(value: Any) -> Any:
+    if (job := _channel.current.get()) is not None:
+        job.inputs = job.inputs or {}
+        job.inputs[id(value)] = value
+    return value
+
+
+def is_input(value: Any) -> bool:
+    """Returns whether the running call has got this value in place of a future."""
+    job = _channel.job_of_thread()
+    return job is not None and id(value) in (job.inputs or ())

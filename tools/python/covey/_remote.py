@@ -26,7 +26,12 @@ class _Function(Wrapper):
     def __init__(self, function: Callable[..., Any], options: Options, original: "_Function | None" = None) -> None:
         functools.update_wrapper(self, function, updated=())
         self._options = options
-        self._original: Any = original or self  # the one that has the name in the module
+        self._derived_from = original
+
+    @property
+    def _original(self) -> Any:
+        """The one that has the name in the module. As an attribute, it would keep what the function has captured in a cycle."""
+        return self._derived_from or self
 
     @overload
     def options(self, *, returns: int, **options: Any) -> Any: ...
@@ -94,6 +99,22 @@ class RemoteFunction(_Function, Generic[T]):
         return map_in_order(
             lambda args: Future(_calls.start(session, options, session.calls, function, args, {}), session), iterables, label
         )
+
+    def map_futures(self, *iterables: Iterable[Any]) -> list[Future[T]]:
+        """Starts all calls of a `map`, and returns their futures without waiting.
+
+        Args:
+            iterables: One for each parameter.
+
+        Examples:
+            >>> covey.remote(sum).remote(covey.remote(pow).map_futures([2, 3], [10, 2])).result()
+            1033
+        """
+        if not iterables:
+            raise TypeError("map_futures needs at least one iterable")
+        session = _session.kept()
+        function, options = session.code.for_map(self._original), self._options.for_map()
+        return [Future(_calls.start(session, options, session.calls, function, args, {}), session) for args in zip(*iterables)]
 
     def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[T]:
         """Calls it as `map` does, and yields the results as they finish. It reads its inputs as it goes, so they may be endless.
@@ -175,6 +196,7 @@ def remote(
     max_concurrency: int | None = None,
     shared: bool | None = None,
     within: Slot | None = None,
+    max_calls: int | None = None,
 ) -> _Decorator: ...
 def remote(target: Any = None, /, **options: Any) -> Any:
     """Makes a function, generator or class remote, as `@covey.remote` or `@covey.remote(gpus=1)`.
@@ -197,6 +219,7 @@ def remote(target: Any = None, /, **options: Any) -> Any:
         shared: Whether the actor shares a process, with its globals and its fate, with other such actors. By default it does so,
             with a warning, only on a host that is crowded with actors.
         within: A slot of a `Reservation`, whose host and resources it uses.
+        max_calls: After so many calls of this function, a process ends, which frees whatever they have leaked or loaded.
         returns: How many values a function returns or yields. Its `remote` then gives a tuple with a future for each.
 
     Raises:

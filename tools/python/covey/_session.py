@@ -9,12 +9,13 @@ import sys
 import threading
 import time
 import warnings
+import weakref
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import cloudpickle
 
-from . import _native, _settings
+from . import _channel, _mapped, _native, _proxy, _settings
 from ._code import Publisher
 from ._errors import error
 from ._exceptions import Error
@@ -44,6 +45,7 @@ class Session:
         self.actor_calls = native.make_group(0)
         self.reporter = Reporter(native)
         self.executors: list[_native.Group] = []
+        self.pools: weakref.WeakSet[Any] = weakref.WeakSet()
         self.arguments: Arguments | None = None
         self.is_closed = False
         self.is_kept = False  # after its last executor
@@ -112,10 +114,8 @@ class Session:
             if count := group.unfinished():
                 self.reporter.warn(f"{event} while calls of {what} are unfinished, and drops them: {count}; wait for their futures")
 
-    def _rescue_results(self) -> None:
-        """The program may read its futures when the workers have gone."""
-        rescue = self.native.rescue_results()
-        while not rescue.wait(0.1, False) and not (self.launcher is not None and self.launcher.has_ended()):
+    def _wait_for(self, call: _native.Call) -> None:
+        while not call.wait(0.1, False) and not (self.launcher is not None and self.launcher.has_ended()):
             self.print_output()
 
     def close(self, waits: bool = True) -> None:
@@ -124,7 +124,12 @@ class Session:
         try:
             try:
                 if not _is_exiting:
-                    self._rescue_results()
+                    self._wait_for(self.native.rescue_results())  # the program may read its futures when the workers have gone
+                if waits:
+                    self._wait_for(self.native.wind_down())
+                    for stopping in [self.native.stop_pool(each._native) for each in self.pools]:  # or they would replace their instances
+                        if not self.actor_calls.unfinished():
+                            self._wait_for(stopping)
             finally:
                 self.native.close()
             if waits and threading.current_thread() is not self._thread:
@@ -206,6 +211,7 @@ def _start(workers: int | None, settings: Settings) -> Session:
         raise
     session = Session(native, launcher, int(launcher.variables["COVEY_PEERS"]))
     session.settings = settings
+    _mapped.are_workers_local = not options
     return session
 
 
@@ -356,13 +362,31 @@ def workers() -> list[str]:
     return workers_of(kept())
 
 
+def cluster_resources() -> dict[str, int]:
+    """Returns the `cores`, `gpus`, `memory_mib` and custom resources of all workers together, whether they are in use or not.
+
+    Examples:
+        >>> covey.cluster_resources()["cores"] >= 2
+        True
+    """
+    totals = {"cores": 0, "gpus": 0, "memory_mib": 0}
+    for name, amount in kept().native.resources():
+        totals[name] = totals.get(name, 0) + amount
+    return totals
+
+
 def gpus() -> list[int]:
     """Returns the indices of the GPUs that the running task or actor holds. It sees no others, so they count from 0.
+
+    With `COVEY_PYTHON_SHARED=1`, a task sees all GPUs of its host, and these are indices among them.
 
     Examples:
         >>> covey.remote(covey.gpus).remote().result()
         []
     """
+    if _channel.is_threaded:
+        held = sum(int(each.removeprefix("GPUS=")) for each in _proxy.request("describe")[2])
+        return [index for index in range(held.bit_length()) if held >> index & 1]
     return list(range(_gpu_count))
 
 

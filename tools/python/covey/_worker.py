@@ -10,6 +10,7 @@ from typing import NamedTuple, NoReturn
 
 from . import _native, _session
 
+_STOP_GRACE_S = 30
 _THREAD_VARIABLES = ("OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "NUMBA_NUM_THREADS", "NUMEXPR_NUM_THREADS", "RAYON_NUM_THREADS")
 
 
@@ -81,14 +82,16 @@ def _become_forker(control: socket.socket, connector: socket.socket, share: _Sha
             with contextlib.suppress(OSError):
                 os.close(int(value))
     _interpreter.prepare()
-    started = _forker.serve(control)
+    started = _forker.serve(control, _number("COVEY_PYTHON_STOP_GRACE") or _STOP_GRACE_S)
     _set_threads(started.threads, share)
-    _interpreter.main(started.number, started.connection, connector, worker, _set_gpus(started.gpus, started.task_index, share))
+    gpu_count = 0 if started.is_threaded else _set_gpus(started.gpus, started.task_index, share)
+    _interpreter.main(started.number, started.connection, connector, worker, gpu_count, started.is_threaded)
 
 
 def main() -> None:
     is_companion = "companion_of=" in os.environ.get("COVEY_LABELS", "")
     share = _take_share(is_companion)
+    threaded = share.workers if _number("COVEY_PYTHON_SHARED") else 0
     if (temporary := os.environ.pop("COVEY_PYTHON_TMPDIR", None)) is not None:
         os.environ["TMPDIR"] = temporary
         if not temporary:
@@ -110,7 +113,7 @@ def main() -> None:
     labels = ",".join(filter(None, [os.environ.get("COVEY_LABELS"), f"python_workers={share.workers} {share.slots}"]))
     variables = {"COVEY_ROLE": "serve", "COVEY_ISOLATE": "0", "COVEY_THREADS": str(share.cores), "COVEY_LABELS": labels}
     with _session.peer_environment(variables, " companion" if is_companion else ""):
-        native = _native.start_worker(control.fileno() if share.slots else -1, share.slots)
+        native = _native.start_worker(control.fileno() if share.slots else -1, share.slots, threaded)
     _native.set_parent_job(None)  # allocates this thread's variables of the module, which the handler of a fatal signal reads
     _native.let_worker_join()
     from . import _bridge

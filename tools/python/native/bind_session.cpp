@@ -1,5 +1,6 @@
 // The operations that Python starts on a peer.
 #include <python/native/bindings.hpp>
+#include <python/native/ending.hpp>
 
 #include <deque>
 
@@ -104,12 +105,15 @@ actor_handle submit_actor(const py_session& self, const py_options& options, std
 }
 
 actor_handle submit_pool(const py_session& self, const py_options& options, std::uint32_t min_size, std::uint32_t max_size,
-                         std::uint32_t concurrency, nb::handle bytes, nb::handle links) {
+                         std::uint32_t concurrency, std::string identity, nb::handle bytes, nb::handle links) {
     covey::actor_pool_options sizes{
         .min_instances = min_size, .max_instances = max_size, .max_concurrency = concurrency, .max_queued = 1 << 22};
     covey::detail::copy_needs(options.for_actor, sizes);
     submission what = submission_of(self, action::create, options, nullptr, bytes, links);
-    return actor_handle::of(self.self.get(), self.self->spawn_pool(std::move(what), sizes, {}));
+    actor_plan plan;
+    plan.identity = std::move(identity);
+    plan.is_pooled = true;
+    return actor_handle::of(self.self.get(), self.self->spawn_pool(std::move(what), sizes, std::move(plan)));
 }
 
 void interrupt_calls(const py_session& self, const actor_handle& pool) {
@@ -137,7 +141,7 @@ py_call submit_gang(const py_session& self, const py_options& options, std::size
                                            std::move(plan)));
 }
 
-/// `numbers` are the kind, the element, the reduction and the root.
+/// `numbers` are the kind, the element, the reduction, the root, and whether it belongs to the running call.
 py_call submit_collective(const py_session& self, std::string gang, std::uint32_t rank, std::string signature,
                           const std::vector<std::uint32_t>& numbers, std::size_t size, const blob* data) {
     collective what{std::move(gang), rank, std::move(signature)};
@@ -146,6 +150,7 @@ py_call submit_collective(const py_session& self, std::string gang, std::uint32_
     what.how = static_cast<collective::reduction>(numbers.at(2));
     what.root = numbers.at(3);
     what.size = size;
+    if (numbers.at(4) != 0 && parent_job() != nullptr) what.gang_call = parent_job()->what.how.holder;
     if (data != nullptr) what.data = data->self->data;
     return self.wrap(self.self->run_collective(std::move(what)));
 }
@@ -197,6 +202,7 @@ void bind_session(nb::module_& m) {
         .def_static("start_main", &start_main)
         .def("close", &close_main)
         .def("members", [](const py_session& self) { return self.self->members(); })
+        .def("resources", [](const py_session& self) { return self.self->resources(); })
         .def("make_group", [](const py_session&, std::size_t limit) { return py_group{owned<group>(std::make_shared<group>(limit))}; })
         .def("call", &submit_function, "options"_a, "group"_a, "function"_a.none(), "modules"_a, "initializer"_a.none(), "data"_a,
              "links"_a.none())
@@ -204,7 +210,7 @@ void bind_session(nb::module_& m) {
              "is_pool"_a = false)
         .def("generate", &submit_generator, "options"_a, "actor"_a.none(), "is_concurrent"_a, "modules"_a, "data"_a, "links"_a.none())
         .def("spawn", &submit_actor, "options"_a, "identity"_a, "description"_a, "data"_a, "links"_a.none())
-        .def("spawn_pool", &submit_pool, "options"_a, "min_size"_a, "max_size"_a, "concurrency"_a, "data"_a, "links"_a.none())
+        .def("spawn_pool", &submit_pool, "options"_a, "min_size"_a, "max_size"_a, "concurrency"_a, "identity"_a, "data"_a, "links"_a.none())
         .def("stop_pool",
              [](const py_session& self, const actor_handle& pool) { return self.wrap(self.self->stop_pool(link_of(self, pool))); })
         .def("interrupt_calls", &interrupt_calls)
@@ -212,10 +218,13 @@ void bind_session(nb::module_& m) {
         .def("collective", &submit_collective, "gang"_a, "rank"_a, "signature"_a, "numbers"_a, "size"_a, "data"_a.none())
         .def("reserve", &reserve_slots)
         .def("rescue_results", [](const py_session& self) { return self.wrap(self.self->rescue_results()); })
+        .def("wind_down", [](const py_session& self) { return self.wrap(self.self->run(wind_down(self.self->news()))); })
         .def("name", [](const py_session& self) { return self.self->name(); })
         .def("call_cpp", &submit_to_cpp)
         .def("kill", [](const py_session& self, const actor_handle& actor,
                         std::string identity) { return self.wrap(self.self->kill_actor(link_of(self, actor), std::move(identity))); })
+        .def("kill_everywhere", [](const py_session& self,
+                                   std::string identity) { return self.wrap(self.self->run(send_kill_everywhere(std::move(identity)))); })
         .def("take_unseen_failures", &take_unseen_failures)
         .def("take_long_waits", [](const py_session& self) { return self.self->news()->take_long_waits(); })
         .def("find", [](const py_session& self, std::string name) { return self.wrap(self.self->find_actor(std::move(name))); })

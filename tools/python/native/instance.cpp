@@ -71,6 +71,17 @@ resident::~resident() {
     if (m_counted_kib) m_pool->count_actor(-1, -*m_counted_kib);
 }
 
+void resident::leave_gang_call(job& work, status how) {
+    if (m_ranks == nullptr || work.what.how.holder == 0 || how == status::crashed) return;
+    std::string cause = "rank " + m_plan.identity.substr(m_plan.gang.size() + 1);
+    if (how == status::raised) {
+        cause += " has raised " + work.exception_text() + " in ";
+    } else {
+        cause += how == status::returned ? " has returned from " : " was stopped in ";
+    }
+    m_ranks->leave(work.what.how.holder, cause + work.what.how.title);
+}
+
 covey::task<outcome> resident::construct() {
     const interpreter_kind kind{.threads = m_create.how.threads, .gpus = m_gpus};
     interpreter_ptr process;
@@ -94,6 +105,7 @@ covey::task<outcome> resident::construct() {
         throw;
     }
     m_constructed_at = m_pool->workers().now();
+    if (answer.is == status::returned) leave_gang_call(*work, answer.is);  // a failure ends all ranks
     const std::lock_guard lock(m_mutex);
     m_is_constructed = answer.is == status::returned;
     co_return answer;
@@ -186,6 +198,11 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
     if (is_exclusive && m_last != nullptr) co_await m_last->ended.wait();
     const covey::task_context& here = co_await covey::get_context();
     running sent{nullptr, std::make_shared<job>(std::move(what), target, here, std::move(fetched))};
+    if (m_plan.is_pooled) {
+        sent.work->replace_instance = [weak = weak_from_this()] {
+            if (const std::shared_ptr<resident> self = weak.lock()) self->kill();
+        };
+    }
     const order& placed = sent.work->what;
     const call_key key(placed.origin, placed.id);
     std::unique_lock lock(m_mutex);
@@ -195,7 +212,7 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
         lock.lock();
     }
     if (!m_loss.empty()) {
-        outcome refusal = failure_of(covey::errc::actor_lost, m_loss);
+        outcome refusal = failure_of(m_loss_code, m_loss);
         refusal.has_run = false;
         sent.work->settle(std::move(refusal));
     } else if (m_all->take_interrupted(key) || !placed.start.start()) {
@@ -203,7 +220,7 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
     } else {
         sent.process = m_process;
         sent.process->send(sent.work, is_exclusive);  // with the lock, so that an interruption follows it
-        if (is_exclusive) m_last = sent.work;
+        if (is_exclusive) m_blocking = m_last = sent.work;
     }
     sent.asked_at = m_pool->workers().now();
     if (m_calls.size() >= m_sweep_at) {
@@ -214,6 +231,8 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
     }
     m_calls[key] = sent;
     lock.unlock();
+    if (sent.process == nullptr && m_loss_code == covey::errc::shut_down && placed.origin != placed.printer)
+        co_await send_warning(placed.printer, "a call of " + placed.how.title + " is dropped, because its actor ends with the workers");
     co_return sent;
 }
 
@@ -229,13 +248,14 @@ covey::task<outcome> resident::finish(running sent, bool is_exclusive) {
     for (std::uint32_t repeats = 0;; ++repeats) {
         outcome answer = co_await sent.work->follow(nullptr);
         answer.by = self;
+        leave_gang_call(*sent.work, answer.is);
         if (answer.is != status::crashed) co_return answer;
         co_await covey::shield(restart());
         const order& what = sent.work->what;
         std::unique_lock lock(m_mutex);
         const std::string loss = m_loss;
         lock.unlock();
-        if (!loss.empty()) co_return failure_of(covey::errc::actor_lost, loss);
+        if (!loss.empty()) co_return failure_of(m_loss_code, loss);
         const std::string text = "the actor's process has ended during " + what.how.title + ": " + answer.data.bytes;
         if (repeats >= what.how.retries || what.what != action::call_method)
             co_return failure_of(covey::errc::peer_lost, text + "; the actor has restarted, and the call is not repeated");
@@ -335,12 +355,31 @@ void resident::kill() {
     const outcome lost = failure_of(covey::errc::actor_lost, m_loss);
     const interpreter_ptr process = m_process;
     const std::map<call_key, running> calls = m_calls;
+    const job_ptr blocking = m_blocking.lock();
     lock.unlock();
     if (m_ranks != nullptr) m_ranks->fail("a rank was killed");
     if (process != nullptr && !m_is_shared) return process->kill("the actor was killed");
     for (const auto& [key, sent] : calls) {
         if (sent.process != nullptr) sent.process->stop(sent.work, lost);
     }
+    if (blocking != nullptr) blocking->ended.set();  // its thread may never return, and queued calls must fail
+}
+
+void resident::retire() {
+    std::unique_lock lock(m_mutex);
+    if (!m_loss.empty()) return;
+    m_loss = "covey has shut down";
+    m_loss_code = covey::errc::shut_down;
+    const outcome dropped = failure_of(m_loss_code, m_loss);
+    const std::map<call_key, running> calls = m_calls;
+    lock.unlock();
+    for (const auto& [key, sent] : calls) {
+        if (sent.process != nullptr) sent.process->stop(sent.work, dropped);
+    }
+}
+
+void retire_residents(covey::service_host& host) {
+    for (const std::shared_ptr<resident>& each : host.get<residents>()->list()) each->retire();
 }
 
 covey::task<void> instance::on_start(covey::context& about) { return m_self->start(about.self(), about.gpus()); }
@@ -376,12 +415,13 @@ covey::task<void> interrupt_method(covey::peer_id origin, std::uint64_t id) {
 
 covey::task<bool> kill_resident(std::string identity) {
     residents& all = *covey::service_host::of(co_await covey::get_context()).get<residents>();
+    bool is_found = false;
     for (const std::shared_ptr<resident>& each : all.list()) {
         if (each->plan().identity != identity) continue;
         each->kill();
-        co_return true;
+        is_found = true;
     }
-    co_return false;
+    co_return is_found;
 }
 
 covey::task<std::string> describe_resident(std::string name) {

@@ -37,6 +37,8 @@ public:
     bool interrupt(const call_key& key);
     /// Fails all calls from now on, and ends the interpreter unless it is shared.
     void kill();
+    /// At the end of the job: stops its calls, and fails all further ones.
+    void retire();
 
 private:
     struct running {
@@ -46,6 +48,8 @@ private:
     };
 
     covey::task<outcome> construct();
+    /// Tells the other ranks, if the job is a part of a call on all of them.
+    void leave_gang_call(job& work, status how);
     /// Constructs the object again if its process has ended, or else makes the actor lost.
     covey::task<void> restart();
     /// `is_exclusive`: it first waits for an earlier job whose caller has given up.
@@ -72,7 +76,9 @@ private:
     std::mutex m_mutex;  // guards the rest
     interpreter_ptr m_process;
     bool m_is_constructed = false;
-    std::string m_loss;  // why it has ended for good
+    std::weak_ptr<job> m_blocking;  // the same as m_last, for other threads
+    std::string m_loss;             // why it has ended for good
+    std::atomic<covey::errc> m_loss_code{covey::errc::actor_lost};
     std::map<call_key, running> m_calls;
     std::size_t m_sweep_at = 64;
 };
@@ -103,10 +109,13 @@ private:
     std::shared_ptr<resident> m_self;
 };
 
+/// Retires all actors of this peer.
+void retire_residents(covey::service_host& host);
+
 /// Remote functions for the peer of an actor, because any method would wait for the one that is running. @{
 /// Stops a call, also one that has not arrived yet.
 covey::task<void> interrupt_method(covey::peer_id origin, std::uint64_t id);
-/// Returns false if the actor is not here.
+/// Kills an actor, or the instances of a pool. Returns false if none is here.
 covey::task<bool> kill_resident(std::string identity);
 /// Returns the description of the actor with this name, or nothing if it is not here.
 covey::task<std::string> describe_resident(std::string name);

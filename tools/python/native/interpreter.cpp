@@ -73,6 +73,7 @@ void interpreter::send(const job_ptr& work, bool may_block) {
         return work->ended.set();
     }
     m_jobs.emplace(work->number, work);
+    if (m_title.empty()) std::tie(m_title, m_printer) = std::tie(work->what.how.title, work->what.printer);
     const bool starts_reading = !std::exchange(m_has_reader, true);
     const bool blocks = may_block && m_was_quick;
     m_sent_at = m_pool->workers().now();
@@ -192,6 +193,20 @@ void interpreter::stop(const job_ptr& work, outcome answer) {
     const bool has_settled = work->settle(std::move(answer));
     if (!is_for_tasks) interrupt(work);  // afterwards, or the method's own answer could come first
     if (has_settled) work->abort_children();
+    if (has_settled && !is_for_tasks) m_pool->spawn(expect_end(shared_from_this(), work->number));
+}
+
+covey::task<void> interpreter::expect_end(std::shared_ptr<interpreter> self, std::uint64_t job_number) {
+    const std::weak_ptr<interpreter> weak = std::exchange(self, nullptr);
+    co_await covey::schedule_after(std::chrono::seconds(10));
+    self = weak.lock();
+    const job_ptr work = self != nullptr && self->is_alive() ? self->find(job_number) : nullptr;
+    if (work == nullptr) co_return;
+    std::string text = work->what.how.title + " has not ended 10 s after it was stopped";
+    text +=
+        work->replace_instance ? ", so its pool replaces the instance" : ", and keeps its thread until it returns or its process is killed";
+    co_await send_warning(work->what.printer, std::move(text));
+    if (work->replace_instance) work->replace_instance();
 }
 
 void interpreter::interrupt(const job_ptr& work) {
@@ -202,6 +217,13 @@ void interpreter::interrupt(const job_ptr& work) {
 
 void interpreter::cancel(const job_ptr& work) {
     if (find(work->number) != nullptr) write(*work, action::cancel);
+}
+
+void interpreter::count_call(const terms& how) {
+    std::unique_lock lock(m_mutex);
+    if (++m_calls[how.title] < how.max_calls) return;
+    lock.unlock();
+    close();
 }
 
 void interpreter::kill(std::string why) {
@@ -221,6 +243,17 @@ void interpreter::close() {
 std::string interpreter::ending() {
     const std::lock_guard lock(m_mutex);
     return m_ending;
+}
+
+bool interpreter::has_jobs() {
+    const std::lock_guard lock(m_mutex);
+    return !m_jobs.empty();
+}
+
+covey::task<void> interpreter::report_cut_off(const std::string& description) {
+    const std::lock_guard lock(m_mutex);
+    return send_warning(m_printer, "the process that has run " + m_title + " did not exit: " + description +
+                                       ", in a method, destructor, exit handler or thread; COVEY_PYTHON_STOP_GRACE gives it more seconds");
 }
 
 void interpreter::on_exit(std::string description) {

@@ -19,6 +19,7 @@ struct interpreter_kind {
     std::uint64_t gpus = 0;     ///< a bit for each
     std::uint64_t initializer = 0;
     std::uint64_t holder = 0;  ///< of the GPUs
+    bool is_threaded = false;  ///< it runs several tasks at a time, and sees all GPUs
 
     friend bool operator==(const interpreter_kind&, const interpreter_kind&) = default;
 };
@@ -51,17 +52,22 @@ public:
     /// The same, but a method that is no coroutine runs to its end.
     void cancel(const job_ptr& work);
 
+    /// Counts a finished call that has `max_calls`, and closes the interpreter at that limit.
+    void count_call(const terms& how);
     /// Ends the process at once.
     void kill(std::string why);
-    /// Lets the process exit, and kills it if that takes seconds.
+    /// Lets the process exit, and kills it if that takes longer than the forker allows.
     void close();
     /// Returns false from the moment that it is known to end.
     bool is_alive() const noexcept { return m_is_alive; }
     /// Returns how it has ended.
     std::string ending();
 
-    /// For the pool.
+    /// For the pool. @{
+    bool has_jobs();
     void on_exit(std::string description);
+    covey::task<void> report_cut_off(const std::string& description);
+    /// @}
 
 private:
     struct outgoing {
@@ -86,6 +92,8 @@ private:
     covey::task<bool> read_frames(std::string received);
     static covey::task<void> read(std::shared_ptr<interpreter> self, std::string received);
     void on_answer(const frame& head, std::string bytes);
+    /// Reports a job that goes on although it was interrupted.
+    static covey::task<void> expect_end(std::shared_ptr<interpreter> self, std::uint64_t job_number);
     static covey::task<void> enforce_time_limit(std::shared_ptr<interpreter> self, job_ptr work);
 
     const std::shared_ptr<interpreter_pool> m_pool;
@@ -96,7 +104,10 @@ private:
     std::unordered_map<std::uint64_t, job_ptr> m_jobs;
     std::deque<outgoing> m_unsent;  // at most two for each job
     std::string m_ending;
-    bool m_has_reader = false;  // while there are jobs
+    std::string m_title;  // these two: of its first job
+    covey::peer_id m_printer{};
+    std::map<std::string, std::uint32_t> m_calls;  // by title
+    bool m_has_reader = false;                     // while there are jobs
     bool m_was_quick = false;
     covey::time_point m_sent_at{};
     bool m_is_at_end = false;

@@ -3,6 +3,8 @@
 
 #include <python/native/call.hpp>
 
+#include <functional>
+#include <set>
 #include <vector>
 
 namespace pycovey {
@@ -24,6 +26,7 @@ public:
     covey::event settled;           ///< set when it has its outcome
     covey::event ended;             ///< set when the interpreter is done with it, which may be long after it was abandoned
     std::atomic<bool> has_printed{false};
+    std::function<void()> replace_instance;  ///< in a pool, for a method that does not stop
 
     /// Gives it its outcome. Returns false if it has one.
     bool settle(outcome answer);
@@ -32,11 +35,19 @@ public:
 
     /// A positive sum means that Python waits for other calls.
     void count_waits(int change);
+    /// Python has asked whether a call is done, and may wait for it in any way. That counts as a wait until it finds all such calls done.
+    void note_poll(const call_ptr& other);
+    /// Blocks while the task has stopped waiting and lacks its slot. Returns false if the time has passed first.
+    bool wait_for_slot(covey::duration limit);
     /// Names the call without which Python cannot go on, or null. The runtime then sees that wait when it looks for deadlocks.
     void set_awaited(call_ptr other);
     /// The handles of the answer that follows, or its several results. @{
     void attach(std::vector<handle> handles, std::vector<payload> parts);
     void take_attached(outcome& answer);
+    /// @}
+    /// What a rank has raised, in words, for the other ranks. @{
+    void set_exception_text(std::string text);
+    std::string exception_text();
     /// @}
     /// Notes a call that it has started, and that ends with it. A method also needs its session.
     void adopt(const call_ptr& child, const std::shared_ptr<session>& home = nullptr);
@@ -44,11 +55,19 @@ public:
     void abort_children();
 
 private:
+    /// With the mutex held.
+    bool is_waiting() const noexcept { return m_waits > 0 || !m_polled.empty(); }
+    void let_resume();
+
     covey::event m_changed;
     std::mutex m_mutex;  // guards the rest
     std::optional<outcome> m_answer;
     int m_waits = 0;
+    std::set<std::weak_ptr<call>, std::owner_less<>> m_polled;
+    bool m_lacks_slot = false;
+    std::condition_variable m_may_resume;
     call_ptr m_awaited;
+    std::string m_exception_text;
     std::vector<handle> m_attached;
     std::vector<payload> m_parts;
     weak_calls m_children;

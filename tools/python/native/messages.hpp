@@ -117,10 +117,11 @@ struct terms {
     std::uint32_t retries = 0;      ///< after its interpreter has ended
     double time_limit_s = 0;        ///< of running time; 0: none
     std::uint64_t initializer = 0;  ///< the key of code that the interpreter runs first
-    std::uint64_t holder = 0;       ///< the calls of one map hold their GPUs together; 0: it is alone
+    std::uint64_t holder = 0;       ///< the same for the calls of one map, which hold their GPUs together, or of one gang call; or 0
     bool is_shared = false;         ///< with other actors
     std::uint16_t returns = 0;      ///< the number of results, if it is several
     std::string resources{};        ///< what it holds, for `covey.context`
+    std::uint32_t max_calls = 0;    ///< with this title, after which the interpreter ends; 0: no limit
 };
 
 struct order {
@@ -135,7 +136,7 @@ struct order {
     payload_ptr data{};
     std::vector<payload_ptr> inputs{};     ///< the results of the futures among the arguments
     std::uint32_t attempt = 0;             ///< how often it may have run before
-    std::vector<std::string> variables{};  ///< of a rank of a gang, as NAME=value
+    std::vector<std::string> variables{};  ///< of a rank of a gang or a threaded task, as NAME=value
 };
 
 /// What an actor needs besides the call of its constructor.
@@ -148,6 +149,7 @@ struct actor_plan {
     bool reports_start = false;  ///< its creator waits to hear that it has its resources
     std::string gang{};          ///< its name, if the actor is a rank of one
     std::vector<covey::peer_id> rank_peers{};
+    bool is_pooled = false;  ///< all instances of a pool have one identity
 };
 
 struct outcome {

@@ -1,4 +1,6 @@
 #include <python/native/pool.hpp>
+#include <python/native/serving.hpp>
+#include <python/native/submission.hpp>
 
 #include <covey/place/placement.hpp>
 #include <covey/sched/machine.hpp>
@@ -16,7 +18,8 @@ using namespace std::chrono_literals;
 
 interpreter_pool::interpreter_pool(covey::service_host& host) : m_workers(host.calls().env().workers()), m_host(&host) {}
 
-void interpreter_pool::open(int forker, unsigned slots) {
+void interpreter_pool::open(int forker, unsigned slots, unsigned threaded) {
+    m_threaded.resize(threaded);
     m_forker = forker;
     m_slot_count = slots;
     m_slots.release(slots);
@@ -37,6 +40,7 @@ void interpreter_pool::on_close() {
     m_all.clear();
     m_idle.clear();
     m_shared.clear();
+    std::ranges::fill(m_threaded, threaded_interpreter());
 }
 
 void interpreter_pool::spawn(covey::task<void> work) {
@@ -53,8 +57,9 @@ void interpreter_pool::release_ticket(const covey::task_context& call) noexcept 
 }
 
 void interpreter_pool::command(verb what, const interpreter& to, int socket) const noexcept {
-    std::array<std::uint64_t, 5> words{static_cast<std::uint64_t>(what), to.number, to.kind.threads, to.kind.gpus,
-                                       to.is_for_tasks ? 1U : 0U};
+    std::array<std::uint64_t, 6> words{
+        static_cast<std::uint64_t>(what), to.number, to.kind.threads, to.kind.gpus, to.is_for_tasks ? 1U : 0U,
+        to.kind.is_threaded ? 1U : 0U};
     iovec part{words.data(), sizeof words};
     alignas(cmsghdr) std::array<char, CMSG_SPACE(sizeof socket)> rights{};
     msghdr message{};
@@ -88,7 +93,10 @@ covey::task<void> interpreter_pool::read_exits() {
         const auto found = m_all.extract(number);
         m_used_claims.reset(number % max_interpreters);
         lock.unlock();
-        if (found) found.mapped()->on_exit(std::string(message.data() + sizeof number, message.data() + size));
+        if (!found) continue;
+        std::string description(message.data() + sizeof number, message.data() + size);
+        if (description.starts_with("it was killed")) co_await found.mapped()->report_cut_off(description);
+        found.mapped()->on_exit(std::move(description));
     }
 }
 
@@ -139,7 +147,21 @@ interpreter_ptr interpreter_pool::take_idle(const interpreter_kind& kind) {
     return taken;
 }
 
+interpreter_ptr interpreter_pool::take_threaded() {
+    const std::lock_guard lock(m_shared_mutex);
+    threaded_interpreter& chosen = *std::ranges::min_element(m_threaded, {}, &threaded_interpreter::tasks);
+    if (chosen.process == nullptr || !chosen.process->is_alive()) chosen = {fork({.is_threaded = true}, false), 0};
+    ++chosen.tasks;
+    return chosen.process;
+}
+
 void interpreter_pool::give_back(interpreter_ptr done) {
+    if (done->kind.is_threaded) {
+        const std::lock_guard lock(m_shared_mutex);
+        const auto found = std::ranges::find(m_threaded, done, &threaded_interpreter::process);
+        if (found != m_threaded.end()) --found->tasks;
+        return;
+    }
     if (!done->is_alive() || (done->kind.gpus != 0 && done->kind.holder == 0)) return done->close();
     const covey::time_point now = m_workers.now();
     const std::lock_guard lock(m_mutex);
@@ -177,6 +199,23 @@ interpreter_ptr interpreter_pool::shared_by_actors() {
     interpreter_ptr& next = m_shared[m_shared_uses++ % m_shared.size()];
     if (next == nullptr || !next->is_alive()) next = fork({}, false);
     return next;
+}
+
+covey::task<void> interpreter_pool::close_unused() {
+    constexpr std::size_t at_once = 64;  // their time is limited, so they must not compete with thousands
+    std::vector<interpreter_ptr> unused;
+    {
+        const std::lock_guard lock(m_mutex);
+        for (const auto& [number, each] : m_all) {
+            if (!each->is_for_tasks || !each->is_alive()) unused.push_back(each);
+        }
+        for (idle_interpreter& each : std::exchange(m_idle, {})) unused.push_back(std::move(each.process));
+    }
+    std::erase_if(unused, [](const interpreter_ptr& each) { return each->kind.is_threaded && each->has_jobs(); });
+    for (std::size_t i = 0; i < unused.size() + at_once; ++i) {
+        if (i >= at_once) co_await unused[i - at_once]->ended.wait();
+        if (i < unused.size()) unused[i]->close();
+    }
 }
 
 interpreter_ptr interpreter_pool::find(std::uint64_t number) {
@@ -222,12 +261,31 @@ covey::task<void> worker_slot::take() {
     m_has_permit = true;
 }
 
-void worker_slot::set_waiting(bool is_waiting) noexcept {
-    if (m_is_counted != is_waiting) return;
-    m_is_counted = !is_waiting;
+void worker_slot::give_up() noexcept {
+    if (!std::exchange(m_is_counted, false)) return;
     if (std::exchange(m_has_permit, false)) m_pool.m_slots.release();
-    if (!is_waiting) try_take();
-    m_pool.m_placement->occupy_workers(is_waiting ? -1 : 1, {});
+    if (std::exchange(m_is_extra, false)) --m_pool.m_extra_tasks;
+    m_pool.m_placement->occupy_workers(-1, {});
+}
+
+bool worker_slot::try_resume() noexcept {
+    if (!std::exchange(m_is_counted, true)) m_pool.m_placement->occupy_workers(1, {});  // which keeps new tasks away
+    return m_has_permit || m_is_extra || try_take();
+}
+
+covey::task<void> worker_slot::resume(covey::peer_id printer) {
+    co_await m_pool.m_first_to_resume.acquire();
+    const at_exit release([this] { m_pool.m_first_to_resume.release(); });
+    const std::chrono::seconds limit = 5s * (m_pool.m_extra_tasks.load() + 1);
+    try {
+        co_await covey::timeout(take(), limit);
+    } catch (const covey::error&) {
+        m_is_extra = !m_has_permit;
+    }
+    if (!m_is_extra || ++m_pool.m_extra_tasks != m_pool.m_slot_count + 1) co_return;
+    m_pool.spawn(send_warning(printer,
+                              "a host runs more than twice as many tasks as it has workers, because tasks that had waited for other calls "
+                              "found no free worker for a long time; pass futures as arguments, or limit the tasks with memory_mib"));
 }
 
 }  // namespace pycovey

@@ -30,18 +30,23 @@ public:
     enum class verb : std::uint8_t { start, interrupt, kill, close };
 
     explicit interpreter_pool(covey::service_host& host);
-    /// `forker` is a socket that stays open. `slots` tasks run at a time.
-    void open(int forker, unsigned slots);
+    /// `forker` is a socket that stays open. `slots` tasks run at a time, as threads of `threaded` interpreters unless that is 0.
+    void open(int forker, unsigned slots, unsigned threaded);
     void on_close();
 
     /// Starts an interpreter, once those of other holders have left its GPUs. Throws errc::overloaded.
     covey::task<interpreter_ptr> start(interpreter_kind kind, bool runs_tasks);
     /// Returns the oldest idle interpreter of that kind, or null.
     interpreter_ptr take_idle(const interpreter_kind& kind);
+    bool has_threaded_tasks() const noexcept { return !m_threaded.empty(); }
+    /// Returns the threaded interpreter that has the fewest tasks.
+    interpreter_ptr take_threaded();
     /// Its task is over, or was stopped. It is kept for another, unless it has had GPUs for that task alone.
     void give_back(interpreter_ptr done);
     /// Returns one of the interpreters that actors share.
     interpreter_ptr shared_by_actors();
+    /// Closes all interpreters but those that run tasks, and waits for their processes.
+    covey::task<void> close_unused();
     /// Returns null once it has ended.
     interpreter_ptr find(std::uint64_t number);
 
@@ -72,6 +77,11 @@ private:
         covey::time_point since;
     };
 
+    struct threaded_interpreter {
+        interpreter_ptr process;
+        std::size_t tasks = 0;
+    };
+
     interpreter_ptr fork(const interpreter_kind& kind, bool runs_tasks);
     covey::task<void> read_exits();
     void retire_idle();
@@ -81,10 +91,13 @@ private:
     int m_forker = -1;
     unsigned m_slot_count = 0;
     covey::semaphore m_slots{0};
+    covey::semaphore m_first_to_resume{1};
+    std::atomic<unsigned> m_extra_tasks{0};  // that have resumed without a slot
     std::atomic<std::int64_t> m_actors{0};
     std::atomic<std::int64_t> m_actor_kib{0};
 
-    std::mutex m_shared_mutex;  // guards the next two, and is locked first
+    std::mutex m_shared_mutex;                     // guards the next three, and is locked first
+    std::vector<threaded_interpreter> m_threaded;  // its size is fixed
     std::vector<interpreter_ptr> m_shared;
     std::size_t m_shared_uses = 0;
 
@@ -103,19 +116,25 @@ public:
     worker_slot(interpreter_pool& pool, const covey::task_context& call) noexcept;
     worker_slot(const worker_slot&) = delete;
     worker_slot& operator=(const worker_slot&) = delete;
-    ~worker_slot() { set_waiting(true); }
+    ~worker_slot() { give_up(); }
 
     /// One of these two takes it. @{
     bool try_take() noexcept { return m_has_permit = m_pool.m_slots.try_acquire(); }
     covey::task<void> take();
     /// @}
-    /// A task that waits for other calls gives it up. It goes on at once afterwards, even if that makes one too many.
-    void set_waiting(bool is_waiting) noexcept;
+    /// For a task that waits for other calls.
+    void give_up() noexcept;
+    /// Afterwards, one of these two takes it again. The tasks that have the slots may be waiting for this one in a way that the peer
+    /// cannot see, so the second goes on without a slot if none becomes free for a while. `printer` hears when many have done so. @{
+    bool try_resume() noexcept;
+    covey::task<void> resume(covey::peer_id printer);
+    /// @}
 
 private:
     interpreter_pool& m_pool;
     bool m_is_counted = true;
     bool m_has_permit = false;
+    bool m_is_extra = false;
 };
 
 }  // namespace pycovey

@@ -136,11 +136,30 @@ std::vector<std::tuple<std::string, std::string, std::string>> session::members(
     return all;
 }
 
+std::vector<std::pair<std::string, std::uint32_t>> session::resources() {
+    const std::lock_guard lock(m_mutex);
+    std::vector<std::pair<std::string, std::uint32_t>> all;
+    if (m_host == nullptr) return all;
+    const std::shared_ptr<const covey::mesh::view> view = m_host->calls().members();
+    for (const covey::peer_id id : worker_peers(m_host->calls())) {
+        const covey::member* const each = view->find(id);
+        if (each == nullptr || each->label("python_workers") == "0 0") continue;  // another peer has its share of the host
+        all.insert(all.end(), {{"cores", each->threads()}, {"gpus", each->gpus()}, {"memory_mib", each->memory_mib()}});
+        all.insert(all.end(), each->resources().begin(), each->resources().end());
+    }
+    return all;
+}
+
 std::string session::name() {
     const std::lock_guard lock(m_mutex);
     const std::shared_ptr<const covey::mesh::view> view = m_host != nullptr ? m_host->calls().members() : nullptr;
     const covey::member* const self = view != nullptr ? view->find(m_self) : nullptr;
     return self != nullptr ? std::string(self->name()) : std::string();
+}
+
+weak_calls session::nested_calls() {
+    const std::lock_guard lock(m_mutex);
+    return m_nested;
 }
 
 call_ptr session::start_with(call_ptr made, covey::function_ref<task<result>(const covey::task_context&)> make_body) {
@@ -157,6 +176,7 @@ call_ptr session::start_with(call_ptr made, covey::function_ref<task<result>(con
         caller.job = parent->context.job;
         caller.ancestry = parent->context.ancestry;
     }
+    if (!m_idle->are_used && made->owner() != nullptr) m_nested.add(made);
     task<result> body = make_body(caller);
     task<void> running = in_flight::run(std::move(counted), std::move(body), m_news.get());
     made->running = covey::detail::begin_beside(m_host->calls(), caller, std::move(running), true, true);

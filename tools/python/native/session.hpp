@@ -24,8 +24,13 @@ public:
     void use_idle_workers() noexcept { m_idle->are_used = true; }
     /// Returns each live member's name, version of Python, and the label of its workers, which is empty unless it runs this build.
     std::vector<std::tuple<std::string, std::string, std::string>> members();
+    /// Returns what each worker offers, as names and amounts.
+    std::vector<std::pair<std::string, std::uint32_t>> resources();
     /// Returns this peer's name.
     std::string name();
+
+    /// On a worker, returns the calls of functions and methods that its tasks and actors have made.
+    weak_calls nested_calls();
 
     call_ptr call_function(submission what);
     /// `link` is null for a function.
@@ -94,6 +99,7 @@ private:
     covey::service_host* m_host;
     std::unordered_map<std::uint64_t, std::weak_ptr<const payload>> m_code;
     std::size_t m_code_sweep_at = 64;
+    weak_calls m_nested;
 };
 
 }  // namespace pycovey

@@ -1,0 +1,283 @@
+"""What a worker keeps between tasks."""
+
+from lazy_pytest import pytest
+from support import PYTHON_FOR_CPP, RUN, script, write
+
+
+def test_each_call_starts_from_the_script_s_values_and_keeps_its_model():
+    done = script("""
+        import collections, os, types, numpy, covey
+        covey.init(1)
+        rows, seen, counts, groups, settings = [], set(), collections.Counter(), {}, {"rate": 0.1}
+        small, large, config, nested = numpy.zeros(2), numpy.zeros(100_000), types.SimpleNamespace(seed=None), ({"inner": [0]},)
+        model, models = None, {}
+        class Registry:
+            names, total = [], 0
+        def remember(item, items=[]):
+            items.append(item)
+            return len(items)
+
+        def work(number):
+            global model
+            if model is None:
+                model = os.urandom(8)
+            if "a" not in models:
+                models["a"] = os.urandom(8)
+            before = repr((rows, seen, counts, groups, settings, small, large.sum(), config, nested, Registry.names, Registry.total))
+            before += repr((hasattr(Registry, "extra"), remember(number)))
+            rows.append(number), seen.add(number), counts.update("ab"), groups.setdefault(number, []).append(1)
+            if number % 3 == 2:
+                settings.update(momentum=0.9)
+            small[0] = large[5] = config.seed = nested[0]["inner"][0] = Registry.total = Registry.extra = number + 1
+            Registry.names.append(number)
+            return before, model, models["a"]
+
+        def items():
+            for number in range(2):
+                rows.append(number)
+                yield len(rows)
+
+        assert covey.remote(lambda: rows.append(1) or 1 / 0).remote().exception()
+        assert [list(covey.remote(items).remote()) for _ in range(2)] == [[1, 2]] * 2
+        found = {*covey.remote(work).map(range(9)), *(covey.remote(work).remote(each).result() for each in range(4))}
+        assert [each[0] for each in found] == [work(0)[0]], found
+    """)
+    assert "the global 'settings' in place, which neither" in done.stderr and "the class 'Registry'" in done.stderr
+    assert "model" not in done.stderr
+
+
+def test_what_is_filled_along_with_a_model_stays_or_goes_with_it():
+    done = script("""
+        import functools, os, covey
+        covey.init(1)
+        is_ready, model, words, labels, units = False, None, [], {}, []
+        def fill():
+            labels[0] = "cat"
+        def load():
+            global model
+            if model is not None:
+                return
+            model = object()
+            fill()
+        @functools.cache
+        def prepare():
+            units.append("m")
+        class Lazy:
+            def __init__(self):
+                self.is_loaded = False
+            def get(self):
+                if not self.is_loaded:
+                    self.weights, self.is_loaded = os.urandom(8), True
+                return self.weights
+        lazy = Lazy()
+        def work(_):
+            global is_ready
+            if not is_ready:
+                words.append("a")
+                is_ready = True
+            load(), prepare()
+            return words, labels, units, lazy.get()
+        found = covey.remote(work).map(range(4))
+        assert found == [(["a"], {0: "cat"}, ["m"], found[0][3])] * 4, found
+    """)
+    assert "so they load 'model' again too" in done.stderr and "lazy" not in done.stderr
+
+
+def test_a_change_that_later_tasks_may_see_is_reported():
+    done = script("""
+        import covey
+        covey.init(1)
+        state, large = {"model": None, "calls": 0}, bytearray(1 << 20)
+        def work(number):
+            state["model"] = state["model"] or object()
+            state["calls"] += 1
+            large[0] |= number == 9
+        covey.remote(work).map(range(40))
+    """)
+    assert "'state' in place, which later tasks in its process see" in done.stderr and "'large' in place" in done.stderr
+
+
+def test_tasks_can_be_threads_that_share_their_modules():
+    write("state.py", "import threading\nboth = threading.Barrier(2)")
+    script(
+        """
+        import asyncio, os, time, covey, state
+        covey.init(1, env={"COVEY_PYTHON_THREADS": "2", "COVEY_GPUS": "2"})
+
+        @covey.remote(gpus=1)
+        def meet(_):
+            state.both.wait(100)
+            return covey.gpus()
+        assert sorted(meet.map(range(2))) == [[0], [1]]
+        assert covey.remote(covey.gpus).options(cores=2).remote().result() == []
+
+        class Box:
+            def size(self):
+                return SIZE
+        @covey.remote
+        def read():
+            rows.append(Box().size())
+            state.both.wait(100)
+            return rate, rows
+        rows, futures, SIZE = [], [], 7
+        for rate in range(4):
+            futures.append(read.remote())
+        assert covey.get(futures) == [(each, [7]) for each in range(4)]
+
+        async def items():
+            for each in range(3):
+                yield await asyncio.sleep(0, each)
+        def spin():
+            while True:
+                time.sleep(0.01)
+        pid = covey.remote(os.getpid).remote().result()
+        assert list(zip(covey.remote(items).remote(), covey.remote(items).remote())) == [(0, 0), (1, 1), (2, 2)]
+        assert isinstance(covey.remote(spin).options(time_limit=0.05).remote().exception(), covey.TimedOutError)
+        assert covey.remote(lambda _: covey.remote(os.getpid).remote().result()).map(range(4)) == [pid] * 4
+        assert isinstance(covey.remote(os._exit).remote(1).exception(), covey.WorkerLostError)
+        assert sorted(meet.map(range(2))) == [[0], [1]]
+        """,
+        COVEY_PYTHON_SHARED="1",
+    )
+
+
+def test_what_the_script_clears_is_cleared():
+    done = script("""
+        import functools, os, types, covey
+        covey.init(1)
+        rate, threshold, model, models = 1, 0, None, {}
+        def load():
+            return types.SimpleNamespace(rate=rate, mark=os.urandom(8))
+        cached = functools.cache(load)
+        class Shop:
+            @staticmethod
+            @functools.lru_cache(4)
+            def prices():
+                return load()
+        @covey.remote
+        def work():
+            global model
+            if model is None:
+                model = load()
+            try:
+                other = models["a"]
+            except KeyError:
+                other = models["a"] = load()
+            return [cached(), Shop.prices(), model, other][threshold * 0 :]
+        for rate in (1, 2, 3):
+            cached.cache_clear(), Shop.prices.cache_clear(), models.clear()
+            model, first = None, work.remote().result()
+            threshold += 1
+            assert [each.rate for each in first] == [rate] * 4 and work.remote().result() == first
+        assert cached() is cached() and not cached.cache_clear() and cached.cache_info().currsize == 0
+    """)
+    assert done.stderr == ""
+
+
+def test_a_name_that_is_looked_up_at_run_time_is_never_stale():
+    script("""
+        import covey
+        covey.init(1)
+        query = lambda text: eval(text.replace("@", ""))
+        named, queried, hidden = map(covey.remote, [lambda: LIMIT, lambda: query("1 + @LIMIT"), lambda name: globals()[name]])
+        for LIMIT in range(3):
+            assert type(hidden.remote("LIMIT").exception()) is KeyError
+            assert queried.remote().result() == LIMIT + 1 and named.remote().result() == LIMIT
+    """)
+
+
+def test_the_methods_of_an_object_keep_their_model():
+    script("""
+        import os, covey
+        covey.init(1)
+        model, rate, rows = None, 1, []
+        class Corpus:
+            def embed(self):
+                global model
+                model = model or os.urandom(8)
+                return model, rate
+        class Table:
+            def embed(self):
+                global rate
+                rate += 1
+                rows.append(rate)
+                return rows
+        embed = covey.remote(lambda corpus: corpus.embed())
+        assert len(set(embed.map([covey.put(Corpus()), covey.put(Corpus())] * 3))) == 1
+        rate = 2
+        assert embed.remote(covey.put(Corpus())).result()[1] == 2 and embed.map([covey.put(Table())] * 3) == [[3]] * 3
+    """)
+
+
+@pytest.mark.parametrize(("launcher", "seed"), [([], "random"), ([], "7"), ([*RUN, "-n", "2"], "")], ids=["alone", "seeded", "peerd"])
+def test_all_workers_hash_alike(launcher, seed):
+    script(
+        f"""
+        import covey
+        from support import kill_worker
+        first = covey.remote(hash).remote("word").result()
+        kill_worker()
+        assert covey.remote(hash).remote("word").result() == first
+        assert {seed != "7"} or first == hash("word")
+        """,
+        *launcher,
+        PYTHONHASHSEED=seed,
+        **PYTHON_FOR_CPP,
+    )
+
+
+def test_a_mapped_file_stays_mapped_or_is_read_only():
+    done = script("""
+        import os, time, numpy, covey
+        covey.init(1)
+        def fill(array, value, *after):
+            array[...] = value
+            getattr(array, "flush", int)()
+        remote = covey.remote(fill)
+        output, expected = numpy.lib.format.open_memmap("out put.npy", "w+", "f8", (400, 400)), numpy.zeros((400, 400))
+        for value, view in enumerate([lambda a: a, lambda a: a[300:], lambda a: a.T[::-3, 5], lambda a: numpy.asarray(a)[7]], 1):
+            remote.remote(view(output), value).result()
+            fill(view(expected), value)
+        covey.remote(lambda row: remote.remote(output[row], row).result()).map([10, 11])
+        remote.remote(numpy.memmap("out put.npy", "f8", "r+", output.offset + 3200 * 12, 400), 12).result()
+        expected[10:13] = [[10], [11], [12]]
+        covey.get([remote.remote(each, -1) for each in (output[0].copy(), numpy.load("out put.npy", "c"))])
+        for each in (numpy.load("out put.npy", "r"), covey.put(output), covey.remote(lambda: output[0]).remote()):
+            assert "read-only" in str(remote.remote(each, -1).exception())
+        assert (numpy.load("out put.npy") == expected).all()
+
+        late = remote.remote(output, -1, covey.remote(lambda: [time.sleep(0.01) for _ in iter(lambda: os.path.exists("go"), True)]).remote())
+        os.remove("out put.npy")
+        numpy.save("out put.npy", expected * 0)
+        os.mkdir("go")
+        assert "deleted or replaced" in str(late.exception()) and "read-only" in str(remote.remote(output, -1).exception())
+        assert covey.remote(numpy.sum).remote(output).result() == expected.sum() and not numpy.load("out put.npy").any()
+    """)
+    assert "read-only copy of the mapped file" in done.stderr and "in place" not in done.stderr
+
+
+def test_the_script_clears_the_cache_of_a_module():
+    write("library.py", "import functools, os\n@functools.cache\ndef load(): return os.urandom(8)\ndef work(_): return load()")
+    script("""
+        import covey, library
+        covey.init(1)
+        seen = set()
+        for count in (1, 2, 3):
+            seen.update(covey.remote(library.work).map(range(3)))
+            assert len(seen) == count
+            library.load.cache_clear()
+    """)
+
+
+@pytest.mark.parametrize("is_compared", [False, True])
+def test_a_script_that_hashes_as_its_tasks_do_is_warned(is_compared):
+    text = f"""
+        import covey
+        def part(word):
+            return hash(word) % 4
+        @covey.remote
+        def work(word):
+            return part(word)
+        work.remote("a").result() == {"part('a')" if is_compared else 0}
+    """
+    assert ("PYTHONHASHSEED=1" in script(text, PYTHONHASHSEED="random").stderr) == is_compared
