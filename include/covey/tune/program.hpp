@@ -2,9 +2,11 @@
 #pragma once
 
 #include <covey/process/command.hpp>
+#include <covey/tune/detail/metric_rules.hpp>
 #include <covey/tune/results.hpp>
 #include <covey/tune/trial.hpp>
 
+#include <functional>
 #include <string>
 #include <type_traits>
 #include <utility>
@@ -34,8 +36,18 @@ struct program_extensions {
     std::vector<program_flag> flags{};
     bool takes_best = false;
     /// The command reads `preamble`, prints marked lines, and after each report reads '1' to go on or '0' to end. See metric_reader.
+    /// After its trial, it may wait for another; see idle_commands.
     bool has_dialog = false;
     std::string preamble{};
+};
+
+/// What only the study's peer needs.
+struct program_context {
+    std::string code{};   ///< a hash of what a Python function uses
+    std::string types{};  ///< see `revision`
+    bool accepts_metrics = false;
+    /// Gets the study's id before the first trial, while the folder is locked. It may block.
+    std::function<void(const std::string&)> on_open{};
 };
 
 }  // namespace detail
@@ -96,11 +108,24 @@ public:
     [[nodiscard]] program checkpoints(std::string pattern) const;
     /// Makes the value of the checkpoint `best` the trial's result, instead of the last value. Needs `checkpoints` and one objective.
     [[nodiscard]] program result_of_best() const;
+    /// Makes the value of the best step the trial's result, unless `result_of_best` finds a checkpoint with a step. Needs one objective.
+    [[nodiscard]] program result_of_best_step() const;
+    /// Counts only the rows, objects or lines in which `name` has this value: `select("phase", "val")`. With an empty name, the value may
+    /// be any cell, member or whole word. All selections must hold.
+    [[nodiscard]] program select(std::string name, std::string value) const;
+    /// Makes one value of those that a step has, such as one for each fold or rank. With their `count`, a step is reported as soon as it
+    /// has all. Without `step`, each `count` values are one step, or else all are.
+    [[nodiscard]] program combine(combination how, std::uint32_t count = 0) const;
+    /// Says that the metrics mean the same as those of the study's earlier runs. Otherwise a study refuses other metrics.
+    [[nodiscard]] program same_metrics() const;
 
     /// For the library. @{
     const detail::program_spec& spec() const noexcept { return m_spec; }
     const detail::program_extensions& extensions() const noexcept { return m_more; }
     detail::program_extensions& edit_extensions() noexcept { return m_more; }
+    const detail::metric_rules& rules() const noexcept { return m_rules; }
+    const detail::program_context& study_context() const noexcept { return m_context; }
+    detail::program_context& edit_study_context() noexcept { return m_context; }
     program with_parameter(std::string name, distribution range) const;
     /// @}
 
@@ -117,6 +142,8 @@ private:
 
     detail::program_spec m_spec;
     detail::program_extensions m_more{};
+    detail::metric_rules m_rules{};
+    detail::program_context m_context{};
 };
 
 /// Runs a study whose trials run the command, and see only the GPUs that they hold. A command is stopped when its trial is pruned, times

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/task/task.hpp>
+#include <covey/tune/detail/provenance.hpp>
 #include <covey/tune/detail/state_format.hpp>
 #include <covey/tune/error.hpp>
 #include <covey/tune/options.hpp>
@@ -27,17 +28,20 @@ public:
     results() = default;
     /// For the library. `lease` keeps a temporary directory of checkpoints alive.
     results(std::vector<direction> directions, std::vector<trial_record> trials, std::string checkpoints = {},
-            std::shared_ptr<const void> lease = {}) noexcept
+            std::shared_ptr<const void> lease = {}, detail::provenance history = {}) noexcept
         : m_directions(std::move(directions)),
           m_trials(std::move(trials)),
           m_checkpoints(std::move(checkpoints)),
-          m_lease(std::move(lease)) {}
+          m_lease(std::move(lease)),
+          m_history(std::move(history)) {}
 
     /// Reads a study, also while it runs on this host. Blocks. Throws study_error.
     static results load(const std::string& study);
 
     /// Returns the direction of each objective.
     const std::vector<direction>& directions() const noexcept { return m_directions; }
+    /// Returns the name of each objective if the trials ran a command, otherwise nothing. The names are not serialized.
+    const std::vector<std::string>& metrics() const noexcept { return m_history.metrics; }
     /// Returns all trials, by number.
     const std::vector<trial_record>& trials() const noexcept { return m_trials; }
     /// Returns the number of trials in a state.
@@ -67,6 +71,8 @@ public:
         return detail::load_state(read_best_state(of), &state);
     }
 
+    /// For the library.
+    const detail::provenance& history() const noexcept { return m_history; }
     /// Makes it serializable.
     template <class Archive>
     void serialize(Archive& archive) {
@@ -80,6 +86,7 @@ private:
     std::vector<trial_record> m_trials;
     std::string m_checkpoints;
     std::shared_ptr<const void> m_lease;
+    detail::provenance m_history;
 };
 
 }  // namespace covey::tune

@@ -1,6 +1,7 @@
 // A study in an SQLite file. docs/reference/formats.md describes the tables.
 #pragma once
 
+#include <covey/tune/detail/provenance.hpp>
 #include <covey/tune/detail/study.hpp>
 
 #include <memory>
@@ -14,6 +15,7 @@ struct stored_study {
     std::vector<direction> directions;
     std::vector<stored_trial> trials{};
     std::string command{};  ///< a hash of the command of the latest run, if any
+    provenance history{};
 };
 
 /// Keeps other writers out for as long as it lives. Blocks, and throws study_error. Not thread-safe.
@@ -22,7 +24,7 @@ public:
     static constexpr int version = 1;
 
     /// Opens a study for writing. A new one gets the id of `contents`; an existing one must have its directions, and replaces its id,
-    /// trials and command.
+    /// trials, command and history.
     database(const std::string& path, stored_study& contents);
     ~database();
     database(const database&) = delete;
@@ -30,7 +32,7 @@ public:
 
     /// Reads a study, which may be running.
     static stored_study read(const std::string& path);
-    /// Stores the command and the result of `reopen_failed` together.
+    /// Stores the command, the history and the result of `reopen_failed` together.
     void begin_run(const stored_study& contents, std::span<const std::size_t> reopened);
     /// Writes one transaction. It survives a crash of the process, and with new checkpoints also one of the machine.
     void write(const study_changes& changes);

@@ -12,12 +12,13 @@
 
 namespace covey::tune::detail {
 
-/// Has one of the three functions. Each copies what it is given.
+/// Has one of the three functions that start a trial. Each copies what it is given.
 struct launcher {
     unique_function<task<outcome>(const call_options&, const assignment&)> start_call{};
     unique_function<task<outcome>(const team_options&, const assignment&)> start_team{};
     unique_function<task<outcome>(const call_options&, const assignment&, const std::string& study_id, bool is_probe)> start_program{};
-    std::string command{};  ///< with `start_program`, a hash of it
+    run_description description{};                                 ///< with `start_program`
+    unique_function<void(const std::string& study_id)> on_open{};  ///< optional, and may block
 };
 
 /// Copies the options, and checks them when the task starts.

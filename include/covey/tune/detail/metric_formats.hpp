@@ -1,6 +1,8 @@
 // Reads the metrics that a program states: JSON, CSV and TensorBoard's events.
 #pragma once
 
+#include <covey/tune/detail/metric_rules.hpp>
+
 #include <iosfwd>
 #include <optional>
 #include <string>
@@ -12,6 +14,7 @@ namespace covey::tune::detail {
 struct metric_names {
     std::vector<std::string> metrics;
     std::string step;  ///< may be empty
+    std::vector<selector> selection{};
 };
 
 /// The values that a program has stated together.
@@ -19,6 +22,7 @@ struct metric_record {
     std::optional<double> step{};
     std::vector<std::optional<double>> values{};  ///< by metric
     std::string unreadable{};                     ///< a name and its value, if that is no number
+    bool is_selected = true;
 
     bool has_values() const noexcept;
     /// NaN equals NaN.

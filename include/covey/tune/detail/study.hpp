@@ -86,6 +86,8 @@ public:
     bool has_untried() const noexcept { return m_suggester.has_untried(); }
     /// Returns true if configurations may have been left out, because only reruns could have found them.
     bool has_missed_change() const noexcept { return m_suggester.has_missed_change(); }
+    /// Returns the number of enqueued configurations that no trial has got.
+    std::size_t enqueued() const noexcept { return m_enqueued.size(); }
     std::uint64_t operations() const noexcept { return m_suggester.operations(); }
 
     study_changes take_changes();

@@ -18,7 +18,8 @@ struct table_contents {
     std::size_t pruned = 0;
     std::size_t failed = 0;
     std::size_t running = 0;
-    std::vector<trial_record> rows{};  ///< the best, some running and the latest failed trials, each with only its last report
+    std::vector<trial_record> rows{};    ///< the best, some running and the latest failed trials, each with only its last report
+    std::vector<std::string> metrics{};  ///< the names of the objectives, if they have any
 
     static table_contents of(const study& shown);
     std::size_t finished() const noexcept { return complete + pruned + failed; }

@@ -15,8 +15,10 @@ namespace covey::tune::detail {
 class trial_folder {
 public:
     /// Creates the folder, or continues in that of an earlier attempt once that has ended. One with another identity is renamed, so that
-    /// a command never resumes from the files of another trial. `pattern` names the checkpoints, or is empty.
-    trial_folder(std::filesystem::path path, const std::string& identity, const std::string& pattern, direction goal);
+    /// a command never resumes from the files of another trial. `pattern` names the checkpoints, or is empty. `keeps_values` asks
+    /// for `reports.txt` even then.
+    trial_folder(std::filesystem::path path, const std::string& identity, const std::string& pattern, direction goal,
+                 bool keeps_values = false);
     trial_folder(const trial_folder&) = delete;
     trial_folder& operator=(const trial_folder&) = delete;
     ~trial_folder();
@@ -26,6 +28,10 @@ public:
     void log(std::string_view output);
     /// Remembers values of this attempt.
     void record(std::span<const measurement> samples, const step_evidence& evidence);
+    /// Returns the best among the first values of the steps. An attempt replaces the steps from its first one on.
+    std::optional<double> best_value() const;
+    /// Returns true if `reports.txt` has an earlier attempt.
+    bool is_restarted() const noexcept { return m_attempts.size() > 2; }
 
     struct verdict {
         std::optional<double> value;  ///< of the checkpoint that `best` leads to
@@ -49,6 +55,7 @@ private:
     std::filesystem::path m_path;
     std::string m_pattern;
     direction m_goal;
+    bool m_keeps_values;
     util::descriptor m_log;
     std::vector<attempt_losses> m_attempts;
     std::map<std::pair<std::string, std::int64_t>, std::size_t> m_writers;  // earlier attempts, by a checkpoint's path and last change

@@ -19,8 +19,8 @@ public:
     /// Changes are written at least this often.
     static constexpr std::chrono::milliseconds write_interval{100};
 
-    /// Opens or creates the study's file, which blocks. `id` is random, and names a new study. `command` is that of the launcher.
-    coordinator(const options& how, std::uint64_t id, const std::string& command);
+    /// Opens or creates the study's file, which blocks. `id` is random, and names a new study.
+    coordinator(const options& how, std::uint64_t id, const run_description& run);
     ~coordinator() { close(); }
     coordinator(const coordinator&) = delete;
     coordinator& operator=(const coordinator&) = delete;
@@ -61,6 +61,7 @@ private:
     std::optional<study> m_study;
     std::vector<direction> m_directions;
     std::string m_id;
+    provenance m_history;
     bool m_is_resumed = false;
     std::string m_checkpoints;
     std::shared_ptr<const void> m_temporary_directory;

@@ -33,7 +33,7 @@ private:
 
 }  // namespace
 
-coordinator::coordinator(const options& how, std::uint64_t id, const std::string& command)
+coordinator::coordinator(const options& how, std::uint64_t id, const run_description& run)
     : m_directions(how.objectives.directions().begin(), how.objectives.directions().end()), m_has_file(!how.study.empty()) {
     const std::string path(how.study);
     stored_study contents{util::to_hex(id), how.checkpoints.empty() ? "" : storage::store::open(how.checkpoints).location(), m_directions};
@@ -41,14 +41,12 @@ coordinator::coordinator(const options& how, std::uint64_t id, const std::string
     if (m_has_file || !contents.checkpoints.empty()) m_checkpoints = checkpoint_location(path, contents);
     m_id = contents.id;
     m_is_resumed = contents.id != util::to_hex(id);
-    const bool has_new_command = !contents.command.empty() && contents.command != command;
-    const auto is_complete = [](const stored_trial& each) { return each.record.state == trial_state::complete; };
-    if (has_new_command && std::any_of(contents.trials.begin(), contents.trials.end(), is_complete))
-        warn(
-            "the command, its script or its metrics have changed, and the earlier results still count; name another study if they should "
-            "not");
-    contents.command = command;
-    if (m_has_file) m_database->begin_run(contents, reopen_failed(contents.trials, how.retry_failed, has_new_command));
+    const std::string& command = run.version.command;
+    const bool has_new_command = is_other_command(contents.command, command) || (command.empty() && !contents.command.empty());
+    const std::vector<std::size_t> reopened = reopen_failed(contents.trials, how.retry_failed, has_new_command);
+    if (const std::string warning = add_run(contents, run); !warning.empty()) warn(warning);
+    if (m_has_file) m_database->begin_run(contents, reopened);
+    m_history = std::move(contents.history);
     m_study.emplace(how, std::move(contents.trials), !command.empty());
     if (m_has_file) m_writer = std::thread([this] { write_changes(); });
 }
@@ -117,7 +115,7 @@ results coordinator::to_results() {
     std::vector<trial_record> trials;
     trials.reserve(m_study->size());
     for (std::size_t i = 0; i < m_study->size(); ++i) trials.push_back((*m_study)[i]);
-    return {m_directions, std::move(trials), m_checkpoints, m_temporary_directory};
+    return {m_directions, std::move(trials), m_checkpoints, m_temporary_directory, m_history};
 }
 
 void coordinator::fail(std::exception_ptr why) noexcept {

@@ -9,6 +9,7 @@
 #include <covey/task/when_any.hpp>
 #include <covey/tune/detail/launcher.hpp>
 #include <covey/tune/detail/table.hpp>
+#include <covey/tune/detail/unused_options.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/files.hpp>
 #include <covey/tune/impl/overdue.hpp>
@@ -101,6 +102,14 @@ private:
             warn("the first trials have all failed in the same way; set `max_initial_failures` to stop such a study. The last: " + cause);
     }
 
+    /// Judges by the first trial that this run completes.
+    void warn_of_idle_scheduler(std::size_t trial) {
+        warn_once(m_shared->with_study([&](const study& state) {
+            const bool is_first = state[trial].state == trial_state::complete && !m_has_completed.exchange(true);
+            return is_first ? explain_idle_scheduler(m_how, state[trial], state.runs_commands()) : std::string();
+        }));
+    }
+
     /// Prints each distinct line once.
     void warn_once(std::string_view lines) {
         constexpr std::size_t max_warnings = 64;
@@ -180,7 +189,9 @@ private:
         if (!is_ending && how.kind == outcome::type::interrupted) co_await back_off(thrown, how.error);
 
         const double seconds = std::chrono::duration<double>(now - start).count();
+        const bool is_probe = m_shared->with_study([&](const study& state) { return state.is_probe(attempt); });
         m_shared->with_study([&](study& state) { state.end(attempt, std::move(how), seconds); });
+        if (!is_probe) warn_of_idle_scheduler(attempt.trial);
         m_shared->wake.set();
         if (m_starts.start_program && !is_ending) co_await m_shared->flush();  // so that a kill does not cost the whole command
     }
@@ -283,6 +294,7 @@ private:
     time_point m_start = m_calls.env().now();
     std::atomic<time_point> m_last_progress{never};  // when a trial was last known to run
     std::atomic<bool> m_has_had_workers{false};
+    std::atomic<bool> m_has_completed{false};
     std::atomic<std::size_t> m_maybe_blocked{no_trial};  // the trial that ended last, if it timed out
     time_point m_explained_stall = never;
     bool m_has_warned_of_failures = false;
@@ -297,6 +309,8 @@ private:
 void explain_end(const options& how, const study& ended, std::size_t earlier_trials) {
     const std::string remedy = "set `find_appended`, which runs earlier trials again, or start a new study";
     const bool is_stuck = ended.size() == earlier_trials && earlier_trials < how.trials && how.time_limit == duration::zero();
+    if (ended.enqueued() != 0)
+        warn("the study has ended before it could try " + std::to_string(ended.enqueued()) + " of the configurations in `enqueue`");
     if (ended.has_missed_change()) {
         warn("a parameter was appended or removed, and earlier trials still count as tried. To search their values again, " + remedy);
     } else if (is_stuck && !how.quiet && !how.find_appended && !how.find_appended_late) {
@@ -313,12 +327,20 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     const std::string report(how.report);
     const auto open = [&] {
         if (!report.empty()) check_report_path(report, how.study);
-        return std::make_shared<coordinator>(how, run, starts->command);
+        auto opened = std::make_shared<coordinator>(how, run, starts->description);
+        if (starts->on_open) starts->on_open(opened->id());
+        return opened;
     };
     const std::shared_ptr<coordinator> shared = co_await blocking(open);
     host.get<study_registry>()->add(run, shared);
 
     const std::size_t earlier_trials = shared->with_study([](const study& state) { return state.size(); });
+    const std::vector<std::string> metrics = starts->description.metrics;
+    const auto fill_table = [&shared, &metrics] {
+        table_contents contents = shared->with_study(table_contents::of);
+        contents.metrics = metrics;
+        return contents;
+    };
     std::optional<live_table> table;
     driver trials(host.calls(), how, std::move(*starts), shared, run);
     const auto close = [&] {
@@ -327,7 +349,7 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     };
     try {
         co_await sweep_checkpoints(shared, true);
-        if (!how.quiet) table.emplace(how, [&shared] { return shared->with_study(table_contents::of); });
+        if (!how.quiet) table.emplace(how, fill_table);
         co_await trials.run();
         co_await shared->flush();
         shared->rethrow_failure();

@@ -16,6 +16,8 @@ struct program_plan {
 
 /// Ends as `interrupted` if the command cannot be started or its folder cannot be written, which is not the trial's fault. If it has
 /// returned or was stopped, each line of the outcome's `error` is a warning.
+task<outcome> run_program_with_rules(context& call, assignment what, program_plan plan, program_extensions more, metric_rules rules);
+/// The same without rules, which builds of release 0.5 also have.
 task<outcome> run_extended_program(context& call, assignment what, program_plan plan, program_extensions more);
 /// The same without extensions, which builds of release 0.4 also have.
 task<outcome> run_program(context& call, assignment what, program_plan plan);

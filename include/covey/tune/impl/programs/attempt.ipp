@@ -2,6 +2,7 @@
 
 #include <covey/call/leaving.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/call/service_host.hpp>
 #include <covey/net/certificate.hpp>
 #include <covey/process/process.hpp>
 #include <covey/sched/blocking.hpp>
@@ -9,11 +10,13 @@
 #include <covey/task/scope.hpp>
 #include <covey/task/shield.hpp>
 #include <covey/task/when_any.hpp>
+#include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/metric_files.hpp>
 #include <covey/tune/detail/metric_reader.hpp>
 #include <covey/tune/detail/trial_folder.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
+#include <covey/tune/impl/programs/idle_commands.hpp>
 #include <covey/tune/impl/requests.hpp>
 
 #include <csignal>
@@ -26,13 +29,14 @@ using namespace std::chrono_literals;
 
 class program_attempt {
 public:
-    program_attempt(trial& handle, assignment what, program_plan plan, program_extensions more)
+    program_attempt(trial& handle, assignment what, program_plan plan, program_extensions more, metric_rules rules)
         : m_trial(handle),
           m_what(std::move(what)),
           m_plan(std::move(plan)),
           m_more(std::move(more)),
+          m_rules(std::move(rules)),
           m_reader(m_plan.spec.metrics, m_plan.spec.step,
-                   m_more.has_dialog ? metric_reader::source::marked_lines : metric_reader::source::text) {}
+                   m_more.has_dialog ? metric_reader::source::marked_lines : metric_reader::source::text, m_rules) {}
 
     task<std::vector<double>> run() {
         for (parameter& each : m_plan.spec.space) each.value = co_await m_trial.suggest(each.name, each.range);
@@ -91,23 +95,47 @@ private:
     task<void> start() {
         const auto open = [this] {
             locate_origin(m_plan, m_more);
-            m_folder.emplace(path(), identity(), m_plan.spec.checkpoints, m_plan.goal);
+            m_folder.emplace(path(), identity(), m_plan.spec.checkpoints, m_plan.goal, !m_rules.is_default());
             for (const std::string& each : m_more.inputs) m_folder->link_input(each, m_plan.origin + "/" + each);
             if (!m_more.metrics_file.empty())
-                m_files.emplace(path(), m_more.metrics_file, metric_names{m_plan.spec.metrics, m_plan.spec.step});
+                m_files.emplace(path(), m_more.metrics_file, metric_names{m_plan.spec.metrics, m_plan.spec.step, m_rules.selection});
             m_command = fill_command(
                 m_plan, m_more,
                 {{"trial", std::to_string(m_trial.number())}, {"seed", std::to_string(m_trial.seed() >> 33)}, {"folder", path()}});
         };
         co_await blocking(open);
-        task<process> starting = process::start(m_command);
-        m_process.emplace(co_await std::move(starting));
+        if (m_more.has_dialog) co_await reuse_command();
+        if (!m_process) {
+            task<process> starting = process::start(m_command);
+            m_process.emplace(co_await std::move(starting));
+        }
         m_output.emplace(m_process->output());
+    }
+
+    task<void> reuse_command() {
+        const task_context& here = co_await get_context();
+        service_host& host = service_host::of(here);
+        m_idle = host.get<idle_commands>();
+        m_gpus = host.calls().gpus_held_by(here);
+        std::optional<process> idle = m_idle->take(m_gpus, m_what.run, m_command);
+        if (!idle) co_return;
+        std::string request = idle_commands::request_for(m_command);
+        const bool is_alive = co_await idle->write(std::move(request));
+        if (!is_alive) co_return;
+        m_process = std::move(idle);
+        m_more.preamble.clear();
+    }
+
+    void release_command() {
+        m_status = exit_status();
+        m_output.reset();
+        m_tail.erase(std::min(m_tail.size(), m_tail.rfind(metric_reader::idle_mark)));
+        m_idle->add(m_gpus, {*m_process, m_what.run, m_command.spec().variables});
     }
 
     /// Returns when the command has ended, or should be stopped.
     task<void> follow() {
-        if (m_more.has_dialog) co_await m_process->write(std::move(m_more.preamble));
+        if (!m_more.preamble.empty()) co_await m_process->write(std::move(m_more.preamble));
         if (!m_more.has_dialog) co_await m_process->close_input();
         while (!m_is_output_over) {
             const clock::time_point start = clock::now();
@@ -131,6 +159,7 @@ private:
                 std::string answer(1, m_pruned_at ? '0' : '1');
                 co_await m_process->write(std::move(answer));
             }
+            if (m_reader.is_idle() && !m_is_output_over) co_return release_command();
             if (m_is_output_over || clock::now() < m_stop_at) continue;
             if (!m_reports.empty() && !m_more.has_dialog) m_warnings.insert(buffering);
             co_return;
@@ -233,18 +262,40 @@ private:
 
     task<std::vector<double>> conclude() {
         if (!m_reader.ambiguity().empty()) fail(m_reader.ambiguity());
-        if (const std::string conflict = m_files ? m_files->conflict() : ""; !conflict.empty()) m_warnings.insert(conflict);
+        if (const std::string conflict = m_files ? m_files->conflict() : ""; !conflict.empty() && m_rules.combine == combination::none)
+            m_warnings.insert(conflict);
         if (m_reader.is_pruned() || (m_pruned_at && (!m_status->ok() || m_more.has_dialog))) {
             co_await keep_best(std::nullopt);
             throw stopped{};
         }
         co_await check_status();
-        std::vector<double> values = last_values();
         if (m_pruned_at && m_reports.size() > 1) m_warnings.insert(buffering);
+        if (m_rules.combine != combination::none) co_await watch_host(combine_open_steps());
+        std::vector<double> values = last_values();
+        if (m_rules.takes_best_step) values.front() = best_step_or(values.front());
         for (const measurement& each : m_reports) co_await send(each);
         const std::optional<double> best = co_await keep_best(values.front());
         if (best && m_more.takes_best) values.front() = *best;
         co_return values;
+    }
+
+    task<void> combine_open_steps() {
+        for (const measurement& each : m_reader.finish()) m_reports.push_back(each);
+        if (m_folder->is_restarted())
+            m_warnings.insert("a trial has restarted, and `combine` takes only the values of one attempt together");
+        const auto record = [this] { m_folder->record(m_reader.take_samples(), m_reader.evidence()); };
+        co_await shield(blocking(record));
+    }
+
+    double best_step_or(double last) {
+        const std::optional<double> best = m_folder->best_value();
+        const std::string& pattern = m_plan.spec.checkpoints;
+        if (!best) m_warnings.insert("a trial sent no report, so its result is not that of its best step");
+        if (best && *best != last && !pattern.empty() && !has_step_marker(pattern))
+            m_warnings.insert(
+                "`checkpoints`: their pattern has no {step}, so the saved model has the best step's value only if no later step replaces "
+                "it");
+        return best.value_or(last);
     }
 
     task<void> check_status() {
@@ -264,13 +315,14 @@ private:
 
     std::vector<double> last_values() const {
         const auto fail_without = [this](const char* kind, const std::string& name) {
-            if (m_more.has_dialog) fail("reported no \"" + name + "\"");
+            const std::string wanted = std::string("\"").append(name).append("\"").append(m_rules.describe_selection());
+            if (m_more.has_dialog) fail("reported no " + wanted);
             if (m_files && m_files->empty()) fail("wrote no file in its folder that matches " + m_more.metrics_file);
             if (m_files) {
-                fail("wrote no \"" + name + "\" to a file that matches " + m_more.metrics_file +
+                fail("wrote no " + wanted + " to a file that matches " + m_more.metrics_file +
                      ", as a scalar of TensorBoard, a column that the first row of a .csv names, or a number in a JSON object");
             }
-            fail(std::string("printed no ") + kind + " after \"" + name + "\"");
+            fail(std::string("printed no ") + kind + " after " + wanted);
         };
         std::vector<double> values;
         for (const std::optional<double>& each : m_reader.values()) {
@@ -306,7 +358,10 @@ private:
     assignment m_what;
     program_plan m_plan;
     program_extensions m_more;
+    metric_rules m_rules;
     command m_command;
+    std::shared_ptr<idle_commands> m_idle;  // with a dialog
+    std::uint64_t m_gpus = 0;
     metric_reader m_reader;
     std::optional<metric_files> m_files;
     std::optional<trial_folder> m_folder;
@@ -331,13 +386,17 @@ private:
 }  // namespace
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its call
-task<outcome> run_extended_program(context& call, assignment what, program_plan plan, program_extensions more) {
+task<outcome> run_program_with_rules(context& call, assignment what, program_plan plan, program_extensions more, metric_rules rules) {
     if (call.caller() != call.self() && call.caller_role() != net::link_role::peer)
         throw error(errc::auth_failed, "tune: only a member may run commands");
     trial handle(call, nullptr, what);
-    program_attempt attempt(handle, std::move(what), std::move(plan), std::move(more));
+    program_attempt attempt(handle, std::move(what), std::move(plan), std::move(more), std::move(rules));
     outcome how = co_await handle.execute(attempt.run());
     co_return attempt.revise(std::move(how));
+}
+
+task<outcome> run_extended_program(context& call, assignment what, program_plan plan, program_extensions more) {
+    return run_program_with_rules(call, std::move(what), std::move(plan), std::move(more), {});
 }
 
 task<outcome> run_program(context& call, assignment what, program_plan plan) {

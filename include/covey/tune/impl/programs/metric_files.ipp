@@ -64,7 +64,7 @@ std::string metric_files::conflict() const {
             const metric_record& each = known.records[i];
             const double step = each.step.value_or(has_series ? static_cast<double>(i) : std::nan("")),
                          value = each.values.front().value_or(std::nan(""));
-            if (std::isnan(step) || std::isnan(value) || !seen.insert(step).second) continue;
+            if (!each.is_selected || std::isnan(step) || std::isnan(value) || !seen.insert(step).second) continue;
             if (first_values.try_emplace(step, value).first->second == value) continue;
             return "several files that match " + m_pattern + " give one step different values of \"" + m_names.metrics.front() +
                    "\", and all count; make `metrics_file` more exact";

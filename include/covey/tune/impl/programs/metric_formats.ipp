@@ -2,6 +2,7 @@
 
 #include <covey/tune/detail/metric_formats.hpp>
 #include <covey/tune/detail/printed_number.hpp>
+#include <covey/tune/detail/space.hpp>
 #include <covey/util/read_number.hpp>
 
 #include <algorithm>
@@ -44,17 +45,21 @@ bool may_be_number(std::string_view text) noexcept {
 /// Collects the wanted ones among named values.
 class record_builder {
 public:
-    explicit record_builder(const metric_names& names) : m_names(&names) { m_record.values.resize(names.metrics.size()); }
+    explicit record_builder(const metric_names& names) : m_names(&names), m_matches(names.selection.size()) {
+        m_record.values.resize(names.metrics.size());
+    }
 
     bool has(std::string_view name) {
         const std::optional<double>* const slot = slot_of(name);
         return slot != nullptr && slot->has_value();
     }
     void set(std::string_view name, double value) {
+        if (!m_matches.empty()) match(name, format_number(value));
         if (std::optional<double>* const slot = slot_of(name)) *slot = value;
     }
     void set(std::string_view name, std::string_view text) {
         text = without_spaces(text);
+        match(name, text);
         if (slot_of(name) == nullptr || text.empty()) return;
         double value = 0;
         const std::string_view number = unwrapped(text);
@@ -70,14 +75,24 @@ public:
     void refuse(std::string_view name, std::string_view text) {
         if (slot_of(name) != nullptr) m_record.unreadable = std::string(name).append(" ").append(text);
     }
+    /// The same for a record whose other fields are unknown, so that no selection may leave it out.
+    void refuse_malformed(std::string_view name, std::string_view text) {
+        refuse(name, text);
+        m_matches.assign(m_matches.size(), true);
+    }
     /// Starts the next record.
     void finish(std::vector<metric_record>& to) {
         metric_record record = std::exchange(m_record, {});
         m_record.values.resize(record.values.size());
+        record.is_selected = std::find(m_matches.begin(), m_matches.end(), false) == m_matches.end();
+        m_matches.assign(m_matches.size(), false);
         if (record.has_values() || !record.unreadable.empty()) to.push_back(std::move(record));
     }
 
 private:
+    void match(std::string_view name, std::string_view text) {
+        for (std::size_t i = 0; i < m_matches.size(); ++i) m_matches[i] = m_matches[i] || m_names->selection[i].matches_field(name, text);
+    }
     std::optional<double>* slot_of(std::string_view name) {
         const auto found = std::find(m_names->metrics.begin(), m_names->metrics.end(), name);
         if (found != m_names->metrics.end()) return &m_record.values[static_cast<std::size_t>(found - m_names->metrics.begin())];
@@ -85,6 +100,7 @@ private:
     }
 
     const metric_names* m_names;
+    std::vector<bool> m_matches;  // by selector
     metric_record m_record;
 };
 
@@ -116,7 +132,7 @@ private:
         if (line.rfind('{') != 0 || !line.ends_with('}')) return;
         record_builder record(m_names);
         for (const std::string& name : m_names.metrics) {
-            if (!numbers_after(line, name).empty()) record.refuse(name, "in the invalid JSON " + std::string(line.substr(0, 60)));
+            if (!numbers_after(line, name).empty()) record.refuse_malformed(name, "in the invalid JSON " + std::string(line.substr(0, 60)));
         }
         record.finish(m_records);
     }
@@ -331,9 +347,9 @@ std::vector<metric_record> read_csv_records(std::string_view text, const metric_
         while (cells.size() > header.size() && without_spaces(cells.back()).empty()) cells.pop_back();
         for (std::size_t i = 0; i < std::min(cells.size(), header.size()); ++i) {
             if (cells.size() > header.size()) {
-                record.refuse(without_spaces(header[i]), "in a row with too many cells");
+                record.refuse_malformed(without_spaces(header[i]), "in a row with too many cells");
             } else if (!has_newline && cells.size() < header.size() && i + 1 == cells.size() && !without_spaces(cells[i]).empty()) {
-                record.refuse(without_spaces(header[i]), "in a row that is cut off");
+                record.refuse_malformed(without_spaces(header[i]), "in a row that is cut off");
             } else {
                 record.set(without_spaces(header[i]), std::string_view(cells[i]));
             }

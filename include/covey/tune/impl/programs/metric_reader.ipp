@@ -18,9 +18,12 @@ bool shows_same(std::optional<double> a, std::optional<double> b) noexcept {
 
 }  // namespace
 
-metric_reader::metric_reader(std::vector<std::string> metrics, std::string step, source from)
-    : m_names{std::move(metrics), std::move(step)},
+metric_reader::metric_reader(std::vector<std::string> metrics, std::string step, source from, const metric_rules& rules)
+    : m_names{std::move(metrics), std::move(step), rules.selection},
       m_source(from),
+      m_rules(rules),
+      m_steps(m_names.metrics.size(), step_values(rules)),
+      m_is_returned(m_names.metrics.size()),
       m_values(m_names.metrics.size()),
       m_units(m_names.metrics.size()),
       m_kinds(m_names.metrics.size()),
@@ -52,9 +55,19 @@ std::vector<measurement> metric_reader::add(const std::vector<metric_record>& re
     return std::exchange(m_reports, {});
 }
 
+std::vector<measurement> metric_reader::finish() {
+    for (std::size_t i = 0; is_combining() && i < m_steps.size(); ++i) close_steps(i, true);
+    return std::exchange(m_reports, {});
+}
+
+bool metric_reader::is_selected(std::string_view line) const {
+    return std::all_of(m_rules.selection.begin(), m_rules.selection.end(),
+                       [line](const selector& each) { return each.matches_line(line); });
+}
+
 void metric_reader::end_frame() {
     const std::string frame = std::exchange(m_line, {});
-    if (frame.empty() || m_source != source::text || m_names.step.empty() || m_is_stated.front()) return;
+    if (frame.empty() || m_source != source::text || m_names.step.empty() || m_is_stated.front() || !is_selected(frame)) return;
     const std::optional<double> value = number_after(frame, m_names.metrics.front());
     if (m_frames++ == 0) m_first_in_line = value;
     const std::vector<printed_number> labels = numbers_after(frame, m_names.step, true);
@@ -81,6 +94,8 @@ void metric_reader::end_line() {
 bool metric_reader::read_stated(std::string_view line) {
     if (m_source == source::marked_lines) {
         if (line == pruned_mark) m_is_pruned = true;
+        if (line == idle_mark) m_is_idle = true;
+        if (line.starts_with(warning_mark)) m_warnings.emplace(line.substr(warning_mark.size()));
         for (const std::string_view mark : {report_mark, result_mark}) {
             if (!line.starts_with(mark)) continue;
             if (mark == report_mark) ++m_marked_reports;
@@ -97,16 +112,26 @@ bool metric_reader::read_stated(std::string_view line) {
 }
 
 void metric_reader::add_record(const metric_record& record, bool is_report) {
+    if (is_report && !record.is_selected) return;
     if (m_ambiguity.empty() && !record.unreadable.empty()) m_ambiguity = "stated \"" + record.unreadable + "\", which is not a number";
     if (!m_ambiguity.empty()) return;
-    for (std::size_t i = 0; i < m_values.size(); ++i) {
-        if (!record.values[i]) continue;
-        m_values[i] = record.values[i];
-        m_is_stated[i] = true;
-    }
     const bool has_step = record.step && is_valid_step(*record.step);
     if (has_step) m_step = static_cast<std::int64_t>(*record.step);
-    if (is_report && record.values.front() && (has_step || m_names.step.empty())) report(*record.values.front());
+    for (std::size_t i = 0; i < m_values.size(); ++i) {
+        const std::optional<double> value = record.values[i];
+        if (!value || m_is_returned[i]) continue;
+        m_is_stated[i] = true;
+        m_is_returned[i] = !is_report;
+        if (!is_report || !is_combining() || !knows_step()) m_values[i] = value;
+        if (!is_report) continue;
+        if (has_step || m_names.step.empty()) {
+            observe(i, *value);
+        } else if (is_combining()) {
+            m_warnings.insert("a value of \"" + m_names.metrics[i] + "\" has no step, so `combine` leaves it out");
+        } else {
+            compare(i, *value);
+        }
+    }
 }
 
 bool metric_reader::accept(const printed_number& number, std::size_t metric) {
@@ -126,13 +151,14 @@ void metric_reader::read_text(std::string_view line) {
     const std::vector<printed_number> labels = numbers_after(line, m_names.step, true);
     const bool has_step = !labels.empty() && accept(labels.front(), m_units.size()) && is_valid_step(labels.front().value);
     if (has_step) move_to(labels.front().value, number_after(line, m_names.metrics.front()));
+    if (!is_selected(line)) return;
     for (std::size_t i = 0; i < m_values.size(); ++i) {
         const std::vector<printed_number> numbers = numbers_after(line, m_names.metrics[i]);
         if (!numbers.empty() && m_is_stated[i])
             m_warnings.insert("the command states \"" + m_names.metrics[i] + "\" as JSON, so other lines with that name do not count");
         if (numbers.empty() || m_is_stated[i] || !accept(numbers.front(), i)) continue;
         const double value = numbers.front().value;
-        m_values[i] = value;
+        if (!is_combining() || !knows_step()) m_values[i] = value;
         if (std::exchange(m_kinds[i], numbers.front().kind).value_or(numbers.front().kind) != numbers.front().kind) {
             m_warnings.insert("lines give \"" + m_names.metrics[i] + "\" for different things, and all count; name one, such as \"val " +
                               m_names.metrics[i] + "\"");
@@ -143,8 +169,9 @@ void metric_reader::read_text(std::string_view line) {
             if (!knows_step()) m_evidence.may_precede_step = true;
             // A bar that shows a value from its start has it from the step before.
             if (m_frames > 1 && shows_same(m_first_in_line, value)) m_evidence.trust = certainty::unknown;
-            report(value);
         }
+        if (!m_is_bar) observe(i, value);
+        if (m_is_bar && i != 0) m_values[i] = value;
         for (const printed_number& other : numbers) {
             if (m_is_bar || shows_same(other.value, value)) continue;
             m_warnings.insert("a line has several values of \"" + m_names.metrics[i] + "\", and the first counts; give each its own name");
@@ -165,14 +192,49 @@ void metric_reader::end_bar_step() {
     if (!last) return;
     if (shows_same(last, m_opening) && m_previous && !shows_same(last, m_previous)) m_evidence.trust = certainty::unknown;
     m_previous = last;
-    report(*last);
+    observe(0, *last);
 }
 
-void metric_reader::report(double value) {
-    if (m_names.step.empty()) ++m_step;
-    if (m_step >= 0) m_samples.push_back({m_step, value});
-    if (m_step > m_reported_step) m_reports.push_back({m_step, value});
-    m_reported_step = std::max(m_reported_step, m_step);
+void metric_reader::observe(std::size_t metric, double value) {
+    if (!knows_step()) return;
+    if (!is_combining()) {
+        compare(metric, value);
+        if (metric == 0) report({m_names.step.empty() ? ++m_step : m_step, value});
+        return;
+    }
+    step_values& known = m_steps[metric];
+    const std::int64_t count = m_rules.values_per_step, position = count == 0 ? 1 : 1 + known.size() / count;
+    known.add(m_names.step.empty() ? position : m_step, value);
+    close_steps(metric, false);
+}
+
+void metric_reader::compare(std::size_t metric, double value) {
+    if (m_names.step.empty() || !knows_step() || m_steps[metric].is_ambiguous()) return;
+    m_steps[metric].add(m_step, value);
+    if (!m_steps[metric].is_ambiguous()) return;
+    m_warnings.insert("one \"" + m_names.step + "\" has several values of \"" + m_names.metrics[metric] +
+                      "\", or the steps start over, as with phases, folds or ranks. The first value prunes and the last is the result, so "
+                      "the wrong trial may win; set `select`, such as phase=val, or `combine`, such as mean");
+}
+
+void metric_reader::close_steps(std::size_t metric, bool is_end) {
+    step_values& known = m_steps[metric];
+    const std::string& name = m_names.metrics[metric];
+    if (known.has_late_value() && m_ambiguity.empty()) {
+        m_ambiguity = "gave another \"" + name +
+                      "\" for a step that was already reported; give `combine` the number of values of each step, as in mean:5";
+    }
+    for (const measurement& each : known.take_closed(is_end)) {
+        if (!m_is_returned[metric]) m_values[metric] = each.value;
+        if (metric == 0) report(each);
+    }
+    if (known.is_uneven()) m_warnings.insert("some steps lack values of \"" + name + "\", and `combine` takes those that they have");
+}
+
+void metric_reader::report(measurement point) {
+    m_samples.push_back(point);
+    if (point.step > m_reported_step) m_reports.push_back(point);
+    m_reported_step = std::max(m_reported_step, point.step);
 }
 
 }  // namespace covey::tune::detail

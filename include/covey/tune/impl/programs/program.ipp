@@ -81,8 +81,16 @@ void move_to_folder(command& what) {
     if (script != words.end()) *script = fs::absolute(*script).string();
 }
 
+/// Studies store these words and compare them, so they must not change.
+std::string rule_of(const program_spec& spec, const metric_rules& rules) {
+    std::string text = rules.describe_selection();
+    if (rules.combine != combination::none) text.append(" combined by ").append(combination_names[static_cast<std::size_t>(rules.combine)]);
+    if (rules.takes_best_step && spec.checkpoints.empty()) text += " at the best step";
+    return text;
+}
+
 /// Returns a hash of what the user may correct after failures: the command, its script, and how its output is read.
-std::string fingerprint_of(const program_spec& spec, const program_extensions& more) {
+std::string fingerprint_of(const program_spec& spec, const program_extensions& more, const metric_rules& rules) {
     constexpr std::streamsize max_script = 1 << 20;
     std::uint64_t hash = 0;
     const auto add = [&hash](std::string_view text) { hash = hash_combine(hash, fnv1a(text)); };
@@ -107,7 +115,24 @@ std::string fingerprint_of(const program_spec& spec, const program_extensions& m
     for (const std::string& each : more.inputs) add(each);
     for (const program_flag& each : more.flags) add(each.on + "\n" + each.off);
     add(more.takes_best ? spec.checkpoints : "");
+    if (const std::string rule = rule_of(spec, rules); !rule.empty()) add(rule);
+    if (rules.values_per_step != 0) add(std::to_string(rules.values_per_step));
+    if (rules.takes_best_step && !(more.takes_best && has_step_marker(spec.checkpoints))) add("best step");
     return util::to_hex(hash);
+}
+
+/// `folder` is canonical.
+run_description description_of(const options& how, const program& what, const std::string& folder) {
+    namespace fs = std::filesystem;
+    const program_context& context = what.study_context();
+    run_description run{
+        .metrics = what.spec().metrics, .rule = rule_of(what.spec(), what.rules()), .accepts_metrics = context.accepts_metrics};
+    run.version = {fingerprint_of(what.spec(), what.extensions(), what.rules()) + context.code, context.types};
+    const std::string study(how.study);
+    std::error_code ignored;
+    if (!study.empty() && !fs::equivalent(folder, study + ".trials", ignored))
+        run.folder = fs::relative(folder, fs::absolute(study).parent_path(), ignored).string();
+    return run;
 }
 
 program_plan plan_of(const options& how, program_spec spec, const program_extensions& more) {
@@ -131,12 +156,16 @@ program_plan plan_of(const options& how, program_spec spec, const program_extens
 struct program_starter {
     std::shared_ptr<const program_plan> plan;
     std::shared_ptr<const program> source;
+    bool is_pruning = false;
 
     task<outcome> operator()(const call_options& where, const assignment& what, const std::string& study_id, bool is_probe) const {
         program_plan own = *plan;
         own.study_id = study_id;
         own.is_probe = is_probe;
         const program_extensions& more = source->extensions();
+        metric_rules rules = source->rules();
+        rules.is_pruning = is_pruning;
+        if (!is_probe && !rules.is_default()) return remote(where, fn<run_program_with_rules>, what, own, more, rules);
         const bool is_plain =
             more.metrics_file.empty() && more.inputs.empty() && more.flags.empty() && !more.takes_best && !more.has_dialog;
         if (is_plain || is_probe) return remote(where, fn<run_program>, what, own);
@@ -147,17 +176,19 @@ struct program_starter {
 task<results> study_program(options how, std::shared_ptr<const program> what) {
     check_options(how);
     check_program(how, what->spec(), what->extensions());
+    require_of_program(!what->rules().takes_best_step || what->spec().metrics.size() == 1, "result_of_best_step() needs one objective");
     how.find_appended = true;  // these probes run no command
     std::shared_ptr<const program_plan> plan;
     std::optional<writer_lock> lock;
     launcher starts;
     const auto prepare = [&] {
         plan = std::make_shared<program_plan>(plan_of(how, what->spec(), what->extensions()));
-        starts.command = fingerprint_of(what->spec(), what->extensions());
+        starts.description = description_of(how, *what, plan->spec.folder);
         lock.emplace(plan->spec.folder, "folder");
     };
     co_await blocking(prepare);
-    starts.start_program = program_starter{plan, what};
+    starts.start_program = program_starter{plan, what, how.prune.kind != scheduler::method::none};
+    if (what->study_context().on_open) starts.on_open = what->study_context().on_open;
     task<results> running = run_study(how, std::move(starts));
     co_return co_await std::move(running);
 }
@@ -236,6 +267,32 @@ program program::input(std::string path) const {
 program program::result_of_best() const {
     program changed = *this;
     changed.m_more.takes_best = true;
+    return changed;
+}
+
+program program::result_of_best_step() const {
+    program changed = *this;
+    changed.m_rules.takes_best_step = true;
+    return changed;
+}
+
+program program::select(std::string name, std::string value) const {
+    detail::require_of_program(!value.empty(), "select() needs a value");
+    program changed = *this;
+    changed.m_rules.selection.push_back({std::move(name), std::move(value)});
+    return changed;
+}
+
+program program::combine(combination how, std::uint32_t count) const {
+    program changed = *this;
+    changed.m_rules.combine = how;
+    changed.m_rules.values_per_step = count;
+    return changed;
+}
+
+program program::same_metrics() const {
+    program changed = *this;
+    changed.m_context.accepts_metrics = true;
     return changed;
 }
 

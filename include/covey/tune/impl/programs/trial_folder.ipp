@@ -41,8 +41,8 @@ void append_to(const util::descriptor& file, std::string_view text, const fs::pa
 
 }  // namespace
 
-trial_folder::trial_folder(fs::path path, const std::string& identity, const std::string& pattern, direction goal)
-    : m_path(std::move(path)), m_pattern(pattern), m_goal(goal), m_attempts(1) {
+trial_folder::trial_folder(fs::path path, const std::string& identity, const std::string& pattern, direction goal, bool keeps_values)
+    : m_path(std::move(path)), m_pattern(pattern), m_goal(goal), m_keeps_values(keeps_values || !pattern.empty()), m_attempts(1) {
     if (!has_contents(m_path / "trial.txt", identity)) {
         if (fs::exists(m_path)) set_aside(m_path);
         fs::create_directories(m_path);
@@ -50,7 +50,7 @@ trial_folder::trial_folder(fs::path path, const std::string& identity, const std
     }
     m_log = open_to_append("output.log");
     lock_log();
-    if (m_pattern.empty()) return;
+    if (!m_keeps_values) return;
     read_history();
     begin_attempt();
 }
@@ -93,7 +93,7 @@ void trial_folder::read_history() {
 /// A command that starts over may replace a checkpoint, which then no longer has its earlier value.
 void trial_folder::begin_attempt() {
     std::error_code ignored;
-    if (fs::is_symlink(m_path / "best", ignored)) fs::remove(m_path / "best");
+    if (!m_pattern.empty() && fs::is_symlink(m_path / "best", ignored)) fs::remove(m_path / "best");
     std::vector<std::int64_t> changes;
     const std::vector<found_checkpoint> found = list_checkpoints(&changes);
     std::string lines;
@@ -127,7 +127,7 @@ void trial_folder::link_input(const fs::path& name, const fs::path& target) {
 void trial_folder::log(std::string_view output) { append_to(m_log, output, m_path); }
 
 void trial_folder::record(std::span<const measurement> samples, const step_evidence& evidence) {
-    if (m_pattern.empty()) return;
+    if (!m_keeps_values) return;
     attempt_losses& current = m_attempts.back();
     std::string lines;
     if (evidence.trust != current.evidence.trust || evidence.may_precede_step != current.evidence.may_precede_step)
@@ -140,8 +140,22 @@ void trial_folder::record(std::span<const measurement> samples, const step_evide
     if (!lines.empty()) append_history(lines);
 }
 
+std::optional<double> trial_folder::best_value() const {
+    double best = std::nan("");
+    std::int64_t replaced_from = INT64_MAX;
+    for (std::size_t i = m_attempts.size(); i-- > 0;) {
+        const auto& steps = m_attempts[i].by_step;
+        for (const auto& each : steps) {
+            if (each.first < replaced_from) best = std::fmin(best, each.second.first);
+        }
+        if (!steps.empty()) replaced_from = std::min(replaced_from, steps.begin()->first);
+    }
+    return std::isnan(best) ? std::nullopt : std::optional(as_loss(best, m_goal));
+}
+
 std::vector<found_checkpoint> trial_folder::list_checkpoints(std::vector<std::int64_t>* changes) const {
     std::vector<found_checkpoint> found;
+    if (m_pattern.empty()) return found;
     for (const matched_file& each : match_files(m_path, m_pattern)) {
         const std::int64_t change = last_change_of(m_path / each.path);
         const auto writer = m_writers.find({each.path.string(), change});

@@ -39,6 +39,10 @@ CREATE TABLE donors (trial INTEGER, position INTEGER, step INTEGER NOT NULL, don
 /// Readers of format 1 need not know these tables, and files need not have them.
 constexpr const char* create_optional_tables =
     "CREATE TABLE IF NOT EXISTS command (hash TEXT NOT NULL);"
+    "CREATE TABLE IF NOT EXISTS metrics (objective INTEGER PRIMARY KEY, name TEXT NOT NULL);"
+    "CREATE TABLE IF NOT EXISTS program (rule TEXT NOT NULL, folder TEXT NOT NULL);"
+    "CREATE TABLE IF NOT EXISTS revisions (revision INTEGER PRIMARY KEY, hash TEXT NOT NULL, types TEXT NOT NULL);"
+    "CREATE TABLE IF NOT EXISTS trial_revisions (trial INTEGER PRIMARY KEY, revision INTEGER NOT NULL);"
     "CREATE TABLE IF NOT EXISTS late_parameters (trial INTEGER, name TEXT, PRIMARY KEY (trial, name)) WITHOUT ROWID";
 
 study_error file_error(const std::string& path, const std::string& why) { return study_error("tune: the study file " + path + " " + why); }
@@ -79,6 +83,7 @@ public:
         read_parameters();
         read_late_names();
         read_command();
+        read_history();
         read_values();
         for (const stored_trial& each : m_study.trials) check(each);
         return std::move(m_study);
@@ -155,6 +160,24 @@ private:
         for (sqlite::statement row(m_file, "SELECT hash FROM command"); row.next();) m_study.command = row.text(0);
     }
 
+    void read_history() {
+        if (query_integer(m_file, "SELECT count(*) FROM sqlite_master WHERE name = 'revisions'") == 0) return;
+        provenance& history = m_study.history;
+        for (sqlite::statement row(m_file, "SELECT name FROM metrics ORDER BY objective"); row.next();)
+            history.metrics.push_back(row.text(0));
+        require(history.metrics.empty() || history.metrics.size() == m_study.directions.size(), "metrics");
+        for (sqlite::statement row(m_file, "SELECT rule, folder FROM program"); row.next();) {
+            history.rule = row.text(0);
+            history.folder = row.text(1);
+        }
+        for (sqlite::statement row(m_file, "SELECT hash, types FROM revisions ORDER BY revision"); row.next();)
+            history.revisions.push_back({row.text(0), row.text(1)});
+        for (sqlite::statement row(m_file, "SELECT trial, revision FROM trial_revisions"); row.next();) {
+            require(row.index(1) < history.revisions.size(), "revisions");
+            history.revision_of[trial_of(row).record.number] = row.index(1);
+        }
+    }
+
     void read_values() {
         for (sqlite::statement row(m_file, "SELECT trial, value FROM results ORDER BY trial, objective"); row.next();) {
             require(!row.is_null(1), "results");
@@ -206,11 +229,24 @@ sqlite::connection open_study(const std::string& path, stored_study& contents) {
         contents.id = std::move(found.id);
         contents.trials = std::move(found.trials);
         contents.command = std::move(found.command);
+        contents.history = std::move(found.history);
         sqlite::statement(file, "UPDATE study SET checkpoints = ?").run(contents.checkpoints);
     }
     file.execute(create_optional_tables);
     file.execute("COMMIT; PRAGMA journal_mode = WAL");
     return file;
+}
+
+void write_history(sqlite::connection& file, const provenance& history) {
+    if (history.revisions.empty()) return;
+    file.execute("DELETE FROM metrics; DELETE FROM program; DELETE FROM revisions; DELETE FROM trial_revisions");
+    sqlite::statement(file, "INSERT INTO program VALUES (?, ?)").run(history.rule, history.folder);
+    sqlite::statement metric(file, "INSERT INTO metrics VALUES (?, ?)");
+    for (std::size_t i = 0; i < history.metrics.size(); ++i) metric.run(i, history.metrics[i]);
+    sqlite::statement version(file, "INSERT INTO revisions VALUES (?, ?, ?)");
+    for (std::size_t i = 0; i < history.revisions.size(); ++i) version.run(i, history.revisions[i].command, history.revisions[i].types);
+    sqlite::statement trial(file, "INSERT INTO trial_revisions VALUES (?, ?)");
+    for (const auto& each : history.revision_of) trial.run(each.first, each.second);
 }
 
 }  // namespace
@@ -272,6 +308,7 @@ void database::begin_run(const stored_study& contents, std::span<const std::size
     sqlite::connection& file = m_state->file;
     file.execute("BEGIN; DELETE FROM command");
     if (!contents.command.empty()) sqlite::statement(file, "INSERT INTO command VALUES (?)").run(contents.command);
+    write_history(file, contents.history);
     for (const std::size_t each : reopened) {
         sqlite::statement(file, "DELETE FROM reports WHERE trial = ?").run(each);
         m_state->write(contents.trials[each]);

@@ -82,7 +82,8 @@ private:
 
     std::size_t objectives() const noexcept { return m_study.directions().size(); }
     std::string label_of(std::size_t goal) const {
-        const std::string name = objectives() == 1 ? "value" : "objective " + std::to_string(goal);
+        std::string name = objectives() == 1 ? "value" : "objective " + std::to_string(goal);
+        if (goal < m_study.metrics().size()) name = m_study.metrics()[goal];
         return name + (m_study.directions()[goal] == maximize ? " (higher is better)" : " (lower is better)");
     }
     /// Complete trials come first, then the others by how far they came, then the failed ones.

@@ -55,7 +55,7 @@ results results::load(const std::string& study) {
     std::vector<trial_record> trials;
     trials.reserve(contents.trials.size());
     for (detail::stored_trial& each : contents.trials) trials.push_back(std::move(each.record));
-    return {contents.directions, std::move(trials), detail::checkpoint_location(study, contents)};
+    return {contents.directions, std::move(trials), detail::checkpoint_location(study, contents), {}, contents.history};
 }
 
 std::size_t results::count(trial_state state) const noexcept {

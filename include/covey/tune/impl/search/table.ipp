@@ -66,7 +66,10 @@ std::vector<std::string> format_table(const table_contents& contents, std::size_
             if (names.size() < max_names && std::find(names.begin(), names.end(), each.name) == names.end()) names.emplace_back(each.name);
         }
     }
-    std::vector<std::vector<std::string>> cells{{"trial", "state", "value", "step"}};
+    const std::string first = contents.metrics.empty() ? "value" : contents.metrics.front();
+    std::string metrics = first;
+    for (std::size_t i = 1; i < contents.metrics.size(); ++i) metrics.append(", ").append(contents.metrics[i]);
+    std::vector<std::vector<std::string>> cells{{"trial", "state", util::printable(metrics, 48), "step"}};
     for (const std::string_view name : names) cells.front().push_back(util::printable(name, 24));
     for (const trial_record& trial : contents.rows) cells.push_back(cells_of(trial, names));
     std::vector<std::string> lines = contents.rows.empty() ? std::vector<std::string>() : util::align_columns(std::move(cells));
@@ -78,7 +81,7 @@ std::vector<std::string> format_table(const table_contents& contents, std::size_
 
     std::string summary = std::to_string(contents.complete) + " complete, " + std::to_string(contents.pruned) + " pruned, " +
                           std::to_string(contents.failed) + " failed, " + std::to_string(contents.running) + " running";
-    if (contents.complete != 0) summary += "; leading value " + format_number(contents.rows.front().value(), 6);
+    if (contents.complete != 0) summary += "; leading " + first + " " + format_number(contents.rows.front().value(), 6);
     lines.insert(lines.begin(), std::move(summary));
     // Bytes are counted, because no character is wider than its encoding.
     for (std::string& line : lines) line = util::printable(line, columns != 0 ? columns : line.npos);

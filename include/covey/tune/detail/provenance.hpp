@@ -1,0 +1,46 @@
+// What the trials of a command's study mean, and which version of the command has run each.
+#pragma once
+
+#include <cstddef>
+#include <map>
+#include <string>
+#include <vector>
+
+namespace covey::tune::detail {
+
+struct stored_study;
+
+/// One version of a study's command.
+struct revision {
+    /// A hash of the command. That of a Python function's code and data may follow, which studies of release 0.5 lack.
+    std::string command{};
+    std::string types{};  ///< the Python values of the choices, in a form that only covey.tune reads
+
+    friend bool operator==(const revision&, const revision&) = default;
+};
+
+/// Empty for the study of a C++ function, and for one that only releases until 0.5 have run.
+struct provenance {
+    std::vector<std::string> metrics{};
+    std::string rule{};    ///< how values are selected and combined, in words
+    std::string folder{};  ///< that of the trials, relative to the directory of the study's file; empty: the default
+    std::vector<revision> revisions{};
+    std::map<std::size_t, std::size_t> revision_of{};  ///< by trial; the other trials have the last one
+};
+
+/// What a run says about its command.
+struct run_description {
+    revision version{};
+    std::vector<std::string> metrics{};
+    std::string rule{};
+    std::string folder{};
+    bool accepts_metrics = false;  ///< earlier values count under these metrics, whatever they were called
+};
+
+/// Returns true if both hashes are known, and differ in the part that both have.
+bool is_other_command(const std::string& a, const std::string& b) noexcept;
+/// Makes the run the study's latest, after `reopen_failed`. Returns a warning if trials of another version count, or nothing. Throws
+/// study_error if trials have values of other metrics.
+std::string add_run(stored_study& contents, const run_description& run);
+
+}  // namespace covey::tune::detail
