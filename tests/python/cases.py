@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 HERE = Path(__file__).resolve().parent
-NEED_CONDA = ["test_apps_images.py", "test_libraries.py", "test_models.py", "test_stage.py", "test_tensors.py"]
+NEED_CONDA = ["test_apps_images.py", "test_libraries.py", "test_models.py", "test_stage.py", "test_tensors.py", "test_tune_libraries.py"]
 SKIP_CODE = 77
 IS_SANITIZED = os.environ["COVEY_TEST_SANITIZER"] != "none"
 
@@ -54,7 +54,7 @@ def compile_sources():
     spec = importlib.util.find_spec("covey")
     assert spec and spec.origin
     package = Path(spec.origin).parent
-    for folder in (HERE, package, package / "_apps"):
+    for folder in (HERE, package, package / "_apps", package / "_tune"):
         compileall.compile_dir(folder, maxlevels=0, quiet=2)
 
 

@@ -32,7 +32,11 @@ constexpr auto option_kinds = std::to_array<option_kind>({
     {"Metrics", "step", "NAME", "The number that counts progress, such as epoch"},
     {"Metrics", "metrics-file", "PATTERN", "TensorBoard, CSV or JSON files in the trial's folder to read instead of the output"},
     {"Metrics", "checkpoints", "PATTERN", "What the command saves there, such as 'model-{step}.pt'; worse ones are deleted"},
-    {"Metrics", "result", "best|last", "A trial's result: its best checkpoint's value (default with --checkpoints), or the last"},
+    {"Metrics", "result", "best|last",
+     "A trial's result: the value of its best checkpoint (default with --checkpoints) or step, or the last"},
+    {"Metrics", "select", "[NAME=]VALUE", "Count only the rows or lines that have this, such as phase=val; may be repeated"},
+    {"Metrics", "combine", "METHOD[:COUNT]", "Make one of a step's COUNT values, as of folds or ranks: mean, min, max, first or last"},
+    {"Metrics", "same-metrics", "", "Resume a study whose metrics had other names, but mean the same"},
     {"Trials", "input", "PATH", "A file or folder that the command opens by this relative path; may be repeated"},
     {"Trials", "env", "NAME=VALUE", "A variable of the command, which may have {NAME}; may be repeated"},
     {"Trials", "concurrency", "N", "Most trials at a time (default: what fits)"},
@@ -51,6 +55,7 @@ constexpr auto option_kinds = std::to_array<option_kind>({
     {"Files", "report", "FILE", "The HTML report (default: report.html in that folder)"},
     {"Files", "csv", "FILE", "Also write a row for each trial"},
     {"Files", "config", "FILE", "Read options from lines `NAME = VALUE`, and the command from `command = WORDS`"},
+    {"Files", "show", "", "Print the results that --study has so far, and run nothing"},
     {"Files", "json", "", "Print the result as JSON"},
     {"Files", "quiet", "", "Do not show the table of trials"},
     {launch_group, "peers", "N", "Number of processes (default: one, which uses all cores; with --address, one per host)"},
@@ -118,24 +123,48 @@ void read_setting(std::string_view line, arguments& to) {
     if (*is_on) to.options.push_back({name, {}});
 }
 
+/// Cuts a setting at a `#` between spaces and outside of quotes. Returns false if what is left may still have a comment.
+bool remove_comment(std::string& line) {
+    const std::size_t equals = std::min(line.size(), line.find('=')), value = line.find_first_not_of(" \t", equals + 1);
+    const bool is_command = covey::detail::folded_name(covey::detail::trim(std::string_view(line).substr(0, equals)), '-') == "command";
+    const auto is_space = [&line](std::size_t at) { return at < line.size() && (line[at] == ' ' || line[at] == '\t'); };
+    bool is_clear = true;
+    char quote = 0;
+    for (std::size_t i = 1; i < line.size(); ++i) {
+        const char c = line[i];
+        if (quote == 0 ? (c == '"' || c == '\'') && (is_command || i == value) : c == quote) quote = quote == 0 ? c : '\0';
+        if (quote != 0 || !is_space(i - 1)) continue;
+        if (c == '#' && is_space(line.find_first_not_of('#', i))) {
+            line.erase(line.find_last_not_of(" \t", i - 1) + 1);
+        } else if (i != value && (c == '#' || c == ';' || line.compare(i, 2, "//") == 0)) {
+            is_clear = false;
+        }
+    }
+    return is_clear;
+}
+
 void read_config(const std::string& path, arguments& to) {
     std::ifstream file(path);
     if (!file) throw usage_error("cannot read " + path);
     std::size_t number = 0;
     std::string whole;
     for (std::string line; std::getline(file, line);) {
-        ++number;
+        if (++number == 1 && line.starts_with("\xef\xbb\xbf")) line.erase(0, 3);
         const std::string_view part = covey::detail::trim(line);
-        if (part.starts_with('#')) continue;
+        if (part.starts_with('#') || (part.starts_with(';') && whole.empty())) continue;
         whole += part;
+        const bool is_clear = remove_comment(whole);
         if (whole.ends_with('\\')) {
             whole.back() = ' ';
             continue;
         }
+        const std::string place = path + ", line " + std::to_string(number) + ": ";
+        if (!is_clear)
+            to.warnings.push_back(place + "the text from #, ; or // on is part of the value; quote it, or start a comment with \" # \"");
         try {
             if (!whole.empty()) read_setting(whole, to);
         } catch (const usage_error& e) {
-            throw usage_error(path + ", line " + std::to_string(number) + ": " + e.what());
+            throw usage_error(place + e.what());
         }
         whole.clear();
     }
@@ -172,6 +201,11 @@ bool arguments::has(std::string_view name) const {
     return std::any_of(options.begin(), options.end(), [name](const option& each) { return each.name == name; });
 }
 
+std::string arguments::value_of(std::string_view name) const {
+    const auto found = std::find_if(options.rbegin(), options.rend(), [name](const option& each) { return each.name == name; });
+    return found != options.rend() ? found->value : "";
+}
+
 std::vector<std::string> arguments::launch_words() const {
     std::vector<std::string> all;
     for (const option& each : options) {
@@ -193,7 +227,8 @@ std::string help_text() {
     constexpr std::size_t column = 30;
     std::string text =
         "Runs a command many times with different parameters, and finds the best.\n"
-        "Usage: covey-tune [OPTIONS] [--] COMMAND [ARGUMENTS]\n";
+        "Usage: covey-tune [OPTIONS] [--] COMMAND [ARGUMENTS]\n"
+        "       covey-tune --show --study FILE [--json] [--csv FILE] [--report FILE]\n";
     std::string_view group;
     for (const option_kind& each : option_kinds) {
         if (each.help.empty()) continue;

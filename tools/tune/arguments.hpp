@@ -25,6 +25,8 @@ struct arguments {
     static arguments parse(std::span<const std::string> words);
 
     bool has(std::string_view name) const;
+    /// Returns the last value of an option, or nothing.
+    std::string value_of(std::string_view name) const;
     /// Returns the options that are meant for `peerd run`, as its words.
     std::vector<std::string> launch_words() const;
     /// Returns words that parse to the same, without a file.
@@ -32,6 +34,7 @@ struct arguments {
 
     std::vector<option> options;  ///< in order
     std::vector<std::string> command;
+    std::vector<std::string> warnings;  ///< about the text of a file
 };
 
 std::string help_text();

@@ -4,6 +4,7 @@
 #include <covey/net/certificate.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/tune/detail/printed_number.hpp>
+#include <covey/tune/detail/space.hpp>
 #include <covey/util/files.hpp>
 
 #include <algorithm>
@@ -102,19 +103,56 @@ task<void> copy_checkpoint(covey::peer_id host, const checkpoint_listing* found,
     }
 }
 
+std::string parameters_of(const covey::tune::trial_record& trial) {
+    std::string text;
+    for (const covey::tune::parameter& each : trial.parameters) text.append(each.name).append(" = ").append(each.text()).append("\n");
+    return text;
+}
+
+/// Loaders such as those of Keras and XGBoost choose the format by the extension.
+std::string link_with_extension(const fs::path& target) { return "best" + target.extension().string(); }
+
+/// Gives a copy the files by which `list_in` knows a trial's folder.
+void describe_copy(const fs::path& folder, const checkpoint_listing& copied, const std::string& parameters) {
+    covey::util::replacement((folder / "trial.txt").string()).write("copy\n" + parameters).commit();
+    covey::util::replacement((folder / "best.txt").string())
+        .write("value " + covey::tune::detail::format_number(copied.value) + "\n")
+        .commit();
+    if (copied.target != "best") fs::create_symlink(copied.target, folder / "best");
+}
+
 }  // namespace
 
-void unlink_best(const settings& study) {
+std::vector<std::string> best_links(const std::string& folder) {
     std::error_code ignored;
-    if (fs::is_symlink(study.folder + "/best", ignored)) fs::remove(study.folder + "/best", ignored);
+    const fs::path target = fs::read_symlink(folder + "/best", ignored);
+    if (target.empty()) return {};
+    const std::string other = link_with_extension(target);
+    if (other == "best" || fs::read_symlink(folder + "/" + other, ignored) != target) return {"best"};
+    return {other, "best"};
+}
+
+void unlink_best(const std::string& folder) {
+    std::error_code ignored;
+    for (const std::string& each : best_links(folder)) fs::remove(fs::path(folder) / each, ignored);
+}
+
+std::optional<best_checkpoint> find_best(const std::string& folder, const covey::tune::trial_record& winner) {
+    const std::string name = "trial-" + std::to_string(winner.number);
+    for (const std::string& holder : {"best.copy/" + name, name}) {
+        const std::optional<checkpoint_listing> found = list_in(fs::path(folder) / holder, parameters_of(winner));
+        if (!found) continue;
+        const std::string target = holder + "/" + found->target;
+        std::error_code ignored;
+        return best_checkpoint{fs::read_symlink(folder + "/best", ignored) == target, target, found->value};
+    }
+    return std::nullopt;
 }
 
 task<std::optional<best_checkpoint>> link_best(covey::peer* self, const settings* study, const covey::tune::trial_record* winner) {
-    unlink_best(*study);
+    unlink_best(study->folder);
     const std::string name = "trial-" + std::to_string(winner->number), folder = (fs::canonical(study->folder) / name).string();
-    std::string parameters;
-    for (const covey::tune::parameter& each : winner->parameters)
-        parameters.append(each.name).append(" = ").append(each.text()).append("\n");
+    const std::string parameters = parameters_of(*winner);
 
     std::vector<covey::peer_id> hosts(1, self->id());
     for (const covey::member& each : self->members()) {
@@ -125,13 +163,16 @@ task<std::optional<best_checkpoint>> link_best(covey::peer* self, const settings
             const std::optional<checkpoint_listing> found =
                 co_await covey::remote(covey::on(host), covey::fn<list_best>, folder, parameters);
             if (!found || (study->what.extensions().takes_best && found->value != winner->value())) continue;  // of another attempt
-            const std::string holder = host == self->id() ? name : "best.copy";
+            const std::string holder = host == self->id() ? name : "best.copy/" + name;
             if (host != self->id()) {
                 task<void> copying = copy_checkpoint(host, &*found, folder, fs::path(study->folder) / holder);
                 co_await std::move(copying);
+                describe_copy(fs::path(study->folder) / holder, *found, parameters);
             }
-            best_checkpoint linked{study->folder + "/best", holder + "/" + found->target, found->value};
-            fs::create_symlink(linked.target, linked.link);
+            best_checkpoint linked{true, holder + "/" + found->target, found->value};
+            fs::create_symlink(linked.target, study->folder + "/best");
+            std::error_code is_taken;
+            fs::create_symlink(linked.target, study->folder + "/" + link_with_extension(linked.target), is_taken);
             co_return linked;
         } catch (const std::exception& e) {
             std::fprintf(stderr, "covey-tune: cannot get the best checkpoint in %s: %s\n", folder.c_str(), e.what());

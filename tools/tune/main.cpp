@@ -1,8 +1,10 @@
 // covey-tune [OPTIONS] COMMAND: tunes any command, on this machine or on a cluster.
+#include <tune/study_folder.hpp>
 #include <tune/summary.hpp>
 
 #include <covey/run.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/tune/detail/database.hpp>
 #include <covey/util/files.hpp>
 
 #include <unistd.h>
@@ -33,39 +35,88 @@ bool print_information(const arguments& given) {
     return given.has("help") || given.has("version");
 }
 
-/// Returns what Python sends for each trial, and stops the study when Python has gone.
-std::string receive_preamble() {
+std::string receive_block() {
     std::uint64_t size = 0;
     const bool has_size = covey::util::read_all(STDIN_FILENO, std::as_writable_bytes(std::span(&size, 1))) == sizeof size;
-    std::string preamble(has_size ? size : 0, '\0');
-    if (!has_size || covey::util::read_all(STDIN_FILENO, std::as_writable_bytes(std::span(preamble))) != std::ssize(preamble))
+    std::string block(has_size ? size : 0, '\0');
+    if (!has_size || covey::util::read_all(STDIN_FILENO, std::as_writable_bytes(std::span(block))) != std::ssize(block))
         throw usage_error("--dialog is for covey.tune");
+    return block;
+}
+
+/// Reads what Python says about its function, and stops the study when Python has gone.
+void receive_function(covey::tune::program& what) {
+    what.edit_extensions().preamble = receive_block();
+    what.edit_study_context().code = receive_block();
+    what.edit_study_context().types = receive_block();
     std::thread([] {
         std::byte ignored{};
         static_cast<void>(covey::util::read_all(STDIN_FILENO, std::span(&ignored, 1)));
         ::kill(::getpid(), SIGTERM);
     }).detach();
-    return preamble;
+}
+
+void write_output(const arguments& given, const std::string& option, const std::string& contents) {
+    std::error_code ignored;
+    if (std::filesystem::equivalent(given.value_of(option), given.value_of("study"), ignored))
+        throw usage_error("--" + option + " would replace the study; name another file");
+    covey::util::replacement(given.value_of(option)).write(contents).commit();
+}
+
+void print_summary(const arguments& given, const study_files& files, const covey::tune::results& found) {
+    std::fputs((given.has("json") ? summary_json(files, found, given.has("dialog")) : summary_text(files, found)).c_str(), stdout);
 }
 
 covey::task<void> run_study(covey::peer* self, const arguments* given) {
     settings study = settings::from(*given);
-    if (given->has("dialog")) study.what.edit_extensions().preamble = receive_preamble();
-    unlink_best(study);
+    if (given->has("dialog")) receive_function(study.what);
+    study_files files{study.folder, std::string(study.how.report), !study.what.spec().checkpoints.empty()};
+    study.what.edit_study_context().on_open = [&](const std::string& id) {
+        claim_folder(study.folder, id, given->has("folder") || !given->has("study"));
+        unlink_best(study.folder);
+        if (!given->has("json")) return;
+        files.folder = lasting_folder(study.folder, id);
+        if (!given->has("report")) files.report = files.folder + "/report.html";
+    };
     const covey::tune::results found = co_await covey::tune::run(study.how, study.what);
-    const auto write_csv = [&] { covey::util::replacement(study.csv).write(found.csv()).commit(); };
-    if (!study.csv.empty()) co_await covey::blocking(write_csv);
+    const auto write_csv = [&] { write_output(*given, "csv", found.csv()); };
+    if (!given->value_of("csv").empty()) co_await covey::blocking(write_csv);
     const covey::tune::trial_record& winner = found.best();
-    std::optional<best_checkpoint> best;
-    if (!study.what.spec().checkpoints.empty() && winner.values.size() == 1) best = co_await link_best(self, &study, &winner);
-    std::fputs((given->has("json") ? summary_json(study, found, best) : summary_text(study, found, best)).c_str(), stdout);
+    if (files.has_checkpoints && winner.values.size() == 1) files.best = co_await link_best(self, &study, &winner);
+    print_summary(*given, files, found);
+}
+
+void show_study(const arguments& given) {
+    namespace fs = std::filesystem;
+    const std::string path = given.value_of("study");
+    if (path.empty()) throw usage_error("--show needs --study FILE");
+    if (!fs::exists(path)) throw std::runtime_error("the study " + path + " does not exist");
+    const covey::tune::results found = covey::tune::results::load(path);
+    std::string folder =
+        found.history().folder.empty() ? path + ".trials" : (fs::path(path).parent_path() / found.history().folder).string();
+    if (given.has("folder")) folder = given.value_of("folder");
+    study_files files{lasting_folder(folder, covey::tune::detail::database::read(path).id), given.value_of("report")};
+    if (given.has("csv")) write_output(given, "csv", found.csv());
+    if (given.has("report")) write_output(given, "report", found.html());
+    if (found.directions().size() == 1 && found.count(covey::tune::trial_state::complete) != 0)
+        files.best = find_best(files.folder, found.best());
+    print_summary(given, files, found);
+}
+
+arguments parse_and_warn(std::span<const std::string> words) {
+    static bool has_warned = false;  // a process may parse its words before its peer does
+    arguments given = arguments::parse(words);
+    if (std::exchange(has_warned, true)) return given;
+    for (const std::string& each : given.warnings) std::fprintf(stderr, "covey-tune: %s\n", each.c_str());
+    return given;
 }
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the peer outlives its main coroutine
 covey::task<int> run_main(covey::peer& self) {
     arguments given;
     try {
-        given = arguments::parse(std::span(self.args()).subspan(1));
+        given = parse_and_warn(std::span(self.args()).subspan(1));
+        if (given.has("show")) throw usage_error("--show cannot be combined with --covey- flags");
         if (!given.has("launched") && !given.launch_words().empty())
             throw usage_error(given.launch_words().front() + " cannot be combined with --covey- flags");
         if (!print_information(given)) co_await run_study(&self, &given);
@@ -105,11 +156,17 @@ std::optional<int> run_without_peer(const std::vector<std::string>& words) {
     if ((role != nullptr && std::string_view(role) == "serve") || std::any_of(words.begin(), end, is_for_peer)) return std::nullopt;
     arguments given;
     try {
-        given = arguments::parse(words);
+        given = parse_and_warn(words);
         if (print_information(given)) return 0;
+        if (given.has("show")) {
+            show_study(given);
+            return 0;
+        }
         static_cast<void>(settings::from(given));
     } catch (const usage_error& e) {
         return refuse(e.what(), given.has("json") || std::find(words.begin(), end, "--json") != end, misused);
+    } catch (const std::exception& e) {
+        return refuse(e.what(), given.has("json"), failed);
     }
     if (given.has("launched") || given.launch_words().empty()) return std::nullopt;
     return run_with_peerd(std::move(given));

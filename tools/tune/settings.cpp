@@ -82,6 +82,20 @@ tune::program with_parameter(const tune::program& what, const std::string& text)
     return what.log_integer(name, to_number<std::int64_t>(low), to_number<std::int64_t>(high));
 }
 
+tune::program with_selection(const tune::program& what, const std::string& text) {
+    const std::size_t equals = text.find('=');
+    return equals == std::string::npos ? what.select("", text) : what.select(text.substr(0, equals), text.substr(equals + 1));
+}
+
+tune::program with_combination(const tune::program& what, const std::string& text) {
+    const std::vector<std::string> parts = split_at(text, ':');
+    const auto& names = tune::detail::combination_names;
+    const auto index = std::find(names.begin(), names.end(), parts[0]) - names.begin();
+    if (index == std::ssize(names) || parts.size() > 2)
+        throw usage_error("expected mean, min, max, first or last, with an optional :COUNT");
+    return what.combine(static_cast<tune::combination>(index), parts.size() == 2 ? to_number<std::uint32_t>(parts[1]) : 0);
+}
+
 tune::sampler to_sampler(const std::string& text) {
     const std::vector<std::string> parts = split_at(text, ':');
     if (text == "random") return tune::random();
@@ -159,6 +173,9 @@ void apply_to_program(const option& given, tune::program& what) {
     if (name == "metrics-file") what = what.metrics_file(value);
     if (name == "checkpoints") what = what.checkpoints(value);
     if (name == "input") what = what.input(value);
+    if (name == "select") what = with_selection(what, value);
+    if (name == "combine") what = with_combination(what, value);
+    if (name == "same-metrics") what = what.same_metrics();
     if (name == "dialog") what.edit_extensions().has_dialog = true;
 }
 
@@ -196,7 +213,6 @@ settings settings::from(const arguments& given) {
         if (each.name == "minimize" || each.name == "maximize")
             directions.push_back(each.name == "minimize" ? tune::minimize : tune::maximize);
         if (each.name == "folder") found.folder = each.value;
-        if (each.name == "csv") found.csv = each.value;
         if (each.name == "result" && each.value != "best" && each.value != "last") throw usage_error("expected best or last");
         if (each.name == "result") result = each.value;
     });
@@ -206,8 +222,9 @@ settings settings::from(const arguments& given) {
     });
     found.how.enqueue = enqueued;
     found.how.objectives = to_objectives(directions);
-    if (result == "best" || (result.empty() && given.has("checkpoints") && directions.size() == 1))
-        found.what = found.what.result_of_best();
+    if (result == "best" && directions.size() != 1) throw usage_error("--result best needs one objective");
+    if (result == "best") found.what = found.what.result_of_best_step();
+    if (result != "last" && given.has("checkpoints") && directions.size() == 1) found.what = found.what.result_of_best();
 
     // A command cannot harm this process, but the machine from which a cluster is used should stay free.
     const char* const isolate = std::getenv("COVEY_ISOLATE");

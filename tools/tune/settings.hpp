@@ -14,7 +14,6 @@ struct settings {
     covey::tune::options how;
     covey::tune::program what;
     std::string folder{};
-    std::string csv{};
 };
 
 }  // namespace covey_tune

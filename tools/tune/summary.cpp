@@ -15,7 +15,9 @@ using json = nlohmann::ordered_json;
 using covey::tune::trial_record;
 using covey::tune::detail::format_number;
 
-std::string folder_of(const settings& study, const trial_record& trial) { return study.folder + "/trial-" + std::to_string(trial.number); }
+std::string folder_of(const study_files& study, const trial_record& trial) {
+    return study.folder + "/trial-" + std::to_string(trial.number);
+}
 
 std::string line_of(const json& document) { return document.dump(-1, ' ', false, json::error_handler_t::replace) + "\n"; }
 
@@ -27,7 +29,7 @@ json value_json(const covey::tune::parameter& given) {
     return covey::tune::detail::is_discrete(given.range) ? json(static_cast<std::int64_t>(given.value)) : json(given.value);
 }
 
-json trial_json(const settings& study, const trial_record& trial) {
+json trial_json(const study_files& study, const trial_record& trial) {
     json parameters = json::object(), values = json::array(), reports = json::array();
     for (const covey::tune::parameter& each : trial.parameters) parameters[each.name] = value_json(each);
     for (const double each : trial.values) values.push_back(number_json(each));
@@ -43,12 +45,30 @@ json trial_json(const settings& study, const trial_record& trial) {
             {"folder", std::filesystem::absolute(folder_of(study, trial)).string()}};
 }
 
+/// A study without names has those of its CSV.
+std::vector<std::string> metrics_of(const covey::tune::results& found) {
+    std::vector<std::string> names = found.metrics();
+    while (names.size() < found.directions().size()) names.push_back(names.empty() ? "value" : "value_" + std::to_string(names.size()));
+    return names;
+}
+
+std::string absolute_or_empty(const std::string& path) { return path.empty() ? path : std::filesystem::absolute(path).string(); }
+
+void add_types(json& document, const covey::tune::detail::provenance& history) {
+    json types = json::array();
+    for (const covey::tune::detail::revision& each : history.revisions) types.push_back(each.types);
+    document["types"] = std::move(types);
+    for (const auto& each : history.revision_of) document["trials"][each.first]["revision"] = each.second;
+}
+
 }  // namespace
 
-std::string summary_text(const settings& study, const covey::tune::results& found, const std::optional<best_checkpoint>& best) {
-    const std::vector<std::string>& metrics = study.what.spec().metrics;
+std::string summary_text(const study_files& study, const covey::tune::results& found) {
+    const std::vector<std::string> metrics = metrics_of(found);
+    const std::optional<best_checkpoint>& best = study.best;
+    const trial_record& winner = found.best();
     std::string text;
-    for (const trial_record& trial : metrics.size() == 1 ? std::vector{found.best()} : found.pareto_front()) {
+    for (const trial_record& trial : metrics.size() == 1 ? std::vector{winner} : found.pareto_front()) {
         text.append(metrics.size() == 1 ? "best: trial " : "Pareto front: trial ").append(std::to_string(trial.number));
         for (std::size_t i = 0; i < metrics.size(); ++i)
             text.append(", ").append(metrics[i]).append(" ").append(format_number(trial.values[i]));
@@ -58,26 +78,34 @@ std::string summary_text(const settings& study, const covey::tune::results& foun
         text.append("  folder: ").append(folder_of(study, trial)).append("\n");
     }
     if (best) {
-        text += "checkpoint: " + best->link + " -> " + best->target + ", " + metrics.front() + " " + format_number(best->value) + "\n";
-    } else if (!study.what.spec().checkpoints.empty() && metrics.size() == 1) {
+        text += "checkpoint: " + study.folder + (best->is_linked ? "/best -> " : "/") + best->target + ", " + metrics.front() + " " +
+                format_number(best->value) + "\n";
+    } else if (study.has_checkpoints && metrics.size() == 1) {
         text += "checkpoint: none is known to be the best, or its host is not in this run\n";
     }
-    return text + "report: " + std::string(study.how.report) + "\n";
+    return study.report.empty() ? text : text + "report: " + study.report + "\n";
 }
 
-std::string summary_json(const settings& study, const covey::tune::results& found, const std::optional<best_checkpoint>& best) {
+std::string summary_json(const study_files& study, const covey::tune::results& found, bool has_types) {
     json trials = json::array(), front = json::array(), importance = json::object(), checkpoint;
     for (const trial_record& each : found.trials()) trials.push_back(trial_json(study, each));
     for (const trial_record& each : found.pareto_front()) front.push_back(each.number);
     for (const covey::tune::parameter_importance& each : found.importance()) importance[each.name] = each.share;
-    if (best) checkpoint = {{"path", std::filesystem::absolute(best->link).string()}, {"value", number_json(best->value)}};
-    return line_of({{"metrics", study.what.spec().metrics},
-                    {"best", found.best().number},
-                    {"pareto_front", front},
-                    {"checkpoint", checkpoint},
-                    {"importance", importance},
-                    {"report", std::filesystem::absolute(std::string(study.how.report)).string()},
-                    {"trials", trials}});
+    if (study.best) {
+        const std::string file = absolute_or_empty(study.folder + "/" + study.best->target);
+        checkpoint = {{"path", study.best->is_linked ? absolute_or_empty(study.folder + "/best") : file},
+                      {"value", number_json(study.best->value)},
+                      {"file", file}};
+    }
+    json document{{"metrics", metrics_of(found)},
+                  {"best", front.empty() ? json() : json(found.best().number)},
+                  {"pareto_front", front},
+                  {"checkpoint", checkpoint},
+                  {"importance", importance},
+                  {"report", absolute_or_empty(study.report)},
+                  {"trials", trials}};
+    if (has_types) add_types(document, found.history());
+    return line_of(document);
 }
 
 std::string error_json(const std::string& message) { return line_of(json::object({{"error", message}})); }

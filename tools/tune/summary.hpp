@@ -5,10 +5,18 @@
 
 namespace covey_tune {
 
-/// These need a complete trial. @{
-std::string summary_text(const settings& study, const covey::tune::results& found, const std::optional<best_checkpoint>& best);
-std::string summary_json(const settings& study, const covey::tune::results& found, const std::optional<best_checkpoint>& best);
-/// @}
+/// Where the files of a study are.
+struct study_files {
+    std::string folder;
+    std::string report;  ///< empty if there is none
+    bool has_checkpoints = false;
+    std::optional<best_checkpoint> best{};
+};
+
+/// Throws study_error unless a trial is complete.
+std::string summary_text(const study_files& study, const covey::tune::results& found);
+/// `has_types` adds what covey.tune has stored about the values of choices.
+std::string summary_json(const study_files& study, const covey::tune::results& found, bool has_types);
 std::string error_json(const std::string& message);
 
 }  // namespace covey_tune

@@ -1,0 +1,1 @@
+"""The parts of covey.tune. tools/tune/README.md describes how they work together."""

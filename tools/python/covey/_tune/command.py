@@ -1,0 +1,170 @@
+"""Runs the program covey-tune, and reads its results."""
+
+import contextlib
+import hashlib
+import inspect
+import json
+import os
+import pickle
+import subprocess
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from typing import IO, Any
+
+from . import preloading, reporting, script
+from .choices import Choices
+from .fingerprint import Fingerprint
+from .ranges import Range, escaped
+from .results import Results, Study, StudyError, Trial
+from .server import Plan
+
+_PROGRAM = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "bin", "covey-tune")
+# Studies store a hash of these two texts, so a change would look like one of the function. A host without this interpreter uses its own.
+_INTERPRETER = 'python=$1; shift; [ -x "$python" ] || python=python3; exec "$python" "$@"'
+_TRIAL = """\
+import os, pickle, sys
+sys.path[:1] = [os.path.join(sys.argv[1], each) for each in pickle.load(sys.stdin.buffer)]
+from covey.tune import _run_trial
+_run_trial()"""
+# What a launcher says about this process, and the study must not inherit.
+_PEER_SETTINGS = ("ROLE", "JOIN", "BIND", "ADVERTISE", "NAME", "PEERS", "READY_FD", "LAUNCHER_FD", "SCALING_FILE", "PAUSE_FILE", "ISOLATE")
+
+
+def _relative(path: str) -> str:
+    """Returns a path within the working directory relative to that, because another host may have its copy elsewhere."""
+    relative = os.path.relpath(path or ".")
+    return os.path.abspath(path) if relative.split(os.sep)[0] == ".." else relative
+
+
+def _trial_command(function: Callable[..., Any], space: Mapping[str, Range], interpreter: str) -> list[str]:
+    inner = inspect.unwrap(getattr(function, "func", function))
+    source, file = "", ""
+    with contextlib.suppress(OSError, TypeError):
+        source, file = inspect.getsource(inner), _relative(inspect.getfile(inner))
+    # By these two, the study notices a corrected function, and a host finds the copy of the working directory.
+    version, landmark = hashlib.sha256(source.encode()).hexdigest()[:16], "in={origin}/" + ("" if os.path.isabs(file) else file)
+    arguments = ["{origin}", "{trial}", "{seed}", version, landmark, *("{" + name + "}" for name in space)]
+    return ["sh", "-c", _INTERPRETER, "sh", interpreter, "-c", _TRIAL, *arguments]
+
+
+def _as_list(value: Any) -> list[Any]:
+    return [] if value is None else list(value) if isinstance(value, list | tuple) else [value]
+
+
+def _flags(options: Mapping[str, Any]) -> list[str]:
+    words = []
+    for key, value in options.items():
+        name = "--" + key.replace("_", "-")
+        if isinstance(value, Mapping):
+            pairs = [f"{each}={setting}" for each, setting in value.items()]
+            value = pairs if key in ("env", "select") else ",".join(pairs)
+        words += [name if each is True else f"{name}={each}" for each in _as_list(value) if each is not False]
+    return words
+
+
+def _exchange(command: list[str], blocks: Sequence[bytes]) -> tuple[int, bytes]:
+    """Returns the exit code and the output. The study stops when its input is closed, so it ends with this process."""
+    variables = {name: value for name, value in os.environ.items() if not (name.startswith("COVEY_") and value.startswith("/proc/self/"))}
+    for name in _PEER_SETTINGS:
+        variables.pop("COVEY_" + name, None)
+    variables.pop(reporting.VARIABLE, None)
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables, start_new_session=True) as study:
+        assert study.stdin is not None and study.stdout is not None
+        try:
+            for each in blocks:
+                _send(study.stdin, len(each).to_bytes(8, sys.byteorder) + each)
+            output = study.stdout.read()
+            return study.wait(), output
+        finally:
+            with contextlib.suppress(BrokenPipeError):
+                study.stdin.close()
+            study.stdout.read()
+            study.wait()
+
+
+def _send(pipe: IO[bytes], data: bytes) -> None:
+    with contextlib.suppress(BrokenPipeError):  # it has refused its options
+        pipe.write(data)
+        pipe.flush()
+
+
+def _call(words: list[str], blocks: Sequence[bytes] = ()) -> Any:
+    if not os.access(_PROGRAM, os.X_OK):
+        raise StudyError(f"{_PROGRAM} is missing, because this package was built without SQLite (Debian: libsqlite3-dev)")
+    code, output = _exchange([_PROGRAM, "--dialog", "--json", *words], blocks)
+    documents = [line for line in output.splitlines() if line.startswith(b"{")]
+    document = json.loads(documents[-1]) if documents else {"error": f"covey-tune has ended with the code {code}, and has printed why"}
+    if "error" in document:
+        raise (ValueError if code == 2 else StudyError)(document["error"])
+    return document
+
+
+def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
+    def value_of(trial: Mapping[str, Any], name: str, given: Any) -> Any:
+        return choices.value_of(name, given, trial.get("revision"), trial["state"] != "failed") if isinstance(given, str) else given
+
+    choices.read_revisions(document["types"])
+    trials = [
+        Trial(
+            parameters={name: value_of(each, name, given) for name, given in each["parameters"].items()},
+            metrics=dict(zip(document["metrics"], map(float, each["values"]), strict=False)),
+            reports=[(step, float(value)) for step, value in each["reports"]],
+            **{name: each[name] for name in ("number", "state", "error", "restarts", "seconds", "folder")},
+        )
+        for each in document["trials"]
+    ]
+    front = [trials[each] for each in document["pareto_front"]]
+    for each in sorted(choices.warnings):
+        print("covey: tune:", each, file=sys.stderr)
+    best = None if document["best"] is None else trials[document["best"]]
+    checkpoint = document["checkpoint"]["file"] if document["checkpoint"] else None
+    return Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
+
+
+def _safe_modules(function: Fingerprint, space: Mapping[str, Range]) -> list[str]:
+    """Returns the libraries to preload. Code that may set a variable before it imports one must import that itself."""
+    uses = [function, Fingerprint([each.alternatives for each in space.values()])]
+    may_set_variables = any(each.names & {"environ", "environb", "putenv", "load_dotenv"} for each in uses)
+    names = {name for each in uses for name in each.referenced | (set() if may_set_variables else each.imported)}
+    return sorted(each for each in names if each.partition(".")[0] in preloading.SAFE_PACKAGES)
+
+
+def run_study(
+    function: Callable[..., Any],
+    space: Mapping[str, Range],
+    enqueue: Sequence[Mapping[str, Any]],
+    preload: bool | Sequence[str],
+    reuse_process: bool,
+    options: dict[str, Any],
+) -> Results:
+    goals = {key: _as_list(options.pop(key)) for key in list(options) if key in ("minimize", "maximize")}
+    goals = goals if any(goals.values()) else {"minimize": ["loss"]}
+    first = [
+        ",".join(escaped(f"{name}={space[name]._label(value) if name in space else value}") for name, value in each.items())
+        for each in enqueue
+    ]
+    known = {**goals, "param": [f"{name}={each.text}" for name, each in space.items()], "enqueue": first}
+    has_own_python = any(options.get(each) for each in ("pip", "conda", "image"))
+    trial = _trial_command(function, space, "" if has_own_python else sys.executable)
+
+    pickled, uses, choices = script.dump(function, space), Fingerprint(function), Choices(space)
+    plan = Plan(
+        function=pickled,
+        metrics=[name for names in goals.values() for name in names],
+        selection=[each.partition("=")[2] for each in _flags({"select": options.get("select")})],
+        combines=options.get("combine") not in (None, False, "none"),
+        reuses_process=reuse_process,
+        named_modules=[] if isinstance(preload, bool) else _as_list(preload),
+        found_modules=[] if preload is False else _safe_modules(uses, space),
+    )
+    prefixes = tuple(os.path.join(each, "lib") for each in (sys.prefix, sys.base_prefix))
+    paths = [_relative(each) for each in sys.path if isinstance(each, str) and not each.startswith(prefixes)]
+    blocks = pickle.dumps(paths) + pickle.dumps(plan), uses.digest.encode(), choices.dump()
+    document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
+    found = _read_study(document, choices)
+    assert found.best is not None
+    return Results(found.trials, found.best, found.pareto_front, found.checkpoint, found.importance, document["report"])
+
+
+def load_study(path: str, space: Mapping[str, Range]) -> Study:
+    return _read_study(_call(["--show", f"--study={path}"]), Choices(space))

@@ -1,0 +1,84 @@
+"""Carries a study's function into a trial, where the script's classes and functions are again those of `__main__`."""
+
+import io
+import os
+import pickle
+import sys
+import types
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from .. import _pickling
+from .ranges import Range
+from .reporting import Assignment, Pruned, begin, own_dialog
+
+Call = Callable[[list[str]], Any]  # takes the texts of the parameters
+_STAND_IN = os.path.join(os.path.dirname(os.path.abspath(__file__)), "stand_in.py")
+
+
+class _Pickler(_pickling.Pickler):
+    """Notes the definitions of the script that it pickles."""
+
+    def __init__(self, file: io.BytesIO) -> None:
+        super().__init__(file, protocol=_pickling.PROTOCOL)
+        self.definitions: dict[str, Any] = {}
+
+    def reducer_override(self, value: Any) -> Any:
+        if isinstance(value, type | types.FunctionType) and value.__module__ == "__main__" and "<" not in value.__qualname__:
+            owner: Any = sys.modules["__main__"]
+            parts = value.__qualname__.split(".")
+            for count, part in enumerate(parts, 1):
+                owner = getattr(owner, part, None)
+                if isinstance(owner, type) or (owner is value and count == 1):
+                    self.definitions[".".join(parts[:count])] = owner
+        # Unlike a task, a trial gets a plain copy of these.
+        is_copied = type(value).__name__ == "memmap" or _pickling.is_hidden_generator(value)
+        return NotImplemented if is_copied else super().reducer_override(value)
+
+
+def dump(function: Callable[..., Any], space: Mapping[str, Range]) -> bytes:
+    file = io.BytesIO()
+    pickler = _Pickler(file)
+    pickler.dump((function, dict(space)))
+    pickler.dump(dict(pickler.definitions))
+    return file.getvalue()
+
+
+def _load(data: bytes, main: dict[str, Any]) -> Call:
+    """Adds the script's definitions to `main`, and returns the call of the function."""
+    unpickler = pickle.Unpickler(io.BytesIO(data))
+    function, space = unpickler.load()
+    for name, value in unpickler.load().items():
+        if "." not in name:
+            main[name] = value
+        elif value.__module__ == "__main__":
+            value.__qualname__ = name  # cloudpickle keeps only the last part
+    return lambda texts: function(**{name: each._value(text) for (name, each), text in zip(space.items(), texts, strict=True)})
+
+
+def become_script(data: bytes, first: Assignment) -> Call:
+    begin(first)  # for the processes that a module starts when it is imported
+    main = sys.modules["__main__"]
+    main.__file__ = _STAND_IN
+    sys.argv[:] = [_STAND_IN]
+    return _load(data, vars(main))
+
+
+def run_trial(call: Call, trial: Assignment) -> None:
+    dialog = begin(trial)
+    try:
+        dialog.finish(call(trial.texts))
+    except Pruned:
+        dialog.ask("pruned")
+
+
+def run_again(main: dict[str, Any]) -> None:
+    """Acts as the script in a process that the trial has started. If it is not only imported, it calls the function as another rank."""
+    dialog = own_dialog()
+    assert dialog is not None
+    call = _load(dialog.ask("function"), main)
+    try:
+        if main["__name__"] == "__main__":
+            call(dialog.trial.texts)
+    except Pruned:
+        dialog.ask("pruned")
