@@ -1,0 +1,172 @@
+"""The results of a study stay what they were, and can be read without running it."""
+
+import functools
+import http
+import math
+import shutil
+import signal
+import sys
+from fractions import Fraction
+from pathlib import Path
+
+import pytest
+from covey import tune
+from support import TOP, run, script, started, until, write
+from test_tune import TUNE, pytestmark, study  # noqa: F401
+
+grid = functools.partial(tune.run, sample="grid", concurrency=1, quiet=True)
+SAMPLES = TOP / "tests/tune/samples"
+
+
+def saving(kind):
+    return lambda x: Path("model.txt").write_text(f"{kind} {x}") and x
+
+
+@pytest.mark.parametrize("has_files", [False, True])
+def test_studies_that_share_a_folder_keep_their_models(has_files):
+    def search(kind, *values):
+        files = {"study": f"{kind}.db", "folder": "trials/"} if has_files else {}
+        return grid(saving(kind), {"x": tune.choice(*values)}, minimize=kind, checkpoints="model.txt", **files)
+
+    results = {"forest 2": search("forest", 2), "boosting 2": search("boosting", 2), "forest 1": search("forest", 2, 1)}
+    for model, found in results.items():
+        assert found.checkpoint.endswith("/model.txt")
+        assert Path(found.checkpoint).read_text() == Path(found.best.folder, "model.txt").read_text() == model
+        assert f"{model.split()[0]} (lower is better)" in Path(found.report).read_text()
+    assert Path("trials/best").read_text() == Path("trials/best.txt").read_text() == "forest 1"
+    if has_files:
+        assert Path(tune.load("boosting.db").checkpoint).read_text() == "boosting 2"
+
+
+def test_a_study_refuses_other_metrics():
+    def resume(*flags, code=0):
+        return run(TUNE, "--study=s.db", "--trials=1", *flags, "echo", "loss=1 mae=9", code=code)
+
+    resume("--minimize=typo", code=1)
+    assert "leading loss 1" in resume("--minimize=loss").stderr
+    for flags in (["--minimize=mae"], ["--minimize=mae"], ["--minimize=loss", "--combine=mean"], ["--minimize=loss", "--result=best"]):
+        assert 'has values of "loss", but' in resume(*flags, code=1).stderr
+    assert resume("--minimize=loss", "--quiet").stderr == ""
+    assert resume("--minimize=mae", "--same-metrics").stdout.startswith("best: trial 0, mae 1\n")
+
+
+def test_each_run_warns_while_results_of_other_code_count(capfd):
+    def warns(rows):
+        grid(functools.partial(lambda x, rows: x / rows, rows=rows), {"x": tune.choice(1)}, study="s.db")
+        return "results of 1 trial still count" in capfd.readouterr().err
+
+    assert [warns(each) for each in (1, 1, 2, 2, 1)] == [False, False, True, True, False]
+
+
+USES = """
+    import abc, dataclasses, enum, functools, os, typing
+    import own.inner
+    from covey._tune.fingerprint import Fingerprint
+
+    NAMES, SETTINGS, UNUSED = {"a", "b", "c", 101}, {"sizes": [102]}, 100
+    T = typing.TypeVar("T")
+
+    class Kind(enum.Enum):
+        A = 103
+
+    @dataclasses.dataclass
+    class Model(abc.ABC, typing.Generic[T]):
+        width: int = 104
+
+        @property
+        def size(self):
+            return self.width in {"x", "y", 105}
+
+    @functools.cache
+    def helper(scale=106):
+        from lazy import factor
+        return helper(factor)
+
+    def fit(x):
+        return NAMES, SETTINGS, Kind.A, Model(), helper(), own.inner.RATE
+
+    print(Fingerprint(fit).digest)
+"""
+
+
+def test_the_fingerprint_changes_with_what_a_function_uses_and_with_nothing_else():
+    def digest(old="", new="", seed="1"):
+        files = {"lazy.py": "from own.deep import factor", "own/deep.py": "factor = 107", "rate": "108"}
+        for name, text in {**files, "own/inner.py": "RATE = open('rate').read()"}.items():
+            write(name, text.replace(old, new))
+        return script(USES.replace(old, new), PYTHONHASHSEED=seed, PYTHONDONTWRITEBYTECODE="1").stdout
+
+    first = digest()
+    assert digest("100", "0\n\n    # moves all lines", seed="2") == first
+    assert [each for each in range(101, 109) if digest(str(each), "0") == first] == []
+
+
+def test_earlier_trials_keep_the_values_of_their_choices(capfd):
+    values = {"a": 16, "b": False, "c": (1, "x"), "d": None, "e": math.inf, "f": dict, "g": http.HTTPStatus.OK, "h": "1"}
+    space = {name: tune.choice([each]) for name, each in dict(values, i=Fraction(1, 2)).items()}
+
+    def fit(**given):
+        return -len(given)
+
+    grid(fit, space, study="s.db")
+    later = grid(fit, {"a": tune.choice(64), "h": tune.choice(1)}, study="s.db")
+    warnings = capfd.readouterr().err
+    assert "h=1 has changed" in warnings and "i=1/2 is given as text" in warnings
+    for found in (later, tune.load("s.db")):
+        assert repr([each.parameters for each in found.trials]) == repr([dict(values, i="1/2"), {"a": 64, "h": 1}])
+    assert tune.load("s.db", space).best.parameters["i"] == Fraction(1, 2)
+
+
+@pytest.mark.parametrize("complete", [0, 1])
+def test_a_study_loads_while_it_runs_and_after_ctrl_c(complete):
+    text = f"""
+        import pathlib, time
+        from covey import tune
+
+        def fit(x):
+            pathlib.Path("model").write_text(str(x))
+            time.sleep(600 if x == {complete} else 0)
+            return 7
+
+        tune.run(fit, {{"x": tune.choice(0, 1)}}, minimize="error", sample="grid", concurrency=1, study="s.db", checkpoints="model")
+    """
+    with started(sys.executable, write("script.py", text)) as running:
+        until(Path(f"s.db.trials/trial-{complete}/model").exists)
+        assert [each.state for each in tune.load("s.db").trials] == ["complete"] * complete + ["running"]
+        running.send_signal(signal.SIGINT)
+        running.wait()
+    found = tune.load("s.db")
+    rows = [(each["state"], each["param_x"], str(each["metric_error"])) for each in found.table()]
+    assert rows == [("complete", 0, "7.0")] * complete + [("waiting", complete, "nan")]
+    if complete:
+        assert Path(found.checkpoint).read_text() == "0"
+        assert run(TUNE, "--show", "--study=s.db", "--csv=all.csv").stdout.startswith("best: trial 0, error 7\n")
+        assert "0,complete,7,0" in Path("all.csv").read_text()
+    else:
+        assert found.best is None and found.checkpoint is None
+
+
+def test_loading_neither_creates_nor_replaces_a_study():
+    with pytest.raises(tune.StudyError, match="does not exist"):
+        tune.load("study.db")
+    with pytest.raises(tune.StudyError, match="is not a study"):
+        tune.load(write("notes.txt", "text " * 100))
+    shutil.copy(SAMPLES / "v1-command/study.db", ".")
+    assert "would replace" in run(TUNE, "--show", "--study=study.db", "--csv=./study.db", code=2).stderr
+    assert [each["state"] for each in study("--show", "--study=study.db")["trials"]] == ["complete", "failed"]
+
+
+def test_the_frozen_study_of_a_function_of_release_0_5_resumes_without_a_warning():
+    shutil.copytree(SAMPLES / "v1-function", ".", dirs_exist_ok=True)
+    assert [(each.parameters, each.metrics) for each in tune.load("study.db").trials] == [({"x": str(x)}, {"value": x}) for x in (1, 2)]
+    done = run(sys.executable, "fit.py")
+    assert (done.stdout, done.stderr) == ("{'x': 1} {'cost': 1.0}\n", "")
+    assert [(each.parameters, each.metrics) for each in tune.load("study.db").trials] == [({"x": x}, {"cost": x}) for x in (1, 2)]
+
+
+def test_the_frozen_study_with_revisions_opens_whole():
+    shutil.copy(SAMPLES / "v1-revisions/study.db", ".")
+    found = [(each.parameters, each.metrics) for each in tune.load("study.db").trials]
+    assert repr(found) == repr([({"x": 16, "y": dict}, {"cost": 2.0}), ({"x": "16", "y": 0.5}, {"cost": 2.0})])
+    flags = ["--study=study.db", "--trials=2", "--minimize=cost", "--select=phase=val", "--combine=mean", "--result=best"]
+    assert "2 trials still count" in run(TUNE, *flags, "true").stderr
