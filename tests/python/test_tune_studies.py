@@ -38,16 +38,17 @@ def test_studies_that_share_a_folder_keep_their_models(has_files):
         assert Path(tune.load("boosting.db").checkpoint).read_text() == "boosting 2"
 
 
-def test_a_study_refuses_other_metrics():
+def test_each_run_warns_of_other_metrics():
     def resume(*flags, code=0):
         return run(TUNE, "--study=s.db", "--trials=1", *flags, "echo", "loss=1 mae=9", code=code)
 
     resume("--minimize=typo", code=1)
     assert "leading loss 1" in resume("--minimize=loss").stderr
     for flags in (["--minimize=mae"], ["--minimize=mae"], ["--minimize=loss", "--combine=mean"], ["--minimize=loss", "--result=best"]):
-        assert 'has values of "loss", but' in resume(*flags, code=1).stderr
+        assert 'has values of "loss", but' in resume(*flags, "--quiet").stderr
     assert resume("--minimize=loss", "--quiet").stderr == ""
-    assert resume("--minimize=mae", "--same-metrics").stdout.startswith("best: trial 0, mae 1\n")
+    renamed = resume("--minimize=mae", "--same-metrics")
+    assert renamed.stdout.startswith("best: trial 0, mae 1\n") and "has values of" not in renamed.stderr
 
 
 def test_each_run_warns_while_results_of_other_code_count(capfd):

@@ -36,7 +36,7 @@ constexpr auto option_kinds = std::to_array<option_kind>({
      "A trial's result: the value of its best checkpoint (default with --checkpoints) or step, or the last"},
     {"Metrics", "select", "[NAME=]VALUE", "Count only the rows or lines that have this, such as phase=val; may be repeated"},
     {"Metrics", "combine", "METHOD[:COUNT]", "Make one of a step's COUNT values, as of folds or ranks: mean, min, max, first or last"},
-    {"Metrics", "same-metrics", "", "Resume a study whose metrics had other names, but mean the same"},
+    {"Metrics", "same-metrics", "", "Rename the study's metrics to these, which mean the same"},
     {"Trials", "input", "PATH", "A file or folder that the command opens by this relative path; may be repeated"},
     {"Trials", "env", "NAME=VALUE", "A variable of the command, which may have {NAME}; may be repeated"},
     {"Trials", "concurrency", "N", "Most trials at a time (default: what fits)"},

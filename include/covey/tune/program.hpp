@@ -116,7 +116,7 @@ public:
     /// Makes one value of those that a step has, such as one for each fold or rank. With their `count`, a step is reported as soon as it
     /// has all. Without `step`, each `count` values are one step, or else all are.
     [[nodiscard]] program combine(combination how, std::uint32_t count = 0) const;
-    /// Says that the metrics mean the same as those of the study's earlier runs. Otherwise a study refuses other metrics.
+    /// Says that the metrics mean the same as those of the study's earlier runs. Otherwise a study warns of other metrics.
     [[nodiscard]] program same_metrics() const;
 
     /// For the library. @{

@@ -39,8 +39,8 @@ struct run_description {
 
 /// Returns true if both hashes are known, and differ in the part that both have.
 bool is_other_command(const std::string& a, const std::string& b) noexcept;
-/// Makes the run the study's latest, after `reopen_failed`. Returns a warning if trials of another version count, or nothing. Throws
-/// study_error if trials have values of other metrics.
+/// Makes the run the study's latest, after `reopen_failed`. Returns a warning if trials of another version or of other metrics
+/// count, or nothing.
 std::string add_run(stored_study& contents, const run_description& run);
 
 }  // namespace covey::tune::detail

@@ -2,7 +2,6 @@
 
 #include <covey/tune/detail/database.hpp>
 #include <covey/tune/detail/provenance.hpp>
-#include <covey/tune/error.hpp>
 
 #include <algorithm>
 
@@ -20,12 +19,14 @@ std::string describe_metrics(const std::vector<std::string>& metrics, const std:
     return text + rule;
 }
 
-void refuse_other_metrics(const stored_study& contents, const run_description& run) {
+/// Returns a warning, or nothing. The run may be right, because a metric may only have been renamed.
+std::string compare_metrics(const stored_study& contents, const run_description& run) {
     const provenance& known = contents.history;
-    if (known.metrics.empty() || run.metrics.empty() || (known.metrics == run.metrics && known.rule == run.rule)) return;
-    if (run.accepts_metrics || std::none_of(contents.trials.begin(), contents.trials.end(), has_counted_values)) return;
-    throw study_error("tune: the study has values of " + describe_metrics(known.metrics, known.rule) + ", but this run asks for " +
-                      describe_metrics(run.metrics, run.rule) + "; name another study, or set `same_metrics` if both mean the same");
+    if (known.metrics.empty() || run.metrics.empty() || (known.metrics == run.metrics && known.rule == run.rule)) return {};
+    if (run.accepts_metrics || std::none_of(contents.trials.begin(), contents.trials.end(), has_counted_values)) return {};
+    return "the study has values of " + describe_metrics(known.metrics, known.rule) + ", but this run asks for " +
+           describe_metrics(run.metrics, run.rule) +
+           ", and ranks both together; name another study, or set `same_metrics` if they mean the same";
 }
 
 }  // namespace
@@ -34,7 +35,7 @@ bool is_other_command(const std::string& a, const std::string& b) noexcept { ret
 
 std::string add_run(stored_study& contents, const run_description& run) {
     if (run.version.command.empty() && contents.command.empty()) return {};
-    refuse_other_metrics(contents, run);
+    std::string other_metrics = compare_metrics(contents, run);
     provenance& known = contents.history;
     std::vector<revision>& versions = known.revisions;
     if (versions.empty() || versions.back().command != contents.command)  // no run so far, or one of an earlier release
@@ -52,9 +53,10 @@ std::string add_run(stored_study& contents, const run_description& run) {
     }
     if (versions.back() != run.version) versions.push_back(run.version);
     contents.command = run.version.command;
+    known.folder = run.folder;
+    if (!other_metrics.empty()) return other_metrics;  // the study keeps its names, so each such run warns
     known.metrics = run.metrics;
     known.rule = run.rule;
-    known.folder = run.folder;
     if (outdated == 0) return {};
     return "the command, its script or its metrics have changed, or code or data that its function uses, and the earlier results of " +
            std::to_string(outdated) + (outdated == 1 ? " trial" : " trials") + " still count; name another study if they should not";
