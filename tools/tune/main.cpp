@@ -71,13 +71,14 @@ covey::task<void> run_study(covey::peer* self, const arguments* given) {
     settings study = settings::from(*given);
     if (given->has("dialog")) receive_function(study.what);
     study_files files{study.folder, std::string(study.how.report), !study.what.spec().checkpoints.empty()};
-    study.what.edit_study_context().on_open = [&](const std::string& id) {
+    const auto on_open = [&](const std::string& id) {
         claim_folder(study.folder, id, given->has("folder") || !given->has("study"));
         unlink_best(study.folder);
         if (!given->has("json")) return;
         files.folder = lasting_folder(study.folder, id);
         if (!given->has("report")) files.report = files.folder + "/report.html";
     };
+    study.what.edit_study_context().on_open = std::make_shared<covey::unique_function<void(const std::string&)>>(on_open);
     const covey::tune::results found = co_await covey::tune::run(study.how, study.what);
     const auto write_csv = [&] { write_output(*given, "csv", found.csv()); };
     if (!given->value_of("csv").empty()) co_await covey::blocking(write_csv);

@@ -1,12 +1,13 @@
 // program: tunes a command, such as a training script, that prints or logs its metrics.
 #pragma once
 
+#include <covey/core/function.hpp>
 #include <covey/process/command.hpp>
 #include <covey/tune/detail/metric_rules.hpp>
 #include <covey/tune/results.hpp>
 #include <covey/tune/trial.hpp>
 
-#include <functional>
+#include <memory>
 #include <string>
 #include <type_traits>
 #include <utility>
@@ -47,7 +48,7 @@ struct program_context {
     std::string types{};  ///< see `revision`
     bool accepts_metrics = false;
     /// Gets the study's id before the first trial, while the folder is locked. It may block.
-    std::function<void(const std::string&)> on_open{};
+    std::shared_ptr<unique_function<void(const std::string&)>> on_open{};
 };
 
 }  // namespace detail

@@ -188,7 +188,7 @@ task<results> study_program(options how, std::shared_ptr<const program> what) {
     };
     co_await blocking(prepare);
     starts.start_program = program_starter{plan, what, how.prune.kind != scheduler::method::none};
-    if (what->study_context().on_open) starts.on_open = what->study_context().on_open;
+    if (const auto hook = what->study_context().on_open) starts.on_open = [hook](const std::string& id) { (*hook)(id); };
     task<results> running = run_study(how, std::move(starts));
     co_return co_await std::move(running);
 }
