@@ -6,32 +6,14 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 from pathlib import Path
 
-from harness import PEERD, Process, peerd, run_case, skip, until
+from bridged_hosts import ip, run_in_namespace, start_hosts
+from harness import peerd, skip, until
 
 TOP = Path(__file__).parents[3]
 TOOLS = TOP / "build/tools/baselines/bin"
 STEPS = ["--steps", "800"]
-os.environ["PATH"] += ":/usr/sbin:/sbin"
-
-
-def ip(*commands, enter=()):
-    subprocess.run([*enter, "ip", "-batch", "-"], input="\n".join(commands) + "\n", text=True, check=True)
-
-
-def start_host(number):
-    """Returns the daemon of a new host, which is plugged into the bridge."""
-    keeper = Process("unshare", "--net", "sh", "-c", "echo ready; exec sleep 1200")
-    keeper.expect("(ready)")
-    enter = ["nsenter", "--net", "--target", str(keeper.child.pid)]
-    ip(f"link add port{number} type veth peer name eth0 netns {keeper.child.pid}", f"link set port{number} master bridge0 up")
-    ip("link set lo up", "link set eth0 up", f"address add 10.77.0.{number}/24 dev eth0", enter=enter)
-    daemon = Process(*enter, PEERD, "up", "--json", "--bind", f"10.77.0.{number}:7400", "--name", str(number), "--state-dir", f"host{number}",
-                     "--storage", os.path.abspath("storage"), *(["--join", "10.77.0.1"] if number != 1 else []))
-    daemon.address = daemon.wait_for("up")["address"]
-    return daemon
 
 
 def python(script, *arguments):
@@ -39,12 +21,7 @@ def python(script, *arguments):
 
 
 def ddp():
-    del os.environ["COVEY_MEMBERSHIP"]
-    ip("link set lo up", "link add bridge0 type bridge", "link set bridge0 up", "address add 10.77.0.100/24 dev bridge0")
-    peerd("keygen", "key")
-    os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd(), COVEY_ADDRESS="10.77.0.1:7400", OMP_NUM_THREADS="1")
-    daemons = {str(number): start_host(number) for number in (1, 2, 3)}
-    until(lambda: json.loads(peerd("state", "--json")), lambda found: [len(each["voters"]) for each in found] == [3, 3, 3])
+    daemons = start_hosts()
     shutil.copy(TOP / "examples/ddp/train.py", ".")
     os.environ["PATH"] = f"{TOOLS}:{os.environ['PATH']}"  # the environment is activated here, and not for the daemons
 
@@ -84,9 +61,4 @@ def ddp():
 
 if not (TOOLS / "torchrun").exists():
     skip("it needs PyTorch; run tools/deps baselines")
-if sys.argv[1] != "inside":
-    namespace = ["unshare", "--map-root-user", "--net"]
-    if not shutil.which("ip") or not shutil.which("unshare") or subprocess.run([*namespace, "true"], check=False).returncode != 0:
-        skip("it needs ip, unshare, and user and network namespaces")
-    os.execvp("unshare", [*namespace, sys.executable, "-B", __file__, "inside"])
-run_case(ddp)
+run_in_namespace(ddp)
