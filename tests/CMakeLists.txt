@@ -316,6 +316,8 @@ set_tests_properties(sources.asio_namespace PROPERTIES LABELS unit TIMEOUT 60)
 
 find_package(Python3 3.10 QUIET COMPONENTS Interpreter)
 if(Python3_FOUND)
+  add_test(NAME sources.python_order COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/ci/test_python_order.py)
+  set_tests_properties(sources.python_order PROPERTIES LABELS unit TIMEOUT 60)
   foreach(name suites compiler_choice differences)
     add_test(NAME ci.${name} COMMAND ${Python3_EXECUTABLE} -B ${CMAKE_CURRENT_SOURCE_DIR}/ci/test_${name}.py)
     set_tests_properties(ci.${name} PROPERTIES LABELS unit TIMEOUT 600)

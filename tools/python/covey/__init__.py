@@ -13,6 +13,7 @@ with contextlib.suppress(ImportError):
 from . import _session, collective, tune
 from ._actor_pool import ActorPool
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
+from ._cancelling import cancel
 from ._context import Context, context
 from ._exceptions import (
     ActorLostError,
@@ -34,7 +35,7 @@ from ._exceptions import (
     WorkerLostError,
 )
 from ._executor import Executor
-from ._future import Future, cancel
+from ._future import Future
 from ._gangs import Gang, Reservation
 from ._native import version as __version__
 from ._objects import Ref, get, put

@@ -8,10 +8,10 @@ from . import _globals, _native, _pickling, _sharing
 from ._code import Published
 from ._future import Future
 from ._objects import Ref
-from ._options import Options
+from ._options import DEFAULT, Options
 from ._pickling import PROTOCOL, Links
 from ._protocol import ATOMS
-from ._session import Session
+from ._session import Session, kept
 
 _are_atoms = ATOMS.issuperset
 
@@ -77,3 +77,16 @@ def start(
     code = session.code.code_of(function)
     data, links = dump_call(session, function if code is None else None, args, kwargs, options.retry_on)
     return session.native.call(options.native, group, code, session.code.context(), initializer, data, links)
+
+
+def _first(values: list[Any]) -> Any:
+    return values[0]
+
+
+def _future_of_value(value: Any) -> Future[Any]:
+    """Returns a future in place of one whose result is only in the process that has pickled it."""
+    session = kept()
+    return Future(start(session, DEFAULT.updated({"retries": 0}), session.calls, _first, ([value],), {}), session)
+
+
+Future._from_value = _future_of_value

@@ -4,17 +4,14 @@ import concurrent.futures
 import contextlib
 import sys
 import threading
-from collections.abc import Callable, Generator, Iterable
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Callable, Generator
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from . import _native, _pickling, _stalls
 from ._errors import SHUT_DOWN, error_of, load_exception
 from ._exceptions import ShutdownError
 from ._protocol import CANCELLED, ENDED, FAILED, RAISED, RAISED_RETRYABLE, RETURNED
-
-if TYPE_CHECKING:
-    from ._session import Session
-    from ._streams import Stream
+from ._session import Session, kept
 
 T = TypeVar("T")
 # The value, and the exception. Both are None after a cancellation.
@@ -60,8 +57,9 @@ class Future(concurrent.futures.Future[T]):
     _is_attached = False
     _condition: threading.Condition
     _done_callbacks: list[Any]
+    _from_value: ClassVar[Any]  # makes a future of a value; set by _calls.py, because that takes a call
 
-    def __init__(self, call: _native.Call, session: "Session") -> None:
+    def __init__(self, call: _native.Call, session: Session) -> None:
         self._call = call
         self._session = session
 
@@ -145,7 +143,7 @@ class Future(concurrent.futures.Future[T]):
             inputs.append(source)
             return _pickling.read_input, (len(inputs) - 1,)
         if source is None:
-            return _compute_again, (self.result(),)
+            return Future._from_value, (self.result(),)
         self._call.dismiss_failure()  # its receiver reports that
         shared = source.share()
         finish(shared.creation, self._session)
@@ -271,8 +269,6 @@ class Future(concurrent.futures.Future[T]):
 
 
 def _follow(index: int) -> concurrent.futures.Future[Any]:
-    from ._session import kept
-
     try:
         return Future(_pickling.read_handle(index).follow(), kept())
     except ShutdownError as error:  # the rest of the value can still be read
@@ -281,56 +277,13 @@ def _follow(index: int) -> concurrent.futures.Future[Any]:
         return failed
 
 
-def _compute_again(value: Any) -> Future[Any]:
-    """Returns a future in place of one whose result is only in this process."""
-    from ._remote import remote
-
-    return remote(_first).options(retries=0).remote([value])
-
-
-def _first(values: list[T]) -> T:
-    return values[0]
-
-
-def cancel(what: "Future[Any] | Stream[Any] | Iterable[Future[Any] | Stream[Any]]") -> bool:
-    """Cancels calls, and stops those that are running.
-
-    The process of a task is killed, with the programs and tasks that it has started. A method gets an exception where it is, as with
-    Ctrl-C, or at its next `await`, and its actor lives on. The futures then raise `concurrent.futures.CancelledError`.
-
-    Args:
-        what: A future of covey, or several. A stream is closed.
-
-    Returns:
-        Whether all are cancelled. A call that has finished keeps its result.
-
-    Examples:
-        >>> future = covey.remote(time.sleep).remote(600)
-        >>> covey.cancel(future), future.cancelled()
-        (True, True)
-    """
-    from ._streams import Stream
-
-    given = [what] if isinstance(what, (concurrent.futures.Future, Stream)) else list(what)
-    futures = [each for each in given if not isinstance(each, Stream)]
-    for stream in given:
-        if isinstance(stream, Stream):
-            stream.close()
-    for each in futures:
-        if not isinstance(each, Future) and not (isinstance(each, concurrent.futures.Future) and each.done()):
-            raise TypeError(f"covey.cancel takes futures of covey, not {type(each).__name__}")
-    running = [each for each in reversed(futures) if not each.cancel()]  # queued ones first, or they would take the free workers
-    stopped = [isinstance(each, Future) and each._interrupt() for each in running]
-    return all(stopped)
-
-
 def skip_ahead(current: Future[Any], later: Any) -> None:
     """Waits a moment for a later future of a batch, so that this thread does not wake up for each one."""
     if not current._call.is_done() and type(later) is Future and later is not current:
         later._call.wait(_SKIP_S, True)
 
 
-def finish(call: _native.Call, session: "Session") -> Any:
+def finish(call: _native.Call, session: Session) -> Any:
     """Waits for a short operation of the runtime, during which a task keeps its worker. Returns its payload, or None for nothing."""
     call.wait(None, False)
     ended = call.result()

@@ -10,7 +10,8 @@ from collections.abc import Generator, Iterable, Sequence
 from typing import Any, Generic, TypeVar, overload
 
 from . import _classes, _kept, _layout, _native, _pickling, _session, _tensors
-from ._future import SKIP_COUNT, Future, cancel, finish, skip_ahead
+from ._cancelling import cancel
+from ._future import SKIP_COUNT, Future, finish, skip_ahead
 
 T = TypeVar("T")
 

@@ -7,7 +7,8 @@ import time
 from collections.abc import Callable, Iterable, Sized
 from typing import Any
 
-from ._future import SKIP_COUNT, Future, cancel, skip_ahead
+from ._cancelling import cancel
+from ._future import SKIP_COUNT, Future, skip_ahead
 
 _MAX_IN_FLIGHT = 4096
 _REDRAW_S = 0.1

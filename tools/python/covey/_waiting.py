@@ -7,7 +7,8 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
 
-from ._future import Future, cancel
+from ._cancelling import cancel
+from ._future import Future
 from ._objects import Ref
 from ._pickling import is_input
 from ._protocol import RETURNED
