@@ -7,6 +7,8 @@
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/core/detail/process_fault.hpp>
 #include <covey/core/error.hpp>
+#include <covey/impl/peer_variables.hpp>
+#include <covey/impl/scaling_file.hpp>
 #include <covey/peer.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/event.hpp>
@@ -200,9 +202,10 @@ private:
             "COVEY_ROLE=serve",
             "COVEY_GPU_PROCESSES",
             "COVEY_RESOURCES",
-            "COVEY_PEERS",
-            "COVEY_READY_FD",
         };
+        for (const std::string_view each : peer_variables) {
+            if (each != scaling_file::variable) changes.emplace_back(each);  // it drains for as long as the launcher allows its parent
+        }
         // A key may be a file that this process alone has open (`peerd run --address`).
         constexpr std::string_view own_files = "/proc/self/";
         const char* const key = std::getenv("COVEY_KEY_FILE");

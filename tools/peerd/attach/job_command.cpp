@@ -4,6 +4,7 @@
 #include <peerd/bundles/image.hpp>
 
 #include <covey/impl/launcher_proxy.hpp>
+#include <covey/impl/peer_variables.hpp>
 
 #include <fstream>
 
@@ -91,8 +92,8 @@ program describe_command(const running_process& beside, const channel_request& r
     // The shell looks it up in the job's PATH.
     if (what.argv[0].find('/') == std::string::npos) what.argv.insert(what.argv.begin(), {"/bin/sh", "-c", R"(exec "$@")", "peerd exec"});
     // A covey program that is started here is no peer of the job.
-    what.environment.insert(what.environment.end(), {"COVEY_ADVERTISE", "COVEY_BIND", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_KEY_FILE",
-                                                     "COVEY_NAME", "COVEY_PAUSE_FILE", "COVEY_PEERS", "COVEY_ROLE", "COVEY_SCALING_FILE"});
+    what.environment.insert(what.environment.end(), covey::detail::peer_variables.begin(), covey::detail::peer_variables.end());
+    what.environment.insert(what.environment.end(), {"COVEY_CLUSTER", "COVEY_KEY_FILE", "COVEY_PAUSE_FILE"});
     what.has_terminal = !request.terminal.empty();
     if (what.has_terminal) what.environment.push_back("TERM=" + request.terminal);
     what.named_fds.clear();

@@ -2,6 +2,7 @@
 
 #include <peerd/launch/ranks.hpp>
 
+#include <covey/impl/peer_variables.hpp>
 #include <covey/sched/compute_threads.hpp>
 #include <covey/sched/concurrency.hpp>
 #include <covey/sched/machine.hpp>
@@ -23,10 +24,9 @@ public:
 
     program finish(const std::string& meeting_point) {
         // A job is a cluster of its own, whatever mesh is around its launcher.
-        m_made.environment = m_plan.is_hosted
-                                 ? without_own_variables()
-                                 : std::vector<std::string>{"COVEY_ADVERTISE", "COVEY_BIND",     "COVEY_JOIN", "COVEY_LEAVE_WHEN_IDLE",
-                                                            "COVEY_PEERS",     "COVEY_READY_FD", "COVEY_ROLE", "COVEY_SCALING_FILE"};
+        using covey::detail::peer_variables;
+        m_made.environment =
+            m_plan.is_hosted ? without_own_variables() : std::vector<std::string>(peer_variables.begin(), peer_variables.end());
         if (m_plan.free_gpus) set("CUDA_VISIBLE_DEVICES", join_with_commas(*m_plan.free_gpus));
         const bool is_rank = m_plan.kind == process_kind::ranks;
         is_rank ? make_rank(meeting_point) : make_peer(meeting_point);
