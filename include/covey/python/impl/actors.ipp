@@ -12,6 +12,10 @@ struct python_process_lost : std::runtime_error {
     using runtime_error::runtime_error;
 };
 
+struct python_class_refused : std::runtime_error {
+    using runtime_error::runtime_error;
+};
+
 /// The type of a reply that stands for an error of covey, whose code is then its `version`.
 inline constexpr std::string_view own_error_type = "covey::error";
 
@@ -60,7 +64,7 @@ public:
                 if (!is_loss(e)) throw;
             }
         }
-        if (answer.is == status::refused) throw error(errc::unknown_function, "no peer can run " + m_create.name + ": " + answer.text);
+        if (answer.is == status::refused) throw python_class_refused("no peer can run " + m_create.name + ": " + answer.text);
         if (answer.is == status::process_lost || answer.is == status::input_lost) throw python_process_lost(answer.text);
         check(answer);
         m_process = answer.by;
@@ -109,8 +113,7 @@ task<actor> spawn_proxy(actor_options options, request create) {
     try {
         co_return actor(co_await covey::spawn_actor<proxy>(options, create, !is_placed, options.cores));
     } catch (const remote_error& e) {
-        const std::size_t refusal = e.message().find("no peer can run ");
-        if (refusal != std::string::npos) throw error(errc::unknown_function, e.message().substr(refusal), e.peer());
+        if (threw<python_class_refused>(e)) throw error(errc::unknown_function, e.message(), e.peer());
         if (threw<python_process_lost>(e)) throw error(errc::actor_lost, create.name + ": " + e.message(), e.peer());
         throw;
     } catch (const error& e) {
