@@ -3,12 +3,25 @@
 import contextlib
 import json
 import os
+import shutil
 import subprocess
 import sys
+from pathlib import Path
 
+from lazy_pytest import pytest
 from support import PEERD, TOP, run, started, until
 
 running = contextlib.ExitStack()
+
+
+def on_hosts(driver, *arguments):
+    namespace = ["unshare", "--map-root-user", "--net"]
+    if not shutil.which("unshare") or subprocess.run([*namespace, "true"], check=False).returncode != 0:
+        pytest.skip("it needs unshare, and user and network namespaces")
+    command = [*namespace, sys.executable, Path(__file__).with_name(driver), *arguments]
+    done = subprocess.run(command, text=True, capture_output=True, timeout=900, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done
 
 
 def ip(*commands, enter=()):

@@ -136,3 +136,26 @@ class NoMethods:
 def test_a_wrong_option_is_refused_with_its_line(value, options, cause):
     with pytest.raises((TypeError, ValueError), match=rf"test_apps_run.py:{sys._getframe().f_lineno + 1}: .*{cause}"):
         covey.App("wrong").function(**options)(value)
+
+
+@pytest.mark.usefixtures("home")
+def test_a_replica_cancels_its_background_tasks_as_an_actor_does(tmp_path):
+    script("""
+        import asyncio, os
+        import covey
+        app, tasks = covey.App("ending"), []
+
+        async def background(marker):
+            try:
+                await asyncio.sleep(600)
+            finally:
+                os.mkdir(marker)
+
+        @app.function()
+        async def start(marker):
+            tasks.append(asyncio.create_task(background(marker)))
+
+        with app.run():
+            start.call(os.path.abspath("ended"))
+    """)
+    until((tmp_path / "ended").exists)

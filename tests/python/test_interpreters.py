@@ -3,6 +3,7 @@
 import os
 import sys
 
+from fake_driver import install_fake_driver
 from lazy_pytest import pytest
 from support import RUN, script
 
@@ -110,9 +111,10 @@ def test_resources_belong_to_the_host(launcher):
 
 
 def test_a_process_serves_one_holder_of_a_gpu():
+    install_fake_driver()
     done = script(
         """
-        import os, covey
+        import os, covey, cuda
         covey.init(1)
         def is_gone(pid):
             return not os.path.exists(f"/proc/{pid}")
@@ -123,6 +125,7 @@ def test_a_process_serves_one_holder_of_a_gpu():
         assert on_gpu(is_gone).remote(mapped).result()
 
         def fail():
+            cuda.launch(710)
             raise RuntimeError(f"CUDA error: device-side assert triggered in {os.getpid()}")
         assert covey.remote(fail).remote().exception().args != covey.remote(fail).remote().exception().args
 
@@ -238,6 +241,7 @@ def test_a_cycle_of_actors_is_reported(names):
         a, b = (covey.remote(name=name)(Actor).remote() for name in {names})
         assert isinstance(a.ask.remote(b, a).exception(), covey.DeadlockError)
         assert isinstance(a.ask_through_task.remote(a).exception(), covey.DeadlockError)
+        assert "give the class async methods" in str(a.ask.remote(b, a).exception())
         assert a.ask.remote(b).result() == 1
     """)
 
@@ -367,3 +371,23 @@ def test_max_calls_replaces_a_process():
             assert len(set(executor.map(pid, range(3)))) == 3
     """)
     assert done.stderr == ""
+
+
+def test_a_crash_in_a_constructor_is_a_lost_actor():
+    script("""
+        import os, covey
+        covey.init(1)
+        class Crashing:
+            def __init__(self):
+                os._exit(3)
+            def run(self):
+                pass
+        def failure_of(start):
+            try:
+                start().run.remote().result()
+            except covey.ActorLostError as error:
+                return str(error)
+        kind = covey.remote(Crashing)
+        for start in (kind.remote, kind.options(name="named").remote, lambda: covey.Pool(kind, 1), lambda: covey.Gang(kind, 1)):
+            assert (text := failure_of(start)) == "actor lost: the process of Crashing has ended: exit code 3", text
+    """)

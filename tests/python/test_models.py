@@ -3,7 +3,6 @@
 import os
 import random
 import re
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -12,20 +11,11 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from hosts import on_hosts
 from huggingface_hub import snapshot_download
 from support import TOP, program
 
 EXAMPLES = TOP / "examples/python"
-
-
-def on_hosts(driver, *arguments):
-    namespace = ["unshare", "--map-root-user", "--net"]
-    if not shutil.which("unshare") or subprocess.run([*namespace, "true"], check=False).returncode != 0:
-        pytest.skip("it needs unshare, and user and network namespaces")
-    command = [*namespace, sys.executable, Path(__file__).with_name(driver), *arguments]
-    done = subprocess.run(command, text=True, capture_output=True, timeout=900, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done
 
 
 @pytest.fixture

@@ -8,6 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from fake_driver import install_fake_driver
 from support import PYTHON_FOR_CPP, RUN, TOP, first_time, program, run, started, until, write
 
 ROWS = 1280
@@ -66,6 +67,15 @@ def test_a_matrix_becomes_a_column_of_lists_also_without_rows():
     write_input([])
     embed()
     assert pq.read_table("out").schema == rows.schema
+
+
+def test_a_stage_whose_cuda_context_is_spoiled_is_replaced():
+    """See test_devices.py. Each instance would otherwise fail all later batches."""
+    install_fake_driver()
+    fault = 'rows["id"][0].as_py() % 320 == 64 and first_time(str(rows["id"][0]))'
+    write_encoder("import cuda", f'cuda.work("fault" if {fault} else "good")', "return rows")
+    embed()
+    assert Path("1024").exists() and pq.read_table("out").to_pydict() == pq.read_table("input").to_pydict()
 
 
 @pytest.mark.parametrize("fault", ["os.kill(os.getpid(), signal.SIGKILL)", "os._exit(3)", "raise TimeoutError"])

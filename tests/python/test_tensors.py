@@ -7,6 +7,9 @@ import numpy as np
 import pyarrow as pa
 import pytest
 import torch
+from app_support import home  # noqa: F401
+from covey._apps.values import dump_pickle, load_pickle
+from hosts import on_hosts
 from support import script
 from test_cluster import EIGHT_ACTORS, EIGHT_DEVICES, FOUR_GPUS_EACH, address  # noqa: F401
 from test_objects import apply, is_shared
@@ -98,3 +101,47 @@ def test_a_gang_meets_in_torch_distributed_and_reduces_tensors(two_workers):
 
     with covey.Gang(Rank, 2) as gang:
         assert gang.run.remote().result() == [([3] * 3, [3] * 3, [1, 2], torch.float16)] * 2
+
+
+@pytest.mark.usefixtures("home")
+def test_a_functions_tensors_arrive_on_a_device_that_the_receiver_has():
+    """PyTorch's own pickles need the sender's device; see its torch/serialization.py. Both sides only claim to use a GPU."""
+    script("""
+        import covey, torch
+        torch.serialization.register_package(0, lambda storage: "cuda:3", lambda storage, location: None)
+        app = covey.App("tensors")
+        @app.function()
+        def double(tensor):
+            return 2 * tensor
+        with app.run():
+            assert double.call(torch.ones(2)).tolist() == double.spawn(torch.ones(2)).result().tolist() == [2, 2]
+    """)
+
+
+@pytest.mark.parametrize(("held", "expected"), [([], [0, 1, 3, 0]), ([1], [1, 1, 1, 1]), ([2, 3], [2, 3, 3, 2])])
+def test_a_tensor_arrives_on_a_ranks_own_gpu(held, expected, monkeypatch):
+    """The receiver sees four."""
+    chosen = []
+
+    def move(storage, index):
+        chosen.append(index)
+        return storage
+
+    monkeypatch.setattr("covey._devices.held", held)
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
+    monkeypatch.setattr(torch.cuda, "device_count", lambda: 4)
+    monkeypatch.setattr(torch.UntypedStorage, "cuda", move)
+    for place in ("cpu", "cuda:0", "cuda:1", "cuda:3", "cuda:7"):
+        monkeypatch.setattr(torch.serialization, "location_tag", lambda storage, place=place: place)
+        assert load_pickle(dump_pickle(torch.ones(1), "a tensor")).item() == 1
+    assert chosen == expected
+
+
+def test_hybrid_sharding_shards_within_hosts_and_replicates_across_them():
+    """Each line has the first rank of the host, the two groups, and the rank's half of the mean gradient."""
+    assert on_hosts("sharding_on_hosts.py").stdout.splitlines() == [
+        "0 [0, 1] [0, 2] [0, 3, 6, 9]",
+        "0 [0, 1] [1, 3] [12, 15, 18, 21]",
+        "2 [2, 3] [0, 2] [0, 3, 6, 9]",
+        "2 [2, 3] [1, 3] [12, 15, 18, 21]",
+    ]

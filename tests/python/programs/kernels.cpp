@@ -168,6 +168,7 @@ covey::task<void> actors(covey::peer_id other) {
     expect_text(co_await failure_of(python::spawn_actor("helpers.Counter", "ten")), "python TypeError", "argument 'start'");
     expect_text(co_await failure_of(python::spawn_actor({.restarts = 1}, "helpers.Counter", -1)), "python ValueError", "negative");
     expect_text(co_await failure_of(python::spawn_actor("missing.Class")), kind(covey::errc::unknown_function), "missing");
+    expect_text(co_await failure_of(python::spawn_actor({.restarts = 1}, "missing.Class")), kind(covey::errc::unknown_function), "missing");
 
     for (const std::uint32_t restarts : {0U, 1U}) {
         const python::actor ordered = co_await python::spawn_actor({.restarts = restarts}, "helpers.Counter", 0);
@@ -197,6 +198,19 @@ covey::task<void> shares() {
     expect((co_await small.call<std::string>("variable", "CUDA_VISIBLE_DEVICES")).empty(), "and no others");
 }
 
+/// With the module of fake_driver.py.
+covey::task<void> devices() {
+    expect_text(co_await failure_of(python::call("cuda.work", "fault")), "python RuntimeError", "INTERNAL");
+    expect(co_await python::call<int>("cuda.work") != 0, "a function gets a new process after a fault");
+    const python::actor model = co_await python::spawn_actor({.restarts = 1}, "cuda.Model");
+    const int first = co_await model.call<int>("work");
+    expect_text(co_await failure_of(model.call("work", "fault")), "python RuntimeError", "INTERNAL");
+    const int second = co_await model.call<int>("work");
+    expect(second != first, "so does an actor");
+    expect_text(co_await failure_of(model.call("work", "shortage")), "python RuntimeError", "ALLOC_FAILED");
+    expect(co_await model.call<int>("work") == second, "which outlives a shortage");
+}
+
 /// Only one of the peers has a Python.
 covey::task<void> uneven(std::vector<covey::member> members) {
     std::vector<covey::task<std::string>> calls;
@@ -218,6 +232,7 @@ covey::task<int> run(covey::peer& self) {
     if (which == "arrays") co_await arrays();
     if (which == "actors") co_await actors(self.members().back().id());
     if (which == "shares") co_await shares();
+    if (which == "devices") co_await devices();
     if (which == "uneven") co_await uneven(self.members());
     co_return failures;
 }

@@ -44,6 +44,7 @@ class Description(NamedTuple):
     name: str
     held: str  # its resources
     gang: str
+    visible_gpus: str = ""  # the option of its gang
 
 
 class _OwnCall(Future[Any]):
@@ -299,12 +300,12 @@ class ActorClass(Wrapper, Generic[T]):
 
 
 def dump_constructor(
-    session: _session.Session, kind: ActorClass[Any], args: tuple[Any, ...], kwargs: dict[str, Any], gang: str = ""
+    session: _session.Session, kind: ActorClass[Any], args: tuple[Any, ...], kwargs: dict[str, Any], gang: str = "", visible_gpus: str = ""
 ) -> tuple[Description, bytes, _pickling.Links | None]:
     may_outlive_caller = kind._options.given.get("name") or kind._options.given.get("restarts")
     _assignments.check(kind._original)
     data, links = dump_call(None if may_outlive_caller else session, kind._original, args, kwargs)
-    description = _describe(kind.__wrapped__, kind._options, gang)
+    description = _describe(kind.__wrapped__, kind._options, gang)._replace(visible_gpus=visible_gpus)
     return description, pickle.dumps((description, session.code.pickled_context(), data), _pickling.PROTOCOL), links
 
 

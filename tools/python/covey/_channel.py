@@ -13,16 +13,13 @@ from typing import Any
 
 from . import _native
 from ._protocol import CANCEL, INTERRUPT, PRINTED, WARNING
+from ._running import Interrupted
 
 HAS_LINKS, HAS_PRINTER, IS_FROM_SCRIPT, REPORTS_START, ENDS_BATCH, IS_SHARED = 1, 2, 4, 8, 16, 32
 INTERRUPT_SIGNAL = signal.SIGRTMIN + 2  # says that there is something to read
 _INCOMING = struct.Struct("=6Q2BHI")
 _OUTGOING = struct.Struct("=2Q2B6x")
 _READ_SIZE = 1 << 14
-
-
-class Interrupted(BaseException):
-    """Raised in a method that is cancelled, or has reached its time limit."""
 
 
 class Job:

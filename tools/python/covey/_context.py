@@ -1,11 +1,8 @@
 """What a task or actor knows about itself."""
 
-import contextlib
-import os
 import sys
 import traceback
 from collections.abc import Mapping
-from pathlib import Path
 from typing import NamedTuple
 
 from . import _channel, _proxy, _session
@@ -35,7 +32,7 @@ class Rank:
     count = 0
 
 
-def _parse(held: str) -> dict[str, float]:
+def parse_resources(held: str) -> dict[str, float]:
     pairs = (each.partition("=") for each in held.split(",") if each)
     return {name.strip(): int(value) if value.strip().isdigit() else float(value) for name, _, value in pairs}
 
@@ -56,32 +53,10 @@ def context() -> Context:
     attempt, held, _ = _proxy.request("describe") if job is not None else (0, "", [])
     actor = job.actor if job is not None else _channel.only_actor
     if actor is None:
-        return Context(worker, attempt, _parse(held))
+        return Context(worker, attempt, parse_resources(held))
     ranks = (Rank.number, Rank.count) if Rank.gang else (None, None)
     held = actor.description.held or ("cores=1" if Rank.gang else "")
-    return Context(worker, attempt, _parse(held), actor.description.name or actor.description.title, *ranks)
-
-
-def _has_nccl_interface() -> bool:
-    """A variable would outrank NCCL's own files."""
-    for path in (os.environ.get("NCCL_CONF_FILE", os.path.expanduser("~/.nccl.conf")), "/etc/nccl.conf"):
-        with contextlib.suppress(OSError):
-            if any(line.startswith(b"NCCL_SOCKET_IFNAME=") for line in Path(path).read_bytes().splitlines()):
-                return True
-    return False
-
-
-def become_rank(gang: str) -> None:
-    """Sets the variables of `torch.distributed`, before the constructor is loaded."""
-    variables = dict(each.split("=", 1) for each in _proxy.request("describe")[2])
-    # Gloo would announce the address of the host's name, which is often on loopback, and NCCL that of the first interface.
-    if interface := variables.pop("COVEY_INTERFACE"):
-        os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)
-        if ":" not in interface and not _has_nccl_interface():
-            os.environ.setdefault("NCCL_SOCKET_IFNAME", "=" + interface)
-    os.environ.pop("TORCHELASTIC_USE_AGENT_STORE", None)
-    os.environ.update(variables)
-    Rank.gang, Rank.number, Rank.count = gang, int(variables["RANK"]), int(variables["WORLD_SIZE"])
+    return Context(worker, attempt, parse_resources(held), actor.description.name or actor.description.title, *ranks)
 
 
 def report_failure_of_rank(failure: BaseException) -> None:

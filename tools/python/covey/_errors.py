@@ -14,14 +14,13 @@ from ._exceptions import (
     GroupBrokenError,
     NameTakenError,
     ObjectLostError,
-    Parts,
-    RemoteTraceback,
     ResourceError,
     ShutdownError,
     TimedOutError,
     WorkerLostError,
 )
 from ._protocol import Payload
+from ._running import pickle_exception, unpickle_exception
 
 # In the order of covey::errc.
 _CODES = """failed timed_out peer_lost link_lost unreachable unknown_peer unknown_function build_mismatch bad_message message_too_large
@@ -41,10 +40,8 @@ _CLASSES: dict[str, type[Error]] = {
     "group_broken": GroupBrokenError,
     "shut_down": ShutdownError,
 }
-_CYCLE = (
-    "deadlock suspected: actors wait for each other in a cycle, and each runs one method at a time; "
-    "do not wait for one of the calls, or give the class async methods or max_concurrency"
-)
+# The runtime names the functions of the native module, whose C++ names say nothing to the reader.
+_NATIVE_NAMES = (r"(?<![^\s,])[^\s,]*pycovey[^\s,]*instance", "the actor"), (r"(?<![^\s,])[^\s,]*pycovey", "the task")
 
 
 def error(message: str, code: str) -> Error:
@@ -53,14 +50,8 @@ def error(message: str, code: str) -> Error:
 
 def error_of(number: int, message: str) -> Error:
     code = _CODES[number] if number < len(_CODES) else "failed"
-    if "covey::error: actor lost: " in message:  # thrown by a constructor whose process has ended
-        code, message = "actor_lost", message.partition("covey::error: ")[2]
-    if code == "deadlock_suspected" and "instance::" in message:
-        message = _CYCLE
-    if "pycovey" in message:  # the runtime names its own functions, whose C++ names say nothing here
-        message = re.sub(
-            r"[^\s,]*pycovey[^\s,]*?(?=[,;:]?(?:\s|$))", lambda name: "the actor" if "instance" in name[0] else "the task", message
-        )
+    for pattern, words in _NATIVE_NAMES:
+        message = re.sub(pattern + r"[^\s,]*?(?=[,;:]?(?:\s|$))", words, message)
     return error(message + ("; an actor outlives its host only with `restarts`" if code == "unknown_peer" else ""), code)
 
 
@@ -82,35 +73,14 @@ def format_traceback(exception: BaseException) -> str:
     return "".join(traceback.format_exception(type(exception), exception, frames)).rstrip()
 
 
-def _pickle_faithfully(exception: BaseException) -> Payload:
-    """Returns the first form that arrives with the same type and text, or else the first that arrives at all."""
-    arriving: list[Payload] = []
-    for form in (lambda: exception, lambda: Parts(exception, True), lambda: Parts(exception, False)):
-        try:
-            payload = _pickling.dump_value(form())  # type: ignore[no-untyped-call]
-            copy = _pickling.load(payload)
-            if type(copy) is type(exception):
-                arriving.append(payload)
-                if str(copy) == str(exception):
-                    return payload
-        except Exception:  # noqa: BLE001, S112
-            continue
-    return arriving[0] if arriving else (b"", None)
-
-
 def dump_exception(exception: BaseException) -> Payload:
-    data, handles = _pickle_faithfully(exception)
+    data, handles = pickle_exception(exception, _pickling.dump_value, _pickling.load) or (b"", None)
     return _pickling.dump_value((data, format_traceback(exception)))[0], handles
 
 
 def load_exception(payload: Payload) -> BaseException:
     data, text = _pickling.load(payload)
-    try:
-        exception: BaseException = _pickling.load((data, payload[1]))
-    except Exception:  # noqa: BLE001
-        exception = Error("a task has raised an exception that cannot be loaded here: " + text.rpartition("\n")[2])
-    exception.__cause__ = RemoteTraceback(f'\n"""\n{with_source_lines(text)}\n"""')
-    return exception
+    return unpickle_exception(lambda: _pickling.load((data, payload[1])), with_source_lines(text), "a task")
 
 
 def _raise(payload: Payload) -> None:

@@ -60,6 +60,8 @@ class DeadlockError(Error):
 class GroupBrokenError(Error):
     """A collective has failed, because a rank has ended, or has called another one."""
 
+    _failed_rank: int | None = None  # whose exception or cancellation is the cause
+
 
 class ShutdownError(Error):
     """The workers have shut down."""

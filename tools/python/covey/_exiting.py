@@ -2,7 +2,6 @@
 
 import atexit
 import contextlib
-import ctypes
 import gc
 import io
 import os
@@ -10,25 +9,12 @@ import sys
 import threading
 from typing import Any, NoReturn
 
-from . import _channel, _kept
-
-_flush_c_files = ctypes.CDLL(None).fflush
+from . import _channel, _kept, _running
 
 
 def cancel_coroutines(loop: Any) -> None:
-    """Lets the `finally` blocks of an event loop's tasks run, as `asyncio.run` does, and reports those that are no calls."""
-    if loop is None or loop.is_closed():
-        return
-    import asyncio
-
-    tasks = asyncio.all_tasks(loop)
-    names = {getattr(each.get_coro(), "__qualname__", "a coroutine") for each in tasks} - {"_Runner._await"}
-    if names:
-        _channel.warn(f"an actor or worker ends, and cancels its background tasks: {', '.join(sorted(names))}; await or cancel them first")
-    for each in tasks:
-        each.cancel()
-    if tasks:
-        loop.run_until_complete(asyncio.wait(tasks))
+    if loop is not None and not loop.is_closed():
+        loop.run_until_complete(_running.cancel_other_tasks("an actor or worker", _channel.warn))
 
 
 def _report_programs(objects: list[Any]) -> None:
@@ -61,8 +47,6 @@ def exit_process() -> NoReturn:
         with contextlib.suppress(Exception):
             (each.close if type(each).__module__ in ("gzip", "bz2", "lzma") else each.flush)()
     _report_programs(objects)
-    for each in (sys.stdout, sys.stderr):
-        with contextlib.suppress(Exception):
-            each.flush()
-    _flush_c_files(None)
+    with contextlib.suppress(Exception):
+        _running.flush_output()
     os._exit(0)

@@ -5,7 +5,7 @@ import inspect
 import pkgutil
 import sys
 from collections.abc import Coroutine, Hashable
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import _convert, _modules, _native
 from ._code import Wrapper
@@ -13,6 +13,17 @@ from ._errors import format_traceback
 from ._protocol import CPP_CALL_FUNCTION, CPP_CALL_METHOD, CPP_CREATE, CPP_DROP, CPP_RAISED, CPP_REFUSED, CPP_RETURNED, Payload
 
 _instances: dict[int, Any] = {}
+
+
+class Failure(NamedTuple):
+    """The payload of a reply that carries an exception."""
+
+    data: Any
+    handles: list[Any] | None
+
+
+def has_objects() -> bool:
+    return bool(_instances)
 
 
 @functools.lru_cache(maxsize=1024)
@@ -65,7 +76,7 @@ def _reply(status: int, value: Any = None, kind: str = "", text: str = "", trace
 
 
 def _raised(error: BaseException) -> Payload:
-    return _reply(CPP_RAISED, None, type(error).__name__, str(error), format_traceback(error))
+    return Failure(*_reply(CPP_RAISED, None, type(error).__name__, str(error), format_traceback(error)))
 
 
 def _returned(result: Any, action: int, instance: int, name: str, function: Any) -> Payload:

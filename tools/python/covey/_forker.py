@@ -21,6 +21,7 @@ from ._proxy import NUMBER
 from ._signals import reset_in_forked_children
 
 _START, _INTERRUPT, _KILL, _CLOSE = range(4)
+_OTHER, _KILLED, _CUT_OFF = b"\0", b"\1", b"\2"  # exit_cause of native/interpreter.hpp
 _COMMAND = struct.Struct("=6Q")
 _END_TIMEOUT_S = 1.0
 _SET_PARENT_DEATH_SIGNAL, _SET_CHILD_SUBREAPER = 1, 36
@@ -130,7 +131,7 @@ class _Forker:
             pid = os.fork()
         except OSError as error:
             pid = -1
-            self._unsent.append(NUMBER.pack(number) + f"it could not be forked: {error.strerror}".encode())
+            self._unsent.append(NUMBER.pack(number) + _OTHER + f"it could not be forked: {error.strerror}".encode())
         if pid == 0:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -157,8 +158,9 @@ class _Forker:
                     self._deadlines.pop(number, None)
                     is_cut_off = number in self._overdue and ended[1] != 0
                     self._overdue.discard(number)
-                    text = f"it was killed after {self._grace_s} s" if is_cut_off else _describe(ended[1])  # pool.cpp knows these words
-                    self._unsent.append(NUMBER.pack(number) + text.encode())
+                    text = f"it was killed after {self._grace_s} s" if is_cut_off else _describe(ended[1])
+                    cause = _CUT_OFF if is_cut_off else _KILLED if os.waitstatus_to_exitcode(ended[1]) == -signal.SIGKILL else _OTHER
+                    self._unsent.append(NUMBER.pack(number) + cause + text.encode())
         self._end_orphans()
 
     def _end_orphans(self) -> None:

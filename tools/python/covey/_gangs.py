@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import re
 import weakref
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Generic, Literal, TypeVar, get_args
@@ -98,10 +97,10 @@ class GangFutures(list[Future[Any]]):
             return all_results(self, timeout)
         except GroupBrokenError as broken:
             # The failure of a rank that has waited can arrive before its cause.
-            culprit = re.search(r"because rank (\d+) (has raised|was stopped)", str(broken))
-            if culprit is None or not wait([self[int(culprit[1])]], timeout=_CAUSE_TIMEOUT_S)[0]:
+            rank = broken._failed_rank
+            if rank is None or rank >= len(self) or not wait([self[rank]], timeout=_CAUSE_TIMEOUT_S)[0]:
                 raise
-            failure = self[int(culprit[1])].exception() or broken
+            failure = self[rank].exception() or broken
         raise failure
 
 
@@ -158,6 +157,9 @@ class Gang(Generic[T]):
         size: The number of ranks.
         layout: "pack" and "spread" prefer few or many hosts. "strict_pack" needs one host, and "strict_spread" one for each rank.
         args, kwargs: Those of the constructor, as for a remote function.
+        visible_gpus: With "host", the ranks look as under `torchrun`: those of a host see each other's GPUs, and each selects its own by
+            `LOCAL_RANK` or `covey.gpus()`. With "own", a rank sees only its GPUs, and counts as a host of its own. The default is "own",
+            with a warning if ranks with whole GPUs share a host.
 
     Raises:
         ResourceError: The workers could not hold all ranks even if they were idle.
@@ -179,9 +181,14 @@ class Gang(Generic[T]):
         layout: Layout = "pack",
         args: Iterable[Any] = (),
         kwargs: Mapping[str, Any] | None = None,
+        visible_gpus: Literal["own", "host"] | None = None,
     ) -> None:
         remote = actor_class_of(kind, "a gang", without=("name", "restarts", "shared", "within"))
-        self._kind, self._layout = remote.options(shared=False), layout
+        if visible_gpus not in (None, "own", "host"):
+            raise ValueError(f'visible_gpus must be "own" or "host", not {visible_gpus!r}')
+        if visible_gpus == "host" and (remote._options.given.get("gpus") or 0) % 1:
+            raise ValueError('visible_gpus="host" needs whole GPUs, because each rank selects its own by LOCAL_RANK')
+        self._kind, self._layout, self._visible_gpus = remote.options(shared=False), layout, visible_gpus or ""
         self._args, self._kwargs = tuple(args), dict(kwargs or {})
         self._ranks = _Ranks()
         self._size = size
@@ -199,7 +206,7 @@ class Gang(Generic[T]):
         self._size = size
         self._args, self._kwargs = self._args if args is None else tuple(args), self._kwargs if kwargs is None else dict(kwargs)
         session, name = _session.kept(), os.urandom(16).hex()
-        description, data, links = dump_constructor(session, self._kind, self._args, self._kwargs, gang=name)
+        description, data, links = dump_constructor(session, self._kind, self._args, self._kwargs, name, self._visible_gpus)
         call = session.native.spawn_gang(self._kind._options.native, size, self._layout, name, data, links)
         try:
             call.wait(None, True)

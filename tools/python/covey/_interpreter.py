@@ -20,6 +20,7 @@ from . import (
     _channel,
     _classes,
     _context,
+    _devices,
     _globals,
     _kept,
     _loading,
@@ -36,7 +37,6 @@ from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
 from ._errors import Raises, dump_exception, error
-from ._exceptions import RemoteTraceback
 from ._exiting import cancel_coroutines, exit_process
 from ._pickling import dump_value
 from ._protocol import (
@@ -59,6 +59,7 @@ from ._protocol import (
     WARNING,
     Payload,
 )
+from ._running import Interrupted
 
 _NOTHING: Payload = b"", None
 _END = object()
@@ -98,16 +99,6 @@ class _Call:
 
     def __init__(self, function: Any, args: Any = (), kwargs: Any = None, retry_on: Any = (), context: Any = None) -> None:
         self.function, self.args, self.kwargs, self.retry_on, self.context = function, args, kwargs, retry_on, context
-
-
-def _has_broken_gpu(failure: BaseException) -> bool:
-    """Most errors of CUDA persist until the process ends."""
-    if not isinstance(failure, RuntimeError) or isinstance(failure.__cause__, RemoteTraceback):
-        return False
-    text = str(failure)
-    return text.startswith(("CUDA error", "cudaError", "CUDA_ERROR")) and "memory" not in text.partition("\n")[0].replace(
-        "memory access", ""
-    )
 
 
 def _dump_results(values: Any, count: int, retry_on: Any) -> list[Payload]:
@@ -160,6 +151,7 @@ class _Runner:
         self._wakeup: Any = None  # the future that ends the loop's run
         self._coroutines = 0
         self._must_end = False
+        self._checks_every_call = _devices.are_visible()
         self._actor: _Actor | None = None
 
     def _event_loop(self) -> Any:
@@ -211,7 +203,7 @@ class _Runner:
     def _load(self, job: Job) -> _Call:
         action = job.action
         if job.is_cancelled and action != DROP:
-            raise _channel.Interrupted
+            raise Interrupted
         if action == CALL or action == OPEN:
             function, args, kwargs, retry_on, context = _loading.load_task(job)
             return _Call(function.__wrapped__ if isinstance(function, Wrapper) else function, args, kwargs, retry_on, context)
@@ -235,7 +227,9 @@ class _Runner:
         if not job.flags & IS_SHARED:
             _channel.only_actor = job.actor
         if description.gang:
-            _context.become_rank(description.gang)
+            from ._ranks import become_rank
+
+            become_rank(description)
         kind, args, kwargs, _, context = _loading.load_constructor(job, key, pickled_context)
         if description.is_concurrent:
             self._event_loop()
@@ -276,7 +270,7 @@ class _Runner:
         job.task, actor = asyncio.current_task(), job.actor
         try:
             if job.is_cancelled:
-                raise _channel.Interrupted
+                raise Interrupted
             if actor is not None and actor.description.max_concurrency > 1:
                 actor.permits = actor.permits or asyncio.Semaphore(actor.description.max_concurrency)
             async with actor and actor.permits or contextlib.nullcontext():
@@ -306,14 +300,26 @@ class _Runner:
         elif action == CALL or action == CALL_METHOD:
             payload = _sharing.dump_result(result)
         elif action == FOREIGN:
-            payload = result
+            from ._foreign import Failure, has_objects
+
+            return self._answer(job, status, result, self._must_be_replaced(type(result) is Failure, has_objects()))
         elif action == CREATE:
             job.actor.instance = result
             payload = b"%d" % (_anonymous_kib() - _Forked.kib + _COPIED_KIB), None
         elif action != DROP:
             key = job.target, job.number if action == OPEN_METHOD else 0
             _generators[key] = result if hasattr(result, "__anext__") else iter(result), call.context
-        self._answer(job, status, payload)
+        must_end = self._checks_every_call and self._must_be_replaced(False, job.actor is not None or bool(_generators))
+        self._answer(job, status, payload, must_end)
+
+    def _must_be_replaced(self, has_failed: bool, has_state: bool = False) -> bool:
+        """An actor or generator that has caught the error may go on without its GPU, so it keeps its state until it fails."""
+        name = _devices.fatal_error(has_failed) if has_failed or self._checks_every_call else ""
+        if name and has_state and not has_failed:
+            self._checks_every_call = _channel.only_actor is None  # a generator's process serves tasks afterwards
+            _channel.warn(f"an actor or generator goes on after {name}, but cannot use CUDA again; its process ends at its next exception")
+            return False
+        return bool(name)
 
     def _fail(self, job: Job, failure: BaseException, retry_on: Any = ()) -> None:
         if _native.is_forked():
@@ -325,7 +331,7 @@ class _Runner:
         if _context.Rank.gang and job.action == CALL_METHOD and not job.is_cancelled:
             _context.report_failure_of_rank(failure)
         if job.is_cancelled:
-            self._answer(job, CANCELLED, _NOTHING)
+            self._answer(job, CANCELLED, _NOTHING, self._must_be_replaced(has_failed=True))
         elif isinstance(failure, _loading.Stale):
             self._answer(job, STALE, _NOTHING)
         elif isinstance(failure, _loading.Refusal) and job.action != CALL_METHOD:
@@ -333,9 +339,8 @@ class _Runner:
         elif isinstance(failure, _loading.Refusal):
             self._answer(job, RAISED, dump_exception(error(f"the actor's worker cannot run this: {failure}", "build_mismatch")))
         else:
-            self._answer(
-                job, RAISED_RETRYABLE if isinstance(failure, retry_on) else RAISED, dump_exception(failure), _has_broken_gpu(failure)
-            )
+            status = RAISED_RETRYABLE if isinstance(failure, retry_on) else RAISED
+            self._answer(job, status, dump_exception(failure), self._must_be_replaced(has_failed=True))
 
     def _answer(self, job: Job, status: int, payload: Payload, must_end: bool = False) -> None:
         _native.refuse_if_forked()  # a child of the task has returned from it
@@ -492,7 +497,8 @@ def main(number: int, connection: socket.socket, connector: socket.socket, worke
     sys.modules["__mp_main__"] = sys.modules["__main__"] = types.ModuleType("__main__")  # for the script's globals
     _native.become_interpreter()
     _proxy.attach(connector, worker, number)
-    _session.become_interpreter(_proxy.session, gpu_count)
+    _session.become_interpreter(_proxy.session)
+    _devices.held = list(range(gpu_count))
     _channel.channel, _channel.is_threaded = Channel(connection), is_threaded
     _MainRunner(_channel.channel).serve(number)
     exit_process()

@@ -11,6 +11,7 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 
+from . import _native
 from ._bootstrap import WORKER
 from ._exceptions import Error
 
@@ -25,16 +26,18 @@ _FOR_WORKERS = ("COVEY_PYTHON_SHARED", "COVEY_PYTHON_STOP_GRACE")  # also for th
 _PROGRAM = "import os, sys\n" + WORKER
 
 # What a launcher says about one process, and neither its children nor a job within it must inherit.
-PEER_VARIABLES = [
-    "COVEY_" + each
-    for each in ("ROLE", "JOIN", "CLUSTER", "BIND", "ADVERTISE", "NAME", "PEERS", "READY_FD", "LAUNCHER_FD", "PROXY_FD", "SCALING_FILE")
-]
+PEER_VARIABLES = [*_native.peer_variables, "COVEY_CLUSTER"]
+
+
+def inherited_environment(*without: str) -> dict[str, str]:
+    """Returns the variables for a program that starts a job of its own."""
+    hidden = {*_native.peer_variables, "COVEY_PAUSE_FILE", *without}
+    hidden |= {name for name, value in os.environ.items() if name.startswith("COVEY_") and value.startswith("/proc/self/")}
+    return {name: value for name, value in os.environ.items() if name not in hidden}
 
 
 def _environment(changes: Mapping[str, str]) -> dict[str, str]:
-    kept = {name: value for name, value in os.environ.items() if not (name.startswith("COVEY_") and value.startswith(_OWN_FILES))}
-    for name in [*PEER_VARIABLES, "COVEY_THREADS", "COVEY_PAUSE_FILE", "COVEY_HOST_SHARE"]:
-        kept.pop(name, None)
+    kept = inherited_environment("COVEY_CLUSTER", "COVEY_THREADS", "COVEY_HOST_SHARE")
     if kept.get("COVEY_GPUS") != "0":
         kept.pop("COVEY_GPUS", None)  # the launcher shares them out
     return kept | dict(changes)

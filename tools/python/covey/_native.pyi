@@ -7,6 +7,7 @@ _Payload: TypeAlias = tuple[Any, list[Any] | None]
 _Links: TypeAlias = tuple[Any, list[Any] | None, list[Any] | None] | None
 
 version: str
+peer_variables: list[str]
 
 class Memory:
     """A buffer that keeps its part of the runtime's memory alive."""

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import cloudpickle
 
-from . import _channel, _mapped, _native, _proxy, _settings
+from . import _channel, _devices, _mapped, _native, _proxy, _settings
 from ._code import Publisher
 from ._errors import error
 from ._exceptions import Error
@@ -144,7 +144,6 @@ _current: Session | None = None
 _closed: collections.deque[Reporter] = collections.deque(maxlen=64)  # the program may still look at their futures
 _is_interpreter = False
 _connect: Callable[[], _native.Session] | None = None
-_gpu_count = 0
 _is_exiting = False
 
 
@@ -378,7 +377,8 @@ def cluster_resources() -> dict[str, int]:
 def gpus() -> list[int]:
     """Returns the indices of the GPUs that the running task or actor holds. It sees no others, so they count from 0.
 
-    With `COVEY_PYTHON_SHARED=1`, a task sees all GPUs of its host, and these are indices among them.
+    With `COVEY_PYTHON_SHARED=1`, a task sees all GPUs of its host, and these are indices among them. So they are for a rank
+    of a gang with `visible_gpus="host"`, which also sees those of the other ranks on its host.
 
     Examples:
         >>> covey.remote(covey.gpus).remote().result()
@@ -387,7 +387,7 @@ def gpus() -> list[int]:
     if _channel.is_threaded:
         held = sum(int(each.removeprefix("GPUS=")) for each in _proxy.request("describe")[2])
         return [index for index in range(held.bit_length()) if held >> index & 1]
-    return list(range(_gpu_count))
+    return list(_devices.held)
 
 
 def forget_arguments() -> None:
@@ -396,9 +396,9 @@ def forget_arguments() -> None:
         _current.arguments.forget(0)
 
 
-def become_interpreter(connect: Callable[[], _native.Session], gpu_count: int) -> None:
-    global _connect, _gpu_count, _is_interpreter
-    _connect, _gpu_count, _is_interpreter = connect, gpu_count, True
+def become_interpreter(connect: Callable[[], _native.Session]) -> None:
+    global _connect, _is_interpreter
+    _connect, _is_interpreter = connect, True
 
 
 def is_interpreter() -> bool:

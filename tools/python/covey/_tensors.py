@@ -1,11 +1,10 @@
 """Puts PyTorch's CPU tensors into objects, which its own pickles would copy, and moves other tensors to the receiver's devices."""
 
-import io
 import pickle
 import sys
 from typing import Any
 
-from . import _native
+from . import _devices, _native
 
 
 def memory_under(buffer: Any) -> tuple[_native.Memory, int] | None:
@@ -47,24 +46,13 @@ def _load_tensor(storage: Any, dtype: Any, offset: int, shape: tuple[int, ...], 
     return torch.empty(0, dtype=dtype, device="cpu").set_(storage, offset, shape, strides).requires_grad_(requires_grad)
 
 
-def _load_from_gpu(data: bytes) -> Any:
-    import torch
-
-    def place(storage: Any, location: str) -> Any:
-        count = torch.cuda.device_count() if torch.cuda.is_available() else 0
-        index = int(location.partition(":")[2] or 0)
-        return storage.cuda(index if index < count else 0) if count else storage
-
-    return torch.load(io.BytesIO(data), map_location=place, weights_only=False)
-
-
 def reduce_storage(storage: Any) -> Any:
     """The receiver may see other GPUs than this process, or none."""
     if not type(storage).__module__.startswith("torch"):
         return NotImplemented
     if not sys.modules["torch"].serialization.location_tag(getattr(storage, "_untyped_storage", storage)).startswith("cuda"):
         return NotImplemented
-    return _load_from_gpu, storage.__reduce__()[1]
+    return _devices.load_storage, storage.__reduce__()[1]
 
 
 def reduce(value: Any, storages: dict[tuple[int, int], _Storage]) -> tuple[Any, ...] | None:

@@ -9,7 +9,7 @@ from typing import Any, Literal, TypeVar, get_args
 
 from . import _channel, _objects, _session
 from ._context import Rank
-from ._exceptions import Error
+from ._exceptions import Error, GroupBrokenError
 from ._future import finish
 
 __all__ = ["all_gather", "all_reduce", "barrier", "broadcast", "reduce_scatter"]
@@ -54,15 +54,12 @@ def _assign(data: Any, values: Any) -> None:
         data[...] = values.astype(data.dtype, copy=False)
 
 
-def _run(what: str, numbers: list[int], data: Any = None, array: Any = None, is_sent: bool = True) -> Any:
-    """Returns the output as a flat array of the same type as `array`, which has the elements of `data`."""
+def _take_part(what: str, numbers: list[int], size: int, sent: Any) -> Any:
+    """Returns the output's memory, if there is any. `sent` is a buffer of `size` bytes, or None."""
     if not Rank.gang:
         raise Error("covey.collective is for the actors of a covey.Gang", "bad_argument")
-    session, blob, size = _session.kept(), None, 0 if array is None else array.nbytes
-    if array is not None:
-        what += f" of {tuple(data.shape)} {str(data.dtype).removeprefix('torch.')}"
-    if size and is_sent:
-        blob = _objects.store(session, [(0, array.ravel().view("u1"))], size)
+    session = _session.kept()
+    blob = None if sent is None else _objects.store(session, [(0, sent)], size)
     job = _channel.current.get()  # a background thread belongs to no call
     numbers = [*(numbers if size else [_BARRIER, 0, 0, 0]), int(job is not None and not job.is_done)]
     call = session.native.collective(Rank.gang, Rank.number, what, numbers, size, blob)
@@ -71,8 +68,28 @@ def _run(what: str, numbers: list[int], data: Any = None, array: Any = None, is_
     except BaseException:
         call.interrupt()
         raise
-    handles = finish(call, session)[1]
-    return array if not size else sys.modules["numpy"].frombuffer(handles[0].memory(), array.dtype)
+    failure, handles = finish(call, session)
+    if failure := bytes(failure):  # see local_ranks::run
+        rank, _, message = failure.partition(b" ")
+        broken = GroupBrokenError(message.decode(errors="replace"), "group_broken")
+        broken._failed_rank = int(rank)
+        raise broken
+    return handles[0].memory() if size else None
+
+
+def _gather_bytes(what: str, own: bytes) -> list[bytes]:
+    """Returns those of all ranks, which have one size. It needs no NumPy."""
+    whole = bytes(_take_part(what, [_ALL_GATHER, 0, 0, 0], len(own), own))
+    return [whole[start : start + len(own)] for start in range(0, len(whole), len(own))]
+
+
+def _run(what: str, numbers: list[int], data: Any = None, array: Any = None, is_sent: bool = True) -> Any:
+    """Returns the output as a flat array of the same type as `array`, which has the elements of `data`."""
+    size = 0 if array is None else array.nbytes
+    if array is not None:
+        what += f" of {tuple(data.shape)} {str(data.dtype).removeprefix('torch.')}"
+    output = _take_part(what, numbers, size, array.ravel().view("u1") if size and is_sent else None)
+    return sys.modules["numpy"].frombuffer(output, array.dtype) if size else array
 
 
 def _reduce(name: str, data: Any, op: Reduction, is_written: bool) -> Any:

@@ -17,7 +17,7 @@ task<covey::actor<instance>> actor_of(call_ptr creation) {
 }
 
 /// For a call that has reached its place in an actor's order, and so can be dropped. Returns false if it is cancelled.
-task<bool> wait_for_inputs(call* self, covey::detail::flow_inputs* inputs, submission* what, std::size_t own_objects) {
+task<bool> wait_for_inputs(call* self, extension::flow_inputs* inputs, submission* what, std::size_t own_objects) {
     const bool stops = self->stops_on_cancel.exchange(true);
     if (!self->is_done()) set_inputs(what->what, what->needed, own_objects, co_await inputs->wait());
     self->stops_on_cancel = stops;
@@ -58,6 +58,15 @@ task<bool> kill_on(covey::peer_id host, std::string identity) {
     }
 }
 
+/// In a handler, for an error of a wait for an actor. The runtime describes a cycle by its C++ methods, and with a remedy for C++.
+[[noreturn]] void rethrow_from_actor(const covey::error& e) {
+    if (e.code() != errc::deadlock_suspected) throw;
+    throw covey::error(errc::deadlock_suspected,
+                       "actors wait for each other in a cycle, and each runs one method at a time; "
+                       "do not wait for one of the calls, or give the class async methods or max_concurrency",
+                       e.peer());
+}
+
 }  // namespace
 
 task<covey::actor<instance>> position::reach(bool after_begin) {
@@ -89,7 +98,7 @@ task<void> wait_for_calls(weak_calls earlier) {
 task<covey::actor<instance>> spawn_in_slot(const covey::call_options& slot, order what, actor_plan plan) {
     covey::call_options options = covey::on(slot.target);
     options.reservation = slot.reservation;
-    return covey::remote(options, covey::fn<covey::detail::make_actor_there<instance, order, actor_plan>>, covey::actor_options().mailbox,
+    return covey::remote(options, covey::fn<extension::make_actor_there<instance, order, actor_plan>>, covey::actor_options().mailbox,
                          covey::moved(what), covey::moved(plan));
 }
 
@@ -105,13 +114,18 @@ task<outcome> deliver_method(call* self, covey::actor<instance> to, submission* 
     const claim::clock::time_point sent_at = claim::clock::now();
     task<outcome> calling = is_concurrent ? to.call_with<&instance::begin>(what->options, what->what, what->needed)
                                           : to.call_with<&instance::call_method>(what->options, what->what, what->needed);
-    covey::detail::submit_if_ordered(calling);
+    extension::submit_if_ordered(calling);
     // It is sent again if an input turns out to be lost.
     const auto may_be_lost = [what](const payload_ptr& each) {
         return body_of(*each) != nullptr && body_of(*each)->owner() != what->what.origin;
     };
     if (place != nullptr && std::ranges::none_of(what->what.inputs, may_be_lost)) place->pass();
-    outcome answer = co_await std::move(calling);
+    outcome answer;
+    try {
+        answer = co_await std::move(calling);
+    } catch (const covey::error& e) {
+        rethrow_from_actor(e);
+    }
     if (answer.is == status::lost) co_return answer;
     if (place != nullptr) place->pass();
     if (!is_concurrent) co_return answer;
@@ -126,7 +140,7 @@ task<result> send_method(call* self, position place, submission what, bool is_co
     const covey::peer_id host = to.where();
     const std::size_t own_objects = what.needed.size();
     outcome answer;
-    for (covey::detail::flow_inputs inputs(what.inputs);;) {
+    for (extension::flow_inputs inputs(what.inputs);;) {
         bool is_wanted = true;
         if (!what.inputs.empty()) is_wanted = co_await wait_for_inputs(self, &inputs, &what, own_objects);
         if (!is_wanted) co_return with_status(status::cancelled);
@@ -150,7 +164,11 @@ task<result> send_method(call* self, position place, submission what, bool is_co
 task<result> send_stop(position place, weak_calls concurrent) {
     const covey::actor<instance> to = co_await place.reach(true);
     co_await wait_for_calls(std::move(concurrent));
-    co_await to.stop();
+    try {
+        co_await to.stop();
+    } catch (const covey::error& e) {
+        rethrow_from_actor(e);
+    }
     co_return result();
 }
 
@@ -236,7 +254,7 @@ task<result> read_items(request_guard requests, std::optional<position> place, s
     if (place) to = co_await place->reach(true);
     const covey::task_context& here = co_await covey::get_context();
     const std::size_t own_objects = what.needed.size();
-    std::optional<covey::detail::flow_inputs> inputs(std::exchange(what.inputs, {}));
+    std::optional<extension::flow_inputs> inputs(std::exchange(what.inputs, {}));
     covey::call_service& calls = *co_await own_calls();
     covey::stream<outcome> items;
     std::optional<outcome> item;
@@ -245,7 +263,12 @@ task<result> read_items(request_guard requests, std::optional<position> place, s
         if (to && is_concurrent) items = to.call_with<&instance::generate_concurrently>(what.options, what.what, what.needed);
         if (to && !is_concurrent) items = to.call_with<&instance::generate>(what.options, what.what, what.needed);
         if (!to) items = covey::remote_stream(peers.options(), covey::fn<run_generator>, what.what, what.needed);
-        item = co_await items.next();
+        try {
+            item = co_await items.next();
+        } catch (const covey::error& e) {
+            if (!to) throw;
+            rethrow_from_actor(e);
+        }
         if (item && item->is == status::lost) {
             inputs->recompute(item->lost, here);
             continue;
@@ -264,6 +287,10 @@ task<result> read_items(request_guard requests, std::optional<position> place, s
         wanted = std::move(*next);
         try {
             item = co_await items.next();
+        } catch (const covey::error& e) {
+            wanted->finish(with_status(status::ended));
+            if (!to) throw;
+            rethrow_from_actor(e);
         } catch (...) {
             wanted->finish(with_status(status::ended));
             throw;

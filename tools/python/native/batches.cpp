@@ -39,7 +39,7 @@ covey::task<batches::place> batches::run(order what) {
         all->jobs.push_back(work);
     }
     covey::task<void> waiting = index == 0 ? lead(all) : wait_until_set(&all->is_over);
-    co_await covey::detail::with_context(waiting, unstoppable);
+    co_await extension::with_context(waiting, unstoppable);
     place found{index < all->started ? work : nullptr, nullptr, index == 0};
     if (index + 1 == all->started) found.process = std::move(all->process);
     if (index + 1 == all->started) found.held = std::move(all->held);

@@ -2,9 +2,6 @@
 #include <python/native/bindings.hpp>
 #include <python/native/ensembles.hpp>
 
-#include <covey/object/detail/segment.hpp>
-#include <covey/object/detail/segment_files.hpp>
-
 #include <array>
 
 namespace pycovey {
@@ -15,13 +12,13 @@ namespace {
 
 /// Returns the descriptor of the segment that the memory is in, and its offset there.
 std::optional<std::pair<int, std::size_t>> locate(const memory& self) {
-    const auto at = covey::detail::segment_files::of_process().locate(std::as_bytes(self.bytes));
+    const auto at = extension::segment_files::of_process().locate(std::as_bytes(self.bytes));
     if (!at) return std::nullopt;
     return std::pair(at->descriptor, at->offset);
 }
 
 memory map_segment(int descriptor, std::size_t size) {
-    const auto made = std::make_shared<const covey::detail::mapped_segment>(descriptor, size);
+    const auto made = std::make_shared<const extension::mapped_segment>(descriptor, size);
     return memory::of(made, {reinterpret_cast<const char*>(made->data()), size});
 }
 

@@ -108,7 +108,7 @@ actor_handle submit_pool(const py_session& self, const py_options& options, std:
                          std::uint32_t concurrency, std::string identity, nb::handle bytes, nb::handle links) {
     covey::actor_pool_options sizes{
         .min_instances = min_size, .max_instances = max_size, .max_concurrency = concurrency, .max_queued = 1 << 22};
-    covey::detail::copy_needs(options.for_actor, sizes);
+    extension::copy_needs(options.for_actor, sizes);
     submission what = submission_of(self, action::create, options, nullptr, bytes, links);
     actor_plan plan;
     plan.identity = std::move(identity);

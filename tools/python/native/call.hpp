@@ -3,7 +3,6 @@
 
 #include <python/native/messages.hpp>
 
-#include <covey/object/detail/flow_promise.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/future.hpp>
 #include <covey/task/semaphore.hpp>
@@ -17,7 +16,7 @@ namespace pycovey {
 class actor_pool;
 class mailbox;
 
-using covey::detail::flow_output;
+using extension::flow_output;
 
 /// Counts the unfinished calls of an executor, and limits how many run at a time. Thread-safe.
 class group {
@@ -111,7 +110,7 @@ public:
     void replace(result_ptr same) noexcept;
 
     /// Makes it the first run of a dataflow call, before Python has it.
-    void drive(std::shared_ptr<covey::detail::flow_promise> first_run) noexcept;
+    void drive(std::shared_ptr<extension::flow_promise> first_run) noexcept;
     /// Returns one of its results as an input for other work. It is empty after `release`.
     flow_output output(std::size_t index);
     /// Says that somebody waits for it, so that it is not held back to save memory.
@@ -145,8 +144,8 @@ private:
     mutable std::mutex m_mutex;  // guards the rest
     std::condition_variable m_changed;
     result_ptr m_result;
-    std::shared_ptr<covey::detail::flow_promise> m_promise;  // until it is done
-    std::shared_ptr<covey::detail::flow_demand> m_demand;    // until it is done, or while a result is stored
+    std::shared_ptr<extension::flow_promise> m_promise;  // until it is done
+    std::shared_ptr<extension::flow_demand> m_demand;    // until it is done, or while a result is stored
     bool m_is_dismissed = false;
     std::shared_ptr<mailbox> m_subscriber;
     std::vector<std::uint64_t> m_tokens;

@@ -4,6 +4,7 @@
 
 #include <covey/call/exception.hpp>
 
+template struct covey::expose_exception<pycovey::constructor_crash>;
 template struct covey::expose_exception<pycovey::pickled_exception>;
 
 namespace pycovey {
@@ -16,6 +17,9 @@ result current_failure() {
     } catch (const pickled_exception& e) {
         made.is = status::raised;
         made.data.bytes = e.pickle;
+    } catch (const constructor_crash& e) {
+        made.code = covey::errc::actor_lost;
+        made.data.bytes = covey::error(made.code, e.what()).what();
     } catch (const covey::error& e) {
         made.code = static_cast<covey::errc>(e.code().value());
         made.data.bytes = e.what();
@@ -36,7 +40,7 @@ bool call::finish(result_ptr ended) noexcept {
     if (ended->is == status::cancelled) m_claim.is = claim::state::cancelled;
     if (m_is_dismissed && ended->is_seen != nullptr) *ended->is_seen = true;
     m_result = ended;
-    const std::shared_ptr<covey::detail::flow_promise> promise = std::move(m_promise);
+    const std::shared_ptr<extension::flow_promise> promise = std::move(m_promise);
     if (!is_stored(*ended)) m_demand = nullptr;
     if (m_group != nullptr) m_group->note_result();
     m_is_done.store(true, std::memory_order_release);
@@ -105,14 +109,14 @@ void call::release() noexcept {
 }
 
 void call::replace(result_ptr same) noexcept {
-    std::shared_ptr<covey::detail::flow_demand> demand;
+    std::shared_ptr<extension::flow_demand> demand;
     const std::lock_guard lock(m_mutex);
     if (m_result == nullptr) return;
     m_result.swap(same);
     demand.swap(m_demand);
 }
 
-void call::drive(std::shared_ptr<covey::detail::flow_promise> first_run) noexcept {
+void call::drive(std::shared_ptr<extension::flow_promise> first_run) noexcept {
     m_demand = first_run->demand();
     m_promise = std::move(first_run);
 }
@@ -120,7 +124,7 @@ void call::drive(std::shared_ptr<covey::detail::flow_promise> first_run) noexcep
 flow_output call::output(std::size_t index) {
     const std::lock_guard lock(m_mutex);
     if (m_demand != nullptr || (is_done() && m_result == nullptr)) return {m_demand, index};
-    const auto promise = std::make_shared<covey::detail::flow_promise>();
+    const auto promise = std::make_shared<extension::flow_promise>();
     if (is_done()) settle(*promise, m_result);
     if (!is_done()) drive(promise);
     return {promise->demand(), index};
@@ -128,9 +132,9 @@ flow_output call::output(std::size_t index) {
 
 void call::want() noexcept {
     std::unique_lock lock(m_mutex);
-    const std::shared_ptr<covey::detail::flow_demand> demand = is_done() ? nullptr : m_demand;
+    const std::shared_ptr<extension::flow_demand> demand = is_done() ? nullptr : m_demand;
     lock.unlock();
-    if (demand != nullptr) covey::detail::has_finished(*demand);
+    if (demand != nullptr) extension::has_finished(*demand);
 }
 
 void mailbox::add_stored(const call_ptr& what) {

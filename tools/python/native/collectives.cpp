@@ -39,8 +39,8 @@ std::string interface_with(const std::string& host) {
 template <class T, class Reduction>
 task<void> reduce_as(std::span<std::uint8_t> sum, const std::vector<foreign::byte_view>* parts, const covey::cpu_group* hosts) {
     const std::span<T> elements(reinterpret_cast<T*>(sum.data()), sum.size() / sizeof(T));
-    const covey::detail::combination kernel = covey::detail::builtin_combination(
-        covey::detail::operation_on<T, Reduction>(covey::detail::collective::all_reduce, elements.size()));
+    const extension::combination kernel =
+        extension::builtin_combination(extension::operation_on<T, Reduction>(extension::collective::all_reduce, elements.size()));
     for (std::size_t i = 1; i < parts->size(); ++i)
         kernel.function(kernel.f, std::as_writable_bytes(sum).data(), std::as_bytes(*(*parts)[i]).data(), sum.size(), false);
     if (hosts != nullptr) co_await hosts->all_reduce(elements, Reduction());
@@ -89,7 +89,7 @@ void require_same_call(std::uint64_t& common, std::uint64_t gang_call, std::uint
 /// Without a call, the gang has failed for that cause.
 task<void> receive_departure(std::string gang, departure left) {
     const std::shared_ptr<local_ranks> ranks = co_await find_ranks(std::move(gang));
-    if (ranks != nullptr && left.gang_call == 0) ranks->fail(left.cause);
+    if (ranks != nullptr && left.gang_call == 0) ranks->fail(left.cause, left.failed_rank);
     if (ranks != nullptr && left.gang_call != 0) ranks->note(left);
 }
 
@@ -129,7 +129,9 @@ local_ranks::local_ranks(const actor_plan& plan, covey::service_host& host)
 }
 
 std::shared_ptr<local_ranks> local_ranks::of(covey::service_host& host, const actor_plan& plan, std::vector<std::string>* variables) {
-    variables->push_back("COVEY_INTERFACE=" + interface_with(own_host(host.calls())));
+    const std::string address = own_host(host.calls());
+    variables->push_back("COVEY_HOST=" + address);
+    variables->push_back("COVEY_INTERFACE=" + interface_with(address));
     known_gangs& all = *host.get<known_gangs>();
     const std::lock_guard lock(all.mutex);
     std::erase_if(all.by_name, [](const auto& each) { return each.second.expired(); });
@@ -138,18 +140,18 @@ std::shared_ptr<local_ranks> local_ranks::of(covey::service_host& host, const ac
     return found;
 }
 
-void local_ranks::fail(const std::string& why) {
+void local_ranks::fail(const std::string& why, std::optional<std::uint32_t> failed_rank) {
     std::unique_lock lock(m_mutex);
-    if (m_failure.empty()) m_failure = why;
+    if (m_failure.empty()) std::tie(m_failure, m_failed_rank) = std::tie(why, failed_rank);
     const std::shared_ptr<round> open = std::move(m_round);
     const std::shared_ptr<covey::cpu_group> hosts = std::move(m_hosts);
     lock.unlock();
     if (open != nullptr) open->is_over.set();
 }
 
-void local_ranks::leave(std::uint64_t gang_call, std::string cause) {
+void local_ranks::leave(std::uint64_t gang_call, std::string cause, std::optional<std::uint32_t> failed_rank) {
     std::unique_lock lock(m_mutex);
-    const departure left{gang_call, m_rounds, std::move(cause)};
+    const departure left{gang_call, m_rounds, std::move(cause), failed_rank};
     lock.unlock();
     if (!note(left)) return;
     for (const covey::peer_id each : m_other_hosts) m_pool->spawn(send_departure(each, m_name, left));
@@ -177,12 +179,14 @@ void local_ranks::fail_if_deserted() {
     if (m_round == nullptr) return;
     for (const auto& [rank, each] : m_round->calls) {
         const departure* const left = departure_from(each.gang_call);
-        if (left != nullptr && left->rounds <= m_rounds) failure.cause = each.signature + " cannot finish, because " + left->cause;
+        if (left == nullptr || left->rounds > m_rounds) continue;
+        failure.failed_rank = left->failed_rank;
+        failure.cause = each.signature + " cannot finish, because " + left->cause;
     }
     lock.unlock();
     if (failure.cause.empty()) return;
     for (const covey::peer_id each : m_other_hosts) m_pool->spawn(send_departure(each, m_name, failure));
-    fail(failure.cause);
+    fail(failure.cause, failure.failed_rank);
 }
 
 task<void> local_ranks::join_hosts() {
@@ -272,14 +276,16 @@ task<result> local_ranks::run(collective what) {
         if (problem.empty()) co_await now->is_over.wait();
     } catch (const covey::error& e) {
         const bool is_loss = e.code() == errc::group_broken && std::ranges::count(m_peers, e.peer()) != 0;
-        problem = is_loss ? describe_loss(m_peers, e.peer(), signature) : covey::detail::without_code(e.code(), e.what());
+        problem = is_loss ? describe_loss(m_peers, e.peer(), signature) : extension::without_code(e.code(), e.what());
     } catch (const covey::stopped&) {
         problem = "a rank was interrupted in a collective";
     }
     if (!problem.empty()) fail(problem);
     const std::lock_guard guard(m_mutex);
-    if (!problem.empty() || !now->output) throw covey::error(errc::group_broken, m_failure + "; form the gang again");
-    co_return *now->output;
+    if (problem.empty() && now->output) co_return *now->output;
+    const std::string why = m_failure + "; form the gang again";
+    if (!m_failed_rank) throw covey::error(errc::group_broken, why);
+    co_return result(outcome_of(status::returned, std::to_string(*m_failed_rank) + " " + covey::error(errc::group_broken, why).what()));
 }
 
 task<result> take_part(collective what) {

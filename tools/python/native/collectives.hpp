@@ -6,6 +6,7 @@
 #include <covey/call/service_host.hpp>
 
 #include <deque>
+#include <optional>
 
 namespace covey {
 class cpu_group;
@@ -40,23 +41,25 @@ struct departure {
     std::uint64_t gang_call = 0;
     std::uint64_t rounds = 0;  ///< the collectives that the gang had finished by then
     std::string cause;
+    std::optional<std::uint32_t> failed_rank{};  ///< set if it has raised an exception or was stopped
 };
 
 /// The ranks of one gang on this peer. Thread-safe.
 class local_ranks {
 public:
     local_ranks(const actor_plan& plan, covey::service_host& host);
-    /// Finds or makes them, and adds the variable that names this host's network interface.
+    /// Finds or makes them, and adds the variables that name this host's address and network interface.
     static std::shared_ptr<local_ranks> of(covey::service_host& host, const actor_plan& plan, std::vector<std::string>* variables);
 
     /// Waits for the gang's other hosts. Each rank does so at its start, because the hosts learn of a failure only through their group.
     covey::task<void> join_hosts();
-    /// Returns a result with the fetched object of the operation's output, if it has one. Throws errc::group_broken.
+    /// Returns a result with the fetched object of the operation's output, if it has one. Throws errc::group_broken, unless the cause
+    /// is the failed call of a rank: the result's bytes then have that rank, a space and the error's message.
     covey::task<result> run(collective what);
     /// Fails the current and all later operations, here and on the other hosts.
-    void fail(const std::string& why);
+    void fail(const std::string& why, std::optional<std::uint32_t> failed_rank = {});
     /// A rank on this peer has ended its part in a call, so further collectives of that call fail on all hosts.
-    void leave(std::uint64_t gang_call, std::string cause);
+    void leave(std::uint64_t gang_call, std::string cause, std::optional<std::uint32_t> failed_rank);
     /// Returns false if another rank has left that call before.
     bool note(const departure& left);
 
@@ -83,6 +86,7 @@ private:
     std::shared_ptr<round> m_round;
     std::shared_ptr<covey::cpu_group> m_hosts;  // null if all ranks are here, and after a failure
     std::string m_failure;
+    std::optional<std::uint32_t> m_failed_rank;
     std::uint64_t m_rounds = 0;
     std::deque<departure> m_departures;  // the newest first
 };

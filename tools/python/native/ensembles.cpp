@@ -2,7 +2,6 @@
 #include <python/native/instance.hpp>
 
 #include <covey/actor/pool.hpp>
-#include <covey/core/detail/descriptor.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/place/gang.hpp>
 
@@ -15,7 +14,7 @@ namespace pycovey {
 
 using covey::errc;
 using covey::task;
-using covey::detail::pool_driver;
+using extension::pool_driver;
 
 /// Its instances lose their handles, and so end, when it is destroyed.
 class actor_pool {
@@ -32,7 +31,7 @@ public:
 /// Returns this peer's address and a free port, as NAME=value.
 task<std::vector<std::string>> offer_rendezvous() {
     const covey::call_service& calls = *co_await own_calls();
-    const covey::detail::descriptor probe(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+    const extension::descriptor probe(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
     sockaddr_in address{};
     address.sin_family = AF_INET;
     socklen_t size = sizeof address;
@@ -55,7 +54,7 @@ task<outcome> ask_instance(call* self, std::shared_ptr<actor_pool> pool, submiss
         if (self->is_done()) co_return outcome_of(status::cancelled);
         pool_driver::ticket turn(pool->driver);
         co_await turn.wait();
-        const covey::actor<instance> to = covey::detail::pooled<instance>::of(turn.instance());
+        const covey::actor<instance> to = extension::pooled<instance>::of(turn.instance());
         self->runs_at = to.where();
         self->stops_on_cancel = false;  // it is interrupted there instead, and keeps the instance until then
         if (self->is_done()) co_return outcome_of(status::cancelled);
@@ -64,8 +63,7 @@ task<outcome> ask_instance(call* self, std::shared_ptr<actor_pool> pool, submiss
             outcome answer = co_await deliver_method(self, to, what, is_concurrent, nullptr);
             if (is_stored(answer)) co_await keep_here(&answer);
             if (answer.is != status::failed || answer.code != errc::actor_lost) co_return answer;
-            loss = covey::detail::without_code(answer.code, answer.data.bytes.c_str());
-            loss = loss.substr(0, loss.find("; an actor outlives"));
+            loss = extension::without_code(answer.code, answer.data.bytes.c_str());
             const covey::error lost(answer.has_run ? errc::peer_lost : errc::actor_lost, loss);
             if (!turn.on_error(lost, repeats, answer.has_run ? static_cast<int>(sent.attempt) + 1 : attempt))
                 co_return failure_of(errc::peer_lost, loss + "; " + sent.how.title + " has no retries left");
@@ -89,17 +87,17 @@ std::vector<std::size_t> slots_by_rank(const covey::gang& slots) {
     return all;
 }
 
-/// A rank with GPUs sees only its own, so it counts as the only one of its host, whose device is number 0.
-void add_rank_variables(std::vector<std::string>& to, const std::vector<covey::peer_id>& peers, std::size_t rank, bool has_gpus) {
+/// _ranks.py adjusts them to the GPUs that the rank sees.
+void add_rank_variables(std::vector<std::string>& to, const std::vector<covey::peer_id>& peers, std::size_t rank) {
     const auto [first, end] = std::ranges::equal_range(peers, peers[rank]);
     std::size_t hosts_before = 0;
     for (auto each = peers.begin(); each != first; ++each) hosts_before += *each != each[1] ? 1 : 0;
     const auto add = [&to](const char* name, auto value) { to.push_back(name + std::to_string(value)); };
     add("RANK=", rank);
     add("WORLD_SIZE=", peers.size());
-    add("LOCAL_RANK=", has_gpus ? 0 : static_cast<std::ptrdiff_t>(rank) - (first - peers.begin()));
-    add("LOCAL_WORLD_SIZE=", has_gpus ? 1 : end - first);
-    add("GROUP_RANK=", has_gpus ? rank : hosts_before);
+    add("LOCAL_RANK=", static_cast<std::ptrdiff_t>(rank) - (first - peers.begin()));
+    add("LOCAL_WORLD_SIZE=", end - first);
+    add("GROUP_RANK=", hosts_before);
 }
 
 }  // namespace
@@ -108,7 +106,7 @@ task<result> send_spawn_pool(std::shared_ptr<mailbox> news, submission what, cov
     co_await prepare_constructor(&what);
     plan.reports_start = !what.needs.empty();
     const bool is_reported = plan.reports_start && options.min_instances != 0;
-    auto driver = std::make_shared<pool_driver>(options, covey::detail::pooled<instance>::factory(what.what, std::move(plan)));
+    auto driver = std::make_shared<pool_driver>(options, extension::pooled<instance>::factory(what.what, std::move(plan)));
     result made;
     made.pool = std::make_shared<actor_pool>(driver);
     made.pool->first_start->id = what.what.id;
@@ -121,9 +119,9 @@ task<result> send_to_pool(call* self, call_ptr creation, submission what, bool i
     const result_ptr created = co_await created_by(std::move(creation));
     const covey::duration limit = std::exchange(what.options.deadline, {});
     const std::size_t own_objects = what.needed.size();
-    for (covey::detail::flow_inputs inputs(what.inputs);;) {
+    for (extension::flow_inputs inputs(what.inputs);;) {
         if (!what.inputs.empty()) set_inputs(what.what, what.needed, own_objects, co_await inputs.wait());
-        task<outcome> asking = covey::detail::with_deadline(ask_instance(self, created->pool, &what, is_concurrent), limit);
+        task<outcome> asking = extension::with_deadline(ask_instance(self, created->pool, &what, is_concurrent), limit);
         outcome answer;
         try {
             answer = co_await std::move(asking);
@@ -150,7 +148,7 @@ std::size_t ready_instances(const actor_pool& of) { return of.driver->statistics
 task<result> hold_slots(call_ptr ready, covey::call_options needs, std::size_t size, covey::gang_layout layout) {
     try {
         covey::gang_options options{.layout = layout};
-        covey::detail::copy_needs(needs, options);
+        extension::copy_needs(needs, options);
         const covey::gang slots = co_await covey::make_gang(size, options);
         std::string numbers;
         for (std::size_t i = 0; i < size; ++i)
@@ -168,7 +166,7 @@ task<result> send_spawn_gang(call* self, std::shared_ptr<mailbox> news, submissi
                              actor_plan plan) {
     co_await prepare_constructor(&what);
     covey::gang_options options{.layout = layout};
-    covey::detail::copy_needs(what.options, options);
+    extension::copy_needs(what.options, options);
     news->add_waiting(
         "a gang of " + std::to_string(size) + " ranks of " + (what.needs.empty() ? what.what.how.title + " needs cores=1" : what.needs),
         self->shared_from_this());
@@ -184,7 +182,7 @@ task<result> send_spawn_gang(call* self, std::shared_ptr<mailbox> news, submissi
     for (std::size_t rank = 0; rank < size; ++rank) {
         plan.identity = plan.gang + "-" + std::to_string(rank);
         what.what.variables = rendezvous;
-        add_rank_variables(what.what.variables, plan.rank_peers, rank, options.gpus != 0);
+        add_rank_variables(what.what.variables, plan.rank_peers, rank);
         starting.push_back(spawn_in_slot(slots.at(order_of_slots[rank]), what.what, plan));
     }
     result made;

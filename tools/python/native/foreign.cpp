@@ -86,7 +86,7 @@ covey::task<foreign::reply> answer_cpp(foreign::request request, std::uint64_t g
     foreign::reply made;
     if (answer.is != status::returned) {
         made.is = foreign::status::process_lost;
-        made.text = answer.is == status::failed ? covey::detail::without_code(answer.code, answer.data.bytes.c_str())
+        made.text = answer.is == status::failed ? extension::without_code(answer.code, answer.data.bytes.c_str())
                                                 : "its Python process has ended: " + answer.data.bytes;
         co_return made;
     }

@@ -2,10 +2,7 @@
 #include <python/native/serving.hpp>
 
 #include <covey/actor/spawn_actor.hpp>
-#include <covey/call/detail/call_scheduler.hpp>
-#include <covey/call/detail/call_start.hpp>
 #include <covey/core/hash.hpp>
-#include <covey/object/detail/budget.hpp>
 
 #include <array>
 #include <cstdio>
@@ -14,10 +11,10 @@ namespace pycovey {
 
 using covey::errc;
 using covey::task;
-using covey::detail::flow_promise;
-using covey::detail::flow_reply;
-using covey::detail::flow_value;
-using covey::detail::start_gate;
+using extension::flow_promise;
+using extension::flow_reply;
+using extension::flow_value;
+using extension::start_gate;
 
 namespace {
 
@@ -31,7 +28,7 @@ public:
         const std::lock_guard lock(m_mutex);
         const auto found = m_counted.find(key);
         std::shared_ptr<void> token = found != m_counted.end() ? found->second.lock() : nullptr;
-        if (token != nullptr || m_bytes + size > covey::detail::object_budget::memory_max() / 4) return token;
+        if (token != nullptr || m_bytes + size > extension::object_budget::memory_max() / 4) return token;
         token = std::shared_ptr<void>(this, [self = shared_from_this(), key, size](void*) { self->forget(key, size); });
         m_counted[key] = token;
         m_bytes += size;
@@ -57,7 +54,7 @@ struct first_run {
     flow_promise* promise = nullptr;
     idle_workers* idle = nullptr;
     mailbox* news = nullptr;
-    covey::detail::flow_call* work = nullptr;
+    extension::flow_call* work = nullptr;
     std::shared_ptr<result> ended{};
 
     /// The graph then drops the call, with the actors and objects that it refers to.
@@ -67,11 +64,11 @@ struct first_run {
     }
 };
 
-class node : public covey::detail::flow_call {
+class node : public extension::flow_call {
 public:
     using flow_call::flow_call;
 
-    task<flow_reply> send(const covey::call_options& /*how*/, covey::detail::request_ptr /*what*/, std::vector<flow_value> values,
+    task<flow_reply> send(const covey::call_options& /*how*/, extension::request_ptr /*what*/, std::vector<flow_value> values,
                           start_gate* gate) const final {
         return run(std::move(values), gate);
     }
@@ -121,17 +118,17 @@ std::string describe_wait(const call& what, claim::clock::time_point queued_at) 
 
 task<outcome> call_worker(const covey::call_options& options, const order& what, const std::vector<covey::byte_object>& needed,
                           start_gate* gate) {
-    using target = covey::detail::call_target<std::decay_t<decltype(covey::fn<run_function>)>, order, std::vector<covey::byte_object>>;
+    using target = extension::call_target<std::decay_t<decltype(covey::fn<run_function>)>, order, std::vector<covey::byte_object>>;
     using sent = target::signature::values;
-    return covey::detail::remote_call<covey::detail::awaited_call<target::signature>, target::kept, sent>(
-        options, covey::detail::request_of(options), target::entry(covey::fn<run_function>), target::keep(covey::fn<run_function>),
+    return extension::remote_call<extension::awaited_call<target::signature>, target::kept, sent>(
+        options, extension::request_of(options), target::entry(covey::fn<run_function>), target::keep(covey::fn<run_function>),
         sent(what, needed), gate);
 }
 
 /// A sequence of calls stays on one worker, and skips the queue.
 covey::peer_id idle_worker_for(const submission& given, const first_run* first, bool needs_objects) noexcept {
     if (first == nullptr || !first->idle->are_used || first->idle->in_flight != 1 || needs_objects) return {};
-    const bool is_plain = !covey::detail::asks_for_something(given.options) && given.options.deadline == covey::duration::zero();
+    const bool is_plain = !extension::asks_for_something(given.options) && given.options.deadline == covey::duration::zero();
     return is_plain && given.options.retries_of(true) != 0 ? first->idle->latest.load(std::memory_order_relaxed) : covey::peer_id();
 }
 
@@ -223,7 +220,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
             if (caller != nullptr && is_stored(answer) && !retain(host, what)) co_await caller->keep_results(&answer);
             ++m_attempts;
             if (answer.is != status::raised_retryable || !may_retry) co_return answer;
-        } catch (const covey::detail::call_returned&) {  // it was pushed to a busy worker
+        } catch (const extension::call_returned&) {  // it was pushed to a busy worker
             what.start.undo_start();
             if (caller != nullptr && !m_given.needs.empty()) caller->news->add_waiting(m_given.needs, caller->self->shared_from_this());
             continue;
@@ -236,7 +233,7 @@ task<outcome> function_node::compute(std::vector<flow_value> values, start_gate*
             if (!covey::has_not_run.contains(code)) ++m_attempts;
             if (shortcut && covey::has_not_run.contains(code)) continue;
         }
-        co_await covey::schedule_after(covey::detail::retry_pause(++failures, host.calls().env().random()));
+        co_await covey::schedule_after(extension::retry_pause(++failures, host.calls().env().random()));
     }
 }
 
@@ -250,7 +247,7 @@ private:
         try {
             answer = co_await m_origin.call<&shared_future::get>(gate == nullptr);
         } catch (const covey::error& e) {
-            if (e.code() != errc::actor_lost && !covey::detail::is_out_of_reach(e)) throw;
+            if (e.code() != errc::actor_lost && !extension::is_out_of_reach(e)) throw;
             co_return failure_of(errc::peer_lost, "the host of the task or actor that has made this future has gone");
         }
         if (gate != nullptr && is_stored(answer) && !first->promise->retain(sizeof *this)) co_await first->keep_results(&answer);
@@ -265,7 +262,7 @@ private:
 task<result> send_function(const covey::task_context& caller, call& self, submission what, idle_workers* idle, mailbox* news) {
     covey::call_options checked = what.options;
     try {
-        if (covey::detail::asks_for_something(checked)) covey::detail::request_of(checked);
+        if (extension::asks_for_something(checked)) extension::request_of(checked);
     } catch (const covey::error&) {
         checked = {};  // the call fails with that error
     }
@@ -281,7 +278,7 @@ task<result> follow_future(const covey::task_context& caller, call& self, covey:
 task<outcome> shared_future::get(bool is_lost) const {
     outcome answer;
     try {
-        covey::detail::flow_inputs source(std::span(&m_output, 1));
+        extension::flow_inputs source(std::span(&m_output, 1));
         if (is_lost) answer = co_await read_output(m_output);
         if (!is_lost) answer.data = *payloads_of(co_await source.wait()).front();
     } catch (const failed_input& e) {
@@ -293,7 +290,7 @@ task<outcome> shared_future::get(bool is_lost) const {
 task<result> share_future(flow_output output) {
     std::tuple<flow_output> arguments(std::move(output));
     task<covey::actor<shared_future>> making =
-        covey::detail::make_actor_here<shared_future>(covey::actor_options().mailbox, std::move(arguments));
+        extension::make_actor_here<shared_future>(covey::actor_options().mailbox, std::move(arguments));
     co_return with_handle(co_await std::move(making));
 }
 

@@ -73,13 +73,16 @@ resident::~resident() {
 
 void resident::leave_gang_call(job& work, status how) {
     if (m_ranks == nullptr || work.what.how.holder == 0 || how == status::crashed) return;
-    std::string cause = "rank " + m_plan.identity.substr(m_plan.gang.size() + 1);
+    const std::string rank = m_plan.identity.substr(m_plan.gang.size() + 1);
+    std::optional<std::uint32_t> failed_rank;
+    if (how != status::returned) failed_rank = static_cast<std::uint32_t>(std::stoul(rank));
+    std::string cause = "rank " + rank;
     if (how == status::raised) {
         cause += " has raised " + work.exception_text() + " in ";
     } else {
         cause += how == status::returned ? " has returned from " : " was stopped in ";
     }
-    m_ranks->leave(work.what.how.holder, cause + work.what.how.title);
+    m_ranks->leave(work.what.how.holder, cause + work.what.how.title, failed_rank);
 }
 
 covey::task<outcome> resident::construct() {
@@ -138,8 +141,7 @@ covey::task<void> resident::start(covey::peer_id self, std::uint64_t gpus) {
     if (m_plan.restarts == 0) m_create = step_of(action::create, m_create);  // its arguments need not stay alive
     m_has_started = answer.is == status::returned;
     if (m_has_started) co_return;
-    if (answer.is == status::crashed)
-        throw covey::error(covey::errc::actor_lost, "the process of " + m_create.how.title + " has ended: " + answer.data.bytes);
+    if (answer.is == status::crashed) throw constructor_crash("the process of " + m_create.how.title + " has ended: " + answer.data.bytes);
     if (answer.is != status::refused) throw pickled_exception("the constructor has raised an exception", std::move(answer.data.bytes));
     pickled_exception refusal(answer.data.bytes);
     refusal.refused_by = self;
@@ -186,7 +188,7 @@ covey::task<void> resident::restart() {
             const outcome answer = co_await construct();
             if (answer.is == status::returned || answer.is == status::crashed) continue;
             loss += "; its constructor has then failed";
-        } else {
+        } else if (!m_plan.is_pooled) {
             loss += m_plan.restarts == 0 ? "; an actor outlives its process only with `restarts`" : "; it has no restarts left";
         }
         lock.lock();

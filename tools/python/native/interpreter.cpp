@@ -62,7 +62,7 @@ struct interpreter::frame {
 };
 
 interpreter::interpreter(std::shared_ptr<interpreter_pool> pool, std::uint64_t its_number, const interpreter_kind& its_kind,
-                         bool runs_tasks, covey::detail::descriptor socket)
+                         bool runs_tasks, extension::descriptor socket)
     : number(its_number), kind(its_kind), is_for_tasks(runs_tasks), m_pool(std::move(pool)), m_socket(std::move(socket)) {}
 
 void interpreter::send(const job_ptr& work, bool may_block) {
@@ -256,10 +256,13 @@ covey::task<void> interpreter::report_cut_off(const std::string& description) {
                                        ", in a method, destructor, exit handler or thread; COVEY_PYTHON_STOP_GRACE gives it more seconds");
 }
 
-void interpreter::on_exit(std::string description) {
+void interpreter::on_exit(exit_cause cause, std::string description) {
     {
         const std::lock_guard lock(m_mutex);
-        if (m_ending.empty()) m_ending = std::move(description);
+        if (m_ending.empty()) {
+            m_ending = std::move(description);
+            m_was_killed_by_others = cause == exit_cause::killed;
+        }
     }
     m_is_alive = false;
     ended.set();
@@ -342,7 +345,7 @@ covey::task<void> interpreter::read(std::shared_ptr<interpreter> self, std::stri
     const covey::stop_token stop = co_await covey::get_stop_token();
     if (!failure.empty() && stop.stop_requested()) {
         self->close();
-        self->on_exit(failure);
+        self->on_exit(exit_cause::other, failure);
     } else {
         if (!failure.empty()) self->kill(failure);
         self->close();

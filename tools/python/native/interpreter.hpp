@@ -4,8 +4,6 @@
 #include <python/native/claims.hpp>
 #include <python/native/job.hpp>
 
-#include <covey/core/detail/descriptor.hpp>
-
 #include <deque>
 #include <unordered_map>
 
@@ -24,12 +22,19 @@ struct interpreter_kind {
     friend bool operator==(const interpreter_kind&, const interpreter_kind&) = default;
 };
 
+/// How a process has ended. The same numbers are in _forker.py.
+enum class exit_cause : std::uint8_t {
+    other,
+    killed,   ///< by SIGKILL
+    cut_off,  ///< by the forker, because it did not exit in time
+};
+
 /// Thread-safe.
 class interpreter : public std::enable_shared_from_this<interpreter> {
 public:
     /// `runs_tasks`: it has no state that is worth more than stopping a job.
     interpreter(std::shared_ptr<interpreter_pool> pool, std::uint64_t its_number, const interpreter_kind& its_kind, bool runs_tasks,
-                covey::detail::descriptor socket);
+                extension::descriptor socket);
 
     const std::uint64_t number;
     const interpreter_kind kind;
@@ -62,10 +67,12 @@ public:
     bool is_alive() const noexcept { return m_is_alive; }
     /// Returns how it has ended.
     std::string ending();
+    /// Returns true if it has ended by a SIGKILL that covey has not sent.
+    bool was_killed_by_others() const noexcept { return m_was_killed_by_others; }
 
     /// For the pool. @{
     bool has_jobs();
-    void on_exit(std::string description);
+    void on_exit(exit_cause cause, std::string description);
     covey::task<void> report_cut_off(const std::string& description);
     /// @}
 
@@ -97,8 +104,9 @@ private:
     static covey::task<void> enforce_time_limit(std::shared_ptr<interpreter> self, job_ptr work);
 
     const std::shared_ptr<interpreter_pool> m_pool;
-    const covey::detail::descriptor m_socket;
+    const extension::descriptor m_socket;
     std::atomic<bool> m_is_alive{true};
+    std::atomic<bool> m_was_killed_by_others{false};
 
     std::mutex m_mutex;  // guards the rest
     std::unordered_map<std::uint64_t, job_ptr> m_jobs;

@@ -1,10 +1,10 @@
 // What Python peers send each other. The bytes are pickles, which C++ never reads.
 #pragma once
 
+#include <python/native/extension.hpp>
+
 #include <covey/actor/actor.hpp>
-#include <covey/object/detail/flow_value.hpp>
 #include <covey/object/range.hpp>
-#include <covey/python/detail/protocol.hpp>
 
 #include <atomic>
 #include <chrono>
@@ -16,8 +16,6 @@
 #include <vector>
 
 namespace pycovey {
-
-namespace foreign = covey::python::detail;
 
 class instance;
 class shared_future;
@@ -33,7 +31,7 @@ struct payload {
 using payload_ptr = std::shared_ptr<const payload>;
 
 using fetched_objects = std::map<covey::byte_object, std::shared_ptr<const foreign::byte_view>>;
-using lost_inputs = std::vector<covey::detail::lost_input>;
+using lost_inputs = std::vector<extension::lost_input>;
 
 /// Decides between starting a call and cancelling it. Sending it to another peer starts it.
 class claim {
@@ -185,6 +183,11 @@ inline outcome failure_of(covey::errc code, const std::string& text) {
     made.code = code;
     return made;
 }
+
+/// The interpreter has ended during a constructor. A covey::error would reach the caller without its code.
+struct constructor_crash : std::runtime_error {
+    using runtime_error::runtime_error;
+};
 
 /// Carries the pickled exception of a constructor, which the runtime must see as a failure.
 struct pickled_exception : std::runtime_error {

@@ -38,6 +38,9 @@ NB_MODULE(_native, m) {  // NOLINT(performance-unnecessary-value-param, readabil
     nb::set_leak_warnings(false);  // daemon threads may hold objects at exit
     nb::register_exception_translator(&translate_error);
     m.attr("version") = COVEY_VERSION;
+    nb::list variables;
+    for (const char* const each : extension::peer_variables) variables.append(each);
+    m.attr("peer_variables") = variables;
     m.def("set_error_factory", [](nb::object factory) { error_factory = factory.release().ptr(); });
     m.def("after_fork", &after_fork);
     m.def("is_forked", [] { return is_forked; });

@@ -1,7 +1,6 @@
 #include <python/native/foreign.hpp>
 #include <python/native/peers.hpp>
 
-#include <covey/impl/scaling_agent.hpp>
 #include <covey/run.hpp>
 
 #include <array>
@@ -54,7 +53,7 @@ covey::task<int> never_main(covey::peer* /*self*/) { co_return 2; }
 }  // namespace
 
 main_peer::main_peer() {
-    const auto scaling = covey::detail::scaling_settings::from_environment();
+    const auto scaling = extension::scaling_settings::from_environment();
     covey::peer_config config = covey::peer_config::from_environment();
     config.isolate = true;
     config.threads = 1;
@@ -64,7 +63,7 @@ main_peer::main_peer() {
         m_session = made.services().get<session>();
         m_session->use_idle_workers();
     });
-    m_peer->services().get<covey::detail::scaling_agent>()->start(scaling, true);
+    m_peer->services().get<extension::scaling_agent>()->start(scaling, true);
 }
 
 main_peer::~main_peer() { m_peer->leave(covey::peer::farewell::give_up); }

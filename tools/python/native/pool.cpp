@@ -87,16 +87,17 @@ covey::task<void> interpreter_pool::read_exits() {
             co_await socket.wait(false);
             continue;
         }
-        if (size < static_cast<ssize_t>(sizeof number)) co_return;  // _worker.py ends the process
+        if (size <= static_cast<ssize_t>(sizeof number)) co_return;  // _worker.py ends the process
         std::memcpy(&number, message.data(), sizeof number);
         std::unique_lock lock(m_mutex);
         const auto found = m_all.extract(number);
         m_used_claims.reset(number % max_interpreters);
         lock.unlock();
         if (!found) continue;
-        std::string description(message.data() + sizeof number, message.data() + size);
-        if (description.starts_with("it was killed")) co_await found.mapped()->report_cut_off(description);
-        found.mapped()->on_exit(std::move(description));
+        const auto cause = static_cast<exit_cause>(message[sizeof number]);
+        std::string description(message.data() + sizeof number + sizeof cause, message.data() + size);
+        if (cause == exit_cause::cut_off) co_await found.mapped()->report_cut_off(description);
+        found.mapped()->on_exit(cause, std::move(description));
     }
 }
 
@@ -105,8 +106,8 @@ interpreter_ptr interpreter_pool::fork(const interpreter_kind& kind, bool runs_t
     std::array<int, 2> ends{};
     if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends.data()) != 0)
         throw covey::error(covey::errc::overloaded, "cannot start a Python process: too many open files; raise ulimit -n");
-    covey::detail::descriptor own(ends[0]);
-    const covey::detail::descriptor theirs(ends[1]);
+    extension::descriptor own(ends[0]);
+    const extension::descriptor theirs(ends[1]);
     std::unique_lock lock(m_mutex);
     if (m_all.size() == max_interpreters)
         throw covey::error(covey::errc::overloaded, "a host has 8,192 actors and waiting tasks; nest less deeply, or use shared=True");

@@ -9,11 +9,11 @@ namespace pycovey {
 
 using covey::errc;
 using covey::task;
-using covey::detail::flow_value;
+using extension::flow_value;
 
 namespace {
 
-bool is_gone(const covey::error& e) noexcept { return e.code() == errc::object_lost || covey::detail::is_out_of_reach(e); }
+bool is_gone(const covey::error& e) noexcept { return e.code() == errc::object_lost || extension::is_out_of_reach(e); }
 
 /// What has become of one object. At most one member is set.
 struct arrival {
@@ -31,7 +31,7 @@ task<arrival> fetch_one(covey::byte_object data, bool is_input) {
             break;
         } catch (const covey::error& e) {
             if (!is_input) break;
-            if (is_gone(e)) made.loss = covey::detail::without_code(e.code(), e.what());
+            if (is_gone(e)) made.loss = extension::without_code(e.code(), e.what());
             if (is_gone(e)) break;
             if (e.code() != errc::out_of_memory || copies) throw;
         }
@@ -82,7 +82,7 @@ std::vector<payload_ptr> payloads_of(const std::vector<flow_value>& values) {
     return all;
 }
 
-void settle(covey::detail::flow_promise& promise, result_ptr ended) noexcept {
+void settle(extension::flow_promise& promise, result_ptr ended) noexcept {
     if (ended->is == status::returned) return promise.set_results(values_of(ended));
     promise.set_failure(std::make_exception_ptr(failed_input{std::move(ended)}));
 }
@@ -135,7 +135,7 @@ task<void> keep_here(outcome* ended) {
         if (found.view != nullptr) {
             const covey::bytes_view bytes = std::as_bytes(**found.view);
             try {
-                std::shared_ptr<covey::detail::object_state> own = co_await covey::detail::put_bytes(bytes);
+                std::shared_ptr<extension::object_state> own = co_await extension::put_bytes(bytes);
                 value.handles.back() = covey::byte_object(std::move(own));
             } catch (const covey::error& e) {
                 if (e.code() != errc::out_of_memory) throw;
@@ -148,7 +148,7 @@ task<void> keep_here(outcome* ended) {
 
 task<result> read_output(flow_output output) {
     const covey::task_context& here = co_await covey::get_context();
-    for (covey::detail::flow_inputs source(std::span(&output, 1));;) {
+    for (extension::flow_inputs source(std::span(&output, 1));;) {
         std::vector<payload_ptr> values = payloads_of(co_await source.wait());
         std::vector<covey::byte_object> needed;
         if (const covey::byte_object* const body = body_of(*values.front())) needed.push_back(*body);

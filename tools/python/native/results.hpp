@@ -16,11 +16,11 @@ const covey::byte_object* body_of(const payload& value) noexcept;
 bool is_stored(const outcome& ended) noexcept;
 
 /// The graph is in this process, so its values only point to their payloads. @{
-std::vector<covey::detail::flow_value> values_of(const result_ptr& ended);
-std::vector<payload_ptr> payloads_of(const std::vector<covey::detail::flow_value>& values);
+std::vector<extension::flow_value> values_of(const result_ptr& ended);
+std::vector<payload_ptr> payloads_of(const std::vector<extension::flow_value>& values);
 /// @}
 /// Gives the graph the results, or a failed_input.
-void settle(covey::detail::flow_promise& promise, result_ptr ended) noexcept;
+void settle(extension::flow_promise& promise, result_ptr ended) noexcept;
 
 struct arrivals {
     fetched_objects fetched;

@@ -140,11 +140,10 @@ covey::task<outcome> task_run::run() {
         if (is_new && !pool.has_threaded_tasks() && what.what == action::call)
             host.get<batches>()->learn(what, pool.workers().now() - began);
         if (how.max_calls != 0) process->count_call(how);
+        const bool is_loss = process->was_killed_by_others();  // which may have another cause than the task, such as a lack of memory
         if (target == 0 || answer.is != status::returned) pool.give_back(std::exchange(process, nullptr));
         if (answer.is == status::stale) continue;  // only an interpreter that has run other tasks says so
         if (answer.is != status::crashed) co_return answer;
-        // A kill may have another cause than the task, such as a lack of memory.
-        const bool is_loss = answer.data.bytes.starts_with("signal 9 ");
         const std::string text = "the process of " + how.title + " has ended: " + answer.data.bytes;
         if (how.retries == 0 || (is_loss ? ++losses > how.retries : ++crashes > 1)) co_return failure_of(covey::errc::peer_lost, text);
         co_await send_warning(what.printer, text + "; it runs again");

@@ -179,7 +179,7 @@ call_ptr session::start_with(call_ptr made, covey::function_ref<task<result>(con
     if (!m_idle->are_used && made->owner() != nullptr) m_nested.add(made);
     task<result> body = make_body(caller);
     task<void> running = in_flight::run(std::move(counted), std::move(body), m_news.get());
-    made->running = covey::detail::begin_beside(m_host->calls(), caller, std::move(running), true, true);
+    made->running = extension::begin_beside(m_host->calls(), caller, std::move(running), true, true);
     return made;
 }
 

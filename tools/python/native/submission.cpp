@@ -38,8 +38,7 @@ task<void> send_start_notice(covey::peer_id to, std::uint64_t id) {
     }
 }
 
-void set_inputs(order& what, std::vector<covey::byte_object>& needed, std::size_t own,
-                const std::vector<covey::detail::flow_value>& values) {
+void set_inputs(order& what, std::vector<covey::byte_object>& needed, std::size_t own, const std::vector<extension::flow_value>& values) {
     what.inputs = payloads_of(values);
     needed.resize(own);
     for (const payload_ptr& each : what.inputs) {
@@ -70,8 +69,8 @@ std::vector<covey::peer_id> worker_peers(const covey::call_service& calls) {
 
 void rethrow_with_remark(const covey::error& e, const std::string& remark) {
     if (e.code() != errc::timed_out || remark.empty()) throw;
-    throw covey::error(errc::timed_out, covey::detail::without_code(e.code(), e.what()) + "; " + remark +
-                                            ", which `timeout` counts and `time_limit` does not");
+    throw covey::error(errc::timed_out,
+                       extension::without_code(e.code(), e.what()) + "; " + remark + ", which `timeout` counts and `time_limit` does not");
 }
 
 covey::duration time_left(covey::duration limit, claim::clock::time_point since) noexcept {

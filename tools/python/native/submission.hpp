@@ -4,8 +4,6 @@
 #include <python/native/mailbox.hpp>
 #include <python/native/results.hpp>
 
-#include <covey/python/detail/candidates.hpp>
-
 namespace pycovey {
 
 /// A call before it is sent.
@@ -20,8 +18,7 @@ struct submission {
 };
 
 /// Gives the order its inputs, and appends their objects to the first `own` of `needed`.
-void set_inputs(order& what, std::vector<covey::byte_object>& needed, std::size_t own,
-                const std::vector<covey::detail::flow_value>& values);
+void set_inputs(order& what, std::vector<covey::byte_object>& needed, std::size_t own, const std::vector<extension::flow_value>& values);
 
 result with_handle(handle what);
 inline result with_status(status is) { return result(outcome_of(is)); }

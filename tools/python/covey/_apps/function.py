@@ -10,7 +10,8 @@ from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import CancelledError, Future
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
-from .._exceptions import CodeMismatchError, CppError, Error, RemoteTraceback, WorkerLostError
+from .._exceptions import CodeMismatchError, CppError, Error, WorkerLostError
+from .._running import unpickle_exception
 from .cluster import shared_cluster
 from .loading import main_name
 from .options import check_count
@@ -60,11 +61,7 @@ def _value_of(route: Route, outcome: Any, token: str) -> Any:
             except (ImportError, AttributeError) as error:
                 advice = "install the package of its class here, or return plain values such as lists and dicts"
                 raise Error(f"app {route.name} has returned a result that cannot be loaded here: {error}; {advice}") from error
-        try:
-            exception: BaseException = load_pickle(outcome["pickle"])
-        except Exception:  # noqa: BLE001
-            exception = Error(f"app {route.name} has raised an exception that cannot be loaded here: {value}")
-        raise exception from RemoteTraceback(f'\n"""\n{outcome["traceback"]}\n"""')
+        raise unpickle_exception(lambda: load_pickle(outcome["pickle"]), outcome["traceback"], f"app {route.name}")
     if status == 200:
         return value
     if status == CANCELLED:

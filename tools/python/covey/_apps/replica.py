@@ -1,13 +1,14 @@
 """The program of a replica, which loads the user's file and serves one definition, or of a schedule's job."""
 
-import inspect
 import json
 import os
+import signal
 import sys
 import threading
 from pathlib import Path
-from typing import Any
 
+from .. import _devices
+from .._running import result_of
 from . import scheduled
 from .app import Definition, replica_definitions, replica_prefixes
 from .calls import Calls
@@ -16,16 +17,12 @@ from .output import Output
 from .server import Server, Service
 from .sidecar import sidecar
 from .spawned import SpawnedCalls
-from .workers import Handler, Workers
+from .workers import Handler, Workers, report_replacement
 
 
-def _result_of(definition: Definition) -> Any:
-    value = definition.value()
-    if not inspect.iscoroutine(value):
-        return value
-    import asyncio
-
-    return asyncio.run(value)
+def _end_asgi(cuda_error: str) -> None:
+    report_replacement(cuda_error)
+    os.kill(os.getpid(), signal.SIGTERM)  # uvicorn answers the requests that it has
 
 
 def _serve_asgi(definition: Definition) -> None:
@@ -33,9 +30,10 @@ def _serve_asgi(definition: Definition) -> None:
         import uvicorn
     except ImportError:
         sys.exit('an ASGI app needs uvicorn; add pip_install("uvicorn") to its image')
-    application = _result_of(definition)
+    application = result_of(definition.value())
     if not callable(application):
         sys.exit(f"{definition.name} must return an ASGI app, not {application!r:.80}")
+    _devices.watch(_end_asgi)
     # A client's own X-Forwarded-Proto reaches the replica, so uvicorn must not trust it.
     uvicorn.run(application, host="127.0.0.1", port=int(os.environ["PORT"]), log_level="warning", proxy_headers=False)
 
@@ -52,9 +50,11 @@ def _serve(definition: Definition, app: str, output: Output | None, is_run: bool
     paths = {name: definition.web_path(name) for name in calls.handlers if serving.listen is not None}
     follows_volumes = bool(definition.needs.latest_volumes()) and serving.min_replicas == 0
     service = Service(app, calls, workers, spawned, output, paths, definition.capacity(), serving.replicas > 1, is_run, follows_volumes)
-    threading.Thread(target=Server(int(os.environ["PORT"]), service).serve, daemon=True).start()
-    workers.serve()
+    server = Server(int(os.environ["PORT"]), service)
+    threading.Thread(target=server.serve, daemon=True).start()
+    workers.serve(server.retire)
     spawned.stop()
+    workers.end_coroutines()
 
 
 def main() -> None:

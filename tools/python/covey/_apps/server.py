@@ -249,6 +249,8 @@ class _Request(http.server.BaseHTTPRequestHandler):
 
 
 def _outcome_of(work: Work) -> dict[str, Any]:
+    if work.is_refused:
+        raise Refusal(429, "the replica is ending; repeat the call")
     if work.outcome is None:  # the replica is stopping
         raise ConnectionAbortedError
     return work.outcome

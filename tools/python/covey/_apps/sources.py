@@ -15,7 +15,7 @@ from .cluster import PACKAGE
 
 RUNTIME = "covey-replica.zip"
 # A replica's image need not have covey, so `_apps` may import only these from the rest of the package.
-_SHARED = ("_exceptions.py", "_signals.py", "durable.py")
+_SHARED = ("_devices.py", "_exceptions.py", "_running.py", "_signals.py", "durable.py")
 _MAIN = b"import os, sys\nsys.path[0] = os.path.abspath(sys.path[0])\nfrom covey._apps.replica import main\nmain()\n"
 
 

@@ -15,7 +15,8 @@ import typing
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from .._exceptions import Parts
+from .._devices import load_storage
+from .._running import pickle_exception
 from .loading import main_name
 
 MAX_BYTES = 64 << 20
@@ -51,6 +52,8 @@ class _Unpickler(pickle.Unpickler):
     senders_main = ""
 
     def find_class(self, module: str, name: str) -> Any:
+        if (module, name) == ("torch.storage", "_load_from_bytes"):
+            return load_storage
         if module == "__main__":
             if self.senders_main not in sys.modules:
                 raise pickle.UnpicklingError(f"{name} is defined only in the caller's script; move it to the app's file")
@@ -82,18 +85,8 @@ def load_stored(data: bytes) -> Any:
 
 
 def dump_exception(exception: BaseException) -> str:
-    """Returns the first form that arrives with the same type and text, or else the first that arrives at all, or else an empty text."""
-    fallback = ""
-    for form in (exception, Parts(exception, True), Parts(exception, False)):
-        try:
-            text = dump_pickle(form, "an exception")
-            copy = load_pickle(text)
-            if type(copy) is type(exception) and str(copy) == str(exception):
-                return text
-        except Exception:  # noqa: BLE001, S112
-            continue
-        fallback = fallback or (text if type(copy) is type(exception) else "")
-    return fallback
+    """Returns an empty text if it cannot be pickled."""
+    return pickle_exception(exception, lambda form: dump_pickle(form, "an exception"), load_pickle) or ""
 
 
 def _plain(value: Any) -> Any:

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import IO, Any
 
+from .._launch import inherited_environment
 from . import preloading, reporting, script
 from .choices import Choices
 from .fingerprint import Fingerprint
@@ -26,8 +27,6 @@ import os, pickle, sys
 sys.path[:1] = [os.path.join(sys.argv[1], each) for each in pickle.load(sys.stdin.buffer)]
 from covey.tune import _run_trial
 _run_trial()"""
-# What a launcher says about this process, and the study must not inherit.
-_PEER_SETTINGS = ("ROLE", "JOIN", "BIND", "ADVERTISE", "NAME", "PEERS", "READY_FD", "LAUNCHER_FD", "SCALING_FILE", "PAUSE_FILE", "ISOLATE")
 
 
 def _relative(path: str) -> str:
@@ -64,10 +63,7 @@ def _flags(options: Mapping[str, Any]) -> list[str]:
 
 def _exchange(command: list[str], blocks: Sequence[bytes]) -> tuple[int, bytes]:
     """Returns the exit code and the output. The study stops when its input is closed, so it ends with this process."""
-    variables = {name: value for name, value in os.environ.items() if not (name.startswith("COVEY_") and value.startswith("/proc/self/"))}
-    for name in _PEER_SETTINGS:
-        variables.pop("COVEY_" + name, None)
-    variables.pop(reporting.VARIABLE, None)
+    variables = inherited_environment("COVEY_ISOLATE", reporting.VARIABLE)
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables, start_new_session=True) as study:
         assert study.stdin is not None and study.stdout is not None
         try:

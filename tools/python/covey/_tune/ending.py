@@ -2,7 +2,6 @@
 
 import atexit
 import contextlib
-import ctypes
 import gc
 import importlib.machinery
 import io
@@ -11,9 +10,8 @@ import os
 import sys
 from typing import IO, Any
 
+from .._running import flush_output
 from .preloading import SAFE_PACKAGES
-
-_libc = ctypes.CDLL(None)
 
 
 def _needs_finalizer(value: object) -> bool:
@@ -49,10 +47,7 @@ class QuickExit:
         self._pid = os.getpid()
 
     def flush(self) -> None:
-        for each in (sys.stdout, sys.stderr, *self._files):
-            with contextlib.suppress(ValueError, AttributeError):  # it is closed or gone
-                each.flush()
-        _libc.fflush(None)
+        flush_output(self._files)
 
     def _new_modules(self) -> list[str]:
         """They are at the end of the dictionary. Touching the names of the others would copy their pages."""

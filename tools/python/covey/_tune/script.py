@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from .. import _pickling
+from .._running import result_of
 from .ranges import Range
 from .reporting import Assignment, Pruned, begin, own_dialog
 
@@ -67,7 +68,7 @@ def become_script(data: bytes, first: Assignment) -> Call:
 def run_trial(call: Call, trial: Assignment) -> None:
     dialog = begin(trial)
     try:
-        dialog.finish(call(trial.texts))
+        dialog.finish(result_of(call(trial.texts)))
     except Pruned:
         dialog.ask("pruned")
 
@@ -79,6 +80,6 @@ def run_again(main: dict[str, Any]) -> None:
     call = _load(dialog.ask("function"), main)
     try:
         if main["__name__"] == "__main__":
-            call(dialog.trial.texts)
+            result_of(call(dialog.trial.texts))
     except Pruned:
         dialog.ask("pruned")

@@ -19,6 +19,7 @@ import threading
 from collections.abc import Mapping
 from typing import Any, NamedTuple, NoReturn
 
+from .. import _devices
 from . import preloading, script
 from .ending import QuickExit
 from .reporting import Assignment, Dialog
@@ -212,7 +213,7 @@ def serve() -> None:
         _adopt_orphans()
     call = script.become_script(plan.function, trial)
     script.run_trial(call, trial)
-    while plan.reuses_process and _is_alone():
+    while plan.reuses_process and _is_alone() and not _devices.fatal_error(has_failed=False):
         gc.collect()  # closes the files that the trial has dropped
         ending.flush()
         trial = _assignment(plan, _enter(Dialog(trial).ask("next"), len(arguments)), trial.address)

@@ -1,0 +1,99 @@
+"""Makes an interpreter a rank of a gang, with the variables and GPUs that `torch.distributed` expects."""
+
+import contextlib
+import json
+import os
+from pathlib import Path
+from typing import NamedTuple
+
+from . import _channel, _devices, _proxy, collective
+from ._actors import Description
+from ._context import Rank, parse_resources
+
+_PLACE_BYTES = 4096  # enough for the UUIDs of a peer's 64 GPUs
+
+
+class _Place(NamedTuple):
+    """What a rank tells the others."""
+
+    worker: str  # its GROUP_RANK
+    host: str  # an address, which several workers may have
+    gpus: list[str]
+
+
+def _has_nccl_interface() -> bool:
+    """A variable would outrank NCCL's own files."""
+    for path in (os.environ.get("NCCL_CONF_FILE", os.path.expanduser("~/.nccl.conf")), "/etc/nccl.conf"):
+        with contextlib.suppress(OSError):
+            if any(line.startswith(b"NCCL_SOCKET_IFNAME=") for line in Path(path).read_bytes().splitlines()):
+                return True
+    return False
+
+
+def _name_interface(interface: str) -> None:
+    """Gloo would announce the address of the host's name, which is often on loopback, and NCCL that of the first interface."""
+    os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)
+    if ":" not in interface and not _has_nccl_interface():
+        os.environ.setdefault("NCCL_SOCKET_IFNAME", "=" + interface)
+
+
+def _exchange(own: _Place) -> list[_Place]:
+    parts = collective._gather_bytes("the start of the gang", json.dumps(own).encode().ljust(_PLACE_BYTES))
+    return [_Place(*json.loads(each)) for each in parts]
+
+
+def _act_as_under_torchrun(own: _Place, places: list[_Place]) -> None:
+    """The ranks of a host see all their GPUs, in the order of the ranks, and no others.
+
+    FSDP takes `device_count()` for the number of ranks on a host; see PyTorch's torch/distributed/fsdp/_init_utils.py. The variables
+    are those of its torch/distributed/elastic/agent/server/local_elastic_agent.py.
+    """
+    if own.gpus:
+        visible = [gpu for each in places if each.worker == own.worker for gpu in each.gpus]
+        os.environ["CUDA_VISIBLE_DEVICES"] = ",".join(visible)
+        _devices.held = list(map(visible.index, own.gpus))
+    os.environ.setdefault("TORCH_NCCL_ASYNC_ERROR_HANDLING", "1")
+    os.environ.update(
+        GROUP_WORLD_SIZE=str(len({each.worker for each in places})),
+        ROLE_NAME="default",
+        ROLE_RANK=str(Rank.number),
+        ROLE_WORLD_SIZE=str(Rank.count),
+        TORCHELASTIC_RUN_ID=Rank.gang,
+        TORCHELASTIC_RESTART_COUNT="0",
+        TORCHELASTIC_MAX_RESTARTS="0",
+    )
+
+
+def _warn_of_hidden_gpus(description: Description, places: list[_Place]) -> None:
+    hosts, workers = len({each.host for each in places}), len({each.worker for each in places})
+    if not description.visible_gpus and hosts < len(places):
+        _channel.warn(
+            f"ranks of {description.title} share a host, but each sees only its own GPUs and has LOCAL_RANK=0, so FSDP and others take it "
+            'for a host of its own; give the gang visible_gpus="host" for the layout of torchrun, or "own" to keep this one'
+        )
+    elif description.visible_gpus == "host" and hosts < workers:
+        _channel.warn(
+            f"ranks of {description.title} share a host, but are on workers that cannot use each other's GPUs, so each worker counts "
+            "as a host; start one worker for each host with all its GPUs, as in covey.init(2, gpus=8, address=...)"
+        )
+
+
+def become_rank(description: Description) -> None:
+    """Call it before the constructor is loaded, whose imports may start CUDA."""
+    variables = dict(each.split("=", 1) for each in _proxy.request("describe")[2])
+    if interface := variables.pop("COVEY_INTERFACE"):
+        _name_interface(interface)
+    gpus = parse_resources(description.held).get("gpus", 0)
+    own = _Place(variables["GROUP_RANK"], variables.pop("COVEY_HOST"), os.environ["CUDA_VISIBLE_DEVICES"].split(",") if gpus else [])
+    os.environ.pop("TORCHELASTIC_USE_AGENT_STORE", None)
+    os.environ.update(variables)
+    Rank.gang, Rank.number, Rank.count = description.gang, int(variables["RANK"]), int(variables["WORLD_SIZE"])
+    if not gpus and description.visible_gpus != "host":
+        return
+    places = _exchange(own)
+    if description.visible_gpus == "host":
+        _act_as_under_torchrun(own, places)
+    else:  # its GPU is number 0, so it counts as the only rank of a host
+        os.environ.update(LOCAL_RANK="0", LOCAL_WORLD_SIZE="1", GROUP_RANK=str(Rank.number))
+    if gpus >= 1 and Rank.number == 0:
+        _warn_of_hidden_gpus(description, places)
