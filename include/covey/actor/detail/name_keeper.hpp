@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/detail/tenure.hpp>
+#include <covey/core/error.hpp>
 #include <covey/core/function.hpp>
 #include <covey/core/time.hpp>
 
@@ -15,6 +16,12 @@
 #include <vector>
 
 namespace covey::detail {
+
+/// A keeper has no room for another name.
+class directory_full : public error {
+public:
+    using error::error;
+};
 
 /// What a keeper answers about a name.
 struct name_answer {

@@ -35,7 +35,7 @@ COVEY_INLINE name_keeper::entry& name_keeper::enter(const std::string& name) {
     const auto known = m_all.find(name);
     if (known != m_all.end()) return known->second;
     if (m_all.size() >= process_limits::actor_names_max.get())
-        throw error(errc::overloaded, "this peer's actor directory is full" + process_limits::actor_names_max.hint());
+        throw directory_full(errc::overloaded, "this peer's actor directory is full" + process_limits::actor_names_max.hint());
     entry& made = m_all[name];
     made.record.name = name;
     return made;

@@ -9,6 +9,7 @@
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/call/remote.hpp>
+#include <covey/call/threw.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
 #include <covey/mesh/companion_label.hpp>
@@ -342,8 +343,9 @@ inline task<claim_answer> ask_to_hold(std::shared_ptr<names> self, peer_id keepe
         if (keeper == self->self()) co_return self->claim(name, wanted, after);
         co_return co_await remote(on(keeper, {.deadline = std::chrono::seconds(2)}), control_fn<claim_name>(), name, wanted, after);
     } catch (const std::exception& e) {
-        if (full != nullptr && std::string_view(e.what()).find(process_limits::actor_names_max.name) != std::string_view::npos)
-            full->emplace_back(e.what());
+        const auto* const of_keeper = dynamic_cast<const remote_error*>(&e);
+        const bool is_full = of_keeper != nullptr ? threw<directory_full>(*of_keeper) : dynamic_cast<const directory_full*>(&e) != nullptr;
+        if (full != nullptr && is_full) full->emplace_back(e.what());
         co_return claim_answer{};
     }
 }
