@@ -3,6 +3,7 @@
 
 #include <covey/call/build.hpp>
 #include <covey/core/hash.hpp>
+#include <covey/data/detail/missing_column.hpp>
 #include <covey/data/impl/actions.ipp>
 #include <covey/data/impl/iterate.ipp>
 #include <covey/sched/blocking.hpp>
@@ -206,11 +207,8 @@ inline task<void> write_output(plan what, output_request request, run_options op
     try {
         bool is_written = false;
         for (int earlier_runs = 0; !is_written; ++earlier_runs) is_written = co_await try_write(what, request, options, earlier_runs);
-    } catch (const data_error& error) {
-        const auto is_missing = [&error](const std::string& key) {
-            return error.where().cause.starts_with("there is no column \"" + key + '"');
-        };
-        if (has_own_keys || !request.overwrite || std::ranges::none_of(keys, is_missing)) throw;
+    } catch (const missing_column& error) {
+        if (has_own_keys || !request.overwrite || std::ranges::find(keys, error.name()) == keys.end()) throw;
         throw data_error(error.where().cause +
                          "; the Delta table is partitioned by it, so set `partition_by`, or clear `keep_partitioning`");
     }

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/data/detail/missing_column.hpp>
 #include <covey/data/detail/types.hpp>
 
 #include <arrow/array/util.h>
@@ -19,6 +20,7 @@
 #include <algorithm>
 
 template struct covey::expose_exception<covey::data::data_error>;
+template struct covey::expose_exception<covey::data::detail::missing_column>;
 
 namespace covey::data::detail {
 
@@ -49,7 +51,7 @@ COVEY_INLINE int find_column(const arrow::Schema& schema, std::string_view name)
 
 COVEY_INLINE int column_index(const arrow::Schema& schema, std::string_view name) {
     const int index = find_column(schema, name);
-    if (index < 0) throw data_error("there is no column \"" + std::string(name) + "\"; the columns are " + describe(schema));
+    if (index < 0) throw missing_column("there is no column \"" + std::string(name) + "\"; the columns are " + describe(schema), name);
     return index;
 }
 
