@@ -77,12 +77,11 @@ COVEY_INLINE std::vector<deliveries::sender_record> deliveries::save() const {
     for (const auto& [sender, c] : m_all) {
         sender_record& r = all.emplace_back(sender_record{sender, c.next, {}});
         for (const auto& [number, how] : c.begun) {
-            // They end in the order in which they have begun.
-            if (!how) {
-                r.next = number;
-                break;
+            if (how) {
+                r.answers.emplace_back(number, *how);
+            } else {
+                r.next = std::min(r.next, number);  // a concurrent method can outlast later calls, which must not run again
             }
-            r.answers.emplace_back(number, *how);
         }
     }
     return all;
