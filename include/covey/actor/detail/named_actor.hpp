@@ -71,7 +71,9 @@ public:
     void begin_item(bool changes_state);
     /// In the same turn, if the method throws: applies `fails_on_exception`.
     task<void> fail_item(std::string why);
-    /// Otherwise, after the turn: waits until the state that produced the item is replicated.
+    /// Otherwise: saves the state.
+    task<void> end_item();
+    /// After that turn: waits until the state that produced the item is replicated.
     task<void> commit_item(std::uint64_t generation);
     std::shared_ptr<actor_state> instance() const;
 
@@ -142,9 +144,30 @@ private:
     void wake_next_call(std::uint64_t sender) noexcept;
     /// With the mutex held: a new version, which `edit` makes of the last one.
     template <class Edit>
-    std::uint64_t change(Edit edit);
-    /// With the mutex held: stores the instance and the saved replies in a record.
-    void store_state(name_record& to, const encoded_value& instance) const;
+    std::uint64_t change(Edit edit) {
+        auto next = std::make_shared<name_record>(*m_record);
+        ++next->version;
+        edit(*next);
+        m_record = std::move(next);
+        return m_record->version;
+    }
+    /// With the mutex held: stores the instance and the saved replies in a record, in place of `m_saved`.
+    void store_state(name_record& to, const encoded_value& instance);
+    /// With the mutex held: moves `m_saved` into the record.
+    void record_saved();
+    /// With the mutex held, before the method's reply is noted. Takes the instance that it has left, if that was saved.
+    void count_change(std::optional<encoded_value>& saved);
+    /// In a turn. Saving also replicates the objects that the instance holds. @{
+    encoded_value encode_instance();
+    task<encoded_value> save_instance();
+    task<std::optional<encoded_value>> try_save_instance();
+    /// @}
+    /// For a change that was not saved in its own turn. `caller`: see actor_state::wait.
+    task<void> save_in_next_turn(const task_context* caller);
+    /// In a turn, before and after a const method. A large state is compared after only some of them. @{
+    void prepare_read() noexcept;
+    bool has_read_changed(environment& env);
+    /// @}
     /// With the mutex held.
     void tell_keepers(call_service& calls);
     static task<void> tell(std::shared_ptr<named_actor> self, peer_id keeper);
@@ -156,7 +179,7 @@ private:
     /// The same for what calls have changed until then. `caller`: see actor_state::wait.
     task<void> keep(std::uint64_t changes, const task_context* caller);
     task<void> run(peer_id caller, delivery_number call, method_kind kind, const named_method& method, method_outcome& how,
-                   std::uint64_t& generation, bool has_own_turn);
+                   std::uint64_t& generation, std::uint64_t& seen, bool has_own_turn);
     /// Under which it runs, if it is to have one. Throws errc::timed_out for a new actor, whose maker waits; after a restart it waits longer.
     task<void> take_lease();
     static task<void> watch_lease(std::weak_ptr<named_actor> self, task<void> lost);
@@ -203,6 +226,13 @@ private:
     std::uint64_t m_changes_kept = 0;  // those that enough keepers have
     async_mutex m_keeping;             // one call has them kept, for all that wait meanwhile
     std::shared_ptr<event> m_change;   // of anything; null: nobody waits for it
+    /// The instance after the last turn, if the record has an older one. It includes the effect of every reply in `m_calls`.
+    std::optional<encoded_value> m_saved;
+    std::uint64_t m_changes_saved = 0;  // those that `m_saved` or the record has
+    /// The turn guards these three.
+    std::optional<std::size_t> m_state_hash;
+    std::size_t m_unchecked_reads = 0;
+    bool m_reads_change = false;
     /// Calls that wait for earlier ones, by sender and number. Any change wakes them too.
     std::map<std::pair<std::uint64_t, std::uint64_t>, std::shared_ptr<event>> m_early;
     std::uint64_t m_host = 0;
@@ -221,5 +251,6 @@ private:
 #ifndef COVEY_COMPILED
 #include <covey/actor/impl/named_actor.ipp>
 #include <covey/actor/impl/named_actor_life.ipp>
+#include <covey/actor/impl/named_actor_state.ipp>
 #include <covey/actor/impl/named_actor_voters.ipp>
 #endif

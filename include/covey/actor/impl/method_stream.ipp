@@ -131,6 +131,7 @@ COVEY_INLINE task<bool> method_stream::step_in_turn() {
         const listed_turn listed(at, mine, m_task);
         task<void> running = advance(instance, &*m_context);
         co_await with_context(running, m_task);
+        if (m_named != nullptr && has_own_turn && !m_is_concurrent) co_await m_named->end_item();
         co_return has_own_turn;
     } catch (const stopped&) {
         throw;

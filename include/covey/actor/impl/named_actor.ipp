@@ -88,15 +88,6 @@ COVEY_INLINE void named_actor::wake_next_call(std::uint64_t sender) noexcept {
     if (next) next.mapped()->set();
 }
 
-template <class Edit>
-std::uint64_t named_actor::change(Edit edit) {
-    auto next = std::make_shared<name_record>(*m_record);
-    ++next->version;
-    edit(*next);
-    m_record = std::move(next);
-    return m_record->version;
-}
-
 COVEY_INLINE void named_actor::tell_keepers(call_service& calls) {
     for (auto& [who, has] : m_keepers) {
         if (has.is_being_told || has.version >= m_record->version) continue;
@@ -289,47 +280,6 @@ COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t w
 
 // ---- calls
 
-COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes, const task_context* caller) {
-    const auto guard = co_await m_keeping.lock();
-    call_service& calls = calls_of(co_await get_context());
-    const std::uint64_t view = calls.members()->number;
-    std::size_t replicas = 0;
-    bool lacks_keepers = false, has_voters = false;
-    {
-        const std::lock_guard lock(m_mutex);
-        check_held();
-        replicas = m_record->plan.replicas;
-        if (replicas == 0 || m_changes_kept >= changes) co_return;
-        has_voters = !m_voters.empty();
-        lacks_keepers = hosts_with(0) < replicas && std::exchange(m_keepers_view, view) != view;
-    }
-    if (lacks_keepers) {
-        // A peer may have joined since the last maintenance, and the reply must wait for its copy.
-        if (const std::shared_ptr<names>& all = names::of(calls); all->is_open()) all->update_keepers(calls, *this);
-    }
-    if (std::shared_ptr<actor_place> place = m_instance->enter()) co_await m_instance->wait(std::move(place), false, "replication", caller);
-    std::uint64_t version = 0;
-    std::uint64_t kept = 0;
-    {
-        const held_turn turn(*m_instance);
-        encoded_value saved;
-        if (!m_rests) m_maker.save(m_instance->instance(), saved);
-        if (!saved.inner.empty()) {
-            saved_objects held;
-            add_objects(held, saved.inner);
-            co_await replicate_local_objects(std::move(held), replicas);
-        }
-        const std::lock_guard lock(m_mutex);
-        kept = m_changes;
-        version = m_rests ? m_record->version : change([&](name_record& r) { store_state(r, saved); });
-    }
-    if (has_voters) co_await wait_for_voters(version);
-    co_await spread(version, replicas);
-    const std::lock_guard lock(m_mutex);
-    check_held();
-    m_changes_kept = kept;
-}
-
 /// How a method ended that throws.
 inline method_outcome caught_in_method() {
     try {
@@ -344,12 +294,12 @@ inline method_outcome caught_in_method() {
 }
 
 COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, method_kind kind, const named_method& method,
-                                         method_outcome& how, std::uint64_t& generation, bool has_own_turn) {
+                                         method_outcome& how, std::uint64_t& generation, std::uint64_t& seen, bool has_own_turn) {
     held_turn turn(*m_instance, has_own_turn);
     if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
     const task_context& around = co_await get_context();
     const time_point now = around.scheduler->now();
-    bool fails = false;
+    bool fails = false, may_save = false;
     {
         const std::lock_guard lock(m_mutex);
         check_held();
@@ -362,6 +312,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
             co_return;
         }
         fails = m_record->plan.fails_on_exception && has_own_turn && kind != method_kind::reads_beside;
+        may_save = m_record->plan.replicas != 0 && has_own_turn && kind != method_kind::reads_beside;
         m_used = now;
     }
     if (m_rests) {
@@ -375,6 +326,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
         }
     }
     void* const instance = m_instance->instance();
+    if (may_save && kind == method_kind::reads) prepare_read();
     std::optional<company> beside;
     if (kind == method_kind::reads_beside) beside.emplace(*m_instance, turn);
     const actor_turn mine{.outer = around.turn,
@@ -405,13 +357,24 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
         std::string why = concat({how.type, ": ", message_of_record(how.bytes)});
         co_await begin_anew(std::move(why));
     }
+    bool changes = kind == method_kind::changes;
+    std::optional<encoded_value> saved;
+    if (may_save && !m_instance->has_ended()) {
+        if (!changes) {
+            const std::lock_guard lock(m_mutex);
+            changes = m_changes_saved < m_changes;
+        }
+        changes = changes || has_read_changed(calls_of(around).env());
+        if (changes) saved = co_await try_save_instance();
+    }
     const std::lock_guard lock(m_mutex);
+    if (changes) count_change(saved);
     if (fails) {
         m_calls.set_answer(call, how);
     } else {
         m_calls.finish(call, how);
     }
-    if (kind == method_kind::changes) ++m_changes;
+    seen = m_changes;
     generation = m_generation;
 }
 
@@ -436,7 +399,8 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
     bool runs = false;
     bool has_own_turn = true;
     std::uint64_t generation = 0;
-    struct permit {  // of an actor that refuses
+    std::uint64_t seen = 0;  // the changes that the reply depends on
+    struct permit {          // of an actor that refuses
         ~permit() {
             if (from != nullptr) from->release();
         }
@@ -467,6 +431,8 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
             if (is == verdict::runs && type == nullptr) m_calls.abandon(call);
             if (is == verdict::answered && kind == method_kind::changes) {
                 how = *m_calls.answer(call);
+                seen = m_changes;
+                generation = m_generation;
                 break;
             }
             runs = is == verdict::run || is == verdict::answered;
@@ -500,17 +466,15 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
             const std::lock_guard lock(m_mutex);
             m_calls.finish(call, how);
         }
-        if (how.how != method_outcome::outcome::refusal) co_await run(caller, call, kind, method, how, generation, has_own_turn);
+        if (how.how != method_outcome::outcome::refusal) co_await run(caller, call, kind, method, how, generation, seen, has_own_turn);
     }
     if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
-    std::uint64_t seen = 0;
     {
         const std::lock_guard lock(m_mutex);
         check_lease();
         const bool has_just_failed = m_is_over && how.how == method_outcome::outcome::exception;
         // Within a turn that waits for it nothing is kept: that turn's answer waits for all.
-        if (m_record->plan.replicas == 0 || m_changes_kept >= m_changes || has_just_failed || !has_own_turn) co_return how;
-        seen = m_changes;
+        if (m_record->plan.replicas == 0 || m_changes_kept >= seen || has_just_failed || !has_own_turn) co_return how;
     }
     task_context after_turn = around;
     after_turn.turn = nullptr;

@@ -80,6 +80,7 @@ COVEY_INLINE task<void> named_actor::wait_for_instance() {
 }
 
 COVEY_INLINE task<void> named_actor::start_in_turn() {
+    m_state_hash.reset();
     if (m_maker.start == nullptr) co_return;
     const actor_turn mine{
         .outer = nullptr, .actor = m_instance.get(), .number = m_instance->begin_turn(), .before = nullptr, .method = "on_start"};
@@ -175,6 +176,7 @@ COVEY_INLINE task<void> named_actor::begin_anew(std::string why) {
         std::shared_ptr<const name_record> about;
         {
             const std::lock_guard lock(m_mutex);
+            record_saved();
             const bool may_begin = m_record->plan.restarts_left != 0 && !m_is_over;
             change([&](name_record& r) {
                 r.why = why;
@@ -394,7 +396,8 @@ COVEY_INLINE task<void> named_actor::hand_over() {
     }
 }
 
-COVEY_INLINE void named_actor::store_state(name_record& to, const encoded_value& instance) const {
+COVEY_INLINE void named_actor::store_state(name_record& to, const encoded_value& instance) {
+    m_saved.reset();
     const kept_state all{std::string(as_text(instance.bytes.view())), m_calls.save(), {m_lease.token(), to.version}};
     byte_buffer out;
     const writing_handles in_replies;

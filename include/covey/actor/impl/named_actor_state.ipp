@@ -1,0 +1,141 @@
+// Replicates a named actor's state. A method saves the instance before it leaves its turn, so its reply waits for no later method.
+#pragma once
+
+#include <covey/actor/detail/named_actor.hpp>
+#include <covey/actor/detail/names.hpp>
+#include <covey/core/detail/concat.hpp>
+#include <covey/util/assert.hpp>
+
+#include <exception>
+#include <string_view>
+#include <utility>
+
+namespace covey::detail {
+
+COVEY_INLINE encoded_value named_actor::encode_instance() {
+    constexpr std::size_t checked_bytes_per_read = 1024;
+    encoded_value saved;
+    m_maker.save(m_instance->instance(), saved);
+    m_state_hash = std::hash<std::string_view>()(as_text(saved.bytes.view()));
+    m_unchecked_reads = m_reads_change ? 0 : saved.bytes.size() / checked_bytes_per_read;
+    return saved;
+}
+
+COVEY_INLINE void named_actor::prepare_read() noexcept {
+    try {
+        if (!m_state_hash) encode_instance();
+    } catch (...) {
+        m_state_hash.reset();  // the next method that changes the state reports this
+    }
+}
+
+COVEY_INLINE bool named_actor::has_read_changed(environment& env) {
+    if (!m_state_hash) return false;
+    if (m_unchecked_reads != 0) {
+        --m_unchecked_reads;
+        return false;
+    }
+    const std::size_t before = *std::exchange(m_state_hash, std::nullopt);
+    prepare_read();
+    if (m_state_hash == before) return false;
+    if (!std::exchange(m_reads_change, true))
+        env.log(log_level::warning, concat({"a const method has changed the state of ", m_instance->name(),
+                                            "; the change is replicated, but a call that is repeated after a failure makes it twice. "
+                                            "Remove `const`, or leave that member out of the state"}));
+    return true;
+}
+
+COVEY_INLINE task<encoded_value> named_actor::save_instance() {
+    encoded_value saved = encode_instance();
+    if (!saved.inner.empty()) {
+        saved_objects held;
+        add_objects(held, saved.inner);
+        const std::size_t copies = record()->plan.replicas;
+        co_await replicate_local_objects(std::move(held), copies);
+    }
+    co_return saved;
+}
+
+COVEY_INLINE task<std::optional<encoded_value>> named_actor::try_save_instance() {
+    std::optional<encoded_value> saved;
+    try {
+        saved = co_await save_instance();
+    } catch (...) {
+        m_state_hash.reset();  // `keep` tries again, and throws to the caller
+    }
+    co_return saved;
+}
+
+COVEY_INLINE void named_actor::count_change(std::optional<encoded_value>& saved) {
+    ++m_changes;
+    if (!saved) return record_saved();
+    m_saved.swap(saved);
+    m_changes_saved = m_changes;
+}
+
+COVEY_INLINE void named_actor::record_saved() {
+    if (!m_saved) return;
+    const encoded_value saved = std::move(*m_saved);
+    change([&](name_record& r) { store_state(r, saved); });
+}
+
+COVEY_INLINE task<void> named_actor::save_in_next_turn(const task_context* caller) {
+    if (std::shared_ptr<actor_place> place = m_instance->enter()) co_await m_instance->wait(std::move(place), false, "replication", caller);
+    const held_turn turn(*m_instance);
+    std::optional<encoded_value> saved;
+    if (!m_rests) saved = co_await save_instance();
+    const std::lock_guard lock(m_mutex);
+    m_saved.swap(saved);
+    m_changes_saved = m_changes;
+}
+
+COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes, const task_context* caller) {
+    bool is_saved = false;
+    {
+        const std::lock_guard lock(m_mutex);
+        check_held();
+        is_saved = m_changes_saved >= changes;
+    }
+    if (!is_saved) co_await save_in_next_turn(caller);
+    const auto guard = co_await m_keeping.lock();
+    call_service& calls = calls_of(co_await get_context());
+    const std::uint64_t view = calls.members()->number;
+    std::size_t replicas = 0;
+    std::uint64_t version = 0;
+    std::uint64_t kept = 0;
+    bool lacks_keepers = false;
+    bool has_voters = false;
+    {
+        const std::lock_guard lock(m_mutex);
+        check_held();
+        COVEY_ASSERT(m_changes_kept <= m_changes_saved && m_changes_saved <= m_changes);
+        if (m_changes_kept >= changes) co_return;
+        record_saved();
+        version = m_record->version;
+        kept = m_changes_saved;
+        replicas = m_record->plan.replicas;
+        has_voters = !m_voters.empty();
+        lacks_keepers = hosts_with(0) < replicas && std::exchange(m_keepers_view, view) != view;
+    }
+    if (lacks_keepers) {
+        // A peer may have joined since the last maintenance, and the reply must wait for its copy.
+        if (const std::shared_ptr<names>& all = names::of(calls); all->is_open()) all->update_keepers(calls, *this);
+    }
+    if (has_voters) co_await wait_for_voters(version);
+    co_await spread(version, replicas);
+    const std::lock_guard lock(m_mutex);
+    check_held();
+    m_changes_kept = kept;
+}
+
+COVEY_INLINE task<void> named_actor::end_item() {
+    {
+        const std::lock_guard lock(m_mutex);
+        if (m_record->plan.replicas == 0 || m_changes_saved == m_changes) co_return;
+    }
+    std::optional<encoded_value> saved = co_await try_save_instance();
+    const std::lock_guard lock(m_mutex);
+    count_change(saved);
+}
+
+}  // namespace covey::detail
