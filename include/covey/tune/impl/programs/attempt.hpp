@@ -5,6 +5,9 @@
 
 namespace covey::tune::detail {
 
+/// This variable of a plan's command has the version of its code. Earlier releases share the plan's type, so it cannot be a field.
+inline constexpr const char* version_variable = "_COVEY_TUNE_VERSION";
+
 /// What a worker needs besides its assignment.
 struct program_plan {
     program_spec spec;  ///< with an absolute folder

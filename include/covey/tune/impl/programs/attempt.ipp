@@ -19,6 +19,8 @@
 #include <covey/tune/impl/programs/idle_commands.hpp>
 #include <covey/tune/impl/requests.hpp>
 
+#include <algorithm>
+#include <cmath>
 #include <csignal>
 
 namespace covey::tune::detail {
@@ -63,6 +65,18 @@ public:
         return how;
     }
 
+    /// Keeps a corrected command from continuing what has failed.
+    task<void> note_failure() {
+        const auto mark = [this] {
+            try {
+                if (m_folder) m_folder->mark_failed();
+            } catch (const std::system_error&) {
+                // The next attempt warns of the other version instead.
+            }
+        };
+        co_await shield(blocking(mark));
+    }
+
 private:
     using clock = std::chrono::steady_clock;
     static constexpr std::size_t max_tail = 1500;
@@ -86,16 +100,19 @@ private:
 
     std::string path() const { return m_plan.spec.folder + "/trial-" + std::to_string(m_trial.number()); }
 
-    std::string identity() const {
+    attempt_identity identity() const {
         std::string text = "study " + m_plan.study_id + "\n";
         for (const parameter& each : m_plan.spec.space) text.append(each.name).append(" = ").append(each.text()).append("\n");
-        return text;
+        const auto& variables = m_plan.spec.what.spec().variables;
+        const auto version = variables.find(version_variable);
+        return {std::move(text), version != variables.end() ? version->second.value_or("") : "", m_what.run};
     }
 
     task<void> start() {
         const auto open = [this] {
             locate_origin(m_plan, m_more);
             m_folder.emplace(path(), identity(), m_plan.spec.checkpoints, m_plan.goal, !m_rules.is_default());
+            if (!m_folder->warning().empty()) m_warnings.insert(m_folder->warning());
             for (const std::string& each : m_more.inputs) m_folder->link_input(each, m_plan.origin + "/" + each);
             if (!m_more.metrics_file.empty())
                 m_files.emplace(path(), m_more.metrics_file, metric_names{m_plan.spec.metrics, m_plan.spec.step, m_rules.selection});
@@ -272,10 +289,16 @@ private:
         if (m_pruned_at && m_reports.size() > 1) m_warnings.insert(buffering);
         if (m_rules.combine != combination::none) co_await watch_host(combine_open_steps());
         std::vector<double> values = last_values();
+        const double last = values.front();
         if (m_rules.takes_best_step) values.front() = best_step_or(values.front());
         for (const measurement& each : m_reports) co_await send(each);
         const std::optional<double> best = co_await keep_best(values.front());
         if (best && m_more.takes_best) values.front() = *best;
+        if (m_more.has_dialog && values.front() != last && !m_folder->has_value(last)) {
+            m_warnings.insert(
+                "the value that the function returns is ignored, because `checkpoints` or `result` ranks a trial by its best report; pass "
+                "result=\"last\" to rank by the returned value");
+        }
         co_return values;
     }
 
@@ -337,7 +360,7 @@ private:
         trial_folder::verdict found;
         const auto tidy = [&] {
             try {
-                found = m_folder->keep_best(result);
+                found = m_folder->keep_best(result, m_plan.spec.metrics.size() == 1);
             } catch (const std::system_error& e) {
                 found.doubt = e.what();  // the trial keeps its result
             }
@@ -392,7 +415,10 @@ task<outcome> run_program_with_rules(context& call, assignment what, program_pla
     trial handle(call, nullptr, what);
     program_attempt attempt(handle, std::move(what), std::move(plan), std::move(more), std::move(rules));
     outcome how = co_await handle.execute(attempt.run());
-    co_return attempt.revise(std::move(how));
+    how = attempt.revise(std::move(how));
+    const bool has_nan = std::any_of(how.values.begin(), how.values.end(), [](double value) { return std::isnan(value); });
+    if (how.kind == outcome::type::failed || has_nan) co_await shield(attempt.note_failure());
+    co_return how;
 }
 
 task<outcome> run_extended_program(context& call, assignment what, program_plan plan, program_extensions more) {

@@ -65,11 +65,14 @@ std::string_view kind_before(std::string_view text) {
     return found != kinds.end() ? found->second : std::string_view();
 }
 
-/// Returns the second number of "0.9 -> 0.5" or of a list.
-std::optional<double> rival_in(std::string_view rest, bool is_list) {
+/// Returns the second number of "0.9 -> 0.5", of "5-fold: 0.9" or of a list.
+std::optional<double> rival_in(std::string_view rest, bool is_list, bool is_integer) {
+    const bool is_label = is_integer && rest.starts_with('-') && !leading_word(rest.substr(1)).empty();
+    if (is_label) rest.remove_prefix(std::min(rest.size(), rest.find_first_of("0123456789")));
+    const bool needs_no_mark = is_label || (is_list && rest.starts_with(' '));
     rest = skip_spaces(rest);
-    for (const std::string_view mark : {"->", "-->", "=>", "\xe2\x86\x92", ","}) {
-        if (!rest.starts_with(mark) || (mark == "," && !is_list)) continue;
+    for (const std::string_view mark : {"->", "-->", "=>", "\xe2\x86\x92", ",", ""}) {
+        if (!rest.starts_with(mark) || (mark == "," && !is_list) || (mark.empty() && !needs_no_mark)) continue;
         const std::string_view text = skip_spaces(rest.substr(mark.size()));
         double value = 0;
         if (count_digits(text, text.starts_with('-') ? 1 : 0) == 0) break;
@@ -122,7 +125,8 @@ void add_numbers(std::string_view line, std::size_t at, std::size_t name_size, b
     found.is_ambiguous = read.ec != std::errc() || may_continue(number, rest, is_counter);
     found.kind = kind_before(line.substr(0, at));
     to.push_back(found);
-    const std::optional<double> rival = rival_in(rest, named[start - 1] == '[');
+    const bool is_list = named.substr(name_size, start - name_size).find('[') != std::string_view::npos;
+    const std::optional<double> rival = rival_in(rest, is_list, count_digits(number) == number.size());
     if (rival && !is_counter) to.emplace_back(found).value = *rival;
 }
 
@@ -130,6 +134,11 @@ void add_numbers(std::string_view line, std::size_t at, std::size_t name_size, b
 
 std::vector<printed_number> numbers_after(std::string_view line, std::string_view name, bool is_counter) {
     std::vector<printed_number> all;
+    if (name == "[" && line.starts_with('[')) {  // the rounds of XGBoost and LightGBM, but not "[12:30:00]"
+        const std::size_t digits = count_digits(line, 1);
+        if (digits != 0 && line.substr(1 + digits).starts_with(']')) add_numbers(line, 0, 0, is_counter, all);
+        if (!all.empty()) return all;
+    }
     for (std::size_t at = line.find(name); !name.empty() && at != std::string_view::npos; at = line.find(name, at + 1)) {
         if (at != 0 && is_in_name(line[at - 1])) continue;
         add_numbers(line, at, name.size(), is_counter, all);

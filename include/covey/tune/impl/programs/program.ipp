@@ -8,6 +8,7 @@
 #include <covey/tune/detail/space.hpp>
 #include <covey/tune/detail/writer_lock.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
+#include <covey/tune/impl/programs/used_sources.hpp>
 #include <covey/util/hex.hpp>
 
 #include <algorithm>
@@ -48,7 +49,8 @@ void check_program(const options& how, const program_spec& spec, const program_e
     require_of_program(spec.metrics.size() == how.objectives.directions().size(), "call metric() once for each of the `objectives`");
     require_of_program(how.prune.kind != scheduler::method::pbt, "pbt() needs a function that restores states; use asha() or median()");
     require_of_program(how.ranks == 1, "a command runs on one peer, so `ranks` must be 1; give it several `gpus` or `cores` instead");
-    require_of_program(!has_step_marker(spec.checkpoints) || !spec.step.empty(), "checkpoints() needs step(), to know the value of each");
+    require_of_program(!has_step_marker(spec.checkpoints) || !spec.step.empty(),
+                       "checkpoints() needs step(), to know the value of each; for lines that start with [N], the step's name is \"[\"");
     require_of_program(!more.takes_best || (!spec.checkpoints.empty() && spec.metrics.size() == 1),
                        "result_of_best() needs checkpoints() and one objective");
     refuse_output_in_input(spec.checkpoints, more.inputs);
@@ -128,6 +130,7 @@ run_description description_of(const options& how, const program& what, const st
     run_description run{
         .metrics = what.spec().metrics, .rule = rule_of(what.spec(), what.rules()), .accepts_metrics = context.accepts_metrics};
     run.version = {fingerprint_of(what.spec(), what.extensions(), what.rules()) + context.code, context.types};
+    run.version.command += hash_used_sources(what.spec(), what.extensions());
     const std::string study(how.study);
     std::error_code ignored;
     if (!study.empty() && !fs::equivalent(folder, study + ".trials", ignored))
@@ -178,12 +181,13 @@ task<results> study_program(options how, std::shared_ptr<const program> what) {
     check_program(how, what->spec(), what->extensions());
     require_of_program(!what->rules().takes_best_step || what->spec().metrics.size() == 1, "result_of_best_step() needs one objective");
     how.find_appended = true;  // these probes run no command
-    std::shared_ptr<const program_plan> plan;
+    std::shared_ptr<program_plan> plan;
     std::optional<writer_lock> lock;
     launcher starts;
     const auto prepare = [&] {
         plan = std::make_shared<program_plan>(plan_of(how, what->spec(), what->extensions()));
         starts.description = description_of(how, *what, plan->spec.folder);
+        plan->spec.what.edit_spec().variables[version_variable] = starts.description.version.command;
         lock.emplace(plan->spec.folder, "folder");
     };
     co_await blocking(prepare);

@@ -41,21 +41,57 @@ void append_to(const util::descriptor& file, std::string_view text, const fs::pa
 
 }  // namespace
 
-trial_folder::trial_folder(fs::path path, const std::string& identity, const std::string& pattern, direction goal, bool keeps_values)
-    : m_path(std::move(path)), m_pattern(pattern), m_goal(goal), m_keeps_values(keeps_values || !pattern.empty()), m_attempts(1) {
-    if (!has_contents(m_path / "trial.txt", identity)) {
+trial_folder::trial_folder(fs::path path, attempt_identity identity, const std::string& pattern, direction goal, bool keeps_values)
+    : m_path(std::move(path)),
+      m_identity(std::move(identity)),
+      m_pattern(pattern),
+      m_goal(goal),
+      m_keeps_values(keeps_values || !pattern.empty()),
+      m_attempts(1) {
+    if (!has_contents(m_path / "trial.txt", m_identity.trial) || !may_continue_earlier()) {
         if (fs::exists(m_path)) set_aside(m_path);
         fs::create_directories(m_path);
-        util::replacement((m_path / "trial.txt").string()).write(identity).commit();
+        util::replacement((m_path / "trial.txt").string()).write(m_identity.trial).commit();
     }
     m_log = open_to_append("output.log");
     lock_log();
+    append_version("started");
     if (!m_keeps_values) return;
     read_history();
     begin_attempt();
 }
 
 trial_folder::~trial_folder() { ::flock(m_log.get(), LOCK_UN); }
+
+/// The lines are "started VERSION RUN" and "failed VERSION RUN". Folders of release 0.5 have none.
+bool trial_folder::may_continue_earlier() {
+    if (m_identity.version.empty()) return true;
+    std::ifstream earlier(m_path / ".trial-version");
+    bool is_mixed = false, has_failed = false;
+    std::uint64_t run = 0;
+    for (std::string event, version; earlier >> event >> version >> run;) {
+        if (version != m_identity.version && event == "failed") {
+            m_warning = "trials that failed before the change start over, and their earlier files are in trial-N.old-K";
+            return false;
+        }
+        is_mixed = is_mixed || version != m_identity.version;
+        has_failed = has_failed || (event == "failed" && run != m_identity.run);
+    }
+    if (is_mixed || has_failed) {
+        m_warning = std::string("a trial has continued in the folder of ")
+                        .append(is_mixed ? "an earlier version of its code" : "a failed run")
+                        .append(", whose checkpoints still count; to start a trial over, delete its folder before you resume");
+    }
+    return true;
+}
+
+void trial_folder::append_version(const char* event) const {
+    if (m_identity.version.empty()) return;
+    const std::string line = std::string(event) + " " + m_identity.version + " " + std::to_string(m_identity.run) + "\n";
+    append_to(open_to_append(".trial-version"), line, m_path);
+}
+
+void trial_folder::mark_failed() const { append_version("failed"); }
 
 /// A worker may outlive the study's process by some seconds, and so may its command.
 void trial_folder::lock_log() {
@@ -153,6 +189,14 @@ std::optional<double> trial_folder::best_value() const {
     return std::isnan(best) ? std::nullopt : std::optional(as_loss(best, m_goal));
 }
 
+bool trial_folder::has_value(double value) const {
+    const auto is_same = [loss = as_loss(value, m_goal)](const auto& step) {
+        return step.second.first == loss || (std::isnan(loss) && std::isnan(step.second.first));
+    };
+    return std::any_of(m_attempts.begin(), m_attempts.end(),
+                       [&is_same](const attempt_losses& each) { return std::any_of(each.by_step.begin(), each.by_step.end(), is_same); });
+}
+
 std::vector<found_checkpoint> trial_folder::list_checkpoints(std::vector<std::int64_t>* changes) const {
     std::vector<found_checkpoint> found;
     if (m_pattern.empty()) return found;
@@ -182,17 +226,35 @@ trial_folder::verdict trial_folder::link_final_model(double result) {
     link_best(found.front().path, result);
     const auto is_better = [&](const auto& each) { return each.second.low < as_loss(result, m_goal); };
     if (std::none_of(m_attempts.back().by_step.begin(), m_attempts.back().by_step.end(), is_better)) return {result, doubt_about_link({})};
-    return {result, "their pattern has no {step}, so the last value counts as that of the saved model, although an earlier one was better"};
+    return {result,
+            "their pattern has no {step}, so the last value counts as that of the saved model, although an earlier one was better. If only "
+            "the best model is saved, the wrong trial may win: set `result` to best"};
 }
 
-trial_folder::verdict trial_folder::keep_best(std::optional<double> result) {
+trial_folder::verdict trial_folder::link_last_step(std::span<const found_checkpoint> found, double result) {
+    const auto& steps = m_attempts.back().by_step;
+    for (const found_checkpoint& each : found) {
+        if (steps.empty() || each.step != steps.rbegin()->first || each.attempt + 1 != m_attempts.size()) continue;
+        link_best(each.path, result);
+        return {result, doubt_about_link({})};
+    }
+    return {std::nullopt, "with several objectives, the result is that of the last step, which has no checkpoint"};
+}
+
+trial_folder::verdict trial_folder::keep_best(std::optional<double> result, bool has_one_objective) {
     if (m_pattern.empty()) return {};
     if (!has_step_marker(m_pattern)) return result ? link_final_model(*result) : verdict();
     const std::vector<found_checkpoint> found = list_checkpoints();
     const checkpoint_choice choice = choose_checkpoints(m_attempts, found, result.has_value());
     if (!choice.best) return {std::nullopt, choice.doubt};
+    if (result && !has_one_objective) {
+        verdict last = link_last_step(found, *result);
+        if (last.doubt.empty()) last.doubt = choice.doubt;
+        return last;
+    }
     const double value = as_loss(choice.best_loss, m_goal);
     link_best(found[*choice.best].path, value);
+    if (!has_one_objective) return {value, doubt_about_link(choice.doubt)};
     const std::string inside = fs::canonical(m_path).string() + "/";
     const std::string kept = fs::canonical(m_path / "best").string() + "/";
     for (const std::size_t each : choice.useless) {

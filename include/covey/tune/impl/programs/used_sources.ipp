@@ -1,0 +1,152 @@
+#pragma once
+
+#include <covey/core/hash.hpp>
+#include <covey/tune/impl/errors.hpp>
+#include <covey/tune/impl/programs/used_sources.hpp>
+#include <covey/util/hex.hpp>
+
+#include <algorithm>
+#include <array>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <set>
+
+namespace covey::tune::detail {
+
+namespace {
+
+namespace fs = std::filesystem;
+
+std::vector<std::string> split_at_any(std::string_view text, std::string_view separators) {
+    std::vector<std::string> pieces;
+    while (!text.empty()) {
+        const std::string_view piece = text.substr(0, text.find_first_of(separators));
+        text.remove_prefix(std::min(text.size(), piece.size() + 1));
+        if (!piece.empty()) pieces.emplace_back(piece);
+    }
+    return pieces;
+}
+
+bool is_source_file(const fs::path& path) {
+    constexpr auto extensions = std::to_array<std::string_view>(
+        {".py", ".sh", ".R", ".jl", ".js", ".lua", ".pl", ".rb", ".yaml", ".yml", ".toml", ".json", ".ini", ".cfg", ".gin"});
+    std::error_code ignored;
+    return std::find(extensions.begin(), extensions.end(), path.extension().string()) != extensions.end() &&
+           fs::is_regular_file(path, ignored);
+}
+
+/// Parses no language: a file or folder counts once its name is a word of a text that counts. Imports and Hydra's configurations leave
+/// out the extension, so that is optional, except for JSON, which is often an output.
+class source_search {
+public:
+    void add_text(std::string_view text, const fs::path& base) {
+        for (const std::string& word : split_at_any(text, " \t\r\n=,:;'\"`()[]{}<>@+~|&*")) {
+            for (const std::string& part : split_at_any(word, "/")) add_name(part);
+            for (const std::string& part : split_at_any(word, "/.")) add_name(part);
+            if (word.starts_with("../") || (word.starts_with('/') && is_source_file(word))) m_open.insert(base / word);
+        }
+    }
+
+    void add_path(fs::path path) { m_open.insert(std::move(path)); }
+
+    /// Takes a file of any kind.
+    void add_file(const fs::path& path) {
+        std::error_code failure;
+        const std::uintmax_t size = fs::file_size(path, failure);
+        const fs::path real = fs::weakly_canonical(path, failure);
+        if (!fs::is_regular_file(real, failure) || !m_visited.insert(real).second) return;
+        std::string contents(std::min(size, max_bytes), '\0');
+        std::ifstream(real, std::ios::binary).read(contents.data(), std::ssize(contents));
+        m_hash += hash_combine(hash_combine(fnv1a(real.filename().string()), size), fnv1a(contents));  // in any order
+        if (!is_source_file(real) || real.extension() == ".json") return;
+        add_text(contents, real.parent_path());
+        add_path(real.parent_path());
+    }
+
+    std::string finish() {
+        while (!m_open.empty() && m_visited.size() < max_visits) {
+            const fs::path path = m_open.extract(m_open.begin()).value();
+            if (is_source_file(path)) {
+                add_file(path);
+            } else {
+                list(path);
+            }
+        }
+        if (!m_open.empty()) warn("the command refers to too many files, so a resumed study may not notice that one has changed");
+        return m_hash == 0 ? "" : util::to_hex(m_hash);
+    }
+
+private:
+    static constexpr std::uintmax_t max_bytes = 1 << 20;
+    static constexpr std::size_t max_visits = 5000, max_entries = 20'000;
+
+    void add_name(const std::string& name) {
+        if (!m_names.insert(name).second) return;
+        const auto found = m_unnamed.equal_range(name);
+        for (auto each = found.first; each != found.second; ++each) add_path(each->second);
+    }
+
+    /// Leaves out the folders of trials, installed packages and large data sets.
+    void list(const fs::path& path) {
+        std::error_code failure;
+        const fs::path folder = fs::canonical(path, failure);
+        if (!fs::is_directory(folder, failure) || !m_visited.insert(folder).second) return;
+        std::vector<fs::path> entries;
+        for (fs::directory_iterator each(folder, failure); !failure && each != fs::directory_iterator(); each.increment(failure)) {
+            const fs::path name = each->path().filename();
+            if (name == "trial.txt" || name == "trial-0" || name.extension() == ".dist-info" || entries.size() == max_entries) return;
+            entries.push_back(each->path());
+        }
+        for (const fs::path& each : entries) {
+            const bool has_short_name = each.extension() != ".json" && is_source_file(each);
+            for (const std::string& name : {each.filename().string(), has_short_name ? each.stem().string() : std::string()}) {
+                if (m_names.contains(name)) {
+                    add_path(each);
+                } else if (!name.empty()) {
+                    m_unnamed.emplace(name, each);
+                }
+            }
+        }
+    }
+
+    std::set<std::string> m_names{"__init__", "__main__", "src"};
+    std::multimap<std::string, fs::path> m_unnamed;  // entries of the listed folders
+    std::set<fs::path> m_open, m_visited;
+    std::uint64_t m_hash = 0;
+};
+
+}  // namespace
+
+std::string hash_used_sources(const program_spec& spec, const program_extensions& more) {
+    source_search search;
+    for (const std::string& each : more.inputs) search.add_file(each);
+    if (more.has_dialog) return search.finish();  // covey.tune knows the code of its function
+    const auto& given = spec.what.spec();
+    search.add_path(".");
+    search.add_path(given.directory);
+    search.add_text(given.directory, ".");
+    for (const std::string& each : given.arguments) {
+        search.add_text(each, ".");
+        if (is_source_file(each)) search.add_file(each);
+    }
+    for (const std::string& each : more.inputs) search.add_text(each, ".");
+    for (const program_flag& each : more.flags) search.add_text(each.on + " " + each.off, ".");
+    for (parameter each : spec.space) {
+        for (int i = 0; each.range.kind == distribution::type::choice && i <= each.range.high; ++i) {
+            each.value = i;
+            search.add_text(each.text(), ".");
+        }
+    }
+    const char* const inherited = std::getenv("PYTHONPATH");
+    std::string imports = inherited != nullptr ? inherited : "";
+    for (const auto& each : given.variables) {
+        search.add_text(each.second.value_or(""), ".");
+        if (each.first == "PYTHONPATH") imports = each.second.value_or("");
+    }
+    for (const std::string& each : split_at_any(imports, ":")) search.add_path(each);
+    return search.finish();
+}
+
+}  // namespace covey::tune::detail
