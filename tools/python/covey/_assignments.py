@@ -1,7 +1,7 @@
 """Warns when a call reads a constant of one of the user's modules that this process has changed. Workers import the module for themselves.
 
-A constant is a name that the module sets once, to a literal. The comparison is with that literal, so values that each process computes
-or loads for itself cause no warning.
+A constant is a name that the module sets once, to a literal. The comparison is with that literal. The other variables and the
+classes that a call reads go to _module_state.py, which compares them with the worker's.
 """
 
 import ast
@@ -16,12 +16,13 @@ import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _caches, _globals, _modules
+from . import _caches, _classes, _globals, _module_state, _modules
 from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
 _MAX_KNOWN = 512
 _MAX_VISITS = 2000
+_MUTATORS = frozenset({"add", "append", "clear", "extend", "insert", "pop", "remove", "setdefault", "update"})
 
 
 class _Constant(NamedTuple):
@@ -30,7 +31,15 @@ class _Constant(NamedTuple):
     literal: Any
 
 
-_known: dict[int, tuple[Any, list[_Constant], set[str]]] = {}  # by the id of a code object or class, with a weak reference to it
+class _Known(NamedTuple):
+    reference: Any  # a weak one, which removes the entry
+    constants: list[_Constant]
+    unloaded: set[str]
+    variables: set[_module_state.Variable]
+    attributes: frozenset[str]
+
+
+_known: dict[int, _Known] = {}  # by the id of a code object or class
 _set_by_initializers: set[str] = set()
 
 
@@ -103,6 +112,10 @@ class _Reach:
         self.constants: list[_Constant] = []
         self.assigned: set[str] = set()
         self.unloaded: set[str] = set()  # modules that it imports, and this process has not
+        self.variables: set[_module_state.Variable] = set()  # other than constants
+        self.written: set[_module_state.Variable] = set()
+        self.attributes: set[str] = set()  # that it changes in objects that exist
+        self._last: _module_state.Variable | None = None  # which the current instruction has read
         self._open = [start]
         seen: set[int] = set()
         while self._open and len(seen) < _MAX_VISITS:
@@ -115,6 +128,8 @@ class _Reach:
                 continue
             if isinstance(value, type):
                 self._open += [*value.__bases__, *vars(value).values()]
+                if is_importable(value, value):
+                    self.variables.add((module, value.__qualname__.partition(".")[0]))
             else:
                 self._visit(value)
 
@@ -123,8 +138,9 @@ class _Reach:
         value: Any = None  # of the chain of attributes so far
         imported: Any = None
         operands: collections.deque[Any] = collections.deque([0, None], 2)  # an import's level and names
+        chains: dict[Any, Any] = {}  # by where an expression starts, the variable in it, or else its last attribute
         for each in _instructions(function.__code__):
-            kind = each.opname
+            kind, self._last = each.opname, None
             if kind == "EXTENDED_ARG":
                 continue
             names = each.argval if type(each.argval) is tuple else (each.argval,)  # from Python 3.13, one may store and load
@@ -138,6 +154,9 @@ class _Reach:
                 value = local.get(names[-1])
             elif kind in ("LOAD_ATTR", "LOAD_METHOD") and type(value) is types.ModuleType:
                 value = self._read(vars(value), each.argval)
+            elif kind in ("LOAD_ATTR", "LOAD_METHOD") and value is not None:
+                self._open += [vars(base).get(each.argval) for base in type(value).__mro__]
+                value = None
             elif kind == "IMPORT_NAME":
                 value = imported = self._imported(function, each.argval, *operands)
             elif kind == "IMPORT_FROM" and type(imported) is types.ModuleType:
@@ -148,6 +167,23 @@ class _Reach:
                 value = None
             if kind in ("LOAD_CONST", "LOAD_SMALL_INT"):
                 operands.append(each.argval)
+            self._note_writes(function, each, chains)
+
+    def _note_writes(self, function: types.FunctionType, instruction: dis.Instruction, chains: dict[Any, Any]) -> None:
+        kind, name = instruction.opname, instruction.argval
+        start = (getattr(instruction, "positions", None) or ())[::2]
+        target, is_attribute = chains.get(start), kind in ("LOAD_ATTR", "LOAD_METHOD")
+        if self._last is not None:
+            chains[start] = self._last
+        elif kind == "STORE_GLOBAL":
+            self.written.add((str(function.__globals__.get("__name__")), name))
+        elif kind == "STORE_ATTR":
+            if target is not None or function.__name__ not in ("__init__", "__post_init__"):
+                self.attributes.add(name)
+        elif target is not None and (kind in ("STORE_SUBSCR", "DELETE_SUBSCR") or (is_attribute and name in _MUTATORS)):
+            self.written.add(target) if type(target) is tuple else self.attributes.add(target)
+        elif is_attribute:
+            chains[start] = name
 
     def _imported(self, function: types.FunctionType, name: str, level: Any, names: Any) -> Any:
         """Returns the module that an import statement gives, if this process has loaded it."""
@@ -165,6 +201,12 @@ class _Reach:
             literals = _literals(str(variables.get("__file__")), _modules.fingerprint_of(module))
             if name in literals:
                 self.constants.append(_Constant(variables, name, literals[name]))
+            value = variables.get(name)
+            if name in variables and literals.get(name) is None and type(value) is not types.ModuleType:
+                self._last = module, name
+                is_original = type(value) is types.FunctionType and not is_by_value(str(value.__module__))
+                if not is_original and not (name in literals and type(value) in ATOMS and value is not None):
+                    self.variables.add(self._last)
         self._open.append(variables.get(name))
         return variables.get(name)
 
@@ -205,23 +247,31 @@ def _has_changed(constant: _Constant) -> bool:
 
 def note_initializer(function: Any) -> None:
     if len(_set_by_initializers) < _MAX_VISITS:
-        _set_by_initializers.update(_Reach(function).assigned)
+        reach = _Reach(function)
+        _set_by_initializers.update(reach.assigned)
+        _module_state.ignore(reach.written)
 
 
 def check(function: Any) -> None:
-    """Warns once for each constant."""
+    """Warns once for each constant, and publishes the other variables that the function reads."""
     function = _unwrapped(function)
     key = function.__code__ if type(function) is types.FunctionType else function if issubclass(type(function), type) else None
     if key is None:
         return
     known = _known.get(id(key))
-    if known is None or (known[2] and any(each in sys.modules for each in known[2])):
+    if known is None or (known.unloaded and any(each in sys.modules for each in known.unloaded)):
         if len(_known) >= _MAX_KNOWN:
             _known.clear()
         reach = _Reach(function)
         distinct = {(id(each.variables), each.name): each for each in reach.constants if each.name not in reach.assigned}
-        known = _known[id(key)] = weakref.ref(key, functools.partial(_known.pop, id(key))), list(distinct.values()), reach.unloaded
-    for each in known[1]:
+        attributes = frozenset(reach.attributes | _set_by_initializers)
+        if _classes.current is None:
+            _module_state.ignore(reach.written | {each for each in reach.variables if each[1] in attributes})
+        reference = weakref.ref(key, functools.partial(_known.pop, id(key)))
+        known = _known[id(key)] = _Known(reference, list(distinct.values()), reach.unloaded, reach.variables, attributes)
+    if known.variables and _classes.current is None:
+        _module_state.publish(known.variables, known.attributes)
+    for each in known.constants:
         if _has_changed(each) and each.name not in _set_by_initializers:
             title = f"{each.variables['__name__']}.{each.name}"
             _globals.warn_once(
@@ -229,3 +279,11 @@ def check(function: Any) -> None:
                 f"this process has changed {title}, but covey's workers import that module for themselves and get {each.literal!r:.60}; "
                 "pass the value as an argument, or set it in an initializer",
             )
+
+
+def _check_imported(value: Any) -> None:
+    if _is_users(str(value.__module__)):
+        check(value)
+
+
+_globals.observers.append(_check_imported)

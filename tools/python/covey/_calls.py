@@ -4,7 +4,7 @@ import pickle
 from collections.abc import Callable
 from typing import Any
 
-from . import _globals, _native, _pickling, _sharing
+from . import _globals, _libraries, _native, _pickling, _sharing
 from ._code import Published
 from ._future import Future
 from ._objects import Ref
@@ -44,7 +44,10 @@ def dump_call(
     links: Links | None = None
     if not kwargs and not retry_on and type(target) in ATOMS and _are_atoms(map(type, args)):
         data = pickle.dumps((target, args, None, ()), PROTOCOL)
+        if target is not None:
+            _libraries.refresh()
     else:
+        _libraries.refresh()
         args = tuple(_ValueOf(each) if type(each) is Ref else each for each in args)
         kwargs = {name: _ValueOf(each) if type(each) is Ref else each for name, each in kwargs.items()}
         links = [], [], []

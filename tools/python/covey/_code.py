@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _assignments, _globals, _modules, _native, _pickling, _settings
+from . import _assignments, _globals, _guards, _libraries, _modules, _native, _pickling, _settings
 from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
@@ -37,12 +37,21 @@ def _global_names(code: types.CodeType) -> Iterator[str]:
             yield from _global_names(constant)
 
 
+def _is_self_contained(function: Any) -> bool:
+    """Returns whether it can reach only its arguments, so that no module or library matters while those are numbers and text."""
+    function = function.__wrapped__ if isinstance(function, Wrapper) else function
+    if type(function) is not types.FunctionType or function.__closure__ or function.__defaults__ or function.__kwdefaults__:
+        return False
+    return not any(each.co_names for each in _guards.with_inner_code(function.__code__))
+
+
 class _Captured:
     """The variables that a function's pickle contains. Their values cannot change, so it stays right until one is assigned."""
 
     def __init__(self, root: Any = None) -> None:
         """It does not keep `root` alive, unless that refers to itself."""
         self._root = id(root)
+        self.is_self_contained = _is_self_contained(root)
         self._variables: list[tuple[dict[str, Any], str, Any]] = []
         self._attributes: list[tuple[Any, str, Any]] = []
         self._seen: set[int] = set()
@@ -130,12 +139,15 @@ class Publisher:
 
     def code_of(self, function: Callable[..., Any] | Published) -> _native.Code | None:
         """Returns None if the function is to be pickled with the arguments, as a lambda or closure is when it is used for the first time."""
-        _assignments.check(function)
-        known = self._functions.get(id(function))
-        if known is not None and known[1] is not None and known[1].is_current():
-            return known[2]
         if isinstance(function, Published):
             return function.code
+        known = self._functions.get(id(function))
+        is_current = known is not None and known[1] is not None and known[1].is_current()
+        if not is_current or not known[1].is_self_contained:  # type: ignore[index, union-attr]
+            _assignments.check(function)
+            _libraries.refresh()
+        if known is not None and is_current:
+            return known[2]
         if not isinstance(function, (types.FunctionType, types.BuiltinFunctionType, type, Wrapper)):
             return None
         if len(self._functions) >= _MAX_FUNCTIONS:
@@ -161,6 +173,7 @@ class Publisher:
         if "<" not in getattr(function, "__qualname__", "<") and (code := self.code_of(function)) is not None:
             return Published(code)
         _assignments.check(function)
+        _libraries.refresh()
         return Published(self._publish(*_globals.dump_code(function), REUSABLE if _Captured().add(function) else 0))
 
     def initializer(self, function: Callable[..., Any], args: tuple[Any, ...]) -> _native.Code:

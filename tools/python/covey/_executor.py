@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
-from . import _calls, _native, _options, _session
+from . import _assignments, _calls, _native, _options, _session
 from ._code import Published
 from ._future import Future
 from ._session import Path
@@ -128,6 +128,7 @@ class Executor(concurrent.futures.Executor):
             raise ValueError("chunksize must be >= 1")
         if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
+        _assignments.check(fn)
         function: Any = fn if chunksize == 1 else functools.partial(_run_chunk, fn)
         function = self._session.code.for_map(function)
         stop = functools.partial(self._group.cancel, self._session.native, 0, True)

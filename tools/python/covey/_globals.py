@@ -18,7 +18,7 @@ import sys
 import traceback
 import types
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 from . import _channel, _classes, _guards, _kept, _pickling
@@ -31,6 +31,7 @@ _VALUE: Key = "", ""  # stands for what is being pickled
 _MAX_WARNINGS = 64
 _LOOKUPS = frozenset({"eval", "evaluate", "exec", "f_globals", "globals", "query"})
 
+observers: list[Callable[[Any], None]] = []  # get each function and class in a call
 _warned: set[str] = set()
 _opened: "collections.deque[Bundle]" = collections.deque(maxlen=2)  # those of the last function and its arguments
 _call_namespaces: dict[str, dict[str, Any]] = {}  # of the call that a threaded interpreter is loading
@@ -134,6 +135,9 @@ class _PartPickler(_pickling.Pickler):
     def reducer_override(self, value: Any) -> Any:
         if self._title is not None:
             check_generator(value, self._title)
+        if type(value) is types.FunctionType or issubclass(type(value), type):
+            for observe in observers:
+                observe(value)
         return super().reducer_override(value)
 
     def _add_own_name(self, value: Any) -> None:

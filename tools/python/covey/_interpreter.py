@@ -23,6 +23,7 @@ from . import (
     _devices,
     _globals,
     _kept,
+    _libraries,
     _loading,
     _mapped,
     _modules,
@@ -484,6 +485,7 @@ def prepare() -> None:
     sys.path[:] = [os.path.abspath(each) for each in sys.path]  # tasks follow the script to other folders
     _settings.note_start()
     _settings.keep_directory()
+    _libraries.watch_imports()
     _globals.share_with_spawned_processes()
     _modules.generation()
     _classes.current = set()

@@ -4,7 +4,7 @@ import pickle
 import threading
 from typing import Any
 
-from . import _channel, _classes, _globals, _modules, _pickling, _proxy, _settings
+from . import _channel, _classes, _globals, _libraries, _module_state, _modules, _pickling, _proxy, _settings
 from ._channel import HAS_LINKS, IS_FROM_SCRIPT, Job
 from ._code import REUSABLE
 from ._errors import error
@@ -95,6 +95,7 @@ def check_late_imports(context: Context) -> None:
     try:
         if context.generation != _modules.generation():
             _compare(context)
+            _module_state.compare(context.settings.variables)
     except _modules.Mismatch as failure:
         raise error(f"the result of a worker is not used, because {failure}", "build_mismatch") from None
 
@@ -118,8 +119,8 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
     except _modules.Mismatch as failure:
         is_stale = isinstance(failure, _modules.Outdated) and _State.has_run_task
         raise (Stale if is_stale else Refusal)(str(failure)) from None
-    takes_settings = takes_settings and context.settings is not _settings.Applied.settings
-    if takes_settings:
+    has_new_settings = takes_settings and context.settings is not _settings.Applied.settings
+    if has_new_settings:
         _settings.apply_before_loading(context.settings)
     _classes.current = set(_State.own_classes)
     try:
@@ -135,14 +136,18 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
             job.data = None
         finally:
             _globals.finish_call()
-            if context.generation != _modules.generation():
+            if has_imported := context.generation != _modules.generation():
                 _compare(context)
     except _modules.Mismatch as failure:
         raise Refusal(str(failure)) from None
     except ImportError as failure:
         raise Refusal(f"{type(failure).__name__}: {failure}") from None
-    if takes_settings:
+    if has_new_settings:
         _settings.apply(context.settings)
+    if takes_settings and (has_imported or is_method or _channel.is_threaded):  # some settings belong to a thread
+        _libraries.apply(context.settings.libraries, is_forced=has_imported and _channel.is_in_plain_task())
+    if has_new_settings or has_imported:
+        _module_state.compare(context.settings.variables)
     return function if job.function else target, args, kwargs, retry_on, context
 
 

@@ -1,4 +1,4 @@
-"""Gives tasks the script's working directory, warning filters and logging, and the key of its multiprocessing managers."""
+"""Gives tasks the script's arguments, working directory, warning filters, logging and library settings, and the key of its multiprocessing managers."""
 
 import contextlib
 import logging
@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from . import _caches, _channel
+from . import _caches, _channel, _libraries, _module_state
 from ._protocol import LOG_RECORD, WARNING
 
 # A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
@@ -27,6 +27,9 @@ class Settings(NamedTuple):
     disabled_level: int
     authkey: bytes | None
     clearings: Mapping[tuple[str, str], int]
+    argv: list[str]
+    libraries: _libraries.State
+    variables: Mapping[_module_state.Variable, Any]
 
 
 def _directory() -> str:
@@ -37,7 +40,7 @@ def _directory() -> str:
 
 
 _start_directory = ""
-_current: tuple[tuple[Any, ...], Settings] | None = None
+_current: tuple[tuple[Any, ...], Settings, tuple[Any, ...]] | None = None
 
 
 def note_start() -> None:
@@ -52,8 +55,9 @@ def current() -> Settings:
     # Each change of a level clears `_cache`, and each new handler is in `_handlerList`.
     handlers = len(logging._handlerList)  # type: ignore[attr-defined]
     signs = _directory(), warnings.filters, _MARK in root._cache, len(root.handlers), handlers, len(sys.modules), _caches.imported
-    if _current is not None and signs == _current[0]:
-        return _current[1]
+    known, carried = _current, (sys.argv, _libraries.thread.state, _module_state.published)
+    if known is not None and signs == known[0] and carried == known[2]:
+        return known[1]
     root._cache[_MARK] = False
     named = {name: each for name, each in root.manager.loggerDict.copy().items() if isinstance(each, logging.Logger)}
     states = {name: _state_of(each) for name, each in {"": root, **named}.items()}
@@ -66,10 +70,12 @@ def current() -> Settings:
         root.manager.disable,
         bytes(process.current_process().authkey) if hasattr(process, "current_process") else None,  # type: ignore[union-attr]
         _caches.imported,
+        [str(each) for each in sys.argv],
+        *carried[1:],
     )
     if _current is not None and settings == _current[1]:
         settings = _current[1]
-    _current = (signs[0], list(signs[1]), True, *signs[3:]), settings
+    _current = (signs[0], list(signs[1]), True, *signs[3:]), settings, (sys.argv[:], *carried[1:])
     return settings
 
 
@@ -171,10 +177,12 @@ def _apply_logger(name: str, state: LoggerState) -> None:
 
 
 def apply_before_loading(theirs: Settings) -> None:
-    """Arguments may connect to a manager, and modules may read files when they are imported."""
+    """Arguments may connect to a manager, and modules may read files and the command line when they are imported."""
     before = Applied.settings
     if theirs.authkey is not None and (before is None or theirs.authkey != before.authkey):
         sys.modules["multiprocessing"].current_process().authkey = theirs.authkey
+    if before is None or before.argv != theirs.argv:
+        sys.argv[:] = theirs.argv
     if before is None or before[:2] != theirs[:2]:
         _apply_directory(theirs)
 
@@ -183,6 +191,7 @@ def apply(theirs: Settings) -> None:
     """Comes after the imports, as the settings of a script do."""
     before, Applied.settings = Applied.settings, theirs
     _caches.clear_imported(theirs.clearings)
+    _libraries.apply(theirs.libraries)
     if before is None or before.filters != theirs.filters:
         own = [each for each in warnings.filters if each not in Applied.filters] if before is not None else []
         Applied.filters = [(action, text, _category(names), *rest) for action, text, names, *rest in theirs.filters]

@@ -1,0 +1,74 @@
+"""Calls get the script's command line, library settings and log filters, and are warned about the state of its modules."""
+
+from lazy_pytest import pytest
+from support import script, write
+
+
+def test_a_module_parses_the_script_s_command_line():
+    write("options.py", "import sys\nWORDS = sys.argv[1:]\ndef words(): return WORDS")
+    done = script("""
+        import sys, covey
+        covey.init(1)
+        covey.remote(abs).remote(1).result()
+        sys.argv += ["--scale", "7"]
+        import options
+        assert covey.remote(options.words).remote().result() == ["--scale", "7"]
+    """)
+    assert not done.stderr
+
+
+def test_calls_follow_the_settings_of_libraries():
+    done = script("""
+        import csv, decimal, sys, numpy, covey
+        covey.init(1)
+        @covey.remote
+        def read(_=0):
+            import numpy
+            return str(decimal.Decimal(2) / 3), numpy.geterr(), str(numpy.ones(1) / 3), csv.field_size_limit(), sys.getrecursionlimit()
+        @covey.remote
+        class Reader:
+            def read(self): return read()
+            def set(self): decimal.getcontext().prec = 2
+        actors = [Reader.options(shared=each).remote() for each in (False, True, True)]
+        def check():
+            assert [read.remote().result(), *read.map([0]), *(each.read.remote().result() for each in actors)] == [read()] * 5
+        with numpy.errstate(all="raise"), numpy.printoptions(precision=2), decimal.localcontext() as context:
+            check()
+            context.prec, context.rounding = 5, decimal.ROUND_DOWN
+            csv.field_size_limit(7), sys.setrecursionlimit(2000)
+            check()
+        check()
+        actors[0].set.remote().result()
+        decimal.getcontext().rounding = decimal.ROUND_DOWN
+        assert actors[0].read.remote().result()[0] == "0.66"
+    """)
+    assert not done.stderr
+
+
+@pytest.mark.parametrize("changed", [[], ["options.rate", "Limits.size", "TABLE['a'][0]", "COMPUTED", "REGISTRY['new']"]])
+def test_the_changed_state_of_a_module_is_reported(changed):
+    write(
+        "config.py",
+        """
+        class Options:
+            def __init__(self): self.rate, self.model, self.seen = 1, None, {}
+            def load(self):
+                self.model = self.seen["a"] = "model"
+        class Limits:
+            size = 1
+        options, TABLE, COMPUTED, REGISTRY, cache = Options(), dict(a=[1]), int("1"), {}, {}
+        def read():
+            cache[1] = options.load()
+            return options.rate, Limits.size, TABLE, COMPUTED, REGISTRY
+        """,
+    )
+    done = script(f"""
+        import config, covey
+        covey.init(1)
+        config.read()
+        call = covey.remote(lambda function: function())
+        call.remote(config.read).result()
+        {"; ".join(f"config.{each} = 5" for each in changed)}
+        call.remote(config.read).result()
+    """)
+    assert sorted(line.split()[2] for line in done.stderr.splitlines()) == sorted(f"config.{each}" for each in changed)

@@ -1,0 +1,194 @@
+"""Carries the global settings of well-known libraries, such as the precision of `decimal`, from a caller to its workers.
+
+The caller runs `refresh` and sends the result. A worker runs `watch_imports` at its start, and `apply` with what it gets. Neither imports
+a library for this: a worker sets one up when its own code imports it.
+"""
+
+import contextlib
+import functools
+import operator
+import pickle
+import sys
+import threading
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+import cloudpickle
+
+from . import _channel
+
+# By module, the pickle of each setting. It is empty if the value has none.
+State = Mapping[str, Mapping[str, bytes]]
+
+
+class _Library(NamedTuple):
+    read: Callable[[Any], dict[str, Any]]
+    write: Callable[[Any, str, Any], object]
+    sign: Callable[[Any], Any] | None = None  # changes with the settings, and is faster than `read`
+    is_per_thread: bool = False
+
+
+def _attributes(owner: Callable[[Any], Any], *names: str) -> _Library:
+    get = operator.attrgetter(*names)
+    return _Library(
+        lambda module: dict(zip(names, get(owner(module)), strict=True)),
+        lambda module, name, value: setattr(owner(module), name, value),
+        lambda module: get(owner(module)),
+    )
+
+
+def _functions(**getters: str) -> _Library:
+    """Takes the name of each getter by that of its setter."""
+    return _Library(
+        lambda module: {setter: getattr(module, getter)() for setter, getter in getters.items() if hasattr(module, getter)},
+        lambda module, setter, value: getattr(module, setter)(value),
+    )
+
+
+_DECIMAL = _attributes(lambda module: module.getcontext(), "prec", "rounding", "Emin", "Emax", "capitals", "clamp")
+_LOCALE = "LC_COLLATE", "LC_MONETARY", "LC_NUMERIC", "LC_TIME"
+
+
+def _write_numpy(numpy: Any, name: str, value: Any) -> None:
+    if name == "call":
+        numpy.seterrcall(value)
+    elif name in numpy.geterr():
+        numpy.seterr(**{name: value})
+    else:
+        numpy.set_printoptions(**{"formatter": numpy.get_printoptions()["formatter"], name: value})
+
+
+def _flat(options: dict[str, Any], prefix: str = "") -> dict[str, Any]:
+    found = {}
+    for name, value in options.items():
+        found.update(_flat(value, f"{prefix}{name}.") if type(value) is dict else {prefix + name: value})
+    return found
+
+
+_LIBRARIES = {
+    "sys": _functions(setrecursionlimit="getrecursionlimit", set_int_max_str_digits="get_int_max_str_digits"),
+    "csv": _functions(field_size_limit="field_size_limit"),
+    "locale": _Library(
+        lambda module: {name: module.setlocale(getattr(module, name)) for name in _LOCALE},
+        lambda module, name, value: module.setlocale(getattr(module, name), value),
+        lambda module: module.setlocale(module.LC_ALL),
+    ),
+    "decimal": _Library(
+        lambda module: {**_DECIMAL.read(module), "traps": module.getcontext().traps.copy()}, _DECIMAL.write, is_per_thread=True
+    ),
+    "mpmath": _attributes(lambda module: module.mp, "prec", "pretty", "trap_complex"),
+    "numpy": _Library(
+        lambda module: {**module.geterr(), "call": module.geterrcall(), **module.get_printoptions()}, _write_numpy, is_per_thread=True
+    ),
+    "pandas": _Library(
+        lambda module: {name: value for name, value in _flat(module.options.d).items() if name != "display.encoding"},
+        lambda module, name, value: module.set_option(name, value),
+        lambda module: module.options.d,
+    ),
+    "sklearn": _Library(
+        lambda module: module.get_config(), lambda module, name, value: module.set_config(**{name: value}), is_per_thread=True
+    ),
+    "matplotlib": _Library(
+        lambda module: {name: value for name, value in dict.items(module.rcParams) if not name.startswith(("backend", "interactive"))},
+        lambda module, name, value: module.rcParams.update({name: value}),
+        lambda module: tuple(dict.values(module.rcParams)),
+    ),
+    "torch": _functions(set_default_dtype="get_default_dtype"),
+}
+
+
+class _Thread(threading.local):
+    def __init__(self) -> None:
+        self.state: State = {}  # as of the last `refresh`; it is replaced, and never changed
+        self.signs: dict[str, Any] = {}
+        self.taken: State | None = None
+        self.applied: dict[str, Mapping[str, bytes]] = {}
+
+
+thread = _Thread()
+_defaults: dict[str, Mapping[str, bytes]] = {}
+_applied: dict[str, Mapping[str, bytes]] = {}
+_wanted: State = {}
+
+
+def _dump(value: Any) -> bytes:
+    try:
+        return cloudpickle.dumps(value)  # type: ignore[no-any-return]
+    except Exception:  # noqa: BLE001
+        return b""
+
+
+def _read(name: str) -> dict[str, bytes]:
+    return {key: _dump(value) for key, value in _LIBRARIES[name].read(sys.modules[name]).items()}
+
+
+def _copy(sign: Any) -> Any:
+    return {key: _copy(value) for key, value in sign.items()} if type(sign) is dict else sign
+
+
+def refresh() -> State:
+    """Returns the settings of the libraries that are loaded, as the same object until one changes."""
+    signs, modules = thread.signs, sys.modules
+    for name, library in _LIBRARIES.items():
+        if name in modules:
+            try:
+                if (sign := (library.sign or library.read)(modules[name])) != signs.get(name):
+                    thread.state, signs[name] = {**thread.state, name: _read(name)}, _copy(sign)
+            except (AttributeError, TypeError, ValueError):  # it is half imported, or another module of that name
+                continue
+    return thread.state
+
+
+def _set_up(name: str, is_forced: bool = False) -> None:
+    library, defaults = _LIBRARIES[name], _defaults[name]
+    applied = thread.applied if library.is_per_thread else _applied
+    before, wanted = applied.get(name, defaults), _wanted.get(name, defaults)
+    applied[name] = wanted
+    for key, data in wanted.items():
+        if key in defaults and (data != before.get(key) or (is_forced and data != defaults[key])):
+            try:
+                library.write(sys.modules[name], key, pickle.loads(data))
+            except Exception as failure:  # noqa: BLE001
+                cause = repr(failure) if data else "it cannot be pickled"
+                _channel.warn(f"a worker cannot take the caller's setting {key!r} of {name}: {cause}; set it in the task")
+
+
+def apply(theirs: State, is_forced: bool = False) -> None:
+    """Sets what the caller has changed since the last call. `is_forced` also repeats its earlier changes, which an import may have undone."""
+    global _wanted
+    if is_forced or theirs is not thread.taken or theirs is not _wanted:
+        _wanted = thread.taken = theirs
+        for name in list(_defaults):
+            _set_up(name, is_forced)
+
+
+def _note_import(name: str) -> None:
+    with contextlib.suppress(AttributeError, TypeError):  # another module of that name
+        _defaults[name] = _read(name)
+        _set_up(name)
+
+
+def _execute(loader: Any, module: Any) -> None:
+    del loader.exec_module
+    loader.exec_module(module)
+    _note_import(loader.name)
+
+
+class _Finder:
+    @staticmethod
+    def find_spec(name: str, path: Any = None, target: Any = None) -> Any:
+        if name not in _LIBRARIES or name in _defaults:
+            return None
+        later: list[Any] = sys.meta_path[sys.meta_path.index(_Finder) + 1 :]
+        spec = next(filter(None, (each.find_spec(name, path, target) for each in later if hasattr(each, "find_spec"))), None)
+        if spec is not None and getattr(spec.loader, "name", None) == name:  # the loader serves only this module
+            spec.loader.exec_module = functools.partial(_execute, spec.loader)
+        return spec
+
+
+def watch_imports() -> None:
+    """Notes the defaults of each library, now or when it is imported. It must run before the user's code."""
+    if _Finder not in sys.meta_path:
+        sys.meta_path.insert(0, _Finder)
+        for name in _LIBRARIES.keys() & sys.modules.keys():
+            _note_import(name)
