@@ -43,7 +43,7 @@ def test_a_command_notices_changes_of_the_files_that_it_uses_and_of_no_others():
 
 @pytest.mark.parametrize("failure", ["exit 1", "echo epoch 4 loss nan"])
 def test_a_corrected_trial_does_not_see_the_files_of_its_failure(failure):
-    flags = "--step=epoch", "--checkpoints=m{step}"
+    flags = "--step=epoch", "--checkpoints=m{step}", "--result=last"
     write("run.sh", "for e in 1 2 3; do echo old >m$e; echo epoch $e loss 0.$e; done; " + failure)
     resume(*flags, code=1)
     write("run.sh", "test -e m1 || echo new >m1; echo epoch 1 loss 5")

@@ -203,7 +203,12 @@ def send_output(kind: int, data: bytes) -> bool:
     return job is not None
 
 
+def warn_without_script(text: str) -> None:
+    """A tuning trial replaces this, because its output goes to a file."""
+    print(f"covey: warning: {text}", file=sys.stderr, flush=True)
+
+
 def warn(text: str) -> None:
     """Warns the script, or else on this process's standard error, which the launcher shows."""
     if not send_output(WARNING, text.encode(errors="backslashreplace")):
-        print(f"covey: warning: {text}", file=sys.stderr, flush=True)
+        warn_without_script(text)

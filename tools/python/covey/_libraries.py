@@ -65,6 +65,12 @@ def _flat(options: dict[str, Any], prefix: str = "") -> dict[str, Any]:
     return found
 
 
+def _read_keras(keras: Any) -> dict[str, Any]:
+    policy = keras.src.backend.common.global_state.get_global_attribute("dtype_policy")  # the public getter would set one
+    found = {"set_" + name: getattr(keras.config, name)() for name in ("floatx", "epsilon", "image_data_format")}
+    return {**found, "set_dtype_policy": policy and policy.name}
+
+
 _LIBRARIES = {
     "sys": _functions(setrecursionlimit="getrecursionlimit", set_int_max_str_digits="get_int_max_str_digits"),
     "csv": _functions(field_size_limit="field_size_limit"),
@@ -88,6 +94,7 @@ _LIBRARIES = {
     "sklearn": _Library(
         lambda module: module.get_config(), lambda module, name, value: module.set_config(**{name: value}), is_per_thread=True
     ),
+    "keras": _Library(_read_keras, lambda module, setter, value: value and getattr(module.config, setter)(value), is_per_thread=True),
     "matplotlib": _Library(
         lambda module: {name: value for name, value in dict.items(module.rcParams) if not name.startswith(("backend", "interactive"))},
         lambda module, name, value: module.rcParams.update({name: value}),

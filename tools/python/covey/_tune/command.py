@@ -143,9 +143,13 @@ def run_study(
     has_own_python = any(options.get(each) for each in ("pip", "conda", "image"))
     trial = _trial_command(function, space, "" if has_own_python else sys.executable)
 
-    pickled, uses, choices = script.dump(function, space), Fingerprint(function), Choices(space)
+    pickled, inherited, constants = script.dump(function, space)
+    uses, choices = Fingerprint(function), Choices(space)
+    arguments = inherited.arguments if uses.names & {"argv", "parse_args", "parse_known_args"} else []
+    digest = Fingerprint([uses.digest, constants, arguments]).digest if constants or arguments else uses.digest
     plan = Plan(
         function=pickled,
+        arguments=inherited.arguments,
         metrics=[name for names in goals.values() for name in names],
         selection=[each.partition("=")[2] for each in _flags({"select": options.get("select")})],
         combines=options.get("combine") not in (None, False, "none"),
@@ -155,7 +159,7 @@ def run_study(
     )
     prefixes = tuple(os.path.join(each, "lib") for each in (sys.prefix, sys.base_prefix))
     paths = [_relative(each) for each in sys.path if isinstance(each, str) and not each.startswith(prefixes)]
-    blocks = pickle.dumps(paths) + pickle.dumps(plan), uses.digest.encode(), choices.dump()
+    blocks = pickle.dumps(paths) + pickle.dumps(plan), digest.encode(), choices.dump()
     document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
     found = _read_study(document, choices)
     assert found.best is not None

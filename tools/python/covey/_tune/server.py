@@ -19,7 +19,7 @@ import threading
 from collections.abc import Mapping
 from typing import Any, NamedTuple, NoReturn
 
-from .. import _devices
+from .. import _devices, _libraries
 from . import preloading, script
 from .ending import QuickExit
 from .reporting import Assignment, Dialog
@@ -36,6 +36,7 @@ class Plan(NamedTuple):
     """What is the same for all trials of a run."""
 
     function: bytes  # from script.dump
+    arguments: list[str]  # of the script
     metrics: list[str]
     selection: list[str]
     combines: bool
@@ -78,6 +79,8 @@ class _Relay:
             return _next_request()
         if kind == "pruned":
             _say(kind)
+        elif kind == "warning":
+            _say("warning " + " ".join(request["text"].split()))
         elif kind == "result":
             self._forward(request)
         elif request["rank"] != 0 and not self._plan.combines and "rank" not in self._selected:
@@ -200,7 +203,8 @@ def _fork_trials(plan: Plan, arguments: list[str]) -> Assignment:
 def serve() -> None:
     plan: Plan = pickle.load(sys.stdin.buffer)
     arguments = sys.argv[1:]
-    del sys.argv[1:]
+    sys.argv[1:] = plan.arguments
+    _libraries.watch_imports()
     _adopt_orphans()
     ending = QuickExit()
     preloading.preload(plan.named_modules, plan.found_modules)
