@@ -72,3 +72,22 @@ def test_the_changed_state_of_a_module_is_reported(changed):
         call.remote(config.read).result()
     """)
     assert sorted(line.split()[2] for line in done.stderr.splitlines()) == sorted(f"config.{each}" for each in changed)
+
+
+def test_the_filters_of_a_logger_see_each_record_once():
+    done = script("""
+        import logging, covey
+        covey.init(1)
+        logger, seen = logging.getLogger("app"), []
+        def redact(record):
+            seen.append(record.args)
+            record.args = ("***",)
+            return "noise" not in record.msg
+        logger.addFilter(redact)
+        log = covey.remote(lambda: [logger.warning(each, "secret") for each in ("key %s", "noise %s")])
+        log.remote().result()
+        logger.addHandler(logging.StreamHandler()), logging.root.addHandler(logging.StreamHandler())
+        log.remote().result()
+        assert seen == [("secret",)] * 4
+    """)
+    assert done.stderr == "key ***\n" * 3

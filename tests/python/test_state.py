@@ -281,3 +281,45 @@ def test_a_script_that_hashes_as_its_tasks_do_is_warned(is_compared):
         work.remote("a").result() == {"part('a')" if is_compared else 0}
     """
     assert ("PYTHONHASHSEED=1" in script(text, PYTHONHASHSEED="random").stderr) == is_compared
+
+
+def test_lasting_state_is_replaced_only_when_the_script_changes_it():
+    done = script("""
+        import covey
+        covey.init(1)
+        columns = ["a"]
+        state = {"columns": columns, "scale": 1}
+        def prepare(given):
+            given["scale"] = 10
+            given["columns"].append("b")
+        def read(_=None):
+            return state["scale"], columns, state["columns"] is columns
+        with covey.Executor(1, initializer=prepare, initargs=(state,)) as executor:
+            assert [*executor.map(read, [0]), executor.submit(read, state).result()] == [(10, ["a", "b"], True)] * 2
+        class Order:
+            count, fields = 0, columns
+        @covey.remote
+        class Store:
+            def add(self, *_):
+                Order.count += 1
+                return Order.count
+        store = Store.remote()
+        assert [store.add.remote(*each).result() for each in ([], [Order(), columns], [Order()])] == [1, 2, 3]
+        Order.count = 10
+        assert store.add.remote(Order()).result() == 11
+    """)
+    assert "have changed 'Order'" in done.stderr and done.stderr.count("warning") == 1
+
+
+def test_an_array_in_an_empty_place_is_undone_or_its_changes_are_reported():
+    done = script("""
+        import numpy, covey
+        covey.init(1)
+        small, large = {}, {}
+        def step(_):
+            small.setdefault(0, numpy.zeros(2))[0] += 1
+            large.setdefault(0, numpy.zeros(5000))[0] += 1
+            return small[0][0]
+        assert covey.remote(step).map(range(4)) == [1] * 4
+    """)
+    assert "'small' in place, which neither" in done.stderr and "'large' in place, which later tasks" in done.stderr

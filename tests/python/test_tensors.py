@@ -145,3 +145,17 @@ def test_hybrid_sharding_shards_within_hosts_and_replicates_across_them():
         "2 [2, 3] [0, 2] [0, 3, 6, 9]",
         "2 [2, 3] [1, 3] [12, 15, 18, 21]",
     ]
+
+
+def test_the_gradients_of_a_global_model_do_not_add_up():
+    done = script("""
+        import torch, covey
+        covey.init(1)
+        model = torch.nn.Linear(1, 1)
+        @covey.remote
+        def gradient(x):
+            model(torch.tensor([x])).sum().backward()
+            return model.weight.grad.item()
+        assert [gradient.remote(1.0).result() for _ in range(3)] + gradient.map([1.0] * 3) == [1.0] * 6
+    """)
+    assert "'model' in place" in done.stderr

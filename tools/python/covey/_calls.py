@@ -77,6 +77,8 @@ def start(
     kwargs: dict[str, Any],
     initializer: _native.Code | None = None,
 ) -> _native.Call:
+    if type(function) is Published and function.instances:
+        function = function.for_arguments(args)
     code = session.code.code_of(function)
     data, links = dump_call(session, function if code is None else None, args, kwargs, options.retry_on)
     return session.native.call(options.native, group, code, session.code.context(), initializer, data, links)

@@ -20,6 +20,7 @@ from . import _mapped, _pickling
 from ._protocol import ATOMS
 
 _MAX_PLAIN_SIZE = 1000
+_MAX_COMPARED_ELEMENTS = 1 << 22  # of a loaded array
 _MAX_VISITS = 10_000
 _MAX_UNHASHED_BYTES = 1 << 16
 
@@ -47,6 +48,15 @@ def is_random_generator(value: Any) -> bool:
     return isinstance(value, kinds) and type(value).__name__ != "SystemRandom" and not _pickling.is_hidden_generator(value)
 
 
+def _array_size(value: Any) -> int | None:
+    """Returns the number of elements, if it is an array or tensor of numbers in the main memory."""
+    if type(value) is getattr(sys.modules.get("numpy"), "ndarray", None):
+        return None if value.dtype.hasobject else int(value.size)
+    if type(value) is getattr(sys.modules.get("torch"), "Tensor", None) and value.device.type == "cpu":
+        return int(value.numel())
+    return None
+
+
 def _is_plain(value: Any) -> bool:
     """Returns whether it is a small amount of numbers and text, as a setting or a count is."""
     size, unseen = 0, [value]
@@ -57,6 +67,10 @@ def _is_plain(value: Any) -> bool:
             if size > _MAX_PLAIN_SIZE:
                 return False
             unseen += () if isinstance(value, str) else value.values() if isinstance(value, dict) else value
+        elif (elements := _array_size(value)) is not None:
+            size += elements
+            if size > _MAX_PLAIN_SIZE:
+                return False
         elif type(value) is bytes or (can_change(value) and not isinstance(value, (numbers.Number, datetime.date, datetime.timedelta))):
             return False
     return True
@@ -96,6 +110,8 @@ class _Pickler(pickle.Pickler):
             return int, (id(value),)
         if hasattr(type(value), "_ndarray") and type(value).__module__.startswith("pandas"):  # its pickle has a cache that reading fills
             return int, (value._ndarray, value.dtype)
+        if issubclass(type(value), getattr(sys.modules.get("torch"), "Tensor", ())) and value.is_leaf and value.grad is not None:
+            return int, (value.detach(), value.grad)  # its own pickle lacks the gradient
         if _is_code(value):
             return int, (id(getattr(value, "__code__", type(value))),)
         if (file := _mapped.file_of(value)) is not None:
@@ -190,7 +206,7 @@ class Snapshot:
         buffers: list[pickle.PickleBuffer] = []
         pickler = (_PicklerWithout if self._loaded else _Pickler)(file, _pickling.PROTOCOL, buffer_callback=buffers.append)
         if isinstance(pickler, _PicklerWithout):
-            pickler.left_out = self._loaded
+            pickler.left_out = {key: each for key, each in self._loaded.items() if not 0 < (_array_size(each) or 0) <= _MAX_COMPARED_ELEMENTS}
         try:
             pickler.dump(self._roots)
         except Exception:  # noqa: BLE001

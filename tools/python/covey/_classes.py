@@ -16,6 +16,8 @@ installed: dict[str, tuple[type, int | None]] = {}
 current: set[str] | None = None
 # While it is a list, it collects the updates of classes that other threads may be using, whose new methods still lack their globals.
 postponed: list[tuple[type, SetState, Any]] | None = None
+# The classes that keep their attributes, although the pickle that is being loaded has them too.
+unchanged: list[type] = []
 
 
 def identify(kind: type, arguments: tuple[Any, ...]) -> str:
@@ -36,6 +38,8 @@ def make(maker: Callable[..., type], arguments: tuple[Any, ...]) -> type:
 
 
 def fill(kind: type, setter: SetState, state: Any) -> type:
+    if kind in unchanged:
+        return kind
     if postponed is not None and kind not in _empty:
         postponed.append((kind, setter, state))
         return kind

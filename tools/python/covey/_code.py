@@ -19,6 +19,7 @@ from ._protocol import ATOMS
 REUSABLE = 1  # this bit of a key says that a worker may keep the loaded function, and not only its pickle
 _MISSING = object()
 _MAX_FUNCTIONS = 512
+_MAX_REPEATED_BYTES = 16 << 10
 
 
 class Wrapper:
@@ -83,6 +84,8 @@ class _Captured:
         return is_importable(value, value) or (kind is types.FunctionType and self._add_function(value))
 
     def _add_function(self, function: types.FunctionType) -> bool:
+        if _globals.lists_subclasses(function.__code__):
+            return False
         names = {*_global_names(function.__code__), *(_globals.names_in_queries(function.__code__) or ())}
         variables = [(function.__globals__, name) for name in names]
         variables += [(each, name) for each in (function.__kwdefaults__ or {}, function.__dict__) for name in each]
@@ -111,8 +114,21 @@ def _check_imported_generators(function: Any) -> None:
 class Published:
     """A function as it was pickled once, for all calls of a map."""
 
-    def __init__(self, code: _native.Code) -> None:
-        self.code = code
+    def __init__(self, code: _native.Code, function: Any = None, instances: dict[int, Any] | None = None) -> None:
+        """`function` is None if it is too large to be sent with each call. `instances` are as for `_globals.dump`."""
+        self.code, self._function, self.instances = code, function, instances or {}
+
+    def for_arguments(self, args: tuple[Any, ...]) -> Any:
+        """Returns the function itself if it has captured one of the arguments, which only a common pickle preserves."""
+        if self.instances.keys().isdisjoint(map(id, args)):
+            return self
+        if self._function is None:
+            _globals.warn_once(
+                "map()",
+                "an argument of this map is also in the function's globals, and arrives as a copy that does not equal the one there; "
+                "pass an index or key instead",
+            )
+        return self if self._function is None else self._function
 
 
 class Publisher:
@@ -174,12 +190,15 @@ class Publisher:
             return Published(code)
         _assignments.check(function)
         _libraries.refresh()
-        return Published(self._publish(*_globals.dump_code(function), REUSABLE if _Captured().add(function) else 0))
+        instances: dict[int, Any] = {}
+        data, handles = _globals.dump_code(function, instances)
+        code = self._publish(data, handles, REUSABLE if _Captured().add(function) else 0)
+        return Published(code, function if instances and len(data) < _MAX_REPEATED_BYTES else None, instances)
 
     def initializer(self, function: Callable[..., Any], args: tuple[Any, ...]) -> _native.Code:
         """Its key is new, so the interpreters that have run it serve no other executor."""
         _assignments.note_initializer(function)
-        return self._publish(*_globals.dump_code((function, args, os.urandom(8))), 0)
+        return self._publish(*_globals.dump_code((function, args, os.urandom(8)), named=args), 0)
 
     def _publish(self, data: bytes, handles: list[Any] | None, reusable: int) -> _native.Code:
         identity = os.urandom(8) if handles else importlib.util.source_hash(data)

@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
-from . import _assignments, _calls, _native, _options, _session
+from . import _assignments, _calls, _native, _options, _pickling, _session
 from ._code import Published
 from ._future import Future
 from ._session import Path
@@ -42,6 +42,13 @@ def _close(session: _session.Session, group: _native.Group) -> None:
 def _close_later(session: _session.Session, group: _native.Group) -> None:
     if not _native.is_forked():
         threading.Thread(target=_close, args=(session, group), name="covey-shutdown", daemon=True).start()
+
+
+class _Elsewhere:
+    """What a call gets for an executor. Libraries keep their pool in the objects that they send, where no task uses it."""
+
+    def __getattr__(self, name: str) -> Any:
+        raise AttributeError("an executor works only in the process that has created it; in a task, use covey.remote or a new executor")
 
 
 class Executor(concurrent.futures.Executor):
@@ -136,6 +143,10 @@ class Executor(concurrent.futures.Executor):
             return _stopped_by_interrupt(super().map(function, *iterables, timeout=timeout, **options), stop)
         chunks = super().map(function, _chunks(zip(*iterables), chunksize), timeout=timeout, **options)
         return (result for chunk in _stopped_by_interrupt(chunks, stop) for result in chunk)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        _pickling.links_of_pickle("an executor")
+        return _Elsewhere, ()
 
     def kill_workers(self) -> None:
         """Shuts it down without waiting, and stops its calls as `covey.cancel` does. Other work on the same workers goes on."""

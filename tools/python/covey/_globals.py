@@ -21,7 +21,7 @@ import warnings
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from . import _channel, _classes, _guards, _kept, _pickling
+from . import _channel, _classes, _guards, _kept, _lasting, _pickling
 from ._changes import can_change, is_random_generator
 from ._kept import Key, namespace
 from ._pickling import PROTOCOL, Links
@@ -112,6 +112,11 @@ def names_in_queries(code: types.CodeType) -> tuple[str, ...] | None:
     return tuple(sorted(names.difference(*((*each.co_varnames, *each.co_cellvars, *each.co_freevars) for each in codes))))
 
 
+@functools.lru_cache(maxsize=1024)
+def lists_subclasses(code: types.CodeType) -> bool:
+    return any("__subclasses__" in each.co_names for each in _guards.with_inner_code(code))
+
+
 class _Attributes:
     """Sets the attributes of a class when it is loaded."""
 
@@ -131,6 +136,7 @@ class _PartPickler(_pickling.Pickler):
         self.classes: list[Key] = []
         self._found, self._title = found, title
         self.looks_up_names = False
+        self.lists_subclasses = False
 
     def reducer_override(self, value: Any) -> Any:
         if self._title is not None:
@@ -157,6 +163,7 @@ class _PartPickler(_pickling.Pickler):
             return reduced
         self._add_own_name(function)
         _check_hashing(code)
+        self.lists_subclasses |= lists_subclasses(code)
         for name, value in state[1]["__globals__"].items():
             self._found.setdefault((module, name), value)
         state[1]["__globals__"] = {}
@@ -192,7 +199,12 @@ class _Group:
         self.pickler = _PartPickler(found, title if len(keys) == 1 and keys[0] != _VALUE else None)
         self.pickler.may_share_arrays = keys == [_VALUE]  # a global must have its bytes in its digest
         before = len(links[0]), len(links[1] or ())
-        _pickling.dump_with(self.pickler, self.values, links)
+        try:
+            _pickling.dump_with(self.pickler, self.values, links)
+        except (TypeError, pickle.PicklingError) as failure:
+            if keys[0][0] and hasattr(failure, "add_note"):
+                failure.add_note(f"covey sends the global {title} because the call uses it; create or import it in the function instead")
+            raise
         self.data, self.classes = self.pickler.file.getvalue(), self.pickler.classes
         self.has_handles = before != (len(links[0]), len(links[1] or ()))
 
@@ -202,6 +214,7 @@ class _Group:
     def objects(self) -> dict[int, tuple[int, Any]]:
         return {} if self.pickler is None else self.pickler.memo.copy()  # type: ignore[no-any-return]
 
+    @functools.cached_property
     def digest(self) -> int | None:
         """Assigning an equal but new object counts as a change. The same bytes can stand for different handles."""
         if self.has_handles:
@@ -267,6 +280,8 @@ class Bundle(NamedTuple):
     # The classes without their attributes. They come first, so that no `__init_subclass__` or metaclass of the script runs for them again.
     classes: bytes | None
     looks_up_names: bool
+    digests: dict[Key, int | None]  # of each part by itself
+    subclasses: list[str]  # the identities of those that the code may list, in the order of their definitions
 
     def open(self, loaded: list[Any] | None = None, has_come_with_call: bool = True) -> Any:
         """Updates the globals and classes, and returns the value.
@@ -288,13 +303,22 @@ class Bundle(NamedTuple):
             self._drop_old_values()
         classes = None  # keeps them alive
         for keys, digest, data in self.groups:
-            if digest is None or not all(loaded if key == _VALUE else _kept.digest_of(key) == digest for key in keys):
+            if not is_task:
+                classes = classes or (self.classes and pickle.loads(self.classes))
+                values = _lasting.update(keys, self.digests, data, _VALUE in keys and (digest is None or not loaded))
+                if _VALUE in values:
+                    loaded[:] = [values[_VALUE], None]
+            elif digest is None or not all(loaded if key == _VALUE else _kept.digest_of(key) == digest for key in keys):
                 classes = classes or (self.classes and pickle.loads(self.classes))
                 for key, value in zip(keys, pickle.loads(data), strict=True):
                     if key == _VALUE:
                         loaded[:] = [value, None]
                     else:
                         _kept.install(key, digest, value)
+        for identity in self.subclasses:
+            kind = _classes.installed[identity][0]
+            with contextlib.suppress(TypeError):
+                type.__setattr__(kind, "__bases__", kind.__bases__)  # which makes it the last of their subclasses
         for keys, digest, _ in self.groups if is_watched else ():
             if digest and _VALUE not in keys:
                 _kept.watch(keys, has_come_with_call)
@@ -335,25 +359,52 @@ def finish_call() -> None:
     _opened.clear()
 
 
-def dump(value: Any, links: Links) -> bytes:
-    """Returns the pickle of a Bundle, or of a list with only the value if that uses no globals and classes."""
+def _has_identity(value: Any) -> bool:
+    kind: Any = type(value)
+    return kind.__eq__ is object.__eq__ and not str(kind.__module__).startswith(("builtins", "covey.")) and can_change(value)
+
+
+def _subclasses(parts: list[_Group]) -> list[type]:
+    """Returns the script's subclasses of the classes in the parts, if their code asks for subclasses."""
+    if not any(part.pickler is not None and part.pickler.lists_subclasses for part in parts):
+        return []
+    kinds = [each for part in parts for _, each in part.objects().values() if issubclass(type(each), type)]
+    bases = [each for each in kinds if str(each.__module__).partition(".")[0] not in sys.stdlib_module_names]
+    return [each for base in dict.fromkeys(bases) for each in type.__subclasses__(base) if _pickling.is_by_value(str(each.__module__))]
+
+
+def dump(value: Any, links: Links, instances: dict[int, Any] | None = None, named: tuple[Any, ...] = ()) -> bytes:
+    """Returns the pickle of a Bundle, or of a list with only the value if that uses no globals and classes.
+
+    `instances` gets, by id, the objects of Python classes in it that equal only themselves, and so no copy. Those of `named` that are
+    mutable globals of the script are sent as such, although no code may use their names.
+    """
     found: dict[Key, Any] = {_VALUE: value}
+    for wanted in filter(can_change, named):
+        found.update({("__main__", name): each for name, each in namespace("__main__").copy().items() if each is wanted})
     parts = [_Group([_VALUE], found, links)]
-    if len(found) == 1 and not parts[0].looks_up_names():
-        return parts[0].data
+    subclasses: list[type] = []
     while len(parts) < len(found):
         parts += [_Group([key], found, links) for key in list(found)[len(parts) :]]
+        if len(parts) == len(found) and (subclasses := _subclasses(parts)):
+            _PartPickler(found, None).dump(subclasses)
+    for part in parts if instances is not None else ():
+        instances.update((id(each), each) for _, each in part.objects().values() if _has_identity(each))  # type: ignore[union-attr]
+    if len(found) == 1 and not parts[0].looks_up_names():
+        return parts[0].data
     groups = _in_order(_join_sharing(parts, found, links))
     kinds = [each.parts[0] for each in found.values() if type(each) is _Attributes and not issubclass(each.parts[0], enum.Enum)]
     has_hooks = any(type(each) in kinds or "__init_subclass__" in vars(each) for each in kinds)
     classes = _Group([_VALUE], {_VALUE: kinds}, links).data if has_hooks else None
-    pickles = [(each.keys, 0 if each.keys == [_VALUE] else each.digest(), each.data) for each in groups]
-    return pickle.dumps(Bundle(pickles, classes, any(map(_Group.looks_up_names, parts))), PROTOCOL)
+    pickles = [(each.keys, 0 if each.keys == [_VALUE] else each.digest, each.data) for each in groups]
+    digests = {part.keys[0]: part.digest for part in parts[1:]}
+    order = [key[1] for kind in subclasses for key, each in found.items() if type(each) is _Attributes and each.parts[0] is kind]
+    return pickle.dumps(Bundle(pickles, classes, any(map(_Group.looks_up_names, parts)), digests, order), PROTOCOL)
 
 
-def dump_code(value: Any) -> Payload:
+def dump_code(value: Any, instances: dict[int, Any] | None = None, named: tuple[Any, ...] = ()) -> Payload:
     handles: list[Any] = []
-    return dump(value, (handles, None, [])), handles or None
+    return dump(value, (handles, None, []), instances, named), handles or None
 
 
 def unpack(loaded: Any) -> Any:

@@ -54,7 +54,7 @@ def digest_of(key: Key) -> int | None:
     return _received(key)[1]
 
 
-def _name_of(key: Key) -> str:
+def name_of(key: Key) -> str:
     return key[1] if key[0] else getattr(_received(key)[0], "__name__", "")
 
 
@@ -104,14 +104,14 @@ def release_handles() -> None:
             _classes.installed.pop(name, None)
 
 
-def _is_assigned(key: Key) -> bool:
+def is_assigned(key: Key) -> bool:
     return key in _variables and namespace(key[0]).get(key[1]) is not _variables[key][0]
 
 
 def _kept_values() -> Iterator[tuple[Key, frozenset[str]]]:
     """Yields each global or class in which tasks may have left something, with the names that the code which loads it uses."""
     for key in [*_variables, *(key for key in _watches if not key[0])]:
-        places = {key[1]} if _is_assigned(key) else set()
+        places = {key[1]} if is_assigned(key) else set()
         if (watched := _watches.get(key)) is not None:
             places |= watched.snapshot.cached_names | watched.snapshot.loaded_names
             places |= {key[1]} if watched.snapshot.has_loaded() else set()
@@ -132,7 +132,7 @@ def drop_outdated_loads(digests: dict[Key, int]) -> None:
 
 
 def _holds_loaded_value(key: Key) -> bool:
-    return (_is_assigned(key) and _variables[key][0] is None) or (key in _watches and _watches[key].snapshot.has_loaded())
+    return (is_assigned(key) and _variables[key][0] is None) or (key in _watches and _watches[key].snapshot.has_loaded())
 
 
 def hide_all_but(brought: set[Key]) -> None:
@@ -177,7 +177,7 @@ class _Watch:
 
 
 def _undo(changed: _Watch) -> None:
-    names = [_name_of(key) for key in changed.keys]
+    names = [name_of(key) for key in changed.keys]
     text = f"a task has changed the {'global' if changed.keys[0][0] else 'class'} {' or '.join(map(repr, names))} in place"
     if changed.snapshot.has_loaded():
         text += ", which later tasks in its process see, because it also holds something that a task has loaded"
@@ -185,7 +185,7 @@ def _undo(changed: _Watch) -> None:
         # A flag or a model must not stay without a table that was filled along with it.
         others = [key for key, used in _kept_values() if key not in changed.keys and not used.isdisjoint(names)]
         text += ", which some later tasks may have seen" if changed.unchecked > 1 else ", which neither the script nor later tasks see"
-        text += f", so they load {_name_of(others[0])!r} again too" if others else ""
+        text += f", so they load {name_of(others[0])!r} again too" if others else ""
         _forget([*changed.keys, *others])
     if text not in _warned and len(_warned) < _MAX_WARNINGS:
         _warned.add(text)

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 import cloudpickle
 
 from . import _channel
+from ._protocol import ATOMS
 
 # By module, the pickle of each setting. It is empty if the value has none.
 State = Mapping[str, Mapping[str, bytes]]
@@ -120,7 +121,7 @@ _wanted: State = {}
 
 def _dump(value: Any) -> bytes:
     try:
-        return cloudpickle.dumps(value)  # type: ignore[no-any-return]
+        return pickle.dumps(value) if type(value) in ATOMS else bytes(cloudpickle.dumps(value))
     except Exception:  # noqa: BLE001
         return b""
 

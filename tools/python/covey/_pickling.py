@@ -1,5 +1,6 @@
 """Pickles values that may contain objects, actors and futures, which travel beside the bytes."""
 
+import enum
 import functools
 import io
 import marshal
@@ -12,7 +13,7 @@ from typing import Any
 
 import cloudpickle
 
-from . import _caches, _channel, _classes, _layout, _mapped, _native, _tensors
+from . import _caches, _channel, _classes, _layout, _mapped, _native, _reducers, _tensors
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
@@ -89,6 +90,8 @@ _REDUCERS: dict[str, Callable[[Any], Any]] = {
     "code": lambda code: (marshal.loads, (_marshal(code, code.co_filename),)) if type(code) is types.CodeType else NotImplemented,
     "_lru_cache_wrapper": _reduce_cache,
     "cached_property": _reduce_cached_property,
+    "object": _reducers.reduce_sentinel,
+    **dict.fromkeys(("_MISSING_TYPE", "_KW_ONLY_TYPE", "_HAS_DEFAULT_FACTORY_CLASS"), _reducers.reduce_marker),
     "Random": _reduce_generator,
     "RandomState": _reduce_generator,
     "TypedStorage": _tensors.reduce_storage,
@@ -109,18 +112,22 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         kind = type(value)
         if kind is types.FunctionType:
             reduced = super().reducer_override(value)
-            return reduced if reduced is NotImplemented else self.reduce_function(value, reduced)
+            return reduced if reduced is NotImplemented else _reducers.reduce_dispatcher(value) or self.reduce_function(value, reduced)
         if issubclass(kind, type):
             reduced = super().reducer_override(value)
             if reduced is NotImplemented or len(reduced) == 2:
                 return reduced
             maker, arguments, state, _, _, setter = reduced
             state[0].pop("__slotnames__", None)  # a cache of pickle's
+            if issubclass(value, enum.Enum):
+                setter, state = _reducers.with_members(value, setter, state)
             return self.reduce_class(value, _classes.identify(value, arguments), (_classes.make, (maker, arguments)), setter, state)
         if kind.__name__ in ("ndarray", "memmap") and (mapped := _mapped.reduce(value, _is_writing_call())) is not None:
             return mapped
         if kind.__name__ == "ndarray" and self.may_share_arrays and _state.reduce_array is not None:
             return _state.reduce_array(value)
+        if issubclass(kind, (BaseException, types.ModuleType)) and kind not in self.dispatch_table:
+            return _reducers.reduce_exception(value) if issubclass(kind, BaseException) else _reducers.reduce_module(value)
         reducer = _REDUCERS.get(kind.__name__)
         return NotImplemented if reducer is None else reducer(value)
 

@@ -16,6 +16,7 @@ from ._protocol import LOG_RECORD, WARNING
 # A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
 LoggerState = tuple[int, bool, bool, bool]
 _PLAIN_LOGGER: LoggerState = logging.NOTSET, True, False, False
+_MAX_RECORDS = 64
 _MARK = -1  # a level that nobody logs at
 
 
@@ -39,6 +40,7 @@ def _directory() -> str:
         return _start_directory
 
 
+_records: dict[tuple[Any, ...], logging.LogRecord | None] = {}  # the latest ones of tasks, after the filters
 _start_directory = ""
 _current: tuple[tuple[Any, ...], Settings, tuple[Any, ...]] | None = None
 
@@ -104,36 +106,65 @@ def _category(names: list[tuple[str, str]]) -> type:
     return _CategoryByName(re.sub(r"\W", "_", names[0][1]) if names else "Nothing", (Warning,), {"names": names})
 
 
+def _handlers_of(logger: str | None) -> list[logging.Handler]:
+    return list(filter(None, [logging.lastResort])) if logger is None else logging.getLogger(logger).handlers
+
+
 def _signature_of(handler: logging.Handler) -> tuple[str, str]:
     return type(handler).__qualname__, getattr(handler, "baseFilename", "")
 
 
-class _Forwarder(logging.Handler):
-    """Stands for the handlers that a logger has in the script."""
+def _name_of_filter(each: Any) -> tuple[str, str]:
+    return str(getattr(each, "__module__", "")), getattr(each, "__qualname__", type(each).__qualname__)
 
-    def __init__(self, logger: str) -> None:
-        super().__init__()
+
+def _is_plain(value: Any, depth: int = 4) -> bool:
+    if type(value) in (dict, list, tuple):
+        return depth > 0 and all(_is_plain(each, depth - 1) for each in ([*value, *value.values()] if type(value) is dict else value))
+    return type(value) in (str, int, float, bool, type(None))
+
+
+class _Forwarder(logging.Handler):
+    """Stands for the handlers that a logger has in the script, or with None for the handler of last resort."""
+
+    def __init__(self, logger: str | None, level: int = logging.NOTSET) -> None:
+        super().__init__(level)
         self._logger = logger
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
             # A module that adds a handler when it is imported has done so in both processes.
-            own = [_signature_of(each) for each in logging.getLogger(self._logger).handlers]
-            plain = (str, int, float, bool, type(None))
-            fields = {name: value if type(value) in plain else str(value) for name, value in vars(record).items()}
+            own = [_signature_of(each) for each in _handlers_of(self._logger)]
+            filters = [_name_of_filter(each) for each in logging.getLogger(record.name).filters]
+            fields = {name: value if _is_plain(value) else str(value) for name, value in vars(record).items()}
             text = logging.Formatter().formatException(record.exc_info) if record.exc_info else record.exc_text
-            fields.update(msg=record.getMessage(), args=None, exc_info=None, exc_text=text)
-            if not _channel.send_output(LOG_RECORD, pickle.dumps((self._logger, own, fields))) and len(own) == 1:
+            fields.update(exc_info=None, exc_text=text)
+            if not _is_plain((record.msg, record.args)):
+                fields.update(msg=record.getMessage(), args=None)
+            if not _channel.send_output(LOG_RECORD, pickle.dumps((self._logger, own, filters, id(record), fields))) and len(own) == 1:
                 print(self.format(record), file=sys.stderr)
         except Exception:  # noqa: BLE001
             self.handleError(record)
 
 
+def _filtered(record: logging.LogRecord, passed: list[tuple[str, str]]) -> logging.LogRecord | None:
+    filterer = logging.Filterer()
+    filterer.filters = [each for each in logging.getLogger(record.name).filters if _name_of_filter(each) not in passed]
+    result: Any = filterer.filter(record)
+    return result if isinstance(result, logging.LogRecord) else record if result else None
+
+
 def handle_record(data: bytes) -> None:
-    """Gives the record of a task to the script's handlers."""
-    name, served, fields = pickle.loads(data)
-    record = logging.makeLogRecord(fields)
-    for handler in logging.getLogger(name).handlers:
+    """Gives the record of a task to the script's filters and handlers. It arrives for each logger with handlers, and is filtered once."""
+    name, served, passed, address, fields = pickle.loads(data)
+    key = address, fields.get("process"), fields.get("created"), str(fields.get("msg"))
+    if key not in _records:
+        if len(_records) >= _MAX_RECORDS:
+            del _records[next(iter(_records))]
+        _records[key] = _filtered(logging.makeLogRecord(fields), passed)
+    if (record := _records[key]) is None:
+        return
+    for handler in _handlers_of(name):
         if record.levelno >= handler.level and _signature_of(handler) not in served:
             handler.handle(record)
 
@@ -197,6 +228,8 @@ def apply(theirs: Settings) -> None:
         Applied.filters = [(action, text, _category(names), *rest) for action, text, names, *rest in theirs.filters]
         warnings.resetwarnings()
         warnings.filters.extend([*Applied.filters, *own])  # type: ignore[attr-defined]
+    if before is None:
+        logging.lastResort = _Forwarder(None, logging.WARNING)  # type: ignore[assignment]
     loggers = before.loggers if before is not None else {}
     for name in loggers.keys() | theirs.loggers.keys():
         if loggers.get(name) != theirs.loggers.get(name):

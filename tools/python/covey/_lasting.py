@@ -1,0 +1,101 @@
+"""Installs the script's globals and classes where state lasts: in actors, and in the processes of an executor with an initializer.
+
+A value is replaced only if the script has changed that value, whatever else is in the same pickle.
+"""
+
+import itertools
+import pickle
+from collections.abc import Iterator
+from typing import Any
+
+from . import _channel, _classes, _kept
+from ._changes import Snapshot, can_change
+from ._kept import Key
+
+_MAX_OBJECTS = 1000
+_MAX_COMPARED_BYTES = 16 << 10
+_MAX_KEYS = 4096
+
+_objects: dict[Key, list[Any]] = {}  # those in each global when it was received
+_snapshots: dict[Key, Snapshot] = {}
+_warned: set[Key] = set()
+
+
+def _slots(value: Any) -> Iterator[tuple[Any, Any, Any]]:
+    """Yields the container, key and value of the first items or attributes."""
+    items: Any = ()
+    if issubclass(type(value), dict):
+        items = dict.items(value)
+    elif type(value) in (list, tuple):
+        items = enumerate(value)
+    elif type(value).__dictoffset__ and can_change(value):
+        try:
+            value = object.__getattribute__(value, "__dict__")
+            items = value.items()
+        except AttributeError:
+            pass
+    return ((value, key, each) for key, each in list(itertools.islice(items, _MAX_OBJECTS)))
+
+
+def _objects_in(value: Any) -> list[Any]:
+    """Copies of a value give their objects in the same order."""
+    found, seen = [value], {id(value)}
+    for owner in found:
+        for _, _, each in _slots(owner) if len(found) < _MAX_OBJECTS else ():
+            if id(each) not in seen and (type(each) is tuple or can_change(each)):
+                seen.add(id(each))
+                found.append(each)
+    return found
+
+
+def _linked(value: Any, originals: dict[int, Any]) -> Any:
+    """Makes a new global share objects with the kept ones, as it does in the script."""
+    for owner in _objects_in(value) if originals else ():
+        for container, key, each in _slots(owner):
+            if id(each) in originals and id(owner) not in originals and type(container) is not tuple:
+                (dict if isinstance(container, dict) else list).__setitem__(container, key, originals[id(each)])
+    return originals.get(id(value), value)
+
+
+def _warn_if_changed(key: Key) -> None:
+    if key not in _warned and _kept.digest_of(key) and (_kept.is_assigned(key) or (key in _snapshots and _snapshots[key].has_changed())):
+        _warned.add(key)
+        _channel.warn(
+            f"both the script and an actor or executor have changed {_kept.name_of(key)!r}, and the script's value replaces the other; "
+            "keep their state under different names"
+        )
+
+
+def _load(data: bytes, kept: list[Key]) -> Any:
+    kinds = [_classes.installed[name][0] for module, name in kept if not module]
+    outer, _classes.unchanged = _classes.unchanged, kinds
+    try:
+        return pickle.loads(data)
+    finally:
+        _classes.unchanged = outer
+
+
+def update(keys: list[Key], digests: dict[Key, int | None], data: bytes, needs_values: bool) -> dict[Key, Any]:
+    """Installs those values of a pickle that have new digests, and returns all of them if it has loaded it."""
+    kept = [key for key in keys if digests.get(key) is not None and _kept.digest_of(key) == digests[key]]
+    new = [key for key in keys if key in digests and key not in kept]
+    if not new and not needs_values:
+        return {}
+    if len(_objects) + len(_warned) > _MAX_KEYS:
+        _objects.clear()
+        _snapshots.clear()
+        _warned.clear()
+    for key in new:
+        _warn_if_changed(key)
+    values = dict(zip(keys, _load(data, kept), strict=True))
+    pairs = [pair for key in kept if new for pair in zip(_objects_in(values[key]), _objects.get(key, ()))]
+    originals = {id(copy): original for copy, original in pairs if type(copy) is type(original)}
+    objects = {key: [originals.get(id(each), each) for each in _objects_in(values[key])] for key in new}
+    for key in new:
+        value = _linked(values[key], originals)
+        _kept.install(key, digests[key], value)
+        _snapshots.pop(key, None)
+        _objects[key] = [] if digests[key] is None else objects[key]
+        if digests[key] is not None and len(data) < _MAX_COMPARED_BYTES:
+            _snapshots[key] = Snapshot([value], [], False) if key[0] else Snapshot([], [value], False)
+    return values
