@@ -181,7 +181,8 @@ class _Reach:
             if target is not None or function.__name__ not in ("__init__", "__post_init__"):
                 self.attributes.add(name)
         elif target is not None and (kind in ("STORE_SUBSCR", "DELETE_SUBSCR") or (is_attribute and name in _MUTATORS)):
-            self.written.add(target) if type(target) is tuple else self.attributes.add(target)
+            changed: Any = self.written if type(target) is tuple else self.attributes
+            changed.add(target)
         elif is_attribute:
             chains[start] = name
 

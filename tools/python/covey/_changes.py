@@ -206,7 +206,9 @@ class Snapshot:
         buffers: list[pickle.PickleBuffer] = []
         pickler = (_PicklerWithout if self._loaded else _Pickler)(file, _pickling.PROTOCOL, buffer_callback=buffers.append)
         if isinstance(pickler, _PicklerWithout):
-            pickler.left_out = {key: each for key, each in self._loaded.items() if not 0 < (_array_size(each) or 0) <= _MAX_COMPARED_ELEMENTS}
+            pickler.left_out = {
+                key: each for key, each in self._loaded.items() if not 0 < (_array_size(each) or 0) <= _MAX_COMPARED_ELEMENTS
+            }
         try:
             pickler.dump(self._roots)
         except Exception:  # noqa: BLE001

@@ -53,7 +53,8 @@ def _linked(value: Any, originals: dict[int, Any]) -> Any:
     for owner in _objects_in(value) if originals else ():
         for container, key, each in _slots(owner):
             if id(each) in originals and id(owner) not in originals and type(container) is not tuple:
-                (dict if isinstance(container, dict) else list).__setitem__(container, key, originals[id(each)])
+                base: Any = dict if isinstance(container, dict) else list
+                base.__setitem__(container, key, originals[id(each)])
     return originals.get(id(value), value)
 
 

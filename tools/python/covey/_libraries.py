@@ -93,7 +93,7 @@ _LIBRARIES = {
         lambda module: module.options.d,
     ),
     "sklearn": _Library(
-        lambda module: module.get_config(), lambda module, name, value: module.set_config(**{name: value}), is_per_thread=True
+        lambda module: dict(module.get_config()), lambda module, name, value: module.set_config(**{name: value}), is_per_thread=True
     ),
     "keras": _Library(_read_keras, lambda module, setter, value: value and getattr(module.config, setter)(value), is_per_thread=True),
     "matplotlib": _Library(
@@ -196,7 +196,7 @@ class _Finder:
 
 def watch_imports() -> None:
     """Notes the defaults of each library, now or when it is imported. It must run before the user's code."""
-    if _Finder not in sys.meta_path:
+    if not _defaults:
         sys.meta_path.insert(0, _Finder)
         for name in _LIBRARIES.keys() & sys.modules.keys():
             _note_import(name)

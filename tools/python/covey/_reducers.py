@@ -75,7 +75,8 @@ def reduce_exception(exception: BaseException) -> Any:
     kind: Any = type(exception)
     if type(kind.__init__) is not types.FunctionType or type(kind.__new__) is types.FunctionType:
         return NotImplemented
-    has_fields = any(type(each) is types.MemberDescriptorType for base in kind.__mro__ if base is not BaseException for each in vars(base).values())
+    members = (each for base in kind.__mro__ if base is not BaseException for each in vars(base).values())
+    has_fields = types.MemberDescriptorType in map(type, members)
     if has_fields or kind.__reduce__ is not BaseException.__reduce__ or kind.__reduce_ex__ is not object.__reduce_ex__:
         return NotImplemented
     return _rebuild, (kind, exception.args, {}), vars(exception) or None
