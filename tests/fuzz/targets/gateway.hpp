@@ -57,6 +57,8 @@ inline void check_heads(std::string_view text) {
     std::string forwarded = relay::forwarded_head(head, *request->head(), {"::1", true}, relay::is_within(path, "/p") ? "/p" : "", false);
     relay::remove_logins(forwarded);
     check_same_framing(head, relay::with_other_token(forwarded, "tok+en", "another"), relay::message_reader::for_request());
+    for (const char* const token : {"tok+en", "a-token-that-is-long"}) relay::remove_token(forwarded, token);
+    check_same_framing(head, forwarded, relay::message_reader::for_request());
     const std::vector<std::string> absent{std::to_string(std::hash<std::string_view>()(text))};
     require(relay::find_token(head, absent) == nullptr, "a request has a token that it cannot know");
     peerd::access_rules rules;

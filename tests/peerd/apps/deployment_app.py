@@ -1,6 +1,7 @@
 """The app of deployments.py: deployment_app.py KIND [HOST]
 
 It answers with JSON about itself. A request without a cookie gets one. The kinds `crashing`, `silent`, `closing` and `failing` do not work.
+It refuses the requests that do not have the headers in $NEEDED_HEADERS, a JSON object in which null stands for a missing one.
 """
 
 import contextlib
@@ -19,6 +20,9 @@ KIND, HOST = sys.argv[1], sys.argv[2] if len(sys.argv) > 2 else "127.0.0.1"
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if KIND == "closing":
+            return
+        if any(self.headers[name] != value for name, value in json.loads(os.environ.get("NEEDED_HEADERS", "{}")).items()):
+            self.send_error(401 if self.headers["Authorization"] else 400)
             return
         self.send_response(404 if self.path.startswith("/v2") else 500 if KIND == "failing" else 200)
         if not self.headers["Cookie"]:

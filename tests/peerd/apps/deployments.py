@@ -11,7 +11,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from gateways import GUARDED, TOKEN, running, start_daemon, status_of
+from gateways import GUARDED, TOKEN, certify, running, start_daemon, status_of
 from harness import PEERD, Process, peerd, run_case, skip, until, until_answered
 from replicas import start
 
@@ -60,7 +60,8 @@ def options():
     peerd("secret", "set", "OTHER", stdin="text")
     given = ["--prefix /site", "--keep-prefix", "--volume site=data:ro", "--env A=private", "--secret OTHER", "--secret COVEY_HTTP_TOKEN",
              "--public /site/open", "--max-requests 3", "--route-by path", "--idle 77", "--ready-limit 200", "--drain-timeout 5", "--stop-grace 2",
-             "--health /up", "--health-timeout 99", "--request-timeout 150", "--cors-origin https://a.test", "--access-log"]
+             "--health /up", "--health-timeout 99", "--request-timeout 150", "--cors-origin https://a.test", "--access-log",
+             "--own-login", "--trusted-proxy 10.0.0.0/8"]
     deploy(*" ".join(given).split())
     peerd("app", "scale", "web", "--min", "2")
     Path("files/second").touch()
@@ -84,6 +85,7 @@ def options():
     assert "keeps nothing" in deploy("--keep-options", name="typo")
     peerd("app", "remove", "typo")
     for wrong in ("--keep-prefix", "--cors-origin a.test", "--cors-origin https://a.test/page", "--request-timeout 0",
+                  "--trusted-proxy a.test", "--trusted-proxy 10.0.0.0/33", "--trusted-proxy 10.0.0.0/",
                   "--token-secret OTHER --secret COVEY_HTTP_TOKEN"):
         assert wrong.split()[0] in deploy(*wrong.split(), code=2)
     peerd("app", "remove", "web")
@@ -138,6 +140,31 @@ def tokens():
     assert "the token is short" in deploy("--keep-options")
 
 
+def needing(headers):
+    return ["--env", "NEEDED_HEADERS=" + json.dumps(headers)]
+
+
+def health():
+    start_daemon()
+    relayed = {"Host": "shop.test", "X-Forwarded-Proto": "https", "X-Forwarded-Prefix": "/shop", "X-Forwarded-For": "127.0.0.1"}
+    assert "warning" not in deploy("--health", "/up", "--host", "*.a.test", "--host", "shop.test", "--prefix", "/shop", *certify("shop"), *needing(relayed))
+    assert "warning" not in deploy("--health", "/up", "--host", "*.a.test", *needing({"Host": "www.a.test"}), name="wildcard")
+    said = deploy("--health", "/up", "--host", "shop.test", *needing({"X-Forwarded-For": None}), name="direct")
+    assert "got status 400 for the host shop.test, and passed only without" in said
+
+
+def own_login():
+    start_daemon()
+    deploy(*GUARDED, *needing({"Authorization": None}))
+    link = f"{status_of('web')['url']}/?token={TOKEN}"
+    assert get(link, Accept="text/html") == 401
+    until(lambda: status_of("web")["failure"], lambda failure: "--own-login" in failure)
+    assert "warning" not in deploy("--keep-options", "--own-login", "--health", "/up")
+    assert get(link, Accept="text/html")["path"] == "/"
+    deploy("--trusted-proxy", "127.0.0.0/8", *needing({"X-Real-IP": "192.0.2.1"}))
+    assert get(status_of("web")["url"], **{"X-Forwarded-For": "192.0.2.1"})["kind"] == "good"
+
+
 def guard():
     """It runs in a network namespace, where a second one stands for another machine."""
     if sys.argv[2:] != ["inside"]:
@@ -161,15 +188,21 @@ def guard():
     # Some kernels give a daemon without privileges no socket filters.
     for wrapper in ("", "setpriv --bounding-set -all --inh-caps -all"):
         daemon = start_daemon(*wrapper.split())
-        deploy(host="0.0.0.0")
+        deploy("--listen", "0.0.0.0:8000", "--allow-unauthenticated", host="0.0.0.0")
         assert is_reachable(100)
+        peerd("app", "remove", "web")
+        deploy("--listen", "10.9.0.1:8001", "--allow-unauthenticated", "--health", "/", *needing({"Host": "10.9.0.1:8001"}))
+        peerd("app", "remove", "web")
+        assert "warning" not in deploy(host="0.0.0.0")
+        assert not is_reachable(1)
         for host in ("0.0.0.0", "::") if socket.has_ipv6 and Path("/proc/net/if_inet6").exists() else ("0.0.0.0",):
             assert "warning" not in deploy(*GUARDED, host=host)
             assert not is_reachable(1)
         if wrapper:  # it cannot take the descriptors of a process that is not dumpable
             hidden = f"import ctypes, runpy; ctypes.CDLL(None).prctl(4, 0, 0, 0, 0); runpy.run_path({APP!r})"
-            said = attempt("deploy", "--name", "web", *GUARDED, "--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, "-c", hidden, "good", "0.0.0.0")
-            assert "other machines can reach it without the token" in said.stderr and is_reachable(100), said
+            for given, bypassed in ((GUARDED, "token"), ([], "gateway")):
+                said = attempt("deploy", "--name", "web", *given, "--", "/bin/sh", "-c", 'exec "$@"', "sh", sys.executable, "-c", hidden, "good", "0.0.0.0")
+                assert f"other machines can reach it without the {bypassed}" in said.stderr and is_reachable(100), said
         peerd("app", "remove", "web")
         assert daemon.stop() == 0
 
@@ -217,4 +250,4 @@ def reserved():
 
 
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (builds, options, gateways, gpus, tokens, guard, sessions, reserved)}[sys.argv[1]])
+    run_case({case.__name__: case for case in (builds, options, gateways, gpus, tokens, health, own_login, guard, sessions, reserved)}[sys.argv[1]])

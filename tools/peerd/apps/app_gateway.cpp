@@ -89,6 +89,7 @@ route_options app_gateway::options_for(const app_definition& app, const app_entr
         options.access.needs_token = true;
         options.access.tokens = std::move(next.tokens);
         options.access.public_paths = std::move(next.public_paths);
+        options.access.has_own_login = next.has_own_login;
     }
     return options;
 }
@@ -97,11 +98,14 @@ void app_gateway::note_warning(const app_version& version, const gateway_credent
     std::string warning = credentials.failure_of(version);
     m_lacks_token = !warning.empty() && version.has_token() && credentials.rules_of(version).tokens.empty();
     const bool has_key = !version.options.route_by.empty() && version.options.route_by != "client";
-    if (warning.empty() && (has_key || version.has_token()) && m_port->load().is_opaque) {
+    const port_load load = warning.empty() && (has_key || version.has_token()) ? m_port->load() : port_load();
+    if (load.is_opaque) {
         warning = "the gateway cannot read this program's connections, such as its own TLS";
         if (version.has_token()) warning += ", so it does not check the token, and the program must";
         if (has_key) warning += "; --route-by " + version.options.route_by + " does not apply";
         warning += ". Let the program speak HTTP in clear, and use --tls-cert";
+    } else if (load.has_refused_token && version.has_token() && !declared_rules(version).has_own_login) {
+        warning = "the program has answered 401 to the gateway's token; if it has accounts of its own, deploy it with --own-login";
     }
     if (std::exchange(m_warning, warning) != warning && !warning.empty())
         std::fprintf(stderr, "app %s: %s\n", m_name.c_str(), warning.c_str());

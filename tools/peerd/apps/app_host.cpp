@@ -1,6 +1,7 @@
 #include <peerd/apps/app_host.hpp>
 
 #include <peerd/apps/app_service.hpp>
+#include <peerd/apps/gateway_features.hpp>
 #include <peerd/apps/user_apps.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/observer.hpp>
@@ -46,7 +47,11 @@ covey::task<void> check_daemon(covey::member daemon, std::optional<app_version> 
     const bool must_be_new = app.has_third_format() || app.has_fourth_format();
     const std::string no_app;
     try {
-        if (app.has_fourth_format()) co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), tell_app_warnings, no_app);
+        if (app.has_fourth_format()) {
+            const auto features = co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), tell_app_warnings, no_app);
+            if (!ignored_gateway_options(app.versions[0], features).empty())
+                failure = "these options need a newer peerd on all daemons; upgrade " + daemon.name();
+        }
         co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), check_app_gateway, version);
     } catch (const covey::error& e) {
         // A daemon that is lost reports its own faults when it returns.
@@ -401,7 +406,7 @@ covey::task<std::vector<std::string>> tell_app_contents(covey::context& ctx, std
 }
 
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name) {
-    if (name.empty()) return {};
+    if (name.empty()) return gateway_features();
     const std::string stored = require_submitter(ctx).own(name);
     app_service& apps = state_service<app_service>();
     std::set<std::string> all = apps.replicas().warnings(stored);

@@ -71,7 +71,8 @@ covey::task<std::optional<app_version>> tell_app_version(covey::context& ctx, st
 /// Returns `build_has_files` if the current build has files that its command does not name, and `build_has_image` for an image or packages.
 covey::task<std::vector<std::string>> tell_app_contents(covey::context& ctx, std::string name);
 inline constexpr const char* missing_token_warning = "the gateway cannot read the app's token, so it refuses requests";
-/// Returns what is wrong with the app's token and replicas on this daemon. Without a name, it only shows that the daemon reads version 4.
+/// Returns what is wrong with the app's token and replicas on this daemon. Without a name, it shows that the daemon reads version 4,
+/// and returns its `gateway_features`.
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name);
 
 // ---- The same in the forms that earlier versions know.

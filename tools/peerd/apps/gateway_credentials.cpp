@@ -37,6 +37,7 @@ std::string read_pem_file(const std::string& path) {
 void check_gateway_settings(const gateway_settings& settings) {
     if (!relay_reads_http() && settings != gateway_settings())
         throw std::runtime_error("this peerd was built without Boost, which these options need (Debian 12: libboost1.81-dev)");
+    for (const std::string& each : settings.trusted_proxies) parse_ip_network(each);
 }
 
 access_rules declared_rules(const app_version& version) {
@@ -49,6 +50,14 @@ access_rules declared_rules(const app_version& version) {
     rules.origins = std::move(own.cors_origins);
     rules.needs_token = version.has_token();
     rules.public_paths = std::move(own.public_paths);
+    rules.has_own_login = own.has_own_login;
+    for (const std::string& each : own.trusted_proxies) {
+        try {
+            rules.trusted_proxies.push_back(parse_ip_network(each));
+        } catch (const std::runtime_error&) {
+            // check_gateway_settings reports it, and keeps the port closed.
+        }
+    }
     rules.needs_tls = own.tls_cert.has_value();
     return rules;
 }

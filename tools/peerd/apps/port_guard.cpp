@@ -172,10 +172,10 @@ std::string port_guard::check(std::uint16_t port) try {
     if (m_may_have_intruders) m_may_have_intruders = end_intruders(port);
     if (failure.empty()) return {};
     return "the program listens beyond loopback, and its daemon cannot limit that (" + failure +
-           "), so other machines can reach it without the token; let it listen at 127.0.0.1";
+           "), so other machines can reach it without " + m_bypassed + "; let it listen at 127.0.0.1";
 } catch (const std::system_error& e) {
     return "its daemon cannot see where the program listens (" + e.code().message() +
-           "); unless that is 127.0.0.1, other machines can reach it without the token";
+           "); unless that is 127.0.0.1, other machines can reach it without " + m_bypassed;
 }
 
 }  // namespace peerd

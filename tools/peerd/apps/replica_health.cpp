@@ -1,5 +1,7 @@
 #include <peerd/apps/replica_health.hpp>
 
+#include <covey/util/text.hpp>
+
 #include <algorithm>
 
 namespace peerd {
@@ -15,13 +17,30 @@ constexpr std::chrono::milliseconds max_trial_check_time = 60s;
 /// A program that crashes closes one check's connection too.
 constexpr unsigned min_closings = 3;
 
+std::string health_check_host(const replica_settings& settings, const gateway_settings& gateway) {
+    if (gateway.hosts.empty()) return settings.address.value_or("");
+    const auto exact = std::ranges::find_if(gateway.hosts, [](const std::string& each) { return !each.starts_with('*'); });
+    return exact != gateway.hosts.end() ? *exact : "www" + gateway.hosts[0].substr(1);
+}
+
+std::string health_check_fields(const gateway_settings& gateway) {
+    std::string fields = "Accept: */*\r\nX-Forwarded-For: 127.0.0.1\r\n";
+    if (!gateway.trusted_proxies.empty()) fields += "X-Real-IP: 127.0.0.1\r\n";
+    if (gateway.tls_cert) fields += "X-Forwarded-Proto: https\r\n";
+    if (gateway.prefix && !gateway.keeps_prefix && !covey::util::has_control(*gateway.prefix))
+        fields += "X-Forwarded-Prefix: " + *gateway.prefix + "\r\n";
+    return fields;
+}
+
 }  // namespace
 
-replica_health::replica_health(const replica_settings& settings, std::string root)
+replica_health::replica_health(const replica_settings& settings, const gateway_settings& gateway)
     : m_needs_protocol(settings.needs_protocol),
       m_is_on_trial(settings.rollout.value_or(0) != 0 && settings.waits_for_loading),
       m_has_predecessor(settings.has_predecessor),
-      m_root(std::move(root)) {
+      m_root((gateway.keeps_prefix ? gateway.prefix.value_or("") : "") + "/") {
+    m_check.host = health_check_host(settings, gateway);
+    m_check.fields = health_check_fields(gateway);
     m_check.timeout = std::min<time>(max_check_time, std::chrono::seconds(settings.health_timeout_s.value_or(0)));
     m_check.protocol = program_protocol::unknown;
     if (!settings.health_path) {
@@ -66,9 +85,29 @@ replica_health::verdict replica_health::judge_root(health_result found) {
     return verdict::healthy;
 }
 
+bool replica_health::choose_form(health_result& found) {
+    const auto change_to = [this](form next) {
+        m_form = next;
+        m_check.host.swap(m_other_host);
+        m_check.fields.swap(m_other_fields);
+    };
+    if (m_form == form::direct) {
+        change_to(found.complaint.empty() ? form::relayed_again : form::relayed);
+        return true;
+    }
+    if (found.complaint.empty()) m_form = form::settled;
+    if (found.status == 0 || found.status == 503) return false;
+    if (!m_check.host.empty()) found.complaint += " for the host " + m_check.host;
+    if (m_check.host.empty() && found.status == 400) found.complaint += " (if the program checks the host name, give that as --host)";
+    if (m_form == form::relayed_again) m_doubt = found.complaint + ", and passed only without the headers of a request from the gateway";
+    change_to(m_form == form::relayed ? form::direct : form::settled);
+    return false;
+}
+
 replica_health::verdict replica_health::judge(health_result found) {
     if (asks_root()) return judge_root(std::move(found));
     if (m_check.protocol == program_protocol::unknown) m_check.protocol = m_answered = found.protocol;
+    if (m_mode == mode::path && m_form != form::settled && choose_form(found)) return verdict::unchanged;
     // One slow answer may come from a burst, which would withdraw all replicas at once.
     const bool is_excused = m_last.complaint.empty() && found.has_timed_out;
     if (found.complaint.empty()) m_lacks_route = false;

@@ -12,8 +12,8 @@ public:
     enum class verdict : std::uint8_t { healthy, unhealthy, unchanged };
 
     replica_health() = default;
-    /// `root`: the path of the program's first page.
-    explicit replica_health(const replica_settings& settings, std::string root = "/");
+    /// Its checks have the host name and the fields with which a request would come from that gateway.
+    explicit replica_health(const replica_settings& settings, const gateway_settings& gateway = {});
 
     /// The caller fills in the port and the token.
     health_check& check() noexcept { return m_check; }
@@ -44,6 +44,16 @@ private:
         path,
     };
 
+    /// A program may serve its --health path only to requests that have passed no gateway.
+    enum class form : std::uint8_t {
+        relayed,
+        direct,         ///< after a relayed check was refused
+        relayed_again,  ///< after a direct check has passed, perhaps only because the program has finished loading
+        settled,
+    };
+
+    /// Returns true if the result only serves to choose the form.
+    bool choose_form(health_result& found);
     bool is_tolerated(const health_result& found) const noexcept;
     bool awaits_answer(const health_result& found);
     verdict judge_root(health_result found);
@@ -58,6 +68,8 @@ private:
     bool m_is_on_trial = false;  // a new build without --health, which has not been healthy yet
     bool m_has_predecessor = false;
     unsigned m_closings = 0;  // checks in a row that were closed without a response
+    form m_form = form::relayed;
+    std::string m_other_host, m_other_fields;  // of the form that m_check does not have
     std::string m_root;
     std::string m_doubt;
 };

@@ -1,5 +1,6 @@
 #include <peerd/apps/replica_host.hpp>
 
+#include <peerd/apps/gateway_features.hpp>
 #include <peerd/apps/replica_ports.hpp>
 #include <peerd/bundles/workspace.hpp>
 
@@ -73,6 +74,11 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     own.ready_limit_s = build.ready_limit_s;
     own.health_timeout_s = options.health_timeout_s;
     own.is_local = app.is_local();
+    own.is_open = is_open_to_all(app);
+    for (const gateway_address& each : app.gateways) {
+        const covey::endpoint at = covey::endpoint::parse(each.listen);
+        if (!own.address && !at.is_loopback() && !at.is_unspecified()) own.address = each.listen;
+    }
     own.has_sessions = route_key_has_sessions(options.route_by);
     if (own.shares_gateway_gpus) own.home = app.gateways.at(0).daemon;
     own.is_sole = options.max == 1 && !spec.settings.volumes.empty();
@@ -98,11 +104,11 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     each->drain_timeout = std::chrono::seconds(own.drain_timeout_s.value_or(default_replica_drain_s));
     each->needs_http = spec.settings.gateway != gateway_settings();
     const gateway_settings& gateway = spec.settings.gateway;
-    each->health = replica_health(own, (gateway.keeps_prefix ? gateway.prefix.value_or("") : "") + "/");
+    each->health = replica_health(own, gateway);
     each->has_sessions = own.has_sessions;
     each->may_linger = !own.is_sole;
-    if (!find_token_secret(spec.settings.secrets, gateway.token_secret.value_or(token_secret)).empty())
-        each->guard = std::make_unique<port_guard>();
+    const bool has_token = !find_token_secret(spec.settings.secrets, gateway.token_secret.value_or(token_secret)).empty();
+    if (!own.is_open) each->guard = std::make_unique<port_guard>(has_token);
     return each;
 }
 
@@ -147,7 +153,7 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
         const std::vector<std::string> tokens = tokens_in(value_of(*own));
         if (!tokens.empty()) launch.variables.push_back(token_secret + ("=" + tokens[0]));
     }
-    const std::string token = value_of(token_secret);
+    const std::string token = spec.settings.gateway.has_own_login ? std::string() : value_of(token_secret);
     // llama.cpp and vLLM would otherwise serve anyone.
     for (const char* const name : {"LLAMA_API_KEY", "VLLM_API_KEY"}) {
         if (!token.empty() && value_of(name).empty()) launch.variables.push_back(name + ("=" + token));

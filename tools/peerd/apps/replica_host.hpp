@@ -67,7 +67,7 @@ private:
         bool has_sessions = false;
         bool may_linger = false;            // no successor waits for its volumes
         std::optional<time> unready_since;  // while it is offered only for its sessions
-        std::unique_ptr<port_guard> guard;  // if its app has a token
+        std::unique_ptr<port_guard> guard;  // unless its app is open to all
         std::string exposure;               // what that last said
         std::string doubt;                  // about its start
     };

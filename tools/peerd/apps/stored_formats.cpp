@@ -149,8 +149,8 @@ std::string app_version::secret_of_token() const {
 }
 
 bool app_version::has_fourth_format() const {
-    const auto keys = {token_extra,           "gateway/cors-origins", "gateway/request-timeout",
-                       "gateway/keep-prefix", "gateway/access-log",   "app/gateway-gpus"};
+    const auto keys = {token_extra,          "gateway/cors-origins", "gateway/request-timeout", "gateway/keep-prefix",
+                       "gateway/access-log", "app/gateway-gpus",     "gateway/own-login",       "gateway/trusted-proxies"};
     return options.route_by == "cookie" ||
            std::any_of(keys.begin(), keys.end(), [this](const char* each) { return options.extras.contains(each); });
 }

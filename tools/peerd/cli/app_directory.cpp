@@ -1,6 +1,7 @@
 #include <peerd/cli/app_directory.hpp>
 
 #include <peerd/apps/app_logs.hpp>
+#include <peerd/apps/gateway_features.hpp>
 #include <peerd/common/text.hpp>
 
 #include <cstdio>
@@ -85,10 +86,14 @@ void add_daemon_warnings(app_survey& survey, app_directory& mesh, const std::str
         std::vector<std::string> said;
         try {
             said = ask_daemon(mesh.looking, daemon.id(), survey_deadline, tell_app_warnings, name);
+            if (!missing_feature_warnings(app, has_replica, {}).empty()) {
+                const auto features = ask_daemon(mesh.looking, daemon.id(), survey_deadline, tell_app_warnings, std::string());
+                for (std::string& each : missing_feature_warnings(app, has_replica, features)) said.push_back(std::move(each));
+            }
         } catch (const covey::error& e) {
             if (e.code() != covey::errc::unknown_function) {
                 mesh.silent.insert(daemon.id());
-            } else if (has_replica && app.versions.at(0).has_token()) {
+            } else if (has_replica && !is_open_to_all(app)) {
                 said.emplace_back("its peerd is too old to keep other machines from a program that listens on all addresses");
             }
         } catch (const std::exception& e) {

@@ -83,6 +83,8 @@ void carry_gateway_options(setting_carrier& carry, gateway_settings& now, const 
     carry.value("--prefix", now.prefix, before.prefix);
     carry.flag("--keep-prefix", now.keeps_prefix, before.keeps_prefix);
     carry.flag("--access-log", now.has_access_log, before.has_access_log);
+    carry.flag("--own-login", now.has_own_login, before.has_own_login);
+    carry.list("--trusted-proxy", now.trusted_proxies, before.trusted_proxies);
     carry.value("--request-timeout", now.request_timeout_s, before.request_timeout_s);
     if (now.tls_cert) return;
     carry.value("--tls-cert", now.tls_cert, before.tls_cert);

@@ -1,6 +1,7 @@
 #include <peerd/cli/gateway_options.hpp>
 
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/relay/trusted_proxies.hpp>
 
 #include <algorithm>
 #include <filesystem>
@@ -41,6 +42,8 @@ void check_model_name(const std::string& name) {
         throw std::runtime_error("a model's name is ASCII without spaces, commas, quotes and backslashes; repeat --model for several");
 }
 
+void check_trusted_proxy(const std::string& network) { parse_ip_network(network); }
+
 std::string normalize_origin(std::string origin) {
     for (char& c : origin) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
     if (origin == "*") return origin;
@@ -75,6 +78,7 @@ void add_gateway_options(CLI::App& command, gateway_settings& settings) {
         ->check(check_by(check_secret_name));
     add_list("--public", "PATH", settings.public_paths, "Path that needs no token, with those below it; may be repeated")
         ->check(check_by(check_public_path));
+    command.add_flag("--own-login", settings.has_own_login, "The program has its own accounts; keep the token out of its requests");
     CLI::Option* const certificate = add_text("--tls-cert", "FILE|secret:NAME", settings.tls_cert,
                                               "Serve HTTPS with this PEM certificate chain; a file is read on each gateway")
                                          ->transform(normalize_pem_source);
@@ -96,6 +100,8 @@ void add_gateway_options(CLI::App& command, gateway_settings& settings) {
         ->transform(as_seconds())
         ->check(CLI::Range(1U, 86400U));
     command.add_flag("--access-log", settings.has_access_log, "Log each request at its gateway; see peerd app logs");
+    add_list("--trusted-proxy", "IP[/BITS]", settings.trusted_proxies, "Load balancer whose X-Forwarded-For counts; may be repeated")
+        ->check(check_by(check_trusted_proxy));
 }
 
 }  // namespace peerd

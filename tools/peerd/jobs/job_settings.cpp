@@ -62,6 +62,8 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("app/watched", all.replica.is_watched);
     visit("app/waits_for_loading", all.replica.waits_for_loading);
     visit("app/needs_protocol", all.replica.needs_protocol);
+    visit("app/open", all.replica.is_open);
+    visit("app/address", all.replica.address);
     visit("gateway/hosts", all.gateway.hosts);
     visit("gateway/models", all.gateway.models);
     visit("gateway/public", all.gateway.public_paths);
@@ -73,6 +75,8 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("gateway/request-timeout", all.gateway.request_timeout_s);
     visit("gateway/keep-prefix", all.gateway.keeps_prefix);
     visit("gateway/access-log", all.gateway.has_access_log);
+    visit("gateway/own-login", all.gateway.has_own_login);
+    visit("gateway/trusted-proxies", all.gateway.trusted_proxies);
     visit("history/instance", all.history.instance);
     visit("history/storage", all.history.storage);
     visit("history/left-storage", all.history.left_storage);

@@ -55,6 +55,9 @@ struct replica_settings {
     bool is_local = false;
     bool is_sole = false;     ///< its build has at most one replica
     bool is_crowded = false;  ///< a successor would run on a daemon that has none of its app
+
+    bool is_open = false;                ///< its port needs no guard; see is_open_to_all
+    std::optional<std::string> address;  ///< "IP:PORT" of a gateway that listens at one address other than loopback
 };
 
 /// The options of `peerd deploy` with these names. They concern the app's port. No entry of a list has white space.
@@ -67,6 +70,8 @@ struct gateway_settings {
     setting request_timeout_s;
     bool keeps_prefix = false;
     bool has_access_log = false;
+    bool has_own_login = false;
+    std::vector<std::string> trusted_proxies;
 
     friend bool operator==(const gateway_settings&, const gateway_settings&) = default;
 };

@@ -94,6 +94,31 @@ bool shows_token(const relaying::field_cursor& field, std::string_view token) {
     return equals_token(rest.empty() ? first : relaying::trimmed(rest), token);
 }
 
+/// Takes an Authorization header with "USER:TOKEN:OWN", and returns one with "USER:OWN". Returns nothing for any other.
+std::string own_authorization(std::string_view value, std::string_view token) {
+    const std::string credentials = basic_credentials(value);
+    std::string_view password = credentials;
+    const std::string_view user = relaying::take_until(password, ':');
+    if (!equals_token(password.substr(0, token.size()), token) || !password.substr(token.size()).starts_with(':')) return {};
+    return basic_header(relaying::concat({user, password.substr(token.size())}));
+}
+
+void remove_token_parameters(std::string& head, std::string_view token) {
+    const std::string_view target = relaying::target_of(head);
+    std::string_view query = target;
+    std::string kept(relaying::take_until(query, '?'));
+    bool has_token = false;
+    for (const std::size_t path_bytes = kept.size(); !query.empty();) {
+        const std::string_view pair = relaying::take_until(query, '&');
+        const bool is_token = token.size() >= min_safe_token_bytes
+                                  ? position_of_token(covey::util::percent_decoded(pair).value_or(""), token) != pair.npos
+                                  : has_credential(pair, '&', token);
+        if (!is_token) kept.append(kept.size() == path_bytes ? "?" : "&").append(pair);
+        has_token |= is_token;
+    }
+    if (has_token) head.replace(head.find(' ') + 1, target.size(), kept.empty() ? "/" : kept.c_str());
+}
+
 }  // namespace
 
 bool access_rules::overlaps(const access_rules& other) const {
@@ -159,6 +184,17 @@ std::string with_other_token(std::string_view head, std::string_view from, std::
         append_field(out, field.name, value);
     }
     return out.append(crlf);
+}
+
+void remove_token(std::string& head, std::string_view token) {
+    remove_token_parameters(head, token);
+    std::string own;
+    remove_fields(head, [&](const field_cursor& field) {
+        if (!carries_credentials(field.name) || field.is_any_of({"cookie"}) || !shows_token(field, token)) return false;
+        if (field.is_any_of({"authorization"})) own = own_authorization(field.value, token);
+        return true;
+    });
+    if (!own.empty()) insert_fields(head, concat({"Authorization: ", own, crlf}));
 }
 
 }  // namespace relaying

@@ -1,6 +1,8 @@
 // Which requests of a port are an app's, and which of those may pass. No I/O.
 #pragma once
 
+#include <peerd/relay/trusted_proxies.hpp>
+
 #include <cstddef>
 #include <memory>
 #include <optional>
@@ -25,10 +27,12 @@ struct access_rules {
 
     bool keeps_prefix = false;         ///< the program sees it after all
     std::vector<std::string> origins;  ///< whose pages may use the app, or "*"; empty: the program decides
+    std::vector<ip_network> trusted_proxies;
 
     bool needs_token = false;
     std::vector<std::string> tokens;  ///< each is accepted; empty while they cannot be read
     std::vector<std::string> public_paths;
+    bool has_own_login = false;  ///< the program is not shown the token
     bool needs_tls = false;
     std::shared_ptr<const tls_certificate> certificate;  ///< null while it cannot be read
 
@@ -51,6 +55,8 @@ bool is_within(std::string_view path, std::string_view folder) noexcept;
 const std::string* find_token(std::string_view head, std::span<const std::string> tokens);
 /// Replaces a token in the headers that carry credentials. Programs echo others, which would reveal the new token to holders of the old.
 std::string with_other_token(std::string_view head, std::string_view from, std::string_view to);
+/// Removes a token from the query and from the headers that carry credentials. The password "TOKEN:OWN" becomes "OWN".
+void remove_token(std::string& head, std::string_view token);
 
 }  // namespace relaying
 

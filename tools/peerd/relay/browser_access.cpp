@@ -34,6 +34,11 @@ document.forms[0].onsubmit = async event => {
 </script></html>
 )html";
 
+constexpr std::string_view logout_html = R"html(<!DOCTYPE html>
+<html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width"><title>Log out</title>
+<body style="font-family: system-ui; max-width: 24em; margin: 20vh auto">
+)html";
+
 struct login_cookie {
     std::string name, value;
 };
@@ -48,14 +53,6 @@ login_cookie login_cookie_of(std::string_view app, const std::string& token) {
     std::string text;
     for (const unsigned char each : digest) text += covey::util::to_hex(each, 2);
     return {concat({login_cookie_stem, text.substr(0, 8)}), text.substr(8)};
-}
-
-/// SameSite does not tell the ports or subdomains of a site apart.
-bool is_from_own_page(std::string_view head, const access_rules& rules) {
-    const std::string origin = header_value(head, "origin", ",");
-    if (origin.empty() || header_value(head, "sec-fetch-site", ",") == "same-origin" || allowed_origin(head, rules) == origin) return true;
-    const auto is_at = [&](const char* header) { return origin.ends_with(concat({"://", header_value(head, header, ",")})); };
-    return is_at("host") || is_at("x-forwarded-host");
 }
 
 void append_allowed_origin(std::string& head, std::string_view origin) {
@@ -91,13 +88,35 @@ std::string login_field(std::string_view app, const std::string& token, const ac
 }
 
 const std::string* find_login(std::string_view head, std::string_view app, const access_rules& rules) {
-    if (head.find(login_cookie_stem) == head.npos || !is_from_own_page(head, rules)) return nullptr;
+    if (head.find(login_cookie_stem) == head.npos) return nullptr;
     for (const std::string& each : rules.tokens) {
         const login_cookie wanted = login_cookie_of(app, each);
         const std::string shown = cookie_value(head, wanted.name);
         if (shown.size() == wanted.value.size() && CRYPTO_memcmp(shown.data(), wanted.value.data(), shown.size()) == 0) return &each;
     }
     return nullptr;
+}
+
+void add_basic_challenge(std::string& response, std::string_view head) {
+    // Every browser names that engine. Other clients, such as PowerShell, begin with "Mozilla" too.
+    const bool is_browser = header_value(head, "user-agent", ",").find("Gecko") != std::string::npos ||
+                            !header_value(head, "sec-fetch-site", ",").empty() || is_login(head);
+    if (!is_browser) insert_fields(response, "WWW-Authenticate: Basic realm=\"covey\"\r\n");
+}
+
+std::string logout_response(std::string_view head, std::string_view app, const access_rules& rules) {
+    const bool is_confirmed = head.starts_with("POST ");
+    std::string removals;
+    for (const std::string& each : rules.tokens) {
+        // Whoever does not have a cookie must not learn its name, against which guesses of the token could be checked.
+        const std::string name = login_cookie_of(app, each).name;
+        if (is_confirmed && !cookie_value(head, name).empty()) removals += set_cookie_field(name, "; Max-Age=0", rules);
+    }
+    const std::string page = concat({logout_html, is_confirmed ? R"(<p>You have logged out. <a href="..">Log in</a></p></html>)"
+                                                               : R"(<form method="post"><button>Log out</button></form></html>)"});
+    return concat({"HTTP/1.1 200 OK\r\nConnection: close\r\nCache-Control: no-store\r\n", removals,
+                   "Content-Security-Policy: frame-ancestors 'self'\r\nContent-Type: text/html; charset=utf-8\r\nContent-Length: ",
+                   page.size(), "\r\n\r\n", head.starts_with("HEAD ") ? "" : page.c_str()});
 }
 
 void remove_logins(std::string& head) {

@@ -15,8 +15,16 @@ std::string login_page();
 bool is_login(std::string_view head);
 /// Returns the Set-Cookie line that stands for a token. The cookie does not reveal that, and opens no other app.
 std::string login_field(std::string_view app, const std::string& token, const access_rules& rules);
-/// Returns the token whose cookie a request has, or null. The cookie does not count if another origin's page has sent the request.
+/// Returns the token whose cookie a request has, or null. See also `may_use_login`.
 const std::string* find_login(std::string_view head, std::string_view app, const access_rules& rules);
+/// Adds a challenge for Basic authentication to a response with status 401, unless a browser gets it. That would show a dialog, and
+/// then send the password for the pages of all sites.
+void add_basic_challenge(std::string& response, std::string_view head);
+
+/// Below the app's prefix.
+inline constexpr std::string_view logout_path = "/.covey/logout";
+/// For a POST, it removes the app's cookies from the browser. For other methods, it is a page with a button that does.
+std::string logout_response(std::string_view head, std::string_view app, const access_rules& rules);
 /// Removes the login cookies of all apps from a request's head, because browsers send them to every port of a host.
 void remove_logins(std::string& head);
 

@@ -32,6 +32,11 @@ bool is_post_to(std::string_view head, std::string_view end_of_path) {
     return take_until(target, '?').ends_with(end_of_path);
 }
 
+std::optional<std::uint64_t> key_of_request(const router& app, std::string_view head, std::string_view peer) {
+    const std::vector<ip_network>& proxies = app.options().access.trusted_proxies;
+    return proxies.empty() ? app.key().of(head, peer) : app.key().of(head, client_address(head, peer, proxies));
+}
+
 }  // namespace
 
 exchange::exchange(admission admitted, activity& owner, channel& client, const client_origin& origin,
@@ -40,7 +45,7 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
       m_router(*m_admitted.app),
       m_owner(owner),
       m_client(client),
-      m_ticket(m_router, owner, m_router.key().of(head, origin.host)),
+      m_ticket(m_router, owner, key_of_request(m_router, head, origin.host)),
       m_request(std::move(request)),
       m_token_changes(m_router.token_changes()),
       m_arrival(now()),
@@ -56,7 +61,6 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
         m_asks_to_close = m_admitted.is_anonymous && m_facts.has_body;
         m_replay = forwarded_head(head, m_facts, origin, m_admitted.prefix, m_asks_to_close);
         m_extras = request_extras::create(m_admitted, m_ticket, head, origin.host, m_replay);
-        if (m_facts.has_upgrade) m_shown_token = m_admitted.token;
         m_is_completion = is_post_to(head, "/completions");
         m_is_response_api = is_post_to(head, "/v1/responses");
         m_is_repeatable = m_facts.is_idempotent || (key.reads_body() && (m_is_completion || is_post_to(head, "/embeddings")));
@@ -86,13 +90,23 @@ bool exchange::advance() {
     return (m_outcome == outcome::undecided && check_limits(has_moved)) || has_moved;
 }
 
+bool exchange::is_open_ended() const noexcept {
+    if (!m_request || (m_facts.has_body && !m_facts.has_length && !m_request->is_complete())) return true;
+    return m_status != 0 && !m_is_answered && !(m_response && m_response->head()->has_length);
+}
+
+bool exchange::end_if_revoked() {
+    m_token_changes = m_router.token_changes();
+    const access_rules& rules = m_router.options().access;
+    const std::string& shown = m_shown_token.empty() ? m_admitted.token : m_shown_token;
+    if (shown.empty() || !rules.needs_token || std::ranges::count(rules.tokens, shown) != 0) return false;
+    fail(401, "the token was revoked");
+    return true;
+}
+
 bool exchange::check_limits(bool has_moved) {
     const route_options& options = m_router.options();
-    if (!m_request && !m_shown_token.empty() && std::exchange(m_token_changes, m_router.token_changes()) != m_router.token_changes() &&
-        std::ranges::count(options.access.tokens, m_shown_token) == 0) {
-        end(outcome::reset);
-        return true;
-    }
+    if (m_token_changes != m_router.token_changes() && is_open_ended() && end_if_revoked()) return true;
     if (options.request_timeout == 0ms || !m_request || m_is_answered) return false;
     // A response without a length is a stream, which may pause for any time.
     if (m_status != 0 && !(m_response && m_response->head()->has_length)) return false;
@@ -199,6 +213,7 @@ void exchange::on_connected(upstream& replica) {
             const std::size_t head_bytes = m_replay.find("\r\n\r\n") + 4;
             m_replay.replace(0, head_bytes,
                              with_other_token(std::string_view(m_replay).substr(0, head_bytes), m_admitted.token, facts->token));
+            if (m_shown_token.empty()) m_shown_token = m_admitted.token;
             m_admitted.token = facts->token;
         }
     }

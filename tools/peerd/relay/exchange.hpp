@@ -28,8 +28,11 @@ public:
 
 private:
     bool transfer();
-    /// Ends a request that has timed out, and a WebSocket whose token was revoked. Returns true if it has.
+    /// Ends a request that has timed out, and a stream whose token was revoked. Returns true if it has.
     bool check_limits(bool has_moved);
+    /// Returns true for a tunnel, and while a request or response without a length is in progress.
+    bool is_open_ended() const noexcept;
+    bool end_if_revoked();
     bool read_prompt();
     bool reach_replica();
     bool needs_stream(const upstream& replica) const noexcept;
@@ -78,7 +81,7 @@ private:
     std::size_t m_held_head = 0;               // of m_held
     std::uint64_t m_body_bytes = 0;            // of the response
     std::uint64_t m_token_changes = 0;         // as of which the client's token is valid
-    std::string m_shown_token;                 // only of a request for an upgrade
+    std::string m_shown_token;                 // only once m_admitted has the replica's token instead
     clock::time_point m_arrival;
     clock::time_point m_last_progress;
     clock::time_point m_deadline;  // for the preview, then for reaching a replica, and later for holding its response

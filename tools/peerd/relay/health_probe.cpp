@@ -54,8 +54,9 @@ std::string health_probe::request_name() const { return m_is_grpc ? "gRPC's heal
 
 std::string health_probe::request() const {
     if (m_tried == program_protocol::tls) return tls_client_hello();
+    const std::string host = m_check.host.empty() ? concat({"127.0.0.1:", m_check.port}) : m_check.host;
     const std::string fields =
-        concat({" HTTP/1.1\r\nHost: 127.0.0.1:", m_check.port, "\r\nUser-Agent: peerd-health",
+        concat({" HTTP/1.1\r\nHost: ", host, crlf, m_check.fields, "User-Agent: peerd-health",
                 m_check.token.empty() ? "" : "\r\nAuthorization: Bearer ", m_check.token, "\r\nConnection: close\r\n"});
     if (!m_is_grpc) return concat({"GET ", m_check.path, fields, crlf});
     std::string_view service = m_check.path;

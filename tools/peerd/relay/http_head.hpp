@@ -6,6 +6,7 @@
 #include <covey/http/impl/text.hpp>
 
 #include <algorithm>
+#include <concepts>
 #include <initializer_list>
 
 namespace peerd::relaying {
@@ -76,6 +77,16 @@ inline void append_field(std::string& head, std::string_view name, std::string_v
 
 /// Adds whole lines to the head with which `message` begins.
 inline void insert_fields(std::string& message, std::string_view lines) { message.insert(message.find("\r\n\r\n") + crlf.size(), lines); }
+
+/// Removes the fields of a head for which the predicate holds.
+void remove_fields(std::string& head, std::predicate<const field_cursor&> auto is_removed) {
+    field_cursor field(head);
+    std::string out = concat({field.line, crlf});
+    while (field.next()) {
+        if (!is_removed(field)) out.append(field.line).append(crlf);
+    }
+    head = std::move(out.append(crlf));
+}
 
 /// gRPC-Web, which needs no HTTP/2, does not count.
 inline bool is_grpc_type(std::string_view content_type) noexcept {

@@ -89,6 +89,7 @@ struct port_load {
     double request_seconds = 0;            ///< integral of in_flight + waiting; its slope is the mean concurrency
     std::chrono::milliseconds idle_for{};  ///< since the last request ended, or else since `listen`; 0 while there is one
     bool is_opaque = false;                ///< the program is known to speak TLS, or another protocol than HTTP
+    bool has_refused_token = false;        ///< it has answered 401 to the token that stands for a login, since the last new replica
     std::vector<replica_load> replicas;    ///< including removed ones that still have requests
 };
 
@@ -132,6 +133,9 @@ struct health_check {
     std::chrono::milliseconds timeout = std::chrono::seconds(2);
     program_protocol protocol = program_protocol::http1;  ///< unknown: find it out
     bool prefers_grpc = false;                            ///< a program that speaks only HTTP/2 gets gRPC's check instead of `path`
+
+    std::string host{};    ///< for the Host header; empty: the replica's own address
+    std::string fields{};  ///< further whole lines of the request
 };
 
 struct health_result {

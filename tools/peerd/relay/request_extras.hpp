@@ -1,6 +1,7 @@
 // What an app's options add to one request: a browser's login, CORS, sessions and the access log. Plain requests have none of it.
 #pragma once
 
+#include <peerd/relay/login_scope.hpp>
 #include <peerd/relay/shared_port.hpp>
 
 namespace peerd::relaying {
@@ -9,7 +10,7 @@ class request_extras {
 public:
     /// Returns null if the request needs none. `forwarded`: the head for the replica, which it may change.
     static std::unique_ptr<request_extras> create(const admission& admitted, router::ticket& ticket, std::string_view head,
-                                                  std::string_view client, std::string& forwarded);
+                                                  std::string_view peer, std::string& forwarded);
     request_extras(const admission& admitted, router::ticket& ticket, std::string_view head, std::string_view client);
 
     /// Takes the head of the replica's final response, and changes it for the client.
@@ -29,6 +30,8 @@ private:
     std::optional<std::string> m_origin;  // nothing: the program decides on CORS
     std::string m_description;            // for the access log
     std::string m_body;                   // its beginning, while that may issue a key
+    std::optional<login_scope> m_login;
+    bool m_has_added_token;
     bool m_reads_body = false;
     bool m_wants_cookie = false;
     bool m_is_at_kept_root = false;

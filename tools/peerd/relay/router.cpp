@@ -97,7 +97,7 @@ void router::set_replicas(const std::vector<replica_address>& replicas) {
         upstream& replica = loop().spawn<upstream>(m_offers, *address, *this);
         m_listed.push_back({&replica, route_hash(id), false, address->only_has_sessions});
         m_sessions.add(route_hash(id), replica);
-        m_has_bare_root = false;
+        m_has_bare_root = m_has_refused_token = false;
         replica.set_secret(address->hop.secret);
         m_is_opaque = replica.is_opaque();
     }
@@ -126,6 +126,7 @@ port_load router::load() {
                      .request_seconds = m_request_seconds,
                      .idle_for = std::chrono::duration_cast<std::chrono::milliseconds>(loop().now() - m_last_change),
                      .is_opaque = m_is_opaque.value_or(false),
+                     .has_refused_token = m_has_refused_token,
                      .replicas = {}};
     const auto add = [&](const upstream& each) {
         result.replicas.push_back({each.id(), each.in_flight(), each.total_requests(), !each.is_usable()});

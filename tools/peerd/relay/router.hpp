@@ -82,6 +82,8 @@ public:
     bool has_bare_root() const noexcept { return m_has_bare_root; }
     void note_bare_root() noexcept { m_has_bare_root = true; }
     /// @}
+    /// See port_load::has_refused_token.
+    void note_refused_token() noexcept { m_has_refused_token = true; }
     /// Returns false if its replicas, or the last ones that it had, are known to speak HTTP.
     bool may_be_opaque() const noexcept;
     void note_replica(const replica_facts& facts) noexcept { m_is_opaque = facts.is_opaque(); }
@@ -131,6 +133,7 @@ private:
     double m_request_seconds = 0;
     clock::time_point m_last_change;
     bool m_has_bare_root = false;
+    bool m_has_refused_token = false;
     bool m_is_refusing = false;
     bool m_is_closed = false;
 };

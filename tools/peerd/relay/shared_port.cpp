@@ -2,6 +2,7 @@
 
 #include <peerd/relay/browser_access.hpp>
 #include <peerd/relay/client_connection.hpp>
+#include <peerd/relay/login_scope.hpp>
 
 #include <algorithm>
 #include <tuple>
@@ -14,6 +15,8 @@ constexpr std::string_view models_path = "/v1/models";
 constexpr std::string_view no_such_model = "no app at this address has that model; /v1/models lists them";
 /// The routes of covey::app name their app, so its callers need know no host name, prefix or model.
 constexpr std::string_view functions_path = "/covey/";
+constexpr std::string_view foreign_page =
+    "the login does not count for a page that has another origin or hides its origin; see peerd deploy --cors-origin and --own-login";
 
 }  // namespace
 
@@ -42,6 +45,17 @@ struct shared_port::request {
         return passed;
     }
 
+    admission log_out(const route_options& options) const {
+        if (!may_use_login(head, options.access)) return refuse(401, foreign_page);
+        return {.response = logout_response(head, options.app, options.access), .status = 200};
+    }
+
+    admission ask_for_token() const {
+        admission refusal = is_navigation(head) ? admission{.response = login_page(), .status = 401} : refuse(401, missing_token);
+        if (!facts.is_grpc) add_basic_challenge(refusal.response, head);
+        return refusal;
+    }
+
     /// Returns the gateway's own response unless the request may reach that app. A gRPC method is a whole path, and so keeps the prefix.
     admission check(router& app, std::string_view prefix) const {
         const access_rules& rules = app.options().access;
@@ -55,9 +69,11 @@ struct shared_port::request {
         admission passed{.app = &app, .is_guarded = rules.needs_token || rules.has_selector()};
         if (!facts.is_grpc && !rules.keeps_prefix) passed.prefix = prefix;
         if (!rules.needs_token) return passed;
+        if (path.substr(prefix.size()) == logout_path) return log_out(app.options());
         if (const std::string* const token = find_token(head, rules.tokens)) return accept_token(std::move(passed), *token);
-        if (const std::string* const token = find_login(head, app.options().app, rules)) {
-            passed.token = *token;
+        const std::string* const login = find_login(head, app.options().app, rules);
+        if (login != nullptr && may_use_login(head, rules)) {
+            passed.token = *login;
             passed.has_login = true;
             return passed;
         }
@@ -67,7 +83,7 @@ struct shared_port::request {
         if (head.empty() ? !needs_http && app.may_be_opaque() : rules.is_public(own_path.empty() ? "/" : own_path)) return passed;
         if (rules.tokens.empty()) return refuse(503, "the gateway cannot read the app's token; see peerd app list");
         if (!preflight.empty()) return {.response = std::move(preflight), .status = preflight_status};
-        return is_navigation(head) ? admission{.response = login_page(), .status = 401} : refuse(401, missing_token);
+        return login != nullptr ? refuse(401, foreign_page) : ask_for_token();
     }
     admission check(router& app) const { return check(app, app.options().access.prefix); }
 
@@ -77,7 +93,8 @@ struct shared_port::request {
         if (result.app != nullptr || head.empty()) return result;
         const access_rules& rules = app.options().access;
         if (!rules.origins.empty() && result.status != 204) set_cors_fields(result.response, allowed_origin(head, rules));
-        if (app.options().logs_access) app.log().add({describe_request(head, origin.host), result.status});
+        if (app.options().logs_access)
+            app.log().add({describe_request(head, client_address(head, origin.host, rules.trusted_proxies)), result.status});
         app.metrics().count(result.status);
         if (facts.is_grpc) app.metrics().count_grpc(grpc_status_of(result.status));
         return result;

@@ -1,0 +1,88 @@
+#include <peerd/relay/trusted_proxies.hpp>
+
+#include <peerd/relay/http_head.hpp>
+
+#include <charconv>
+#include <optional>
+#include <stdexcept>
+
+#include <arpa/inet.h>
+
+namespace peerd {
+
+namespace {
+
+using ip_bytes = decltype(ip_network::address);
+
+std::optional<ip_bytes> parse_ip_address(std::string_view text) {
+    const std::string mapped = relaying::concat({text.find(':') == text.npos ? "::ffff:" : "", text});
+    ip_bytes address{};
+    if (mapped.find('\0') != mapped.npos || inet_pton(AF_INET6, mapped.c_str(), address.data()) != 1) return std::nullopt;
+    return address;
+}
+
+bool is_in_network(const ip_bytes& address, const ip_network& network) noexcept {
+    const unsigned bytes = network.prefix_bits / 8, bits = network.prefix_bits % 8;
+    return std::equal(address.begin(), address.begin() + bytes, network.address.begin()) &&
+           (bits == 0 || (address[bytes] ^ network.address[bytes]) >> (8 - bits) == 0);
+}
+
+/// Some load balancers write "IP:PORT" or "[IP]:PORT".
+std::string_view without_client_port(std::string_view entry) noexcept {
+    if (entry.starts_with('[')) return entry.substr(1, entry.find(']') - 1);
+    return entry.find(':') == entry.rfind(':') ? entry.substr(0, entry.find(':')) : entry;
+}
+
+}  // namespace
+
+ip_network parse_ip_network(std::string_view text) {
+    std::string_view length = text;
+    const std::string_view host = relaying::take_until(length, '/');
+    const std::optional<ip_bytes> address = parse_ip_address(host);
+    const unsigned max_bits = host.find(':') == host.npos ? 32 : 128;
+    unsigned bits = max_bits;
+    const auto [end, failure] = std::from_chars(length.data(), length.data() + length.size(), bits);
+    const bool has_valid_length = host == text || (failure == std::errc() && end == length.data() + length.size() && bits <= max_bits);
+    if (!address || !has_valid_length) throw std::runtime_error("a trusted proxy is an IP address, or a network such as 10.0.0.0/24");
+    return {*address, 128 - max_bits + bits};
+}
+
+namespace relaying {
+
+bool is_trusted_proxy(std::string_view peer, std::span<const ip_network> proxies) {
+    const std::optional<ip_bytes> address = parse_ip_address(peer);
+    return std::any_of(proxies.begin(), proxies.end(), [&](const ip_network& each) { return address && is_in_network(*address, each); });
+}
+
+std::string client_address(std::string_view head, std::string_view peer, std::span<const ip_network> proxies) {
+    if (proxies.empty()) return std::string(peer);
+    const std::string chain = header_value(head, forwarded_for, ",");
+    for (std::string_view earlier = chain; !earlier.empty() && is_trusted_proxy(peer, proxies);) {
+        const std::size_t comma = earlier.rfind(',');
+        const std::string_view entry = without_client_port(trimmed(earlier.substr(comma + 1)));
+        if (!parse_ip_address(entry)) break;
+        peer = entry;
+        earlier = earlier.substr(0, comma == earlier.npos ? 0 : comma);
+    }
+    return std::string(peer);
+}
+
+void set_client_fields(std::string& forwarded, std::string_view client) {
+    // CGI and WSGI servers may read an underscore as a hyphen.
+    remove_fields(forwarded, [](const field_cursor& field) {
+        std::string name = covey::http::detail::lower_case(field.name);
+        std::replace(name.begin(), name.end(), '_', '-');
+        return name == "x-forwarded-for" || name == "x-real-ip" || name == "forwarded";
+    });
+    insert_fields(forwarded, concat({forwarded_for, ": ", client, "\r\nX-Real-IP: ", client, crlf}));
+}
+
+void remove_proxy_fields(std::string& forwarded, bool is_tls) {
+    remove_fields(forwarded, [is_tls](const field_cursor& field) {
+        return field.is_any_of({"x-forwarded-host", "x-forwarded-port"}) || (!is_tls && field.is_any_of({"x-forwarded-proto"}));
+    });
+}
+
+}  // namespace relaying
+
+}  // namespace peerd
