@@ -15,8 +15,8 @@ FLAGS = [
 
 
 class Browser:
-    def __init__(self, program, profile):
-        flags = [*FLAGS, f"--user-data-dir={profile}", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
+    def __init__(self, program, profile, *options):
+        flags = [*FLAGS, *options, f"--user-data-dir={profile}", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
         # Chromium reads descriptor 3 and writes descriptor 4.
         self.process = subprocess.Popen(
             ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null', "sh", program, *flags, "about:blank"],
