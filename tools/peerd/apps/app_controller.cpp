@@ -33,6 +33,7 @@ replica_policy::replica app_controller::replica_of(const job_record& job, const 
     const job_resources& needs = job.spec.needs;
     seen.holds_resources = needs.cpus != 0 || needs.gpus != 0 || needs.memory_mib != 0 || !needs.custom.empty();
     seen.reason = job.reason;
+    seen.is_wanted = job.spec.settings.replica.is_wanted;
     if (kind_of_reason(job) == reason_kind::waits_for_node) seen.waits_for = replica_policy::obstacle::new_node;
     if (kind_of_reason(job) == reason_kind::fits_nowhere) seen.waits_for = replica_policy::obstacle::no_such_machine;
     if (!job.stopped_by.empty()) seen.state = replica_state::stopping;
@@ -122,6 +123,9 @@ app_controller::changes app_controller::step(const app_entry& entry, const std::
         const std::string& before = jobs[i].stopped_by;
         const bool may_change = before == stopped_by_app || (before == stopped_by_scaling && !is_steady(seen.replicas[i]));
         if (may_change && before != replaced_by(seen.replicas[i])) made.stops[jobs[i].spec.id] = replaced_by(seen.replicas[i]);
+        const job_spec& spec = jobs[i].spec;
+        const setting spare = spec.needs.gpus != 0 && decided.spare.contains(i) ? setting(decided.spare.at(i)) : std::nullopt;
+        if (spare != spec.settings.replica.spare && before.empty() && !made.stops.contains(spec.id)) made.spare[spec.id] = spare;
     }
     // The lowest free slots are used again, which bounds the number of logs.
     const std::string stem = std::string(app_job_prefix) + m_name + (m_home != 0 ? ":local" : ":");

@@ -17,6 +17,7 @@ public:
     struct changes {
         std::vector<job_spec> starts;
         std::map<std::string, const char*> stops;  ///< job_record::stopped_by, by id
+        std::map<std::string, setting> spare;      ///< replica_settings::spare, for others
     };
 
     /// `home`: the daemon whose local replicas it controls, or 0 for the scheduled ones.

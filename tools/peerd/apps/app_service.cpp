@@ -37,6 +37,12 @@ void add_replica_writes(std::vector<record_write>& writes, app_controller::chang
         job.submitted_ms = wall_clock_ms();
         writes.push_back({active_jobs_prefix + job.spec.id, 0, encode_job(job)});
     }
+    for (const auto& [id, spare] : made.spare) {
+        const record& stored = records.at(active_jobs_prefix + id);
+        job_record job = decode_job(stored.value);
+        job.spec.settings.replica.spare = spare;
+        writes.push_back({active_jobs_prefix + id, stored.version, encode_job(job)});
+    }
     for (const auto& [id, by] : made.stops) {
         const record& stored = records.at(active_jobs_prefix + id);
         job_record job = decode_job(stored.value);

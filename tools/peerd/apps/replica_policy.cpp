@@ -16,6 +16,7 @@ using namespace std::chrono_literals;
 
 constexpr replica_policy::time max_scale_down_delay = 60s;
 constexpr replica_policy::time placement_time = 2s;  // for which a replica is blocked before another makes room
+constexpr replica_policy::time min_idle_time = 2s;   // before a replica gives way, so that it outlasts the gap between two calls
 constexpr replica_policy::time min_blocked_timeout = 5s;
 constexpr replica_policy::time rollout_progress_timeout = 15min;  // enough to boot a node and copy a build
 constexpr covey::util::backoff replica_backoff{1s, 16s};
@@ -56,6 +57,7 @@ public:
 
     decision decide() {
         note_progress();
+        if (!m_seen.next && m_stale.empty()) give_way();
         const std::size_t target = m_policy.demand(m_wanted, m_now);
         const bool is_on_trial = m_seen.next && m_ready == 0;
         const bool keeps_current = is_on_trial && m_seen.current && !m_policy.m_has_made_room;
@@ -110,6 +112,21 @@ private:
         m_policy.m_max_ready = std::max(m_policy.m_max_ready, m_ready);
         if (m_ready != 0) m_policy.m_has_made_room = false;
         if (m_has_stopping || count(m_fresh, replica_state::starting) != 0 || first_blocked() == nullptr) m_policy.m_unblocked = m_now;
+    }
+
+    /// Offers the replicas that only a past load keeps, and stops those that are wanted. Only new requests bring them back.
+    void give_way() {
+        const std::size_t needed = m_policy.demand(m_wanted, m_now, min_idle_time);
+        for (const std::size_t i : std::exchange(m_fresh, {})) {
+            const bool leaves = at(i).is_wanted && at(i).state == replica_state::ready && m_ready > needed;
+            (leaves ? m_decided.stops : m_fresh).push_back(i);
+            if (leaves) m_policy.m_needed_at.resize(std::min(m_policy.m_needed_at.size(), --m_ready));
+        }
+        std::size_t claimed = m_fresh.size() - count(m_fresh, replica_state::queued);
+        for (const std::size_t i : m_fresh) {
+            if (at(i).state == replica_state::ready && m_ready > needed) m_decided.spare[i] = m_ready - needed;
+            if (at(i).state == replica_state::queued && ++claimed > needed) m_decided.spare[i] = 1;
+        }
     }
 
     /// Stops one that does not serve, or else one that leaves anyway, or else one on the daemon that has most.
@@ -207,10 +224,10 @@ void replica_policy::note_load(const observation& seen, time now) {
     m_last_step = now;
 }
 
-std::size_t replica_policy::demand(const goal& of, time now) const {
+std::size_t replica_policy::demand(const goal& of, time now, time memory) const {
     const time delay = of.idle == 0s ? max_scale_down_delay : std::min(of.idle, max_scale_down_delay);
     std::size_t count = of.idle == 0s ? 1 : 0;
-    while (count < m_needed_at.size() && now - m_needed_at[count] < (count == 0 ? of.idle : delay)) ++count;
+    while (count < m_needed_at.size() && now - m_needed_at[count] < std::min(count == 0 ? of.idle : delay, memory)) ++count;
     return std::clamp(count, of.min, of.max);
 }
 

@@ -40,7 +40,8 @@ public:
         bool is_degraded = false;  ///< it has lost workers, or would be safer on another daemon
         bool holds_resources = false;
         obstacle waits_for = obstacle::capacity;
-        std::string reason{};  ///< why it is queued
+        std::string reason{};    ///< why it is queued
+        bool is_wanted = false;  ///< another job waits for its GPUs
     };
 
     struct observation {
@@ -57,6 +58,8 @@ public:
         std::vector<std::size_t> stops;     ///< indices of replicas
         bool commits = false;               ///< `next` becomes current
         std::string failure;                ///< not empty: the rollout is given up
+        /// By index, for the ready or queued replicas of which some are not needed now: how many.
+        std::map<std::size_t, std::size_t> spare;
     };
 
     /// Call it once for each replica that ended unasked. `rollout`: the one that started it, or 0.
@@ -71,7 +74,8 @@ private:
     };
 
     void note_load(const observation& seen, time now);
-    std::size_t demand(const goal& of, time now) const;
+    /// `memory`: for how long a past need counts at most.
+    std::size_t demand(const goal& of, time now, time memory = time::max()) const;
     bool may_start(std::uint64_t version, bool has_load, time now) const;
 
     std::optional<time> m_last_step;

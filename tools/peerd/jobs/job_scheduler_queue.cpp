@@ -3,6 +3,7 @@
 
 #include <peerd/jobs/backfill.hpp>
 #include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/idle_replicas.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_placement.hpp>
 #include <peerd/jobs/job_ranks.hpp>
@@ -214,10 +215,14 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         const bool backs_off = job.not_before_ms > wall_ms && job.not_before_ms - wall_ms <= longest_backoff_ms;
         if (job.phase == job_phase::queued && !backs_off && job.spec.settings.after.empty()) round.queue.push(job);
     }
+    std::vector<const job_record*> waiting;
     while (job_record* const job = round.queue.pop()) {
         if (is_array(job->spec) && (startable_tasks(*job) == 0 || jobs.size() == jobs.capacity())) continue;
         std::vector<job_share> shares = place(*job, round);
-        if (shares.empty()) continue;
+        if (shares.empty()) {
+            waiting.push_back(job);
+            continue;
+        }
         if (!is_array(job->spec)) {
             start(*job, std::move(shares), round);
             continue;
@@ -231,6 +236,7 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         clear_array_reason(*job);
         round.queue.push(*job);
     }
+    mark_wanted_replicas(jobs, waiting, round.idle, m_quotas, [this](const auto& job, const auto& each) { return may_use(job, each); });
     std::erase_if(round.hosts, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_replicas; });
     mark_crowded_replicas(jobs, round.hosts, wall_ms);
 }

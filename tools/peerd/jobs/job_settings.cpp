@@ -59,6 +59,8 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("app/local", all.replica.is_local);
     visit("app/sole", all.replica.is_sole);
     visit("app/crowded", all.replica.is_crowded);
+    visit("app/spare", all.replica.spare);
+    visit("app/wanted", all.replica.is_wanted);
     visit("app/watched", all.replica.is_watched);
     visit("app/waits_for_loading", all.replica.waits_for_loading);
     visit("app/needs_protocol", all.replica.needs_protocol);

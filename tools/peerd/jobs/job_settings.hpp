@@ -55,6 +55,8 @@ struct replica_settings {
     bool is_local = false;
     bool is_sole = false;     ///< its build has at most one replica
     bool is_crowded = false;  ///< a successor would run on a daemon that has none of its app
+    setting spare;            ///< it has GPUs, and its app could do without so many such replicas now
+    bool is_wanted = false;   ///< it is spare, and a waiting job would start in its place
 };
 
 /// The options of `peerd deploy` with these names. They concern the app's port. No entry of a list has white space.
