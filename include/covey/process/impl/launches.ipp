@@ -3,6 +3,7 @@
 #include <covey/process/detail/bubblewrap.hpp>
 #include <covey/process/impl/link.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/sched/machine.hpp>
 
 #include <algorithm>
 #include <cstdlib>
@@ -19,12 +20,10 @@ std::optional<std::string> held_gpus(const task_context& here) {
     const bool is_in_call = here.peer != nullptr && here.ancestry.holder() != 0;
     const std::uint64_t gpus = is_in_call ? service_host::of(here).calls().gpus_held_by(here) : 0;
     if (gpus == 0) return own != nullptr ? std::optional<std::string>(own) : std::nullopt;
-    std::string_view visible = own != nullptr ? own : "";
+    const std::vector<std::string> visible = machine_gpus();
     std::string chosen;
     for (unsigned i = 0; i < 64; ++i) {
-        const std::string_view device = visible.substr(0, visible.find(','));
-        visible.remove_prefix(std::min(device.size() + 1, visible.size()));
-        if (((gpus >> i) & 1) != 0) chosen += (chosen.empty() ? "" : ",") + (device.empty() ? std::to_string(i) : std::string(device));
+        if (((gpus >> i) & 1) != 0) chosen += (chosen.empty() ? "" : ",") + (i < visible.size() ? visible[i] : std::to_string(i));
     }
     return chosen;
 }

@@ -2,6 +2,7 @@
 
 #include <covey/sched/detail/cgroup.hpp>
 #include <covey/sched/detail/gpu_devices.hpp>
+#include <covey/sched/detail/mig_devices.hpp>
 #include <covey/sched/machine.hpp>
 
 #include <algorithm>
@@ -45,6 +46,8 @@ COVEY_INLINE std::vector<std::string> machine_gpus() {
     const bool may_create_nodes =
         ::access("/usr/bin/nvidia-modprobe", X_OK) == 0 && prctl(PR_GET_NO_NEW_PRIVS, 0L, 0L, 0L, 0L) == 0;  // setuid
     const std::size_t count = detail::count_accessible_gpus("", may_create_nodes);
+    if (count != 0 && detail::has_mig_devices()) all = detail::list_gpus_by_uuid();
+    if (!all.empty()) return all;
     while (all.size() < count) all.push_back(std::to_string(all.size()));
     return all;
 }

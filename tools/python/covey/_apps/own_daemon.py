@@ -7,6 +7,7 @@ import fcntl
 import glob
 import json
 import os
+import shutil
 import subprocess
 import sys
 import threading
@@ -34,10 +35,23 @@ _mutex = threading.Lock()
 _users: dict[Path, int] = {}
 
 
+def _count_with_mig() -> int:
+    """Counts as the daemon does (covey/sched/detail/mig_devices.hpp): a GPU's MIG devices take its place. Returns 0 without any."""
+    if not glob.glob("/proc/driver/nvidia/capabilities/gpu*/mig/gi*/ci*/access"):
+        return 0
+    try:
+        listed = subprocess.run(["nvidia-smi", "-L"], capture_output=True, timeout=60, check=True).stdout
+    except (OSError, subprocess.SubprocessError):
+        return 0
+    return sum(max(1, each.count(b"(UUID: MIG-")) for each in listed.split(b"(UUID: GPU-")[1:])
+
+
 def count_gpus() -> int:
     if (given := os.environ.get("COVEY_GPUS", "")).isdigit():
         return int(given)
-    present = len(glob.glob("/dev/nvidia[0-9]*"))
+    # After a boot, the device files may be missing until the daemon creates them.
+    is_first_use = not os.path.exists("/dev/nvidiactl") and shutil.which("nvidia-modprobe")
+    present = _count_with_mig() or len(glob.glob("/proc/driver/nvidia/gpus/*" if is_first_use else "/dev/nvidia[0-9]*"))
     visible = os.environ.get("CUDA_VISIBLE_DEVICES")
     return present if visible is None else min(present, len([each for each in visible.split(",") if each not in ("", "-1")]))
 
