@@ -2,6 +2,7 @@
 #include <peerd/attach/job_ends.hpp>
 
 #include <peerd/bundles/image.hpp>
+#include <peerd/launch/shared_namespaces.hpp>
 
 #include <covey/impl/launcher_proxy.hpp>
 
@@ -18,29 +19,6 @@ namespace {
 constexpr int max_commands = 256;
 std::atomic<int> running_commands{0};
 
-descriptor open_namespace(const std::string& process, const char* kind) {
-    return descriptor(open(("/proc/" + process + "/ns/" + kind).c_str(), O_RDONLY | O_CLOEXEC));
-}
-
-bool is_same_namespace(const descriptor& a, const descriptor& b) {
-    struct stat first{}, second{};
-    return fstat(a.get(), &first) == 0 && fstat(b.get(), &second) == 0 && first.st_ino == second.st_ino;
-}
-
-/// Returns the first process below a wrapper that has another namespace of this kind than the daemon, or an empty text.
-std::string first_in_namespace(pid_t wrapper, const char* kind) {
-    constexpr int max_depth = 8;
-    const descriptor own = open_namespace("self", kind);
-    std::string process = std::to_string(wrapper);
-    for (int depth = 0; depth < max_depth; ++depth) {
-        const descriptor its = open_namespace(process, kind);
-        if (its && !is_same_namespace(its, own)) return process;
-        std::ifstream children(std::string("/proc/").append(process).append("/task/").append(process).append("/children"));
-        if (!(children >> process)) break;
-    }
-    return {};
-}
-
 /// A command with the descriptors that it needs until it has started.
 struct command_start {
     program what;
@@ -48,20 +26,15 @@ struct command_start {
     group_membership group;
     std::vector<descriptor> files{};
     int output = -1, errors = -1;
+    std::optional<confined_namespaces> namespaces{};
 
     int keep(descriptor file) { return files.emplace_back(std::move(file)).get(); }
 
     /// Bubblewrap builds the view again, and only joins the processes: nothing of the daemon runs where the job could reach it.
     bool share_processes() {
-        const std::string first = first_in_namespace(group.leader, "pid");
-        descriptor processes = open_namespace(first, "pid"), inner = open_namespace(first, "user");
-        descriptor outer(processes ? ioctl(processes.get(), NS_GET_USERNS) : -1);
-        if (first.empty() || !inner || !outer) return false;
-        launching::confinement& confined = what.confined.value();
-        if (!is_same_namespace(inner, outer)) what.named_fds.push_back(confined.inner_user_namespace = keep(std::move(inner)));
-        what.named_fds.push_back(confined.outer_user_namespace = keep(std::move(outer)));
-        what.named_fds.push_back(confined.pid_namespace = keep(std::move(processes)));
-        return true;
+        namespaces = confined_namespaces::of(group.leader);
+        if (namespaces) namespaces->admit(what.confined.value());
+        return namespaces.has_value();
     }
 
     /// A job that is not confined has the daemon's rights, so the command enters its mounts, which include what it has written to its image.

@@ -43,6 +43,42 @@ bool leaves_origin(const std::string& run_path) {
     return false;
 }
 
+constexpr std::size_t max_elf_versions = 1024;
+
+void read_defined_versions(std::string_view bytes, std::uint64_t at, std::uint64_t strings, elf_summary& summary) {
+    while (summary.versions.size() < max_elf_versions) {
+        const auto entry = elf_field<Elf64_Verdef>(bytes, at);
+        const auto name = entry ? elf_field<Elf64_Verdaux>(bytes, at + entry->vd_aux) : std::nullopt;
+        if (!name) return;
+        summary.versions.push_back(elf_text(bytes, strings + name->vda_name));
+        if (entry->vd_next == 0) return;
+        at += entry->vd_next;
+    }
+}
+
+void read_needed_versions(std::string_view bytes, std::uint64_t at, std::uint64_t strings, elf_summary& summary) {
+    while (const auto file = elf_field<Elf64_Verneed>(bytes, at)) {
+        std::uint64_t next = at + file->vn_aux;
+        for (unsigned i = 0; i < file->vn_cnt; ++i) {
+            const auto entry = elf_field<Elf64_Vernaux>(bytes, next);
+            if (!entry || summary.needed_versions.size() == max_elf_versions) return;
+            summary.needed_versions.emplace_back(elf_text(bytes, strings + file->vn_file), elf_text(bytes, strings + entry->vna_name));
+            next += entry->vna_next;
+        }
+        if (file->vn_cnt == 0 || file->vn_next == 0) return;
+        at += file->vn_next;
+    }
+}
+
+/// Returns 0 if the file does not have that address.
+std::uint64_t offset_in_elf(const std::vector<Elf64_Phdr>& segments, std::uint64_t address) {
+    for (const Elf64_Phdr& each : segments) {
+        const std::uint64_t inside = address - each.p_vaddr;
+        if (each.p_type == PT_LOAD && inside < each.p_filesz) return each.p_offset + inside;
+    }
+    return 0;
+}
+
 void read_dynamic_section(std::string_view bytes, const std::vector<Elf64_Phdr>& segments, std::uint64_t start, elf_summary& summary) {
     constexpr std::size_t max_entries = 4096;
     std::vector<Elf64_Dyn> entries;
@@ -51,15 +87,13 @@ void read_dynamic_section(std::string_view bytes, const std::vector<Elf64_Phdr>&
         const auto entry = elf_field<Elf64_Dyn>(bytes, start + entries.size() * sizeof(Elf64_Dyn));
         if (!entry || entry->d_tag == DT_NULL) break;
         entries.push_back(*entry);
-        if (entry->d_tag != DT_STRTAB) continue;
-        for (const Elf64_Phdr& each : segments) {
-            const std::uint64_t inside = entry->d_un.d_ptr - each.p_vaddr;
-            if (each.p_type == PT_LOAD && inside < each.p_filesz) strings = each.p_offset + inside;
-        }
+        if (entry->d_tag == DT_STRTAB) strings = offset_in_elf(segments, entry->d_un.d_ptr);
     }
     for (std::size_t i = 0; strings != 0 && i < entries.size(); ++i) {
         const auto text = [&] { return elf_text(bytes, strings + entries[i].d_un.d_val); };
         if (entries[i].d_tag == DT_NEEDED) summary.needed.push_back(text());
+        if (entries[i].d_tag == DT_VERDEF) read_defined_versions(bytes, offset_in_elf(segments, entries[i].d_un.d_ptr), strings, summary);
+        if (entries[i].d_tag == DT_VERNEED) read_needed_versions(bytes, offset_in_elf(segments, entries[i].d_un.d_ptr), strings, summary);
         if (entries[i].d_tag == DT_SONAME) summary.soname = text();
         if (entries[i].d_tag == DT_RPATH && leaves_origin(text())) summary.absolute_rpath_tag = start + i * sizeof(Elf64_Dyn);
     }

@@ -16,6 +16,8 @@ struct elf_summary {
     std::vector<std::string> needed;
     /// The file offset of a DT_RPATH tag that names a directory outside $ORIGIN, or 0.
     std::uint64_t absolute_rpath_tag = 0;
+    std::vector<std::string> versions;                                 ///< of the symbols that it defines
+    std::vector<std::pair<std::string, std::string>> needed_versions;  ///< each with its library first
 };
 /// Accepts any bytes.
 elf_summary parse_elf(std::string_view bytes);

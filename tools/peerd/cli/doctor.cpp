@@ -1,10 +1,15 @@
 // `peerd doctor`: what on this machine is in the way of a mesh, and what to do about it.
 #include <peerd/bundles/program_store.hpp>
 #include <peerd/cli/command_line.hpp>
+#include <peerd/cli/logins.hpp>
+#include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
+#include <peerd/hosting/deploy.hpp>
+#include <peerd/hosting/gpu_checks.hpp>
 #include <peerd/hosting/host_checks.hpp>
 
+#include <covey/call/remote.hpp>
 #include <covey/core/endpoint.hpp>
 #include <covey/core/error.hpp>
 #include <covey/net/certificate.hpp>
@@ -41,10 +46,11 @@ namespace {
 struct finding {
     enum class verdict { good, note, bad };
 
-    const char* about;
+    std::string about;
     verdict is;
     std::string found;
     std::string advice = {};  ///< what to do, unless it is good
+    std::string daemon = {};  ///< empty for this machine
 };
 using verdict = finding::verdict;
 
@@ -208,7 +214,9 @@ finding as_finding(const char* about, host_check result) {
 
 struct doctor_options {
     mesh_options mesh;
-    std::string state_directory, programs;
+    std::string state_directory, programs, image;
+    std::string address;
+    bool asks_daemons = false, has_cluster = false;
 };
 
 finding look_at_programs(const doctor_options& options) {
@@ -221,24 +229,65 @@ finding look_at_programs(const doctor_options& options) {
     return {"programs", on_fault, fault, "until then, every job fails here"};
 }
 
-int run_doctor(const doctor_options& options) {
+void add_gpu_findings(std::vector<finding>& all, const std::vector<gpu_finding>& more, const std::string& daemon = {}) {
+    for (const gpu_finding& each : more) {
+        all.push_back({printable(each.about), each.advice.empty() ? verdict::good : verdict::note, printable(each.found),
+                       printable(each.advice), daemon});
+    }
+}
+
+std::vector<finding> look_at_daemons(const doctor_options& options) {
+    mesh_options mesh = options.mesh;
+    mesh.address = options.address.empty() ? mesh_options().address : options.address;
+    use_login(mesh, !options.address.empty(), options.has_cluster);
+    observer looking(mesh, "peerd-doctor");
+    const covey::mesh::view view = looking.view();
+    std::vector<finding> all;
+    for (const covey::member& each : view.members) {
+        if (!each.label(deploy_label)) continue;
+        const std::string name = printable(each.name());
+        try {
+            looking.wait_for(each.id());
+            add_gpu_findings(all, looking.call(covey::on(each.id(), {.deadline = std::chrono::minutes(2)}), tell_gpu_findings), name);
+        } catch (const std::exception& e) {
+            all.push_back({"GPUs", verdict::bad, "not checked: " + printable(words_of(e)),
+                           "this needs an administrator, and peerd 0.6 on that host; or run peerd doctor there", name});
+        }
+    }
+    if (all.empty()) throw std::runtime_error("no member runs jobs; see peerd members");
+    return all;
+}
+
+std::vector<finding> look_at_machine(const doctor_options& options) {
     const mesh_options& mesh = options.mesh;
     std::vector<finding> all{look_at_port(mesh), look_at_key(mesh)};
     if (!mesh.certificates.empty()) all.push_back(look_at_certificate(mesh));
     for (finding (*const look)() : {look_at_clock, look_at_files, look_at_shared_memory, look_at_fabric, look_at_cgroup})
         all.push_back(look());
-    all.insert(all.end(), {look_at_programs(options), as_finding("images", check_images()), as_finding("GPUs", check_gpu_driver())});
+    all.insert(all.end(), {look_at_programs(options), as_finding("images", check_images())});
+    add_gpu_findings(all, check_gpu_host());
+    try {
+        if (!options.image.empty()) add_gpu_findings(all, check_gpu_image(options.image));
+    } catch (const std::runtime_error& e) {
+        all.push_back({"image", verdict::bad, e.what(), "give --image what peerd submit --image takes"});
+    }
+    return all;
+}
+
+int run_doctor(const doctor_options& options) {
+    std::vector<finding> all = options.asks_daemons ? look_at_daemons(options) : look_at_machine(options);
     int code = worked;
     std::vector<std::vector<std::string>> rows;
     nlohmann::json list = nlohmann::json::array();
     for (finding& f : all) {
         if (f.is == verdict::bad) code = failed;
         if (f.is == verdict::good) f.advice.clear();
-        rows.push_back({name_of(f.is), f.about, f.found});
+        rows.push_back({name_of(f.is), f.daemon.empty() ? f.about : f.daemon + ": " + f.about, f.found});
         if (!f.advice.empty()) rows.push_back({"", "", "-> " + f.advice});
         list.push_back({{"about", f.about}, {"is", name_of(f.is)}, {"found", f.found}, {"advice", f.advice}});
+        if (!f.daemon.empty()) list.back()["daemon"] = f.daemon;
     }
-    if (mesh.json) {
+    if (options.mesh.json) {
         print_json(list);
     } else {
         print_columns(rows);
@@ -259,7 +308,21 @@ void add_doctor(command_line& line) {
         ->capture_default_str();
     add_value(command, "--state-dir", "DIRECTORY", options.state_directory, "That of peerd up, to check its program cache");
     add_value(command, "--programs", "DIRECTORY", options.programs, "The program cache to check");
+    CLI::Option* const image = add_value(command, "--image", "IMAGE", options.image, "Also check the GPU and RDMA libraries in this image");
+    CLI::Option* const daemons = command.add_flag("--daemons", options.asks_daemons, "Instead, have each daemon check its GPUs and NCCL");
+    daemons->excludes(image);
+    add_value(command, "--address", "HOST:PORT", options.address,
+              "The member to ask for --daemons (default: COVEY_ADDRESS, or the login's)")
+        ->transform(as_address())
+        ->needs(daemons);
     add_trust_options(command, mesh);
+    command.parse_complete_callback([&syntax = command, &given = options] {
+        given.has_cluster = syntax.count("--cluster") != 0;
+        const char* const address = std::getenv("COVEY_ADDRESS");
+        if (!given.asks_daemons || !given.address.empty() || address == nullptr || *address == '\0') return;
+        given.address = address;
+        if (const std::string fault = as_address()(given.address); !fault.empty()) throw CLI::ValidationError("COVEY_ADDRESS", fault);
+    });
     add_json_option(command, mesh.json, "an array");
 }
 

@@ -16,6 +16,7 @@
 #include <peerd/daemon/sharing_services.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/demand.hpp>
+#include <peerd/hosting/gpu_device_files.hpp>
 #include <peerd/hosting/host_checks.hpp>
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_leader.hpp>
@@ -28,6 +29,7 @@
 
 #include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/detail/node_types.hpp>
+#include <covey/fabric/detail/host.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
@@ -293,8 +295,9 @@ void warn_of_host(job_host* host, unsigned gpus) {
     if (gpus == 0) return;
     const std::size_t seen = covey::machine_gpus().size();
     if (seen < gpus) std::fprintf(stderr, "peerd: warning: --gpus is %u, but this daemon sees %zu\n", gpus, seen);
-    if (const host_check driver = check_gpu_driver(); !driver.advice.empty())
-        std::fprintf(stderr, "peerd: warning: %s; %s\n", driver.found.c_str(), driver.advice.c_str());
+    for (const host_check& each : {check_gpu_driver(), check_gpu_device_files()}) {
+        if (!each.advice.empty()) std::fprintf(stderr, "peerd: warning: %s; %s\n", each.found.c_str(), each.advice.c_str());
+    }
 }
 
 deploy_options deploy_options_of(const up_options& options) {
@@ -337,6 +340,8 @@ int run_up(const up_options& options) {
     if (has_state) config.add_label(std::string(volume_format_label) + "=4");
     if (has_state) config.add_label(std::string(job_format_label) + "=5");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
+    if (host) create_gpu_device_files();
+    if (host && covey::detail::has_rdma_card()) covey::detail::raise_locked_memory_limit();  // for NCCL in jobs
     warn_of_host(host.get(), options.gpus);
     std::optional<state_services> state;
     if (has_state) state.emplace(options, *host, config);

@@ -3,6 +3,7 @@
 #include <peerd/bundles/image.hpp>
 #include <peerd/bundles/libraries.hpp>
 
+#include <covey/sched/detail/mig_devices.hpp>
 #include <covey/sched/machine.hpp>
 #include <covey/util/cgroup.hpp>
 #include <covey/util/tool.hpp>
@@ -15,15 +16,6 @@ namespace peerd {
 namespace {
 
 namespace images = covey::detail::images;
-
-bool has_nvidia_card() {
-    const std::string bus = "/sys/bus/pci/devices/";
-    const auto is_card = [&bus](const std::string& name) {
-        return covey::util::read_kernel_file(bus + name + "/vendor").starts_with("0x10de") &&
-               covey::util::read_kernel_file(bus + name + "/class").starts_with("0x03");
-    };
-    return images::type_of(bus) == S_IFDIR && std::ranges::any_of(images::names_in(bus), is_card);
-}
 
 program describe_image_probe(const std::string& scratch) {
     program probe;
@@ -44,6 +36,15 @@ program describe_image_probe(const std::string& scratch) {
 
 }  // namespace
 
+bool has_nvidia_card() {
+    const std::string bus = "/sys/bus/pci/devices/";
+    const auto is_card = [&bus](const std::string& name) {
+        return covey::util::read_kernel_file(bus + name + "/vendor").starts_with("0x10de") &&
+               covey::util::read_kernel_file(bus + name + "/class").starts_with("0x03");
+    };
+    return images::type_of(bus) == S_IFDIR && std::ranges::any_of(images::names_in(bus), is_card);
+}
+
 host_check check_gpu_driver() {
     std::string module = covey::util::read_kernel_file("/sys/module/nvidia/version"), library;
     module.erase(module.find_last_not_of('\n') + 1);
@@ -59,8 +60,13 @@ host_check check_gpu_driver() {
     if (version.find('.') == 3 && version != module && library.find("/compat/") == std::string::npos)
         return {"the kernel has driver " + module + ", which does not match " + library,
                 "reboot after an upgrade, or reinstall the driver"};
-    const std::size_t count = covey::machine_gpus().size();
-    if (count != 0) return {"driver " + module + ", " + std::to_string(count) + (count == 1 ? " GPU" : " GPUs")};
+    const std::vector<std::string> gpus = covey::machine_gpus();
+    const auto parts = std::ranges::count_if(gpus, [](const std::string& each) { return each.starts_with("MIG-"); });
+    const std::string found = "driver " + module + ", " + std::to_string(gpus.size()) + (gpus.size() == 1 ? " GPU" : " GPUs");
+    if (parts != 0) return {found + ", counting " + std::to_string(parts) + " of MIG"};
+    if (!gpus.empty() && gpus[0] == "0" && covey::detail::has_mig_devices())
+        return {found + ", without this host's MIG devices", "put nvidia-smi in PATH, and unset CUDA_VISIBLE_DEVICES or give it UUIDs"};
+    if (!gpus.empty()) return {found};
     return {"driver " + module + ", but this process sees no GPU",
             "check CUDA_VISIBLE_DEVICES and the access to /dev/nvidia*; under systemd, set PrivateDevices=no"};
 }

@@ -1,5 +1,6 @@
 #include <peerd/hosting/launch_options.hpp>
 
+#include <peerd/hosting/gpu_launch.hpp>
 #include <peerd/hosting/job_scaling.hpp>
 #include <peerd/launch/supervisor.hpp>
 
@@ -82,6 +83,7 @@ process_plan make_plan(job_order order, const launch_options& launch, const job_
     use_scratch(base, launch.scratch);
     if (launch.confined) confine_program(base, *launch.confined);
     plan.order = std::move(order);
+    prepare_for_gpus(plan, launch);
     return plan;
 }
 

@@ -22,6 +22,7 @@ std::string loader_message(std::string_view output) {
 
 job_processes::job_processes(std::shared_ptr<const process_plan> plan, std::atomic<bool>* is_starting)
     : m_plan(std::move(plan)), m_is_starting(is_starting) {
+    for (const std::string& each : m_plan->warnings) warn(each);
     start_until(m_plan->has_main() ? 1 : m_plan->order.count);
 }
 
@@ -29,10 +30,24 @@ void job_processes::add(happening::what kind, std::uint32_t number, std::int32_t
     m_events.push_back({kind, number, status, std::move(text)});
 }
 
+void job_processes::warn(const std::string& text) {
+    add(happening::what::error_output, m_plan->order.first, 0, "peerd: warning: " + text + "\n");
+}
+
+/// Many programs need none, so they start anyway.
+void job_processes::share_namespaces() try {
+    program holder = m_plan->namespace_holder.value();
+    if (m_plan->cgroups != nullptr) holder.cgroup = m_plan->cgroups->add(m_plan->order.job + "-namespaces", 0, holder.limits);
+    m_namespaces.emplace(std::move(holder));
+} catch (const std::runtime_error& failure) {
+    warn(std::string("the job's processes cannot exchange CUDA's IPC handles: ") + failure.what());
+}
+
 void job_processes::start_until(std::uint32_t count) {
     const job_order& order = m_plan->order;
     const bool are_ranks = m_plan->kind == process_kind::ranks;
     try {
+        if (m_started == 0 && m_plan->namespace_holder) share_namespaces();
         if (are_ranks && order.first == 0) {
             m_meeting_point = m_plan->own_host() + ":" + std::to_string(m_rendezvous.emplace().number());
             add(happening::what::listening, 0, 0, m_meeting_point);
@@ -63,6 +78,7 @@ void job_processes::start_until(std::uint32_t count) {
 void job_processes::start(supervisor& lifecycle, std::uint32_t number) {
     program what = describe_process(*m_plan, number, m_meeting_point);
     if (m_plan->cgroups != nullptr) what.cgroup = m_plan->cgroups->add(m_plan->order.job, number, what.limits);
+    if (m_namespaces) m_namespaces->admit(what);
     if (m_is_starting != nullptr) *m_is_starting = true;
     lifecycle.start(std::move(what));
     add(happening::what::started, number, lifecycle.process().pid());

@@ -4,6 +4,7 @@
 #include <peerd/launch/attached_main.hpp>
 #include <peerd/launch/process_plan.hpp>
 #include <peerd/launch/ranks.hpp>
+#include <peerd/launch/shared_namespaces.hpp>
 
 #include <atomic>
 #include <exception>
@@ -63,6 +64,8 @@ private:
     };
 
     void add(happening::what kind, std::uint32_t number, std::int32_t status = 0, std::string text = {});
+    void warn(const std::string& text);
+    void share_namespaces();
     void start_until(std::uint32_t count);
     void start(supervisor& lifecycle, std::uint32_t number);
     void on_listening(std::string address);
@@ -75,6 +78,7 @@ private:
 
     const std::shared_ptr<const process_plan> m_plan;
     std::atomic<bool>* const m_is_starting;
+    std::optional<shared_namespaces> m_namespaces;
     std::list<process> m_processes;
     std::optional<attached_main> m_attached;
     std::optional<rendezvous_port> m_rendezvous;

@@ -67,6 +67,15 @@ rlimit prepare_for_children() {
     return files;
 }
 
+/// Bubblewrap joins the other namespaces. It is safe after fork.
+bool prepare_to_join(const launching::confinement& how) noexcept {
+    for (const int each : {how.pid_namespace, how.outer_user_namespace, how.inner_user_namespace}) {
+        if (each >= 0) fcntl(each, F_SETFD, 0);
+    }
+    return (how.ipc_user_namespace < 0 || setns(how.ipc_user_namespace, CLONE_NEWUSER) == 0) &&
+           (how.ipc_namespace < 0 || setns(how.ipc_namespace, CLONE_NEWIPC) == 0);
+}
+
 /// The part between fork and exec. Only what is safe after fork: no memory is allocated, no lock taken. Returns on failure, with errno set.
 void become(const program& what, const launch& how, char* const* argv, char* const* env, pid_t parent, const std::function<bool()>& prepare,
             rlimit files) {
@@ -92,6 +101,7 @@ void become(const program& what, const launch& how, char* const* argv, char* con
     if (!prepare()) return;
     if (what.within && what.within->user && setns(what.within->user.get(), CLONE_NEWUSER) != 0) return;
     if (what.within && setns(what.within->mounts.get(), CLONE_NEWNS) != 0) return;
+    if (what.confined && !prepare_to_join(*what.confined)) return;
     setrlimit(RLIMIT_NOFILE, &files);
     if (!how.directory.empty() && chdir(how.directory.c_str()) != 0) {
         constexpr char message[] = "peerd: cannot enter the working directory\n";

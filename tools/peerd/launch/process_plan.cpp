@@ -1,5 +1,6 @@
 #include <peerd/launch/process_plan.hpp>
 
+#include <peerd/launch/nccl_settings.hpp>
 #include <peerd/launch/ranks.hpp>
 
 #include <covey/sched/compute_threads.hpp>
@@ -33,6 +34,7 @@ public:
         const std::string& bound = m_plan.bound_host;
         name_network_interface(m_made, !bound.empty() && bound != "0.0.0.0" && bound != "[::]" ? bound : m_plan.own_host(), is_rank);
         m_made.environment.insert(m_made.environment.end(), m_plan.base.environment.begin(), m_plan.base.environment.end());
+        add_host_nccl_settings(m_made);
         m_made.detached = m_plan.is_hosted || m_number != 0;
         if (m_plan.is_main(m_number)) {
             m_made.reports_address = true;

@@ -48,6 +48,8 @@ struct process_plan {
     bool has_terminal = false;                                ///< that input is one
     cgroup_source* cgroups = nullptr;
     std::vector<std::shared_ptr<const void>> resources{};  ///< the files and descriptors that the rest names
+    std::optional<program> namespace_holder{};             ///< for shared_namespaces
+    std::vector<std::string> warnings{};                   ///< for the job's log
 
     bool has_main() const noexcept { return kind == process_kind::main_and_workers || kind == process_kind::standalone; }
     bool is_main(std::uint32_t number) const noexcept { return has_main() && number == 0; }

@@ -1,5 +1,7 @@
 #include <peerd/launch/ranks.hpp>
 
+#include <peerd/launch/nccl_settings.hpp>
+
 #include <covey/util/tool.hpp>
 
 #include <algorithm>
@@ -7,7 +9,6 @@
 #include <cerrno>
 #include <chrono>
 #include <cstdlib>
-#include <fstream>
 #include <random>
 #include <stdexcept>
 #include <system_error>
@@ -45,17 +46,7 @@ std::string interface_with(const std::string& host) {
 }
 
 /// A variable would outrank NCCL's own files.
-bool has_nccl_interface_setting() {
-    const char* const chosen = std::getenv("NCCL_CONF_FILE");
-    for (const std::string& path :
-         {chosen != nullptr ? chosen : launching::inspect_host().home + "/.nccl.conf", std::string("/etc/nccl.conf")}) {
-        std::ifstream file(path);
-        for (std::string line; std::getline(file, line);) {
-            if (line.starts_with("NCCL_SOCKET_IFNAME=")) return true;
-        }
-    }
-    return false;
-}
+bool has_nccl_interface_setting() { return host_nccl_settings().contains("NCCL_SOCKET_IFNAME"); }
 
 template <class Address>
 bool bind_to(const descriptor& socket, const Address& address) {

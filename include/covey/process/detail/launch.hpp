@@ -21,6 +21,7 @@ inline constexpr const char* default_path = "/usr/local/sbin:/usr/local/bin:/usr
 /// An empty folder in every unpacked image, at which a program sees its private folder.
 inline constexpr const char* folder_in_image = "/covey";
 inline constexpr const char* driver_in_image = "/covey/driver";
+inline constexpr const char* rdma_in_image = "/covey/rdma";
 inline constexpr const char* packages_path = "/covey-env";
 inline constexpr const char* sandbox_home = "/sandbox";
 inline constexpr const char* host_files_in_image[] = {"/etc/resolv.conf", "/etc/hosts"};
@@ -57,6 +58,9 @@ struct confinement {
     bool has_terminal = false;  ///< one of its own, whose session it stays in
     /// The descriptors of the namespaces of a running program, whose processes it is to see. Negative: it gets new ones.
     int pid_namespace = -1, outer_user_namespace = -1, inner_user_namespace = -1;
+    /// It has its IPC namespace in common with other programs too. The first creates it, and the launcher enters it for each further one.
+    bool is_shared = false;
+    int ipc_namespace = -1, ipc_user_namespace = -1;
     /// All that it sees of the host besides its mounts, read-only.
     static constexpr const char* system_folders[] = {"/bin",    "/etc", "/lib",  "/lib32", "/lib64",
                                                      "/libx32", "/opt", "/sbin", "/sys",   "/usr"};
@@ -99,6 +103,9 @@ struct host_facts {
 host_facts inspect_host();
 /// Returns the names of this process's variables that begin so.
 words variables_named(std::string_view prefix);
+
+/// Returns true for a variable of NCCL or of a network library below it.
+bool is_network_setting(std::string_view name);
 
 enum class inheritance : std::uint8_t {
     all,      ///< the host's variables, and over them the image's

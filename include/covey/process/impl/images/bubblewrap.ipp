@@ -140,8 +140,10 @@ private:
         } else {
             add({"--userns", std::to_string(how.outer_user_namespace), "--pidns", std::to_string(how.pid_namespace)});
             if (how.inner_user_namespace >= 0) add({"--userns2", std::to_string(how.inner_user_namespace)});
+            // With this, bubblewrap forks as it does for a new namespace. Otherwise the program would lead a session, and setpgid would fail.
+            if (how.is_shared) add({"--sync-fd", std::to_string(how.pid_namespace)});
         }
-        add({"--unshare-ipc"});
+        if (!how.is_shared) add({"--unshare-ipc"});
         if (!how.has_terminal) add({"--new-session"});
         add({"--cap-drop", "ALL"});
     }
@@ -204,12 +206,17 @@ words confined_command(file_view view, const wrapping& how) {
     if (!view.root.empty()) files.push_back(view.root = std::filesystem::canonical(view.root));
     words inner = command_builder(view).build(how);
     inner[0] = files.emplace_back(require_in_path("bwrap", "bubblewrap"));
+    // Bubblewrap cannot join an IPC namespace, so a shared one lies outside the user namespaces that it joins.
+    const bool creates_shared = view.confined.value().is_shared && view.confined.value().pid_namespace < 0;
+    if (creates_shared && view.confined.value().user == 0)
+        inner.insert(inner.begin(), {inner[0], "--die-with-parent", "--unshare-user", "--unshare-ipc", "--dev-bind", "/", "/", "--"});
     if (view.confined.value().user == 0) return inner;
     const std::string user = std::to_string(view.confined.value().user);
     const std::string setpriv = files.emplace_back(require_in_path("setpriv", "util-linux"));
     const file_view staging{{}, expose_to_others(files), true};
     words outer = command_builder(staging).build({how.dies_with_parent, "/"});
     outer[0] = inner[0];
+    if (creates_shared) outer.insert(outer.begin() + 1, "--unshare-ipc");
     outer.insert(outer.end(), {setpriv, "--reuid=" + user, "--regid=" + user, "--clear-groups", "--inh-caps=-all"});
     outer.insert(outer.end(), inner.begin(), inner.end());
     return outer;

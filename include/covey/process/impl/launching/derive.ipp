@@ -45,14 +45,14 @@ std::string name_with_number(std::string_view table, std::uint32_t number) {
 /// Of the host's variables, which may be credentials, only those remain that describe the machine.
 host_facts host_as_confined(const host_facts& host, const confinement& confined) {
     constexpr std::array kept{
-        "LANG=",         "LC_", "TZ=", "NCCL_", "FI_", "CUDA_", "COVEY_GPUS=", "COVEY_LABELS=", "COVEY_MEMORY_MIB=", "COVEY_RDMA_DEVICE=",
-        "COVEY_THREADS="};
+        "LANG=", "LC_", "TZ=", "CUDA_", "COVEY_GPUS=", "COVEY_LABELS=", "COVEY_MEMORY_MIB=", "COVEY_RDMA_DEVICE=", "COVEY_THREADS="};
     const bool changes_user = confined.user != 0;
     host_facts seen{
         {"PATH=" + std::string(default_path)}, changes_user ? confined.user : host.user, changes_user ? confined.user : host.group};
     seen.user_name = confined.user_name;
     for (const std::string& each : host.variables) {
-        if (std::ranges::any_of(kept, [&each](const char* start) { return each.starts_with(start); })) seen.variables.push_back(each);
+        if (is_network_setting(each) || std::ranges::any_of(kept, [&each](const char* start) { return each.starts_with(start); }))
+            seen.variables.push_back(each);
     }
     return seen;
 }
@@ -222,7 +222,7 @@ private:
         for (const char* const each : {"/dev", "/proc"}) mounts()[each] = {mount_kind::folder};
         mounts()[folder_in_image] = {mount_kind::read_only, m_wanted.folder};
         for (const std::string each : {"/home", "/work"}) mounts()[folder_in_image + each] = {mount_kind::writable, m_wanted.folder + each};
-        for (const char* const each : {"/app-addresses", "/driver", "/host", "/storage", "/work"})
+        for (const char* const each : {"/app-addresses", "/driver", "/host", "/rdma", "/storage", "/work"})
             m_made.folders.push_back(m_wanted.folder + each);
         if (m_made.home.empty()) m_made.folders.push_back(m_wanted.folder + "/home");
     }
@@ -248,6 +248,11 @@ private:
 }  // namespace
 
 launch derive_launch(const launch_request& wanted, const host_facts& host) { return derivation(wanted, host).finish(); }
+
+bool is_network_setting(std::string_view name) {
+    constexpr std::array prefixes{"NCCL_", "OFI_NCCL_", "FI_", "UCX_", "RDMAV_", "IBV_", "MLX5_"};
+    return std::ranges::any_of(prefixes, [name](const char* each) { return name.starts_with(each); });
+}
 
 std::optional<std::string> value_in(const words& changes, std::string_view name) {
     for (auto each = changes.rbegin(); each != changes.rend(); ++each) {

@@ -1,0 +1,121 @@
+// Sources: NCCL 2.30, src/transport/net_ib/init.cc, src/misc/ibvsymbols.cc and src/plugin/plugin_open.cc.
+#include <peerd/hosting/nccl_network.hpp>
+
+#include <covey/process/detail/image_inputs.hpp>
+#include <covey/util/cgroup.hpp>
+
+#include <algorithm>
+#include <cstdlib>
+
+#include <strings.h>
+#include <unistd.h>
+
+namespace peerd {
+
+namespace {
+
+namespace images = covey::detail::images;
+
+constexpr const char* rdma_cards_folder = "/sys/class/infiniband/";
+
+struct rdma_port {
+    std::string card, number;
+    bool is_efa = false;
+};
+
+std::vector<rdma_port> active_rdma_ports() {
+    std::vector<rdma_port> all;
+    for (const std::string& card : rdma_cards()) {
+        const std::string folder = rdma_cards_folder + card, ports = folder + "/ports/";
+        for (const std::string& number : names_if_folder(ports)) {
+            if (covey::util::read_kernel_file(ports + number + "/state").starts_with("4:"))  // IBV_PORT_ACTIVE
+                all.push_back({card, number, images::link_target(folder + "/device/driver").ends_with("/efa")});
+        }
+    }
+    return all;
+}
+
+/// `filter`: NCCL_IB_HCA, as [^][=]NAME[:PORT[:...]],... A name is a prefix unless "=" comes first.
+bool is_port_chosen(const rdma_port& port, std::string_view filter) {
+    const bool excludes = filter.starts_with('^');
+    if (excludes) filter.remove_prefix(1);
+    const bool is_exact = filter.starts_with('=');
+    if (is_exact) filter.remove_prefix(1);
+    const auto matches = [&](const std::string& entry) {
+        const std::string name = entry.substr(0, entry.find(':')), rest = entry.substr(std::min(name.size() + 1, entry.size()));
+        const std::string number = rest.substr(0, rest.find(':'));
+        return (is_exact ? port.card == name : port.card.starts_with(name)) && (number.empty() || number == port.number);
+    };
+    const std::vector<std::string> entries = images::split(filter, ",");
+    return (entries.empty() || std::ranges::any_of(entries, matches)) != excludes;
+}
+
+/// `user`: as program::other_user, who is in no group.
+std::string find_verbs_device_fault(std::uint32_t user) {
+    constexpr mode_t for_all = S_IROTH | S_IWOTH;
+    std::string fault = "/dev/infiniband has no device; run `modprobe ib_uverbs`, or pass that folder to the container or service";
+    for (const std::string& name : names_if_folder("/dev/infiniband")) {
+        const std::string path = "/dev/infiniband/" + name;
+        struct stat info{};
+        if (!name.starts_with("uverbs") || stat(path.c_str(), &info) != 0) continue;
+        if (access(path.c_str(), R_OK | W_OK) == 0 && (user == 0 || (info.st_mode & for_all) == for_all)) return {};
+        fault = "the job may not open " + path + "; give it mode 0666";
+    }
+    return fault;
+}
+
+}  // namespace
+
+std::vector<std::string> names_if_folder(const std::string& path) {
+    return images::type_of_target(path) == S_IFDIR && access(path.c_str(), R_OK) == 0 ? images::names_in(path) : images::words();
+}
+
+std::vector<std::string> rdma_cards() { return names_if_folder(rdma_cards_folder); }
+
+bool has_verbs(const program_view& view) {
+    const std::string chosen = view.setting("NCCL_IBVERBS_LIB");
+    if (!chosen.empty() && !view.find_library(chosen).empty()) return true;
+    if (view.find_library(verbs_library).empty()) return false;
+    return !view.setting("RDMAV_DRIVERS").empty() || !names_if_folder(view.locate(verbs_settings_folder)).empty();
+}
+
+std::vector<std::string> nccl_plugin_names(const program_view& view) {
+    const std::string chosen = view.setting("NCCL_NET_PLUGIN");
+    if (chosen.empty()) return {"libnccl-net.so"};
+    if (strcasecmp(chosen.c_str(), "none") == 0) return {};
+    std::vector<std::string> names = images::split(chosen, ",");
+    for (std::string& each : names) {
+        if (each.find('/') == std::string::npos && each.find(".so") == std::string::npos) each.insert(0, "libnccl-net-").append(".so");
+    }
+    return names;
+}
+
+bool has_nccl_plugin(const program_view& view) {
+    return std::ranges::any_of(nccl_plugin_names(view), [&view](const std::string& name) { return !view.find_library(name).empty(); });
+}
+
+std::string why_nccl_uses_tcp(const program& what, const std::string& misfit) {
+    const program_view view(what);
+    const auto lacks = [&misfit](const std::string& part, const std::string& packages) {
+        if (misfit.empty()) return part + "; install " + packages + " on the host, where the daemon's loader finds it, or in the image";
+        return part + ", and the host's does not fit: " + misfit + "; install " + packages + " in the image";
+    };
+    if (strcasecmp(view.setting("NCCL_NET").c_str(), "socket") == 0) return "NCCL_NET is Socket; unset it";
+    if (std::string fault = find_verbs_device_fault(what.other_user()); !fault.empty()) return fault;
+    std::vector<rdma_port> ports = active_rdma_ports();
+    if (ports.empty()) return "no port is active; check the cable, `ip link` and the subnet manager";
+    // NCCL's own transport takes only InfiniBand and RoCE.
+    const bool has_efa = std::erase_if(ports, [](const rdma_port& each) { return each.is_efa; }) != 0;
+    if (!has_efa || !has_nccl_plugin(view)) {
+        const std::vector<std::string> plugins = nccl_plugin_names(view);
+        if (ports.empty() && plugins.empty()) return "EFA needs a plugin, but NCCL_NET_PLUGIN is none; unset it";
+        if (ports.empty()) return lacks("the job has no " + plugins[0] + " for EFA", "aws-ofi-nccl");
+        if (std::strtoll(view.setting("NCCL_IB_DISABLE").c_str(), nullptr, 0) != 0) return "NCCL_IB_DISABLE is set; unset it";
+        const std::string filter = view.setting("NCCL_IB_HCA");
+        if (std::ranges::none_of(ports, [&filter](const rdma_port& each) { return is_port_chosen(each, filter); }))
+            return "NCCL_IB_HCA selects no active port; name one such as " + ports[0].card + ":" + ports[0].number;
+    }
+    return has_verbs(view) ? "" : lacks("the job has no libibverbs with providers", "rdma-core (Debian: ibverbs-providers)");
+}
+
+}  // namespace peerd
