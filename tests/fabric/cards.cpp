@@ -44,6 +44,15 @@ TEST_CASE("ports poll a provider that has no wait descriptor", "[fabric]") {
     CHECK(sync_wait(timeout(a.next_immediate(), 30s)) == 42);
 }
 
+// Source: fi_efa(7), FI_OPT_EFA_USE_DEVICE_RDMA.
+TEST_CASE("a port on EFA asks for the API that uses the card's RDMA, if libfabric has it", "[fabric]") {
+    fake_cards::host host({fake_cards::card{"efa", "card"}});
+    host.has_efa_driver = true;
+    host.newest_api = GENERATE(17U, 18U);
+    CHECK_THAT(port().description(), Contains("efa on card"));
+    CHECK(host.asked_api == host.newest_api);
+}
+
 TEST_CASE("a port takes the named card, or the best one that opens", "[fabric]") {
     const fake_cards::host host({verbs, {"verbs;ofi_rxm", "mlx5_1"}, {"cxi", "cxi0", "fabric", true}});
     const port best;

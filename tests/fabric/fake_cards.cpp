@@ -153,12 +153,14 @@ host::~host() { g_host = nullptr; }
 int fake_getinfo(std::uint32_t version, const char* node, const char* service, std::uint64_t flags, const fi_info* hints, fi_info** found) {
     if (g_host == nullptr) return real_getinfo(version, node, service, flags, hints, found);
     if ((hints->caps & FI_HMEM) != 0) return -FI_ENODATA;
+    if (FI_MINOR(version) > g_host->newest_api) return -FI_ENOSYS;
+    g_host->asked_api = FI_MINOR(version);
     if (service != nullptr) ++g_host->named_services;
     if (g_tcp == nullptr) {
         const decltype(g_tcp) wanted(fi_dupinfo(hints), fi_freeinfo);
         rename(wanted->fabric_attr->prov_name, "tcp;ofi_rxm");
         fi_info* tcp = nullptr;
-        if (const int outcome = real_getinfo(version, "127.0.0.1", "0", FI_SOURCE, wanted.get(), &tcp)) return outcome;
+        if (const int outcome = real_getinfo(FI_VERSION(1, 17), "127.0.0.1", "0", FI_SOURCE, wanted.get(), &tcp)) return outcome;
         g_tcp.reset(tcp);
     }
     for (const card& each : g_host->cards) {
@@ -181,6 +183,7 @@ int fake_fabric(fi_fabric_attr* attributes, fid_fabric** made, void* context) {
 int fake_glob(const char* pattern, int flags, int (*on_error)(const char*, int), glob_t* found) noexcept {
     const std::string_view path = pattern;
     if (g_host == nullptr || !(path.starts_with("/sys/") || path.starts_with("/dev/"))) return real_glob(pattern, flags, on_error, found);
+    if (path == "/sys/bus/pci/drivers/efa/*:*" && g_host->has_efa_driver) return 0;
     return path == "/sys/class/infiniband/*" && !g_host->cards.empty() ? 0 : GLOB_NOMATCH;
 }
 

@@ -76,9 +76,14 @@ inline info_list find_infos(const std::string& name, const std::string& address,
     if (!name.empty()) hints->fabric_attr->prov_name = ::strdup(name.c_str());
     fi_info* all = nullptr;
     const char* const node = address.empty() ? nullptr : address.c_str();
-    const std::uint32_t version = reaches_gpus ? FI_VERSION(1, 20) : FI_VERSION(1, 17);  // which has dma-bufs
     // No service: cxi reads "0" as a fixed endpoint number, not as any free one.
-    const int outcome = fi_getinfo(version, node, nullptr, node != nullptr ? FI_SOURCE : 0, hints.get(), &all);
+    const auto ask = [&](std::uint32_t version) {
+        return fi_getinfo(version, node, nullptr, node != nullptr ? FI_SOURCE : 0, hints.get(), &all);
+    };
+    // For an API before 1.18, efa emulates RDMA on older cards, and aborts on newer ones that have none: fi_efa(7), USE_DEVICE_RDMA.
+    const bool has_efa = detail::any_path_matches("/sys/bus/pci/drivers/efa/*:*");
+    int outcome = has_efa && !reaches_gpus ? ask(FI_VERSION(1, 18)) : -FI_ENOSYS;
+    if (outcome == -FI_ENOSYS) outcome = ask(reaches_gpus ? FI_VERSION(1, 20) : FI_VERSION(1, 17));  // 1.20 has dma-bufs
     if (outcome != 0 && outcome != -FI_ENODATA)
         throw error(errc::unreachable, detail::concat({"libfabric cannot list its providers: ", fi_strerror(-outcome)}));
     return info_list(all);
