@@ -5,6 +5,7 @@
 #include <covey/task/timeout.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/task/when_any.hpp>
+#include <covey/util/cgroup.hpp>
 
 #include <call/support.hpp>
 #include <gpu/support.hpp>
@@ -15,6 +16,8 @@
 #include <string>
 #include <thread>
 #include <vector>
+
+#include <sys/mman.h>
 
 namespace covey_test_nccl {
 
@@ -368,6 +371,23 @@ TEST_CASE("a connection that NCCL cannot make or keep is reported as such", "[nc
     fake_nccl::set_error(0);
     CHECK(ended.code == (is_connected ? errc::group_broken : errc::gpu_failed));
     CHECK_THAT(ended.text, Catch::Contains("the last error; the connection to another rank failed") && !Catch::Contains("aborted"));
+}
+
+// Source: NCCL's user guide, "Environment Variables".
+TEST_CASE("a group warns if NCCL_COMM_BLOCKING overrides its configuration", "[nccl]") {
+    const bool blocks = GENERATE(true, false);
+    ::setenv("NCCL_COMM_BLOCKING", blocks ? "1" : "0", 1);
+    const detail::descriptor log(::memfd_create("log", MFD_CLOEXEC)), errors(::dup(STDERR_FILENO));
+    ::dup2(log.get(), STDERR_FILENO);
+    {
+        const connected_devices d(1);
+        covey_test_call::group peers(1);
+        check_all_ended(each(peers, 1, {}, [](gpu::group) -> task<void> { co_return; }));
+    }
+    ::dup2(errors.get(), STDERR_FILENO);
+    ::unsetenv("NCCL_COMM_BLOCKING");
+    const std::string text = util::read_kernel_file("/proc/self/fd/" + std::to_string(log.get()));
+    CHECK((text.find("NCCL_COMM_BLOCKING=1") != std::string::npos) == blocks);
 }
 
 TEST_CASE("NCCL before 2.27 is refused", "[nccl]") {

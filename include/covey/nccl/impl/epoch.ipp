@@ -1,5 +1,7 @@
 #pragma once
 
+#include <covey/call/service.hpp>
+#include <covey/call/service_host.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/gpu/detail/cleanup_threads.hpp>
 #include <covey/gpu/detail/memory_holds.hpp>
@@ -12,6 +14,7 @@
 
 #include <array>
 #include <chrono>
+#include <cstdlib>
 #include <exception>
 #include <thread>
 #include <utility>
@@ -39,6 +42,12 @@ COVEY_INLINE task<void> epoch::connect_all() {
     if (m_host.rank() == 0) id[0] = communicator::make_id();
     co_await m_host.broadcast(id);
     m_devices.emplace(m_options.on, id[0], static_cast<int>(m_host.size()), static_cast<int>(m_host.rank()));
+    // It outranks ncclConfig_t::blocking (NCCL's user guide, "Environment Variables"). By now NCCL has also set it from its files.
+    if (const char* const blocks = std::getenv("NCCL_COMM_BLOCKING"); blocks != nullptr && std::string_view(blocks) == "1") {
+        const task_context& here = co_await get_context();
+        service_host::of(here).calls().env().log(
+            log_level::warning, "NCCL_COMM_BLOCKING=1 makes NCCL block worker threads, so a lost rank can hang this group; unset it");
+    }
     for (duration pause = std::chrono::microseconds(100);; pause = std::min<duration>(2 * pause, looks_for_trouble_every)) {
         const ncclResult_t now = m_devices->state();
         if (now == ncclRemoteError) co_await fail_to_connect();
