@@ -58,6 +58,9 @@ struct replica_settings {
 
     bool is_open = false;                ///< its port needs no guard; see is_open_to_all
     std::optional<std::string> address;  ///< "IP:PORT" of a gateway that listens at one address other than loopback
+
+    setting spare;            ///< it has GPUs, and its app could do without so many such replicas now
+    bool is_wanted = false;   ///< it is spare, and a waiting job would start in its place
 };
 
 /// The options of `peerd deploy` with these names. They concern the app's port. No entry of a list has white space.
