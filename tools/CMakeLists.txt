@@ -54,7 +54,7 @@ endif()
 # would drop the static initializers that register remote functions. A folder uses only earlier ones (cmake/check_sources.cmake).
 add_executable(peerd)
 add_executable(covey::peerd ALIAS peerd)
-foreach(folder launch common bundles hosting remote records jobs relay apps attach autoscale storage access observe daemon cli)
+foreach(folder launch common bundles hosting remote records jobs relay apps attach autoscale storage access observe daemon client cli)
   file(GLOB sources CONFIGURE_DEPENDS peerd/${folder}/*.cpp)
   add_library(peerd_${folder} OBJECT ${sources})
   target_include_directories(peerd_${folder} PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})

@@ -1,6 +1,7 @@
 """The fixture of the Python tests: it starts peerd's commands and waits for conditions. The environment comes from peerd.cmake."""
 
 import contextlib
+import importlib
 import json
 import os
 import re
@@ -11,12 +12,14 @@ import subprocess
 import sys
 import tempfile
 import time
+import types
 from pathlib import Path
 
 PEERD = os.environ["COVEY_TEST_PEERD"]
 NO_ANSWER = 3  # peerd's exit code
 PATIENT_MESH = "suspicion_floor=10min"  # nobody is declared dead when a busy machine pauses a process
 MAX_PAUSE_S = 2
+MAX_WAIT_S = 240
 cleanup = contextlib.ExitStack()
 outputs: list[Path] = []  # of each Process
 
@@ -54,7 +57,7 @@ def until(read, holds=bool, pause=None):
             if holds(value):
                 return value
         waited = time.monotonic() - start
-        assert waited < 240, value
+        assert waited < MAX_WAIT_S, value
         if pause is not None or page_faults_of_commands() == faults:
             time.sleep(0.2 if pause is None else pause)
             continue
@@ -83,6 +86,27 @@ def peerd(*arguments, code=0, program=PEERD, stdin=""):
     result = until_answered(run)
     assert result.returncode == code, result
     return result.stdout if code == 0 else result.stderr
+
+
+def control(module="_control"):
+    """Returns a module of the Python package's client, which needs no build."""
+    package = sys.modules.setdefault("covey_sources", types.ModuleType("covey_sources"))
+    package.__path__ = [str(Path(__file__).resolve().parents[2] / "tools/python/covey")]
+    return importlib.import_module(f"covey_sources.{module}")
+
+
+def client():
+    """It finds the cluster as a command does."""
+    return control().Client(PEERD)
+
+
+def wait_for_job(name, state="ended"):
+    """Returns its state, exit code, reason and losses once it is at least "running", or has "ended"."""
+    return client().wait_for_job(name, state, MAX_WAIT_S)
+
+
+def wait_for_app(name, state):
+    client().wait_for_app(name, state, MAX_WAIT_S)
 
 
 class Process:

@@ -1,17 +1,20 @@
-"""Daemons and commands of an older release and of this build share one cluster. Usage: upgrade.py OLD_PEERD"""
+"""Daemons and commands of an older release and of this build share one cluster. Usage: upgrade.py OLD_PEERD [CASE]"""
 
 import itertools
 import json
 import os
+import subprocess
 import sys
 from pathlib import Path
 
 from app_clients import Load, addresses, deploy, get, settled
-from harness import PEERD, Process, peerd, run_case, until
+from client_support import SERVER, check_all_or_none, check_replaced_file, failure_of, fetch, put, shell, writer
+from harness import PEERD, Process, client, peerd, run_case, until, wait_for_job
 
 OLD = os.path.abspath(sys.argv[1])
 HAS_RANKS = "--ranks" in peerd("submit", "--help", program=OLD)  # and replicas and volumes
 HAS_RANKS_PER_HOST = "--ranks-per-host" in peerd("submit", "--help", program=OLD)  # and prefixes
+HAS_FUNCTIONS = "functions-key" in peerd("secret", "--help", program=OLD)  # and sessions and access logs
 
 
 def start(program, name, *options):
@@ -75,9 +78,8 @@ def use_everything(program, daemon, target):
     until(lambda: run("logs", job), lambda text: "started" in text)
     assert job in run("top")
     run("stop", job)
-    until(
-        lambda: {each["job"]: each.get("state") for each in json.loads(run("ps", "--all", "--json"))}, lambda jobs: jobs[job] == "stopped"
-    )
+    assert wait_for_job(job).state == "stopped"
+    assert {each["job"]: each.get("state") for each in json.loads(run("ps", "--all", "--json"))}[job] == "stopped"
     run("schedule", "add", "--name", "yearly", "--cron", "0 0 1 1 *", "true")
     assert "yearly" in run("schedule", "list")
     run("deploy", "--name", "web", "--on", target, "sh", "-c", f"exec '{sys.executable}' -m http.server --bind 127.0.0.1 $PORT")
@@ -171,13 +173,47 @@ def mixed_app():
         settled(3)
         until(lambda: [[get(each, f"/?user={i}")["pid"] for i in range(first, first + 30)] for first in [next(users)] for each in addresses()],
               lambda pids: pids[0] == pids[1] and len(set(pids[0])) == 3)
-    for daemon in (old, new):
+    for daemon in () if HAS_FUNCTIONS else (old, new):
         for option in ("--access-log", "--route-by cookie"):
             assert "need a newer peerd" in deploy("three", f"--address {daemon.address} {option}", code=1)
     assert "running" in peerd("app", "list", program=OLD)
 
 
-run_case(upgrade)
-run_case(upgrade_app)
-if HAS_RANKS:
-    run_case(mixed_app)
+def mixed_client():
+    """What the client asks of an old daemon falls back, or says to upgrade. The first daemon leads."""
+    peerd("keygen", "key")
+    os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd())
+    old = start(OLD, "a", "--job-lease", "300")
+    os.environ["COVEY_ADDRESS"] = old.address
+    schedule = shell(":", name="yearly", cron="@yearly", zone="Nowhere/City")
+    error = failure_of(client().add_schedule, schedule)
+    assert (error.code, error.cause) == ("bad_argument", 'unknown time zone "Nowhere/City"') and error.remedy.startswith("use a name")
+    assert failure_of(client().check, "schedule.add", schedule).cause == error.cause
+    checked = subprocess.run([PEERD, "submit", "--dry-run", "true"], capture_output=True, text=True, check=True)
+    assert "too old to check a request" in checked.stderr and json.loads(peerd("ps", "--all", "--json")) == []
+    check_all_or_none()
+    check_replaced_file()
+    with writer("periodic", commit_every=2):
+        client().commit("job.commit", "periodic")
+        assert client().files("periodic") == ["file"]
+    with writer("final", commit_every=0):
+        error = failure_of(client().commit, "job.commit", "final")
+        assert (error.code, error.remedy) == ("too_old", "upgrade its peerd")
+    client().deploy([shell(SERVER, name="local", volume="site@latest=v", commit_every=1)])
+    assert client().commit("app.reload", "local").has_stale_replica
+
+    start(PEERD, "b", "--job-lease", "300", "--join", old.address)
+    until(lambda: len(json.loads(peerd("state", "--json"))) == 2)
+    for host in "ab":
+        [app] = client().deploy([shell(SERVER, name=host, volume="site@latest=v", commit_every=1, where=f"name={host}")])
+        put("site", f"page-{host}", "new")
+        assert not client().commit("app.reload", host).has_stale_replica and fetch(f"{app['url']}/v/page-{host}") == b"new"
+    client().submit(shell("yes $(seq 200) | head -c 12000000", id="loud", where="name=b"))
+    assert [each.kind for each in wait_for_job("loud").losses] == ["dropped_output"]  # the old leader has kept it
+    peerd("wait", "loud", program=OLD)
+
+
+CASES = [upgrade, upgrade_app] + [mixed_app] * HAS_RANKS + [mixed_client] * HAS_FUNCTIONS
+for each in CASES:
+    if sys.argv[2:] in ([], [each.__name__]):
+        run_case(each)

@@ -26,15 +26,17 @@ constexpr std::string_view functions_for_users[] = {
     "peerd::list_quotas", "peerd::lacks_account", "peerd::spans_of_job", "peerd::stop_job", "peerd::submit_job", "peerd::take_program",
     "peerd::takes_ranks", "peerd::takes_ranks_per_host", "peerd::tell_job_log", "peerd::tell_job_log_end", "peerd::tell_jobs",
     "peerd::tell_kept_logs", "peerd::calls_of_job", "peerd::hold_job", "peerd::open_channel", "peerd::set_job_state", "peerd::signal_job",
-    "peerd::write_channel",
+    "peerd::write_channel", "peerd::check_submission",
     // Apps, schedules and secrets
     "peerd::add_schedule", "peerd::check_app_gateway", "peerd::list_app_definitions", "peerd::list_schedules", "peerd::list_secret_users",
     "peerd::list_secrets", "peerd::remove_app", "peerd::remove_schedule", "peerd::remove_secret", "peerd::roll_app", "peerd::run_schedule",
     "peerd::scale_app", "peerd::set_secret", "peerd::tell_app_details", "peerd::tell_app_metrics", "peerd::tell_replica_logs",
     "peerd::tell_app_contents", "peerd::tell_app_version", "peerd::tell_app_warnings", "peerd::tell_functions_key",
+    "peerd::check_app_request", "peerd::check_schedule",
     // Storage
     "peerd::find_volume", "peerd::find_volume_pins", "peerd::forget_volume", "peerd::list_shares", "peerd::require_unused_volume",
-    "peerd::set_share", "peerd::survey_storage", "peerd::tell_volume_states", "peerd::use_kept_files", "peerd::use_storage"};
+    "peerd::set_share", "peerd::survey_storage", "peerd::tell_volume_states", "peerd::use_kept_files", "peerd::use_storage",
+    "peerd::control_volumes"};
 
 }  // namespace
 

@@ -3,6 +3,7 @@
 #include <peerd/apps/app_service.hpp>
 #include <peerd/apps/user_apps.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_service.hpp>
 
@@ -61,7 +62,7 @@ covey::task<void> check_daemon(covey::member daemon, std::optional<app_version> 
 covey::task<void> check_daemons(record_store& records, const app_definition& app) {
     if (!app.has_first_format()) {
         const std::string too_old = co_await refresh_daemons(records);
-        if (!too_old.empty()) throw std::runtime_error("these options need a newer peerd on all daemons; upgrade " + too_old);
+        if (!too_old.empty()) throw_failure(failure_code::too_old, "these options need a newer peerd on all daemons", "upgrade " + too_old);
     }
     if (!app.has_third_format() && !app.has_fourth_format() && !app.versions[0].has_token()) co_return;
     const std::vector<covey::member> daemons = records.daemons();
@@ -90,13 +91,21 @@ covey::task<void> check_shared_ports(record_store& records, const std::string& n
                 const gateway_address* const same = other->gateway_on(each.daemon);
                 if (other_name == name || same == nullptr || same->listen != each.listen) continue;
                 if (owner_in(other_name) != owner_in(name))
-                    throw std::runtime_error(same->machine + ": Address already in use: another person's app has " + each.listen);
+                    throw_failure(failure_code::conflict,
+                                  same->machine + ": Address already in use: another person's app has " + each.listen);
                 if (!rules.overlaps(declared_rules(other->versions[0]))) continue;
-                throw std::runtime_error(same->machine + ": Address already in use: the app " + other_name + " gets these requests at " +
-                                         each.listen + "; to share the port, give them another --host, --prefix or --model");
+                throw_failure(failure_code::conflict,
+                              same->machine + ": Address already in use: the app " + other_name + " gets these requests at " + each.listen,
+                              "to share the port, give them another --host, --prefix or --model");
             }
         }
     }
+}
+
+covey::task<void> check_definition(record_store& records, const std::string& name, const app_definition& app) {
+    co_await check_app_of_user(records, name, app);
+    co_await check_daemons(records, app);
+    co_await check_shared_ports(records, name, app);
 }
 
 /// A daemon that has just restarted is listed twice.
@@ -117,7 +126,8 @@ std::vector<gateway_address> next_gateways(const std::optional<app_definition>& 
         for (const gateway_address& each : current->gateways) gateways.push_back({each.daemon, {}, {}});
     }
     const auto refuse_move = [](const gateway_address& from) {
-        throw std::runtime_error("the app is at " + from.listen + " on " + from.machine + "; to move it, use peerd app remove first");
+        throw_failure(failure_code::conflict, "the app is at " + from.listen + " on " + from.machine,
+                      "to move it, use peerd app remove first");
     };
     bool keeps_one = false;
     for (gateway_address& each : gateways) {
@@ -138,8 +148,8 @@ void protect_open_ports(app_definition& app, const std::optional<app_definition>
     for (const gateway_address& each : app.gateways) {
         if (covey::endpoint::parse(each.listen).is_loopback()) continue;
         if (!app.versions[0].has_token())
-            throw std::runtime_error("other machines can reach " + each.listen +
-                                     "; add --secret COVEY_HTTP_TOKEN, or --allow-unauthenticated");
+            throw_failure(failure_code::insecure_bind, "other machines can reach " + each.listen,
+                          "add --secret COVEY_HTTP_TOKEN, or --allow-unauthenticated");
         // A rollback would expose that build at a port for which nobody has allowed it.
         if (current && current->gateway_on(each.daemon) == nullptr && !app.versions.back().has_token()) app.versions.pop_back();
     }
@@ -148,7 +158,7 @@ void protect_open_ports(app_definition& app, const std::optional<app_definition>
 app_definition next_definition(const std::optional<app_definition>& current, const app_request& request, daemon_id asked) {
     app_definition app = current.value_or(app_definition());
     if (!request.version) {
-        if (app.versions.size() < 2) throw std::runtime_error("the app has no previous build");
+        if (app.versions.size() < 2) throw_failure(failure_code::conflict, "the app has no previous build");
         std::swap(app.versions[0], app.versions[1]);
         return app;
     }
@@ -196,7 +206,8 @@ covey::task<void> record_rollout(record_store& records, const std::string& name,
         if (is_written) co_return;
         entry = co_await read_app(records, name);
         if ((entry.rollout && entry.rollout->id == rollout.id) || stored_form(entry.current) == stored_form(rollout.app)) co_return;
-        if (stored_form(entry.current) != base) throw std::runtime_error("the app was changed meanwhile; see peerd app list");
+        if (stored_form(entry.current) != base)
+            throw_failure(failure_code::conflict, "the app was changed meanwhile", "see peerd app list");
     }
     throw std::runtime_error("the record store did not confirm the change; see peerd app list");
 }
@@ -237,7 +248,7 @@ covey::task<void> roll(const std::string& name, app_entry& entry, const app_roll
     co_await refresh_daemons(records);
     const std::string failure = co_await wait_for_rollout(records, name, rollout);
     co_await refresh_daemons(records);
-    if (!failure.empty()) throw std::runtime_error(failure);
+    if (!failure.empty()) throw_failure(failure_code::start_failed, failure);
     co_await wait_for_other_builds(state_service<app_service>(), name, rollout.app.versions[0].build.number, replica_state::stopping);
 }
 
@@ -286,6 +297,14 @@ covey::task<void> check_app_gateway(covey::context& ctx, std::optional<app_versi
     co_await for_daemon<app_service>(ctx).check_credentials(*version);
 }
 
+covey::task<void> check_app_request(covey::context& ctx, app_request request) {
+    adopt_request(require_submitter(ctx), request);
+    auto& records = state_service<record_store>();
+    const app_entry entry = co_await read_app(records, request.name);
+    const app_definition app = next_definition(entry.current, request, records.id());
+    co_await check_definition(records, request.name, app);
+}
+
 covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
     const caller who = require_submitter(ctx);
     auto& files = state_service<job_files>();
@@ -294,9 +313,7 @@ covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
     const std::string& name = request.name;
     app_entry entry = co_await read_app(records, name);
     app_rollout rollout{random_id(), {}, next_definition(entry.current, request, records.id())};
-    co_await check_app_of_user(records, name, rollout.app);
-    co_await check_daemons(records, rollout.app);
-    co_await check_shared_ports(records, name, rollout.app);
+    co_await check_definition(records, name, rollout.app);
     const std::vector<std::string> hashes = files_of(rollout.app.versions[0].build);
     co_await files.replicate(hashes);
     co_await open_new_ports(records, name, entry, rollout.app);
@@ -321,8 +338,9 @@ covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app
     name = who.own(name);
     for (int i = 0; i < max_attempts; ++i) {
         app_entry entry = co_await read_app(records, name);
-        if (!entry.current) throw std::runtime_error("there is no app " + who.shown(name));
-        if (entry.next() != nullptr) throw std::runtime_error("the app is rolling to another build; try again when that has ended");
+        if (!entry.current) throw_failure(failure_code::not_found, "there is no app " + who.shown(name));
+        if (entry.next() != nullptr)
+            throw_failure(failure_code::conflict, "the app is rolling to another build", "try again when that has ended");
         app_rollout rollout{random_id(), {}, with_limits(records, *entry.current, limits)};
         co_await check_daemons(records, rollout.app);
         const replica_options& wanted = rollout.app.versions[0].options;
@@ -441,6 +459,7 @@ app_status tell_app_status(covey::context& ctx, const std::string& name) { retur
 template struct covey::expose<peerd::refresh_apps>;
 template struct covey::expose<peerd::reserve_app_port>;
 template struct covey::expose<peerd::check_app_gateway>;
+template struct covey::expose<peerd::check_app_request>;
 template struct covey::expose<peerd::roll_app>;
 template struct covey::expose<peerd::scale_app>;
 template struct covey::expose<peerd::remove_app>;

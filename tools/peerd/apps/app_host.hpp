@@ -60,6 +60,8 @@ covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app
 covey::task<void> check_app_gateway(covey::context& ctx, std::optional<app_version> version);
 /// Records a rollout, and returns when the new version serves alone. The rollout continues if the caller or this daemon is lost.
 covey::task<app_definition> roll_app(covey::context& ctx, app_request request);
+/// Makes the checks of `roll_app`, and changes nothing.
+covey::task<void> check_app_request(covey::context& ctx, app_request request);
 /// Returns false if there is no such app. On a gateway it waits for the replicas to end.
 covey::task<bool> remove_app(covey::context& ctx, std::string name);
 /// Leaves out arguments and environment.

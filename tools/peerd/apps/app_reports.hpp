@@ -13,9 +13,6 @@
 
 namespace peerd {
 
-/// Starts the failure of a replica that has ended by itself.
-inline constexpr std::string_view program_ended = "the program ended with ";
-
 struct replica_report {
     std::string id;  ///< of its job
     std::uint64_t token = 0;
@@ -29,8 +26,6 @@ struct replica_report {
     bool was_ready = false;
     std::string failure;  ///< with its last error output
 
-    /// Returns whether it has served and then exited with 0, as a Python function's replica does to commit its volumes.
-    bool has_retired() const { return was_ready && failure.starts_with(std::string(program_ended) + "exit code 0"); }
     /// Returns the name of this process in the relay.
     std::string address() const { return id + "/" + std::to_string(token); }
 };
@@ -49,6 +44,12 @@ struct apps_report {
     bool is_leaving = false;
     hop_address hop;
     std::map<std::string, app_report> apps;
+
+    /// Says of a replica with a failure whether that was only an exit with 0. Earlier versions fix this struct, and ignore the entry of
+    /// `apps` that carries it.
+    void set_clean_exit(const replica_report& replica, bool is_clean);
+    /// Returns whether it has served and then exited with 0, as a Python function's replica does to get newer volumes.
+    bool has_retired(const replica_report& replica) const;
 };
 
 struct heard_report {

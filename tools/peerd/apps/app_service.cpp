@@ -127,7 +127,7 @@ bool app_service::take(apps_report report, time now) {
             const auto is_it = [&each](const replica_report& other) { return other.token == each.token && other.id == each.id; };
             const auto before = std::find_if(earlier.replicas.begin(), earlier.replicas.end(), is_it);
             if (before != earlier.replicas.end() && before->state == each.state) continue;
-            note_change(name, report.daemon, each, before != earlier.replicas.end() ? &*before : nullptr, now);
+            note_change(name, report, each, before != earlier.replicas.end() ? &*before : nullptr, now);
             has_news = true;
         }
     }
@@ -136,16 +136,16 @@ bool app_service::take(apps_report report, time now) {
     return has_news;
 }
 
-void app_service::note_change(const std::string& name, daemon_id daemon, const replica_report& replica, const replica_report* before,
+void app_service::note_change(const std::string& name, const apps_report& from, const replica_report& replica, const replica_report* before,
                               time now) {
     app& each = app_named(name);
     if (before == nullptr && replica.has_main) ++each.starts;
     if (replica.state == replica_state::ready) each.failure.clear();
     if (replica.failure.empty() || (before != nullptr && !before->failure.empty())) return;
-    if (each.local) each.local->on_failure(daemon, replica, now);
-    if (each.scheduled) each.scheduled->on_failure(daemon, replica, now);
+    if (each.local) each.local->on_failure(from.daemon, replica, now);
+    if (each.scheduled) each.scheduled->on_failure(from.daemon, replica, now);
     const app_entry& entry = entry_of(name);
-    if (!entry.current || entry.current->version_id != replica.version || replica.has_retired()) return;
+    if (!entry.current || entry.current->version_id != replica.version || from.has_retired(replica)) return;
     each.failure = replica.failure;
     if (!replica.was_ready) each.refuses_until = now + refusal_time;
 }
@@ -172,6 +172,7 @@ void app_service::update() {
     bool has_scheduled = false;
     for (replica_report& each : m_replicas.update(m_catalog, m_is_leaving)) {
         has_scheduled = has_scheduled || (!each.is_local && each.has_main);
+        if (!each.failure.empty()) own.set_clean_exit(each, m_replicas.has_exited_cleanly(each));
         app_report& about = own.apps[std::string(app_of_replica(each.id))];
         about.replicas.push_back(std::move(each));
     }

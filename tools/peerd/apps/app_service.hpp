@@ -78,7 +78,8 @@ private:
     app& app_named(const std::string& name);
     const app_entry& entry_of(const std::string& name) const;
     bool take(apps_report report, time now);
-    void note_change(const std::string& name, daemon_id daemon, const replica_report& replica, const replica_report* before, time now);
+    void note_change(const std::string& name, const apps_report& from, const replica_report& replica, const replica_report* before,
+                     time now);
     void control_local(const std::string& name, app& each, time now);
     std::set<daemon_id> recipients_of(const apps_report& own) const;
     bool is_read_due(const store_status& status) const;

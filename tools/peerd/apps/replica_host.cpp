@@ -330,7 +330,8 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         // The scheduler moves a replica that a daemon has lost or refused.
         const outcome result = attempt.report.state;
         if (result == outcome::exited && report.pid != 0) {
-            cause = std::string(program_ended) + attempt.report.reason;
+            cause = "the program ended with " + attempt.report.reason;
+            each.has_exited_cleanly = attempt.report.exit_code == 0;
         } else if (result == outcome::cannot_start || (result == outcome::lost && report.is_local)) {
             cause = attempt.report.reason;
         } else {
@@ -374,6 +375,12 @@ std::vector<replica_report> replica_host::update(const app_catalog& apps, bool i
     all.reserve(m_replicas.size());
     for (const auto& each : m_replicas) all.push_back(each.second->report);
     return all;
+}
+
+bool replica_host::has_exited_cleanly(const replica_report& which) const {
+    const std::lock_guard lock(m_mutex);
+    const auto found = m_replicas.find({which.id, which.token});
+    return found != m_replicas.end() && found->second->has_exited_cleanly;
 }
 
 std::set<std::string> replica_host::warnings(const std::string& app) const {

@@ -3,6 +3,7 @@
 #include <peerd/apps/secrets.hpp>
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/jobs/user_jobs.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -74,6 +75,25 @@ covey::task<void> advance_schedule(job_service& service, std::string name) {
     co_await service.records().put(key, stored.version, value);
 }
 
+/// Gives the name and the job their stored forms. Throws if they or the rule are not valid.
+covey::task<void> adopt_schedule(const caller& who, std::string& name, const schedule_rule& rule, job_spec& spec) {
+    auto& records = state_service<record_store>();
+    spec.id = scheduled_job_id(name, 0);
+    name = who.own(name);
+    check_record_name(name);
+    try {
+        cron_expression(rule.cron).next_after(0, time_zone(rule.zone));
+    } catch (const std::runtime_error&) {
+        const failure_report why = current_failure();
+        throw_failure(failure_code::bad_argument, why.cause, why.remedy);
+    }
+    spec = adopt_spec(who, std::move(spec));
+    check_job_spec(spec);
+    if (has_third_format(spec)) require_third_format(records);
+    co_await require_shares(records, spec);
+    co_await state_service<secret_store>().reveal(spec.settings.secrets);
+}
+
 }  // namespace
 
 bool is_manual_run(std::string_view job, const std::string& schedule) {
@@ -108,26 +128,25 @@ covey::task<void> run_schedules(job_service& service) {
     }
 }
 
+covey::task<void> check_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec) {
+    const caller who = require_submitter(ctx);
+    co_await adopt_schedule(who, name, rule, spec);
+}
+
 covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec) {
     const caller who = require_submitter(ctx);
     auto& service = state_service<job_service>();
-    spec.id = scheduled_job_id(name, 0);
-    name = who.own(name);
+    co_await adopt_schedule(who, name, rule, spec);
     const std::string key = schedule_key(name);
-    cron_expression(rule.cron).next_after(0, time_zone(rule.zone));  // throws for an invalid rule
     job_record job;
-    job.spec = adopt_spec(who, std::move(spec));
-    check_job_spec(job.spec);
-    if (has_third_format(job.spec)) require_third_format(service.records());
-    co_await require_shares(service.records(), job.spec);
-    co_await state_service<secret_store>().reveal(job.spec.settings.secrets);
+    job.spec = std::move(spec);
     const std::vector<std::string> files = files_of(job.spec);
     co_await service.files().replicate(files);
 
     const std::string prefix(schedules_prefix);
     const record_map all = co_await service.records().list(prefix);
     if (count_records_of(owner_in(name), all, prefix) >= max_schedules && !all.contains(key))
-        throw std::runtime_error("there are 256 schedules already; remove some");
+        throw_failure(failure_code::overloaded, "there are 256 schedules already", "remove some");
     schedule_record schedule{rule, {}, {}};
     if (all.contains(key)) {
         const schedule_record replaced = decode_schedule(all.at(key).value);
@@ -150,11 +169,13 @@ covey::task<std::string> run_schedule(covey::context& ctx, std::string name, std
     name = who.own(name);
     const std::string key = schedule_key(name);
     const record stored = co_await service.records().get(key);
-    if (stored.version == 0) throw std::runtime_error("there is no schedule " + who.shown(name) + "; `peerd schedule list` lists them");
+    if (stored.version == 0)
+        throw_failure(failure_code::not_found, "there is no schedule " + who.shown(name), "`peerd schedule list` lists them");
     const schedule_record schedule = decode_schedule(stored.value);
     const std::string previous = co_await unfinished_run(service.records(), name, schedule.progress.started);
     if (!previous.empty() && !is_forced && schedule.rule.overlap != overlap_policy::allow)
-        throw std::runtime_error("job " + who.shown(previous) + " of this schedule has not ended; wait for it, or add --force");
+        throw_failure(failure_code::conflict, "job " + who.shown(previous) + " of this schedule has not ended",
+                      "wait for it, or add --force");
     job_spec spec = decode_job(schedule.job).spec;
     spec.id = name + manual_infix + covey::util::to_hex(random_id(), manual_digits);
     if (who.is_user) by = who.name;
@@ -196,6 +217,7 @@ covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx) {
 }  // namespace peerd
 
 template struct covey::expose<peerd::add_schedule>;
+template struct covey::expose<peerd::check_schedule>;
 template struct covey::expose<peerd::run_schedule>;
 template struct covey::expose<peerd::remove_schedule>;
 template struct covey::expose<peerd::list_schedules>;

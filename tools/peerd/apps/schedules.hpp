@@ -28,6 +28,8 @@ covey::task<void> run_schedules(job_service& service);
 
 /// Returns the next firing. A schedule that is replaced keeps its progress, so that no firing runs twice or overlaps unnoticed.
 covey::task<std::int64_t> add_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec);
+/// Makes the checks of `add_schedule`, and changes nothing.
+covey::task<void> check_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec);
 /// Submits its job now, and returns the id. Throws if that would overlap against the schedule's policy, unless `is_forced`.
 covey::task<std::string> run_schedule(covey::context& ctx, std::string name, std::string by, bool is_forced);
 covey::task<bool> remove_schedule(covey::context& ctx, std::string name);

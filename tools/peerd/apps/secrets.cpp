@@ -3,6 +3,7 @@
 #include <peerd/apps/app_host.hpp>
 #include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -66,7 +67,7 @@ covey::task<void> secret_store::add_to_job(const job_spec& spec, launch_options&
 std::string secret_store::open(const std::string& name, const record_map& sealed) const {
     const auto found = sealed.find(secret_key_of(name));
     if (found == sealed.end() || found->second.version == 0)
-        throw std::runtime_error("there is no secret " + name + "; add it with peerd secret set");
+        throw_failure(failure_code::not_found, "there is no secret " + name, "add it with peerd secret set");
     try {
         return open_secret(keys(), name, found->second.value);
     } catch (const std::runtime_error& e) {
@@ -124,7 +125,7 @@ covey::task<void> set_secret(covey::context& ctx, std::string name, std::string 
     const std::string key = secret_key_of(name), owner = owner_in(name), prefix(secrets_prefix);
     const record_map all = co_await records.list(prefix);
     if (count_records_of(owner, all, prefix) >= max_secrets && !all.contains(key))
-        throw std::runtime_error("there are 1024 secrets already; remove some");
+        throw_failure(failure_code::overloaded, "there are 1024 secrets already", "remove some");
     record_changes changes;
     changes[key] = seal_secret(state_service<secret_store>().keys().front(), name, value);
     const bool has_existed = co_await overwrite_records(records, changes);

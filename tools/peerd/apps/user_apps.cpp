@@ -2,6 +2,7 @@
 
 #include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/apps/replica_host.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/jobs/user_jobs.hpp>
 
@@ -49,19 +50,19 @@ covey::task<void> check_app_of_user(record_store& records, std::string name, con
     job_spec replica = replica_spec(std::string(app_job_prefix) + name + ":0", app, 0);
     for (const auto* const source : {&replica.settings.gateway.tls_cert, &replica.settings.gateway.tls_key}) {
         if (*source && !(*source)->starts_with(secret_source))
-            throw std::runtime_error(
-                "not allowed: a user's certificate cannot be a file of the gateway; store it as a secret, and write secret:NAME");
+            throw_failure(failure_code::auth_failed, "not allowed: a user's certificate cannot be a file of the gateway",
+                          "store it as a secret, and write secret:NAME");
     }
     for (const gateway_address& each : app.gateways) {
         if (const std::uint16_t port = covey::endpoint::parse(each.listen).port; port != 0 && port < first_open_port)
-            throw std::runtime_error("not allowed: ports below 1024 are for the apps of administrators");
+            throw_failure(failure_code::auth_failed, "not allowed: ports below 1024 are for the apps of administrators");
     }
     for (std::string& each : gateway_secrets(app.versions.at(0))) replica.settings.secrets.push_back(std::move(each));
     co_await require_shares(records, replica);
     const std::string prefix = std::string(apps_prefix) + with_owner(user, "");
     const record_map own = co_await records.list(prefix);
     if (own.size() >= max_apps_of_user && !own.contains(std::string(apps_prefix) + name))
-        throw std::runtime_error(user + " has 32 apps already; remove some");
+        throw_failure(failure_code::overloaded, user + " has 32 apps already", "remove some");
 }
 
 }  // namespace peerd

@@ -1,5 +1,6 @@
 #include <peerd/attach/channel_finder.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/job_client.hpp>
@@ -70,7 +71,7 @@ void channel_finder::find() {
         if (!job) throw missing("no " + name + " is running" + (m_wanted ? " that process" : "") + "; `peerd ps` lists the jobs");
         if (is_array(job->spec))
             throw std::runtime_error(name + " is an array, whose tasks have no lasting process; submit one task as a job");
-        if (job->has_ended()) throw std::runtime_error(name + " has ended");
+        if (job->has_ended()) throw_failure(failure_code::conflict, name + " has ended");
         if (job->phase == job_phase::queued) throw std::runtime_error(name + " is queued: " + printable(job->reason));
         const bool is_attached = has_attached_main(job->spec);
         if (is_attached && !m_wanted && search(channel_request::any_process, excuse)) return;

@@ -15,7 +15,8 @@ public:
     channel_finder(observer& looking, std::string job, std::optional<std::uint32_t> process, bool is_app)
         : m_looking(looking), m_job(std::move(job)), m_wanted(process), m_is_app(is_app) {}
 
-    /// Blocks until it is found, which takes a while if a job is starting. Throws std::runtime_error if it does not run.
+    /// Blocks until it is found, which takes a while if a job is starting. Throws std::runtime_error if it does not run, and a
+    /// request_error if it never will again.
     void find();
     /// Opens a channel where it was last found. Returns null if it is not there any more.
     covey::task<std::unique_ptr<remote_channel>> open(channel_request request) const;

@@ -2,12 +2,8 @@
 #include <peerd/attach/channel_finder.hpp>
 #include <peerd/attach/terminal_client.hpp>
 #include <peerd/cli/command_line.hpp>
+#include <peerd/client/forwarding.hpp>
 #include <peerd/jobs/job_record.hpp>
-#include <peerd/remote/machines.hpp>
-
-#include <covey/task/schedule.hpp>
-
-#include <thread>
 
 #include <sys/socket.h>
 #include <unistd.h>
@@ -54,62 +50,6 @@ struct forward_options {
     std::uint16_t port = 0;  ///< 0: it is an app
 };
 
-/// Its coroutines run on the observer's one thread.
-class port_forwarder {
-public:
-    port_forwarder(observer& looking, const channel_finder& finder, descriptor listener, std::uint16_t port)
-        : m_looking(looking), m_finder(finder), m_listener(std::move(listener)), m_port(port), m_calls(looking.self().root_context()) {
-        m_calls.spawn(accept_all());
-    }
-    port_forwarder(const port_forwarder&) = delete;
-    port_forwarder& operator=(const port_forwarder&) = delete;
-    ~port_forwarder() { close_scope(m_looking.self(), m_calls); }
-
-private:
-    /// Further clients wait in the kernel's queue.
-    covey::task<void> accept_all() {
-        constexpr std::size_t max_connections = 256;
-        for (;;) {
-            try {
-                while (m_connections < max_connections) {
-                    descriptor client = co_await accept_next(&m_listener);
-                    ++m_connections;
-                    m_calls.spawn(carry(std::move(client)));
-                }
-            } catch (const std::system_error&) {
-                // There may be a descriptor soon. A request to stop ends the pause.
-            }
-            co_await covey::schedule_after(std::chrono::milliseconds(50));
-        }
-    }
-
-    covey::task<void> carry(descriptor client) {
-        bool is_open = false;
-        try {
-            covey::task<std::unique_ptr<remote_channel>> opening = m_finder.open(
-                {.kind = m_port != 0 ? channel_request::type::port : channel_request::type::app, .number = m_port != 0 ? m_port : 1U});
-            std::unique_ptr<remote_channel> channel = co_await std::move(opening);
-            if (!channel) throw std::runtime_error("it does not run at the moment");
-            is_open = true;
-            m_last_failure.clear();
-            covey::task<void> joined = join_channel(std::move(channel), make_socket_end(std::move(client)));
-            co_await std::move(joined);
-        } catch (const std::exception& e) {
-            if (!is_open && std::exchange(m_last_failure, words_of(e)) != words_of(e))
-                std::fprintf(stderr, "peerd: cannot forward a connection: %s\n", printable(m_last_failure).c_str());
-        }
-        --m_connections;
-    }
-
-    observer& m_looking;
-    const channel_finder& m_finder;
-    const descriptor m_listener;
-    const std::uint16_t m_port;
-    std::size_t m_connections = 0;
-    std::string m_last_failure;
-    covey::scope m_calls;
-};
-
 /// Without --listen it prefers the job's own port, which the links that a program prints have.
 descriptor listen_for_forwarding(const forward_options& options) {
     if (!options.listen.empty()) return bind_socket(covey::endpoint::parse(options.listen), SOCK_STREAM);
@@ -136,18 +76,7 @@ int run_forward(const forward_options& options) {
         std::printf("forwarding %s to %s; Ctrl-C ends it\n", to_string(local).c_str(), printable(target).c_str());
     }
     std::fflush(stdout);
-    const port_forwarder forwarder(looking, finder, std::move(listener), options.port);
-    // It follows a job that starts again elsewhere, and ends when that has not run for a while.
-    constexpr int max_failures = 30;
-    for (int failures = 0;;) {
-        std::this_thread::sleep_for(std::chrono::seconds(2));
-        try {
-            finder.find();
-            failures = 0;
-        } catch (const std::exception& e) {
-            if (++failures == max_failures || words_of(e).ends_with("has ended")) throw;
-        }
-    }
+    client::forward_port(looking, finder, std::move(listener), options.port);
 }
 
 void add_process_option(CLI::App& command, std::optional<std::uint32_t>& process) {

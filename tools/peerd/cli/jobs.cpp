@@ -1,6 +1,7 @@
 // `peerd stop` and `logs`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/job_filter.hpp>
+#include <peerd/cli/json_results.hpp>
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_client.hpp>
@@ -64,39 +65,9 @@ struct jobs_options {
     log_options log;
 };
 
-/// Jobs of `peerd run` need no quorum, so their ids are still tried when the records cannot be read.
-std::optional<int> try_submitted(const std::string& id, const std::function<std::optional<int>()>& command) {
-    try {
-        return command();
-    } catch (const covey::remote_error& e) {
-        if (id.size() == 8 && id.find_first_not_of("0123456789abcdef") == std::string::npos) return std::nullopt;
-        throw std::runtime_error(e.message());
-    }
-}
-
-/// This and the next return the exit code, or nothing if no job with that id was submitted.
-std::optional<int> stop_submitted(observer& looking, const mesh_options& mesh, const std::string& id) {
-    const std::optional<job_record> found = find_submitted(looking, id);
-    if (!found) return std::nullopt;
-    const std::optional<job_record> job = ask_daemon(looking, find_state_daemon(looking), records_deadline, stop_job, id, own_name());
-    if (!job) {
-        std::fprintf(stderr, "peerd: job %s has already ended\n", id.c_str());
-        return failed;
-    }
-    std::vector<std::string> machines;
-    for (const job_share& share : job->shares) {
-        if (job->phase == job_phase::running) machines.push_back(share.name);
-    }
-    if (mesh.json) {
-        print_json({{"job", id}, {"machines", machines}});
-    } else {
-        std::printf("stopping job %s\n", id.c_str());
-    }
-    return worked;
-}
-
+/// Returns the exit code, or nothing if no job with that id was submitted.
 std::optional<int> print_submitted_log(observer& looking, const jobs_options& options) {
-    const std::optional<job_record> job = find_submitted(looking, options.job);
+    const std::optional<job_record> job = client::find_unless_direct(looking, options.job);
     if (!job) return std::nullopt;
     if (options.follows && !job->has_ended()) {
         wait_for_job(looking, options.mesh, options.job, options.log);
@@ -110,27 +81,18 @@ std::optional<int> print_submitted_log(observer& looking, const jobs_options& op
 void refuse_app_as_job(const std::string& id, const std::string& command) {
     const std::string_view prefix = app_job_prefix;
     if (id.starts_with(prefix) && id.find(':', prefix.size()) == std::string::npos)
-        throw std::runtime_error(id + " is an app; use `peerd app " + command + " " + id.substr(prefix.size()) + "`");
+        throw_failure(failure_code::bad_argument, id + " is an app", "use `peerd app " + command + " " + id.substr(prefix.size()) + "`");
 }
 
-int stop_one(observer& looking, const jobs_options& options) {
-    if (const auto code = try_submitted(options.job, [&] { return stop_submitted(looking, options.mesh, options.job); })) return *code;
-    std::vector<std::string> machines;
-    const std::string by = own_name();
-    for_each_machine(looking, [&](const covey::member& m) {
-        if (!is_user_of(options.mesh) && looking.call(covey::on(m.id(), {.deadline = 5s}), end_job, options.job, by, false))
-            machines.push_back(m.name());
-    });
-    if (machines.empty()) {
-        std::fprintf(stderr, "peerd: no job %s runs there; `peerd ps` lists those that do\n", options.job.c_str());
-        return 1;
-    }
-    if (options.mesh.json) {
-        print_json({{"job", options.job}, {"machines", machines}});
+void stop_one(observer& looking, const std::string& id, bool json) {
+    const auto [machines, was_submitted] = client::stop(looking, id);
+    if (json) {
+        print_json({{"job", id}, {"machines", machines}});
+    } else if (was_submitted) {
+        std::printf("stopping job %s\n", id.c_str());
     } else {
-        std::printf("stopping job %s on %zu machine%s\n", options.job.c_str(), machines.size(), machines.size() == 1 ? "" : "s");
+        std::printf("stopping job %s on %zu machine%s\n", id.c_str(), machines.size(), machines.size() == 1 ? "" : "s");
     }
-    return 0;
 }
 
 /// Patterns and filters choose among the submitted jobs. Those that wait come first, so that none takes the place of a stopped one.
@@ -145,22 +107,21 @@ std::vector<std::string> jobs_to_stop(observer& looking, const job_filter& chose
             chosen.matches(id, phase_name(each.phase), each.spec.settings.owner.value_or(each.spec.by)))
             ids.push_back(id);
     }
-    if (ids.empty()) throw std::runtime_error("no queued or running job matches; `peerd ps` lists them");
+    if (ids.empty()) throw_failure(failure_code::not_found, "no queued or running job matches", "`peerd ps` lists them");
     return ids;
 }
 
-int run_stop(jobs_options options) {
+int run_stop(const jobs_options& options) {
     if (options.chosen.is_empty()) throw start_failure{"JOB is required, or --state or --owner; see peerd stop --help", misused};
     for (const std::string& each : options.chosen.ids) refuse_app_as_job(each, "remove");
     observer looking(options.mesh, "peerd-stop");
     int code = worked;
     for (const std::string& each : jobs_to_stop(looking, options.chosen)) {
-        options.job = each;
         try {
-            code = std::max(code, stop_one(looking, options));
+            stop_one(looking, each, options.mesh.json);
         } catch (const std::runtime_error& e) {
             if (dynamic_cast<const covey::error*>(&e) != nullptr && dynamic_cast<const covey::remote_error*>(&e) == nullptr) throw;
-            std::fprintf(stderr, "peerd: %s\n", words_of(e).c_str());
+            print_failure(current_failure(), options.mesh.json);
             code = failed;
         }
     }
@@ -170,18 +131,16 @@ int run_stop(jobs_options options) {
 int run_logs(const jobs_options& options) {
     refuse_app_as_job(options.job, "logs");
     observer looking(options.mesh, "peerd-logs", following_members());
-    const auto print_submitted = [&] { return print_submitted_log(looking, options); };
-    if (const auto code = try_submitted(options.job, print_submitted)) return *code;
+    if (const auto code = print_submitted_log(looking, options)) return *code;
     if (options.log.tail || options.log.has_timestamps || options.log.task)
-        throw std::runtime_error("no job " + options.job +
-                                 " was submitted, and --task, --tail and --timestamps are only for submitted jobs");
+        throw_failure(failure_code::not_found,
+                      "no job " + options.job + " was submitted, and --task, --tail and --timestamps are only for submitted jobs");
     log_printer to(options.mesh.json);
     const bool is_known =
         !is_user_of(options.mesh) && looking.self().run(print_logs_of(machines_of(looking), options.job, options.follows, to));
     to.finish();
     if (is_known) return 0;
-    std::fprintf(stderr, "peerd: no logs for job %s; `peerd ps --all` lists the jobs\n", options.job.c_str());
-    return 1;
+    throw_failure(failure_code::not_found, "no logs for job " + options.job, "`peerd ps --all` lists the jobs");
 }
 
 }  // namespace

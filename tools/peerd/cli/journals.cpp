@@ -1,5 +1,5 @@
 // `peerd journal` and `peerd queue`.
-#include <peerd/cli/storage_client.hpp>
+#include <peerd/cli/storage_commands.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/storage/journals.hpp>

@@ -1,6 +1,7 @@
 // peerd: starts the processes of a job, keeps a machine in a mesh, looks at a mesh, makes and exchanges keys, makes certificates.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/help.hpp>
+#include <peerd/cli/json_results.hpp>
 #include <peerd/cli/logins.hpp>
 #include <peerd/cli/python_deploy.hpp>
 #include <peerd/launch/process.hpp>
@@ -53,7 +54,7 @@ exit codes:
   peerd run, submit, wait: the program's exit code; 126: not executable, 127: not found, 128 + n: killed by signal n)";
 
 /// What is wrong, and whose --help tells more.
-std::string say_misuse(const CLI::App* app, const CLI::Error& e) {
+peerd::failure_report describe_misuse(const CLI::App* app, const CLI::Error& e) {
     std::string command = "peerd", what = e.what();
     for (; !app->get_subcommands().empty(); command += " " + app->get_name()) app = app->get_subcommands().front();
     const std::vector<const CLI::App*> commands = app->get_subcommands([](const CLI::App*) { return true; });
@@ -67,7 +68,13 @@ std::string say_misuse(const CLI::App* app, const CLI::Error& e) {
         const std::vector<std::string> rest = app->remaining();
         if (!rest.empty() && rest[0].starts_with('-') && rest[0] != "--") what = "unknown option " + rest[0];
     }
-    return "peerd: " + what + "; see " + command + " --help\n";
+    const std::string remedy = "see " + command + " --help";
+    return {peerd::failure_code::bad_argument, what, remedy, what + "; " + remedy};
+}
+
+bool has_json_option(const CLI::App* app) {
+    while (!app->get_subcommands().empty()) app = app->get_subcommands().front();
+    return app->get_option_no_throw("--json") != nullptr && app->count("--json") != 0;
 }
 
 /// The library's errors name what programs set; here there are options for that.
@@ -98,6 +105,7 @@ void add_group(peerd::command_line& line, const char* heading, std::initializer_
 /// Declaring all commands takes longer than many of them run. Those that scripts poll need no other's declarations.
 void add_commands(peerd::command_line& line, std::string_view first_argument) {
     using namespace peerd;
+    if (first_argument == "control") return add_control(line);  // for the Python package, so --help does not list it
     const std::pair<std::string_view, command_adder*> polled[] = {{"ps", add_ps},          {"logs", add_jobs},   {"app", add_apps},
                                                                   {"volume", add_volumes}, {"state", add_state}, {"members", add_members}};
     for (const auto& [name, add] : polled) {
@@ -112,12 +120,11 @@ void add_commands(peerd::command_line& line, std::string_view first_argument) {
     add_group(line, "Setup", {add_fabric, add_settings, add_doctor, add_completion});
 }
 
-int run(int argc, char** argv) {
+int run(int argc, char** argv, bool& json) {
     peerd::command_line line;
     peerd::use_plain_help(line.app);
     line.app.set_version_flag("--version", "peerd " COVEY_VERSION);
     line.app.require_subcommand(1);
-    line.app.failure_message(say_misuse);
     using namespace peerd;
     add_commands(line, argc > 1 ? argv[1] : "");
     line.app.footer(footer);  // after the commands, which would inherit it
@@ -137,8 +144,14 @@ int run(int argc, char** argv) {
     try {
         line.app.parse(arguments);
     } catch (const CLI::ParseError& e) {
-        return line.app.exit(e) == 0 ? peerd::worked : peerd::misused;
+        if (e.get_exit_code() == 0) return line.app.exit(e);
+        print_failure(describe_misuse(&line.app, e), has_json_option(&line.app));
+        return misused;
+    } catch (const std::exception&) {
+        json = has_json_option(&line.app);
+        throw;
     }
+    json = has_json_option(&line.app);
     if (line.app.get_subcommands().front()->get_name() != "run") covey::detail::warn_of_misspelt_variables();  // a program warns by itself
     return line.chosen();
 }
@@ -147,20 +160,21 @@ int run(int argc, char** argv) {
 
 int main(int argc, char** argv) {
     int code = peerd::failed;
+    bool json = false;
     try {
-        code = run(argc, argv);
+        code = run(argc, argv, json);
     } catch (const covey::error& e) {
-        std::fprintf(stderr, "peerd: %s%s\n", e.what(), option_for(e.code()));
+        peerd::failure_report failure = peerd::current_failure();
+        failure.message += option_for(e.code());
+        peerd::print_failure(failure, json);
         if (e.code() == covey::errc::unreachable) code = peerd::no_answer;
         if (code == peerd::no_answer && peerd::is_machine_without_login())
             std::fputs("peerd: this machine has joined a cluster, but you have no login for it; ask for `peerd invite NAME`\n", stderr);
     } catch (const peerd::start_failure& failure) {
-        std::fprintf(stderr, "peerd: %s\n", failure.what.c_str());
+        peerd::print_failure(peerd::current_failure(), json);
         code = failure.exit_code;
-    } catch (const covey::remote_error& e) {
-        std::fprintf(stderr, "peerd: %s\n", e.message().c_str());
-    } catch (const std::exception& e) {
-        std::fprintf(stderr, "peerd: %s\n", e.what());
+    } catch (const std::exception&) {
+        peerd::print_failure(peerd::current_failure(), json);
     }
     if (std::fflush(stdout) != 0 || std::ferror(stdout) != 0) {
         std::perror("peerd: cannot write the output");

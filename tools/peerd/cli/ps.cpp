@@ -1,7 +1,8 @@
 // `peerd ps`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/job_filter.hpp>
-#include <peerd/cli/volume_client.hpp>
+#include <peerd/cli/json_results.hpp>
+#include <peerd/client/volume_client.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/cost.hpp>
@@ -104,8 +105,10 @@ bool add_submitted(observer& looking, std::map<std::string, known_job>& all, boo
             job.submitted = std::move(record);
         }
         return true;
-    } catch (const std::exception& e) {
-        std::fprintf(stderr, "peerd: cannot list submitted jobs: %s\n", words_of(e).c_str());
+    } catch (const std::exception&) {
+        failure_report why = current_failure();
+        why.message.insert(0, "cannot list submitted jobs: ");
+        print_failure(why, looking.options().json);
         return false;
     }
 }
@@ -207,7 +210,8 @@ int run_ps(const ps_options& options) {
     add_volume_states(all, states);
     for (const std::string& id : filter.ids) {
         if (is_job_pattern(id) || all.contains(id)) continue;
-        std::fprintf(stderr, "peerd: no job %s is known\n", printable(id).c_str());
+        const std::string cause = "no job " + printable(id) + " is known";
+        print_failure({failure_code::not_found, cause, {}, cause}, options.mesh.json);
         code = failed;
     }
     std::erase_if(all, [&filter](const auto& each) {

@@ -36,7 +36,7 @@ bool names_python_app(const std::vector<std::string>& arguments) {
             if (word.find('=') == std::string_view::npos) ++i;
         } else if (word.ends_with(".py") && !word.starts_with('-')) {
             ++files;
-        } else if (word != "--json") {
+        } else if (word != "--json" && word != "--dry-run") {
             return false;
         }
     }

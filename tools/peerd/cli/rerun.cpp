@@ -26,7 +26,7 @@ struct rerun_command {
 std::vector<job_record> find_failed_dependents(observer& looking, const std::string& id) {
     std::vector<job_record> unstarted, found, ordered;
     for (const job_record& each : list_submitted(looking, true)) {
-        if (each.phase != job_phase::failed || !each.reason.starts_with(awaited_job_has_failed)) continue;
+        if (each.phase != job_phase::failed || kind_of_reason(each) != reason_kind::awaited_failed) continue;
         if (std::optional<job_record> whole = find_submitted(looking, each.spec.id)) unstarted.push_back(std::move(*whole));
     }
     const auto awaits_any = [](const job_record& job, const std::set<std::string>& ids) {
@@ -50,7 +50,8 @@ std::vector<job_record> find_failed_dependents(observer& looking, const std::str
 void submit_again(observer& looking, job_spec spec) {
     std::erase_if(spec.environment, [](const std::string& each) { return variable_name(each) == instance_variable; });
     if (spec.settings.attachment)
-        throw std::runtime_error("job " + spec.id + " was attached to the command that submitted it; run that command again");
+        throw_failure(failure_code::conflict, "job " + spec.id + " was attached to the command that submitted it",
+                      "run that command again");
     spec.settings.progress = {};
     if (has_ranks(spec)) spec.peers = rank_range_of(spec).min;
     ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(30), submit_job, spec, true);
@@ -68,12 +69,12 @@ void warn_of_removed_owner(observer& looking, const std::string& id) {
 int run_rerun(const rerun_command& options) {
     observer looking(options.mesh, "peerd-submit", following_members());
     const std::optional<job_record> first = find_submitted(looking, options.id);
-    if (!first) throw std::runtime_error("no job " + options.id + " is known; `peerd ps --all` lists the jobs");
+    if (!first) throw_failure(failure_code::not_found, "no job " + options.id + " is known", "`peerd ps --all` lists the jobs");
     std::vector<job_record> jobs = options.has_dependents ? find_failed_dependents(looking, first->spec.id) : std::vector<job_record>();
     if (first->has_ended() && first->phase != job_phase::succeeded) jobs.insert(jobs.begin(), *first);
     if (jobs.empty())
-        throw std::runtime_error("job " + options.id + (first->has_ended() ? " has succeeded" : " has not ended") +
-                                 ", so nothing is left to run again");
+        throw_failure(failure_code::conflict, "job " + options.id + (first->has_ended() ? " has succeeded" : " has not ended") +
+                                                  ", so nothing is left to run again");
     warn_of_removed_owner(looking, first->spec.id);
     for (const job_record& each : jobs) {
         submit_again(looking, each.spec);

@@ -1,5 +1,5 @@
 // `peerd schedule`.
-#include <peerd/apps/schedules.hpp>
+#include <peerd/cli/json_results.hpp>
 #include <peerd/cli/submit.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/launch/job_monitor.hpp>
@@ -19,12 +19,8 @@ namespace {
 const std::vector<std::string> missed_policy_names = {"once", "skip"};
 const std::vector<std::string> overlap_policy_names = {"skip", "queue", "allow"};
 
-struct schedule_options {
-    submit_options job;
-    std::string name;
-    schedule_rule rule;
-    std::string missed = "once";
-    std::string overlap = "skip";
+struct schedule_options : client::schedule_request {
+    bool is_dry_run = false;
     bool is_forced = false;
     bool detaches = false;
 };
@@ -36,64 +32,46 @@ std::string firing_text(std::time_t firing) {
     return {text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%MZ", &parts)};
 }
 
-int run_schedule_add(const schedule_options& options, const CLI::App& command) {
-    const std::optional<std::vector<std::string>> argv = program_arguments(command);
-    if (!argv) return misused;
-    const auto index_of = [](const auto& names, const std::string& name) {
-        return std::find(names.begin(), names.end(), name) - names.begin();
+template <class Policy>
+void add_policy_option(CLI::App& command, const char* name, Policy& policy, const std::vector<std::string>& names, const char* help) {
+    const auto keep = [&policy, &names](const std::string& text) {
+        policy = static_cast<Policy>(std::ranges::find(names, text) - names.begin());
     };
-    schedule_rule rule = options.rule;
-    rule.missed = static_cast<missed_policy>(index_of(missed_policy_names, options.missed));
-    rule.overlap = static_cast<overlap_policy>(index_of(overlap_policy_names, options.overlap));
+    keep(names[0]);
+    command.add_option_function<std::string>(name, keep, help)->check(CLI::IsMember(names))->default_str(names[0]);
+}
+
+int run_schedule_add(schedule_options options, const CLI::App& command) {
+    options.argv = program_arguments(command);
     observer looking(options.job.mesh, "peerd-schedule");
-    const covey::peer_id daemon = find_state_daemon(looking);
-    try {
-        const job_spec spec = prepare_spec(looking, daemon, options.job, *argv);
-        const bool replaces =
-            std::ranges::count(looking.call(covey::on(daemon), list_schedules), options.name, &schedule_summary::name) != 0;
-        const std::int64_t next = looking.call(covey::on(daemon), add_schedule, options.name, rule, spec);
-        if (replaces) std::fprintf(stderr, "peerd: the schedule %s existed, and is replaced\n", options.name.c_str());
-        std::printf("schedule %s fires next at %s\n", options.name.c_str(), firing_text(next).c_str());
-        return worked;
-    } catch (const start_failure& failure) {
-        throw std::runtime_error(failure.what);
+    if (options.is_dry_run) {
+        client::check(looking, options);
+        return report_dry_run(false);
     }
+    const client::stored_schedule stored = client::store_schedule(looking, options);
+    warn_of_unread_input(options.argv);
+    if (stored.has_replaced) std::fprintf(stderr, "peerd: the schedule %s existed, and is replaced\n", options.name.c_str());
+    std::printf("schedule %s fires next at %s\n", options.name.c_str(), firing_text(stored.next).c_str());
+    return worked;
 }
 
 int run_schedule_list(const mesh_options& options) {
     observer looking(options, "peerd-schedule");
-    const auto all = looking.call(covey::on(find_state_daemon(looking)), list_schedules);
-    std::vector<std::vector<std::string>> rows{{"SCHEDULE", "CRON", "ZONE", "PROGRAM", "NEXT", "LAST JOB", "LAST SKIPPED"}};
-    nlohmann::json json = nlohmann::json::array();
-    for (const schedule_summary& each : all) {
-        const schedule_progress& progress = each.progress;
-        const std::string last = progress.started != 0 ? scheduled_job_id(each.name, progress.started) : "-";
-        const std::string skipped = progress.skipped != 0 ? firing_text(progress.skipped) : "-";
-        const std::string next = each.next == 0 ? "-" : firing_text(progress.pending != 0 ? progress.pending : each.next);
-        const auto or_null = [](const std::string& text) { return text == "-" ? nlohmann::json() : nlohmann::json(text); };
-        rows.push_back({each.name, printable(each.rule.cron), each.rule.zone, printable(each.program), next, last, skipped});
-        json.push_back({{"name", each.name},
-                        {"cron", each.rule.cron},
-                        {"zone", each.rule.zone},
-                        {"missed", missed_policy_names.at(static_cast<std::size_t>(each.rule.missed))},
-                        {"overlap", overlap_policy_names.at(static_cast<std::size_t>(each.rule.overlap))},
-                        {"program", each.program},
-                        {"next", or_null(next)},
-                        {"last_job", or_null(last)},
-                        {"last_skipped", or_null(skipped)}});
+    result_table all({"SCHEDULE", "CRON", "ZONE", "PROGRAM", "NEXT", "LAST JOB", "LAST SKIPPED"});
+    all.objects = result_json(client::all_schedules(looking));
+    for (const nlohmann::json& each : all.objects) {
+        all.rows.emplace_back();
+        for (const char* const key : {"name", "cron", "zone", "program", "next", "last_job", "last_skipped"})
+            all.rows.back().push_back(each.at(key).is_null() ? "-" : printable(each.at(key).get<std::string>()));
     }
-    if (options.json) {
-        print_json(json);
-    } else {
-        print_columns(rows);
-    }
+    all.print(options.json);
     return worked;
 }
 
 int run_schedule_now(const schedule_options& options) {
     const mesh_options& mesh = options.job.mesh;
     observer looking(mesh, "peerd-schedule", following_members());
-    const std::string id = looking.call(covey::on(find_state_daemon(looking)), run_schedule, options.name, own_name(), options.is_forced);
+    const std::string id = client::fire_schedule(looking, options.name, options.is_forced);
     if (options.detaches) {
         std::puts(id.c_str());
         return worked;
@@ -104,34 +82,52 @@ int run_schedule_now(const schedule_options& options) {
 
 int run_schedule_remove(const schedule_options& options) {
     observer looking(options.job.mesh, "peerd-schedule");
-    if (looking.call(covey::on(find_state_daemon(looking)), remove_schedule, options.name)) return worked;
-    throw std::runtime_error("there is no schedule " + options.name);
+    client::delete_schedule(looking, options.name);
+    return worked;
 }
 
 }  // namespace
+
+nlohmann::json result_json(const schedule_summary& schedule) {
+    const schedule_progress& progress = schedule.progress;
+    const auto unless_zero = [](std::int64_t time, const std::string& text) { return time != 0 ? nlohmann::json(text) : nlohmann::json(); };
+    return {{"name", schedule.name},
+            {"cron", schedule.rule.cron},
+            {"zone", schedule.rule.zone},
+            {"missed", missed_policy_names.at(static_cast<std::size_t>(schedule.rule.missed))},
+            {"overlap", overlap_policy_names.at(static_cast<std::size_t>(schedule.rule.overlap))},
+            {"program", schedule.program},
+            {"next", unless_zero(schedule.next, firing_text(progress.pending != 0 ? progress.pending : schedule.next))},
+            {"last_job", unless_zero(progress.started, scheduled_job_id(schedule.name, progress.started))},
+            {"last_skipped", unless_zero(progress.skipped, firing_text(progress.skipped))}};
+}
+
+void add_request_options(CLI::App& command, client::schedule_request& request) {
+    command.add_option("--name", request.name, "Name, with which the ids of its jobs begin")
+        ->type_name("NAME")
+        ->required()
+        ->check(check_by(check_record_name));
+    command.add_option("--cron", request.rule.cron, "Minute, hour, day of month, month and weekday, e.g. '30 2 * * *'")
+        ->type_name("EXPRESSION")
+        ->required()
+        ->check(check_by([](const std::string& text) { return cron_expression(text); }));
+    command.add_option("--zone", request.rule.zone, "Time zone, e.g. Europe/Berlin")->type_name("NAME")->capture_default_str();
+    add_policy_option(command, "--missed", request.rule.missed, missed_policy_names,
+                      "After downtime, run the latest missed firing once, or none");
+    add_policy_option(command, "--overlap", request.rule.overlap, overlap_policy_names,
+                      "What happens to a firing while the previous job has not ended");
+    add_submit_options(command, request.job);
+    add_output_option(command, request.job.spec.settings);
+}
 
 void add_schedules(command_line& line) {
     CLI::App& group = *line.app.add_subcommand("schedule", "Submit jobs at the times of a cron expression");
     group.require_subcommand(1);
     const auto run_add = [&group](const schedule_options& options) { return run_schedule_add(options, *group.get_subcommand("add")); };
     auto [add, added] = line.add<schedule_options>(group, "add", "Add or replace a schedule; the program follows the options", run_add);
-    add.add_option("--name", added.name, "Name, with which the ids of its jobs begin")
-        ->type_name("NAME")
-        ->required()
-        ->check(check_by(check_record_name));
-    add.add_option("--cron", added.rule.cron, "Minute, hour, day of month, month and weekday, e.g. '30 2 * * *'")
-        ->type_name("EXPRESSION")
-        ->required()
-        ->check(check_by([](const std::string& text) { return cron_expression(text); }));
-    add.add_option("--zone", added.rule.zone, "Time zone, e.g. Europe/Berlin")->type_name("NAME")->capture_default_str();
-    add.add_option("--missed", added.missed, "After downtime, run the latest missed firing once, or none")
-        ->check(CLI::IsMember(missed_policy_names))
-        ->capture_default_str();
-    add.add_option("--overlap", added.overlap, "What happens to a firing while the previous job has not ended")
-        ->check(CLI::IsMember(overlap_policy_names))
-        ->capture_default_str();
-    add_submit_options(add, added.job);
-    add_output_option(add, added.job.spec.settings);
+    add_request_options(add, added);
+    add_dry_run_option(add, added.is_dry_run);
+    add_mesh_options(add, added.job.mesh);
 
     auto [list, listed] = line.add<mesh_options>(group, "list", "List the schedules", run_schedule_list);
     add_mesh_options(list, listed, "a JSON array");

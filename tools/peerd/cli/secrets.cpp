@@ -1,8 +1,7 @@
 // `peerd secret`.
-#include <peerd/apps/secrets.hpp>
 #include <peerd/apps/stored_formats.hpp>
-#include <peerd/cli/app_directory.hpp>
 #include <peerd/cli/command_line.hpp>
+#include <peerd/client/secrets.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_client.hpp>
 
@@ -20,6 +19,7 @@ namespace {
 struct secret_options {
     mesh_options mesh;
     std::string name;
+    bool is_exact = false;
 };
 
 int run_secret_set(const secret_options& options) {
@@ -27,19 +27,17 @@ int run_secret_set(const secret_options& options) {
     constexpr std::string_view byte_order_mark = "\xEF\xBB\xBF";
     std::string value(max_secret_bytes + byte_order_mark.size() + 3, '\0');
     value.resize(std::fread(value.data(), 1, value.size(), stdin));
-    if (value.starts_with(byte_order_mark)) value.erase(0, byte_order_mark.size());
-    if (value.ends_with('\n')) value.resize(value.size() - (value.ends_with("\r\n") ? 2 : 1));
+    if (!options.is_exact && value.starts_with(byte_order_mark)) value.erase(0, byte_order_mark.size());
+    if (!options.is_exact && value.ends_with('\n')) value.resize(value.size() - (value.ends_with("\r\n") ? 2 : 1));
     observer looking(options.mesh, "peerd-secret");
-    const covey::peer_id daemon = find_state_daemon(looking);
-    const bool replaces = std::ranges::count(looking.call(covey::on(daemon), list_secrets), options.name) != 0;
-    looking.call(covey::on(daemon), set_secret, options.name, value);
+    const bool replaces = client::store_secret(looking, options.name, value);
     if (replaces) std::fprintf(stderr, "peerd: the secret %s had a value, which is replaced\n", options.name.c_str());
     return worked;
 }
 
 int run_secret_list(const secret_options& options) {
     observer looking(options.mesh, "peerd-secret");
-    const std::vector<std::string> names = looking.call(covey::on(find_state_daemon(looking)), list_secrets);
+    const std::vector<std::string> names = client::secret_names(looking);
     if (options.mesh.json) {
         print_json(nlohmann::json(names));
     } else {
@@ -51,24 +49,13 @@ int run_secret_list(const secret_options& options) {
 int run_functions_key(const secret_options& options) {
     if (isatty(STDOUT_FILENO) != 0) throw std::runtime_error("the terminal would show the key; it is for the Python package");
     observer looking(options.mesh, "peerd-secret");
-    std::string key;
-    with_fallback([&] { key = looking.call(covey::on(find_state_daemon(looking)), tell_functions_key); },
-                  [] { throw std::runtime_error("Python functions need a newer peerd on all daemons"); });
-    std::fputs(key.c_str(), stdout);
+    std::fputs(client::functions_key(looking).c_str(), stdout);
     return worked;
 }
 
 int run_secret_remove(const secret_options& options) {
     observer looking(options.mesh, "peerd-secret");
-    const covey::peer_id daemon = find_state_daemon(looking);
-    const std::vector<std::string> users = looking.call(covey::on(daemon), list_secret_users, options.name);
-    if (!looking.call(covey::on(daemon), remove_secret, options.name)) throw std::runtime_error("there is no secret " + options.name);
-    for (const std::string& user : users)
-        std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(),
-                     options.name.c_str());
-    const auto is_too_old = [&](const covey::member& each) { return !knows_fourth_app_format(looking, each.id()); };
-    if (!users.empty() && without_owner(options.name) == token_secret && std::ranges::any_of(state_daemons(looking), is_too_old))
-        std::fputs("peerd: warning: gateways with an earlier peerd still accept the token; to revoke it, set another\n", stderr);
+    client::delete_secret(looking, options.name);
     return worked;
 }
 
@@ -83,6 +70,7 @@ void add_secrets(command_line& line) {
         command.add_option("name", options.name, "Name of the secret and of its environment variable")
             ->required()
             ->check(check_by(check_secret_name));
+        if (command.get_name() == "set") command.add_flag("--exact", options.is_exact, "Keep a byte order mark and a final line end");
         add_mesh_options(command, options.mesh);
     }
     auto [list, listed] = line.add<secret_options>(group, "list", "List the names of the secrets", run_secret_list);

@@ -4,12 +4,10 @@
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/attach/held_job.hpp>
 #include <peerd/attach/terminal_client.hpp>
-#include <peerd/bundles/scripts.hpp>
 #include <peerd/cli/command_line.hpp>
+#include <peerd/cli/json_results.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/rank_spread.hpp>
-#include <peerd/jobs/inline_scripts.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_ranks.hpp>
@@ -23,8 +21,6 @@
 #include <algorithm>
 #include <array>
 #include <cstdio>
-#include <fstream>
-#include <iostream>
 
 #include <poll.h>
 #include <sys/ioctl.h>
@@ -37,57 +33,11 @@ namespace {
 
 using namespace std::chrono_literals;
 
-void print_job_state(const job_record& job) {
-    const nlohmann::json exit_code = job.has_ended() ? nlohmann::json(job.exit_code) : nlohmann::json();
-    nlohmann::json state{{"job", job.spec.id}, {"state", phase_name(job.phase)}, {"exit_code", exit_code}, {"reason", job.reason}};
-    if (is_array(job.spec)) state["tasks"] = tasks_json(job.spec);
-    if (is_array(job.spec)) state["failed_tasks"] = job.spec.settings.array.failed_tasks.value_or("");
-    print_json(state, -1);
-}
-
-/// Warns once. Reads nothing, because the input may be meant for a loop around this command. A pipe that is still empty counts only for an
-/// interpreter without arguments.
-void warn_of_unread_input(const std::vector<std::string>& argv) {
-    constexpr std::array<std::string_view, 8> interpreters{"sh", "bash", "dash", "zsh", "python", "python3", "perl", "node"};
-    static bool has_warned = false;
-    struct stat input{};
-    int bytes = 0;
-    if (fstat(STDIN_FILENO, &input) != 0 || isatty(STDIN_FILENO) != 0 || ioctl(STDIN_FILENO, FIONREAD, &bytes) != 0) return;
-    const bool reads_script = argv.size() == 1 && std::ranges::count(interpreters, argv[0].substr(argv[0].rfind('/') + 1)) != 0;
-    pollfd state{STDIN_FILENO, POLLIN, 0};
-    const bool may_come = reads_script && S_ISFIFO(input.st_mode) && poll(&state, 1, 0) >= 0 && state.revents != POLLHUP;
-    if ((bytes == 0 && !may_come) || std::exchange(has_warned, true)) return;
-    std::fputs("peerd: warning: the job does not get this command's standard input; add -i, name a script, or send a file with --files\n",
-               stderr);
-}
-
-struct submit_command {
-    submit_options job;
+struct submit_command : client::job_request {
     bool detaches = false;
-    bool resumes = false;
+    bool is_dry_run = false;
     bool has_input = false, has_terminal = false;
 };
-
-submission send_submission(observer& looking, const submit_command& options, const std::vector<std::string>& argv) {
-    const covey::peer_id daemon = find_state_daemon(looking);
-    job_spec spec = prepare_spec(looking, daemon, options.job, argv);
-    job_settings& settings = spec.settings;
-    std::erase_if(settings.after_any, [&settings](const std::string& each) { return std::ranges::count(settings.after, each) != 0; });
-    settings.after.insert(settings.after.end(), settings.after_any.begin(), settings.after_any.end());
-    if (spec.id.empty()) spec.id = "job-" + to_hex(random_id() >> 24, 10);
-    if (options.resumes && !find_submitted(looking, spec.id))
-        std::fprintf(stderr, "peerd: warning: no earlier job %s is known, so --resume starts afresh, with a new journal\n",
-                     spec.id.c_str());
-    submission made;
-    try {
-        made = ask_daemon(looking, daemon, 30min, submit_job, spec, options.resumes);
-    } catch (const covey::error& e) {
-        throw covey::error(covey::errc::unreachable, words_of(e) + "; the job may have been recorded, so retry with --id " + spec.id);
-    }
-    if (made.job.spec.program != spec.program || made.job.spec.argv != spec.argv)
-        std::fprintf(stderr, "peerd: job %s exists with another program or arguments, which are kept\n", spec.id.c_str());
-    return made;
-}
 
 /// The main process gets this command's input or terminal.
 int run_attached(submit_options job, bool has_terminal, const std::vector<std::string>& argv) {
@@ -112,13 +62,18 @@ int run_attached(submit_options job, bool has_terminal, const std::vector<std::s
     }
 }
 
-int run_submit(const submit_command& options, const CLI::App& command) {
-    const std::optional<std::vector<std::string>> argv = program_arguments(command);
-    if (!argv) return misused;
-    if (options.has_input || options.has_terminal) return run_attached(options.job, options.has_terminal, *argv);
+int run_submit(submit_command options, const CLI::App& command) {
+    options.argv = program_arguments(command);
+    if (options.is_dry_run) {
+        observer looking(options.job.mesh, "peerd-submit");
+        client::check(looking, options);
+        return report_dry_run(options.job.mesh.json);
+    }
+    if (options.has_input || options.has_terminal) return run_attached(options.job, options.has_terminal, options.argv);
     const mesh_options& mesh = options.job.mesh;
     observer looking(mesh, "peerd-submit", following_members());
-    const submission made = send_submission(looking, options, *argv);
+    const submission made = client::submit(looking, options);
+    warn_of_unread_input(options.argv);
     const std::string& id = made.job.spec.id;
     const bool is_old = !made.is_new && made.job.has_ended();
     if (is_old) {
@@ -128,7 +83,7 @@ int run_submit(const submit_command& options, const CLI::App& command) {
     }
     if (options.detaches) {
         if (mesh.json) {
-            print_json({{"job", id}, {"new", made.is_new}, {"state", phase_name(made.job.phase)}}, -1);
+            print_json(result_json(made), -1);
         } else {
             std::puts(id.c_str());
         }
@@ -137,26 +92,8 @@ int run_submit(const submit_command& options, const CLI::App& command) {
     if (!is_old)
         std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
     const job_record ended = wait_for_job(looking, mesh, id, log_options());
-    warn_of_unread_input(*argv);  // its writer may have been slow
+    warn_of_unread_input(options.argv);  // its writer may have been slow
     return report_job_end(ended, mesh.json);
-}
-
-/// Returns the stored form of the lines, and sets the tasks.
-std::string read_lines_option(const std::string& path, array_settings& array) {
-    std::ifstream file;
-    if (path != "-") file.open(path, std::ios::binary);
-    std::istream& in = path == "-" ? std::cin : file;
-    std::string text, piece(std::size_t{1} << 20, '\0');
-    while (in && text.size() <= task_lines::max_bytes)
-        text.append(piece, 0, static_cast<std::size_t>(in.read(piece.data(), std::ssize(piece)).gcount()));
-    try {
-        if (in.bad() || (path != "-" && !file.is_open())) throw std::system_error(errno, std::generic_category(), "it cannot be read");
-        task_lines lines = encode_task_lines(text);
-        array.tasks = lines.tasks.text();
-        return std::move(lines.stored);
-    } catch (const std::runtime_error& e) {
-        throw start_failure{"--each-line " + path + ": " + e.what(), misused};
-    }
 }
 
 void add_array_options(CLI::App& command, submit_options& options) {
@@ -204,16 +141,18 @@ struct wait_command {
 
 int run_wait(const wait_command& options) {
     observer looking(options.mesh, "peerd-wait", following_members());
-    if (!find_submitted(looking, options.id))
-        throw std::runtime_error("no job " + options.id + " was submitted; `peerd ps --all` lists the jobs");
-    return report_job_end(wait_for_job(looking, options.mesh, options.id, std::nullopt), options.mesh.json);
+    const job_record job = client::await_job(looking, options.id);
+    data_losses losses = client::losses_of(job);
+    std::erase_if(losses, [&job](const data_loss& each) { return each.cause == job.reason; });
+    if (!options.mesh.json) print_losses("job " + options.id, losses);  // the commands that follow a log have them in that
+    return report_job_end(job, options.mesh.json);
 }
 
 }  // namespace
 
 int report_job_end(const job_record& job, bool json) {
     if (json) {
-        print_job_state(job);
+        print_json(result_json(job), -1);
     } else if (job.phase != job_phase::succeeded) {
         print_end_of_job(job);
         if (is_array(job.spec))
@@ -224,8 +163,8 @@ int report_job_end(const job_record& job, bool json) {
 
 job_record submit_held_job(observer& looking, const submit_options& options, const std::vector<std::string>& argv) {
     require_attachment_support(looking);
-    const submission made = send_submission(looking, {options}, argv);
-    if (!made.is_new) throw std::runtime_error("job " + made.job.spec.id + " exists already; use another --id");
+    const submission made = client::submit(looking, {options, argv});
+    if (!made.is_new) throw_failure(failure_code::conflict, "job " + made.job.spec.id + " exists already", "use another --id");
     return made.job;
 }
 
@@ -246,74 +185,39 @@ void refuse_option_of_others(const CLI::App& command) {
     }
 }
 
-std::optional<std::vector<std::string>> program_arguments(const CLI::App& command) {
+std::vector<std::string> program_arguments(const CLI::App& command) {
     refuse_option_of_others(command);
     std::vector<std::string> argv = words_of_program(command);
     if (!argv.empty() && argv[0] == "--") argv.erase(argv.begin());
     const bool has_program = !argv.empty() && !argv[0].empty();
     if (has_program && argv[0][0] != '-') return argv;
-    std::fprintf(stderr, "peerd: %s; the program and its arguments follow the options (see --help)\n",
-                 has_program ? ("unknown option " + argv[0]).c_str() : "no program to run");
-    return std::nullopt;
+    throw_misuse((has_program ? "unknown option " + argv[0] : "no program to run") +
+                 "; the program and its arguments follow the options (see --help)");
 }
 
-job_spec prepare_spec(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv) {
-    job_spec spec = options.spec;
-    spec.argv = argv;
-    spec.by = own_name();
-    spec.environment = job_environment(options.environment);
-    covey::peer_config parsed;
-    for (const std::string& each : options.resources) parsed.add_resource(each);
-    for (const std::string& each : options.where) parsed.add_label(each);
-    spec.needs.custom.insert(parsed.resources.begin(), parsed.resources.end());
-    spec.where.insert(parsed.labels.begin(), parsed.labels.end());
-    if (options.max_peers != 0 && options.max_peers < spec.peers) throw start_failure{"--max-peers must be at least -n", misused};
-    if (options.max_peers != 0) spec.settings.max_peers = options.max_peers;
-    spec.settings.secrets = options.secrets;
-    if (has_ranks(spec)) {
-        check_rank_environment(options.secrets);
-        check_ranks_per_host_option(rank_range_of(spec), spec.settings.ranks_per_host.value_or(1));
-        require_rank_support(looking, daemon, spec.settings.ranks_per_host.has_value());
-    }
-    bundle lines;
-    if (!options.lines_file.empty()) {
-        const std::string stored = read_lines_option(options.lines_file, spec.settings.array);
-        hasher hash;
-        hash.add(stored);
-        spec.settings.array.lines = lines.hash = lines.program = hash.finish();
-        lines.blobs.push_back({lines.hash, stored.size(), {}, stored});
-        if (const std::string interpreter = interpreter_of_lines(spec.argv); !interpreter.empty()) {
-            std::fprintf(stderr,
-                         "peerd: warning: %s reads each line that replaces {line} in its script as code; use $COVEY_TASK_LINE there\n",
-                         interpreter.c_str());
-        }
-    }
-    if (spec.settings.array.parallel && !is_array(spec)) throw start_failure{"--parallel needs --array or --each-line", misused};
-    // An earlier version would run the program once, and at once.
-    const bool is_new_kind = has_third_format(spec) || !spec.settings.after_any.empty();
-    for (const covey::member& each : is_new_kind ? state_daemons(looking) : std::vector<covey::member>()) {
-        if (!each.label(job_format_label))
-            throw std::runtime_error("daemon " + printable(each.name()) + " is too old for arrays and --after; upgrade its peerd");
-        if (each.label(job_format_label) != "3") continue;
-        if (!spec.settings.after_any.empty())
-            throw std::runtime_error("daemon " + printable(each.name()) + " is too old for --after-any; upgrade its peerd");
-        if (is_array(spec))
-            std::fprintf(stderr, "peerd: warning: until daemon %s is upgraded, tasks there share their files and outputs\n",
-                         printable(each.name()).c_str());
-    }
-    job_outline outline{spec.environment, has_ranks(spec)};
-    for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
-    for (const auto& each : spec.settings.outputs) outline.outputs.push_back(each.first);
-    const bundle files = collect_command_line(spec.argv, options.bundle, outline);
-    prepare_volumes(looking, spec.settings, options.keeps_volume_versions);
-    looking.self().run(send_bundle(daemon, files));
-    spec.program = files.hash;
-    spec.blobs = files.parts();
-    if (!spec.settings.attachment) warn_of_unread_input(argv);
-    if (lines.blobs.empty()) return spec;
-    looking.self().run(send_bundle(daemon, lines));
-    spec.blobs.push_back(lines.hash);
-    return spec;
+/// Reads nothing, because the input may be meant for a loop around this command. A pipe that is still empty counts only for an
+/// interpreter without arguments.
+void warn_of_unread_input(const std::vector<std::string>& argv) {
+    constexpr std::array<std::string_view, 8> interpreters{"sh", "bash", "dash", "zsh", "python", "python3", "perl", "node"};
+    static bool has_warned = false;
+    struct stat input{};
+    int bytes = 0;
+    if (fstat(STDIN_FILENO, &input) != 0 || isatty(STDIN_FILENO) != 0 || ioctl(STDIN_FILENO, FIONREAD, &bytes) != 0) return;
+    const bool reads_script = argv.size() == 1 && std::ranges::count(interpreters, argv[0].substr(argv[0].rfind('/') + 1)) != 0;
+    pollfd state{STDIN_FILENO, POLLIN, 0};
+    const bool may_come = reads_script && S_ISFIFO(input.st_mode) && poll(&state, 1, 0) >= 0 && state.revents != POLLHUP;
+    if ((bytes == 0 && !may_come) || std::exchange(has_warned, true)) return;
+    std::fputs("peerd: warning: the job does not get this command's standard input; add -i, name a script, or send a file with --files\n",
+               stderr);
+}
+
+void add_dry_run_option(CLI::App& command, bool& is_dry_run) {
+    command.add_flag("--dry-run", is_dry_run, "Check the request and build its image, but change nothing in the cluster");
+}
+
+int report_dry_run(bool json) {
+    std::puts(json ? R"({"dry_run":true})" : "the request is valid; nothing was changed");
+    return worked;
 }
 
 CLI::Option* add_ranks_per_host_option(CLI::App& command, const std::function<void(unsigned)>& keep) {
@@ -321,12 +225,6 @@ CLI::Option* add_ranks_per_host_option(CLI::App& command, const std::function<vo
         ->type_name("N")
         ->check(CLI::Range(1U, max_ranks))
         ->needs("--ranks");
-}
-
-void check_ranks_per_host_option(rank_range range, std::uint64_t per_host) try {
-    check_ranks_per_host(range, per_host);
-} catch (const std::invalid_argument& e) {
-    throw start_failure{e.what(), misused};
 }
 
 void add_secret_option(CLI::App& command, std::vector<std::string>& names) {
@@ -388,7 +286,27 @@ void add_submit_options(CLI::App& command, submit_options& options) {
              "NAME=VALUE")
         ->check(check_by(check_job_variable));
     add_bundle_options(command, options.bundle);
-    add_mesh_options(command, options.mesh);
+}
+
+void add_request_options(CLI::App& command, client::job_request& request) {
+    command.add_option("--id", request.job.spec.id, "The job's id; if that job exists, attach to it (default: a random one)")
+        ->type_name("ID")
+        ->check(check_by(check_job_id));
+    command.add_flag("--resume", request.resumes, "If the job has ended without success, run it again with this program and options")
+        ->needs("--id");
+    command
+        .add_option("--after", request.job.spec.settings.after,
+                    "Start only when that job has succeeded, and fail if it fails; may be repeated")
+        ->type_name("ID")
+        ->allow_extra_args(false)
+        ->check(check_by(check_job_id));
+    command
+        .add_option("--after-any", request.job.spec.settings.after_any, "Start only when that job has ended, in any way; may be repeated")
+        ->type_name("ID")
+        ->allow_extra_args(false)
+        ->check(check_by(check_job_id));
+    add_submit_options(command, request.job);
+    add_output_option(command, request.job.spec.settings);
 }
 
 void add_submit(command_line& line) {
@@ -397,23 +315,10 @@ void add_submit(command_line& line) {
     submit.footer(
         "The program and its arguments follow the options: peerd submit --id nightly --max-restarts 3 ./app --its options\n"
         "It prints the job's output and returns its exit code. Ctrl-C leaves the job running; `peerd stop ID` ends it.");
-    submit.add_option("--id", job.job.spec.id, "The job's id; if that job exists, attach to it (default: a random one)")
-        ->type_name("ID")
-        ->check(check_by(check_job_id));
+    add_request_options(submit, job);
     submit.add_flag("-d,--detach", job.detaches, "Print the id and return once the job is recorded");
-    submit.add_flag("--resume", job.resumes, "If the job has ended without success, run it again with this program and options")
-        ->needs("--id");
-    submit
-        .add_option("--after", job.job.spec.settings.after, "Start only when that job has succeeded, and fail if it fails; may be repeated")
-        ->type_name("ID")
-        ->allow_extra_args(false)
-        ->check(check_by(check_job_id));
-    submit.add_option("--after-any", job.job.spec.settings.after_any, "Start only when that job has ended, in any way; may be repeated")
-        ->type_name("ID")
-        ->allow_extra_args(false)
-        ->check(check_by(check_job_id));
-    add_submit_options(submit, job.job);
-    add_output_option(submit, job.job.spec.settings);
+    add_dry_run_option(submit, job.is_dry_run);
+    add_mesh_options(submit, job.job.mesh);
     for (CLI::Option* const each :
          {submit.add_flag("-i,--interactive", job.has_input, "Give the main process this command's standard input"),
           submit.add_flag("-t,--tty", job.has_terminal, "Give the main process this command's terminal")})

@@ -1,5 +1,6 @@
 // `peerd volume kept`.
-#include <peerd/cli/volume_client.hpp>
+#include <peerd/cli/storage_commands.hpp>
+#include <peerd/client/volume_client.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/records/record_store.hpp>
 #include <peerd/storage/kept_files.hpp>

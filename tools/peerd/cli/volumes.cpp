@@ -1,70 +1,40 @@
 // `peerd volume`.
-#include <peerd/cli/volume_client.hpp>
+#include <peerd/cli/json_results.hpp>
+#include <peerd/cli/storage_commands.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/storage/counted_storage.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
 #include <nlohmann/json.hpp>
 
 #include <cstdio>
-#include <set>
 
 namespace peerd {
 
 namespace {
 
-void list_all_volumes(storage_client& client, bool as_json) {
-    nlohmann::json all = nlohmann::json::array();
-    for (const storage_site& site : client.sites()) {
-        std::set<std::string> names;
-        for (const std::string& folder : client.backend(site)->folders("volumes/")) names.insert(folder.substr(0, folder.find('/')));
-        for (const std::string& name : names) {
-            nlohmann::json row{{"volume", name}, {"files", nullptr}, {"version", nullptr}, {"storage", storage_text(site)}};
-            try {
-                const volumes::volume_store volume = read_volume(client.looking(), site, name);
-                client.self().run(volume.require_finished());
-                if (volume.version() == 0) continue;
-                row["files"] = count_files(volume.files());
-                row["version"] = volume.version();
-            } catch (const covey::storage::storage_error& e) {
-                std::fprintf(stderr, "peerd: warning: %s\n", printable(e.what()).c_str());
-            }
-            all.push_back(std::move(row));
-        }
-    }
-    print_listing(all, {"volume", "files", "version", "storage"}, as_json);
+void print_file_count(const char* verb, const client::file_count& done) {
+    std::printf("%s %zu file%s; volume %s is at version %s\n", verb, done.files, done.files == 1 ? "" : "s", printable(done.volume).c_str(),
+                std::to_string(done.version).c_str());
 }
 
-nlohmann::json describe_entry(const std::string& path, const volumes::file_entry& entry) {
-    constexpr std::array kinds{"file", "folder", "link"};
-    const bool is_file = entry.kind == volumes::entry_kind::file;
-    nlohmann::json row{{"path", path},
-                       {"executable", is_file && (entry.mode & 0100) != 0},
-                       {"type", kinds.at(static_cast<std::size_t>(entry.kind))},
-                       {"bytes", nullptr},
-                       {"modified", nullptr}};
-    if (const std::optional<std::uint64_t> size = entry.size()) row["bytes"] = *size;
-    if (entry.modified) row["modified"] = utc_time_of(entry.modified->seconds);
-    if (entry.kind == volumes::entry_kind::link) row["target"] = entry.target;
-    return row;
+void run_volume_list(storage_client& storage, const storage_options& options) {
+    if (options.name.empty())
+        return print_listing(result_json(client::list_volumes(storage)), {"volume", "files", "version", "storage"}, options.mesh.json);
+    const volumes::file_set files = client::list_files(storage, options);
+    if (options.mesh.json) return print_json(result_json(files));
+    for (const auto& [path, entry] : files)
+        std::printf("%s%s\n", printable(path).c_str(), entry.kind == volumes::entry_kind::folder ? "/" : "");
 }
 
-/// It shows only the folders that are empty.
-void run_volume_list(storage_client& client, const storage_options& options) {
-    if (options.name.empty()) return list_all_volumes(client, options.mesh.json);
-    const named_volume found = find_named_volume(client, options);
-    const volumes::file_set files = client.self().run(found.store.value().files_at(found.version.value_or(found.store.value().version())));
-    nlohmann::json all = nlohmann::json::array();
-    for (const auto& [path, entry] : select_files(files, path_in_volume(options.item), options.name)) {
-        const bool is_folder = entry.kind == volumes::entry_kind::folder;
-        if (is_folder && volumes::has_files_below(files, path)) continue;
-        if (options.mesh.json) {
-            all.push_back(describe_entry(path, entry));
-        } else {
-            std::printf("%s%s\n", printable(path).c_str(), is_folder ? "/" : "");
-        }
-    }
-    if (options.mesh.json) print_json(all);
+void run_volume_put(storage_client& storage, const storage_options& options) {
+    print_file_count("stored", client::put_files(storage, options));
+}
+
+void run_volume_get(storage_client& storage, const storage_options& options) {
+    const client::file_count done = client::get_files(storage, options, options.local == "-" ? stdout : nullptr);
+    if (options.local == "-") return;
+    if (!done.is_of_named_version) return print_file_count("fetched", done);
+    std::printf("fetched %zu file%s of %s\n", done.files, done.files == 1 ? "" : "s", printable(options.name).c_str());
 }
 
 void run_volume_history(storage_client& client, const storage_options& options) {
@@ -81,52 +51,10 @@ void run_volume_history(storage_client& client, const storage_options& options) 
 }
 
 void run_volume_prune(storage_client& client, const storage_options& options) {
-    named_volume found = find_named_volume(client, options);
-    if (found.version) throw std::runtime_error("a whole volume is pruned; write " + printable(found.name) + ", and choose with --keep");
-    if (const std::optional<std::string> old = find_daemon_of_first_format(state_daemons(client.looking())))
-        throw std::runtime_error("daemon " + printable(*old) + " could not read a pruned volume; upgrade its peerd");
-    const std::function<std::vector<volumes::volume_pin>()> find_pins = [&] { return client.ask(find_volume_pins, found.name); };
-    const volumes::prune_result done = client.self().run(volumes::prune_volume(&found.store.value(), options.count, &find_pins));
+    const auto [name, version, done] = client::prune_versions(client, options);
     std::printf("removed %s versions and %s chunks; volume %s keeps %s versions, and is at version %s\n",
-                std::to_string(done.versions).c_str(), std::to_string(done.chunks).c_str(), printable(found.name).c_str(),
-                std::to_string(done.kept_versions).c_str(), std::to_string(found.store->version()).c_str());
-}
-
-void check_unused(storage_client& client, const covey::storage::store& store, const std::string& name) {
-    client.ask(require_unused_volume, name, client.self().run(store.sub(covey::durable::detail::user_prefix).list()));
-}
-
-/// On a full storage, it removes contents until the mark fits. Returns false if that was there already.
-bool mark_as_deleted(storage_client& client, const covey::storage::store& store) {
-    std::optional<std::vector<std::string>> chunks;
-    for (;;) {
-        try {
-            return client.self().run(store.create(volumes::deleting_key, covey::bytes_view()));
-        } catch (const covey::storage::storage_error& e) {
-            if (!is_storage_full(e)) throw;
-            if (!chunks) chunks = client.self().run(store.list(volumes::chunk_prefix));
-            if (chunks->empty()) throw;
-        }
-        client.self().run(store.remove(chunks->back()));
-        chunks->pop_back();
-    }
-}
-
-/// A job that comes after the mark cannot mount the volume, and one that came before it is seen by the second check.
-void delete_whole_volume(storage_client& client, const covey::storage::store& store, const std::string& name) {
-    using covey::durable::detail::deleting_key;
-    const bool is_first_attempt = mark_as_deleted(client, store);
-    try {
-        check_unused(client, store, name);
-    } catch (const std::exception&) {
-        if (is_first_attempt) client.self().run(store.remove(deleting_key));
-        throw;
-    }
-    std::vector<std::string> keys = client.self().run(store.list());
-    std::erase(keys, deleting_key);
-    client.remove_keys(store, keys);
-    client.self().run(store.remove(deleting_key));
-    if (keys.empty() && is_first_attempt) std::fputs("peerd: warning: that storage had nothing of this volume\n", stderr);
+                std::to_string(done.versions).c_str(), std::to_string(done.chunks).c_str(), printable(name).c_str(),
+                std::to_string(done.kept_versions).c_str(), std::to_string(version).c_str());
 }
 
 void run_volume_delete(storage_client& client, const storage_options& options) {
@@ -134,25 +62,9 @@ void run_volume_delete(storage_client& client, const storage_options& options) {
         if (!client.ask(forget_volume, options.name, daemon_id{0})) throw std::runtime_error("no daemon is recorded for that volume");
         return;
     }
-    const storage_site site = options.daemon.empty() ? client.ask(find_volume, options.name, false) : client.sites().front();
-    if (site.daemon == 0 && volumes::split_version(options.name))
-        throw std::runtime_error("there is no volume " + printable(options.name) + "; `peerd volume prune` removes versions");
-    if (site.daemon == 0) throw_no_volume(options.name);
-    const covey::storage::store store = client.open(site, volume_folder(options.name));
-    check_unused(client, store, options.name);
-    if (options.item.empty()) {
-        delete_whole_volume(client, store, options.name);
-        client.ask(forget_volume, options.name, site.daemon);
-        std::printf("deleted volume %s\n", printable(options.name).c_str());
-        return;
-    }
-    volumes::volume_store volume = read_volume(client.looking(), site, options.name);
-    if (volume.version() == 0) throw_no_volume(options.name);
-    const volumes::file_set chosen = select_files(volume.files(), path_in_volume(options.item), options.name);
-    volumes::file_changes removals;
-    for (const auto& each : chosen) removals[each.first] = std::nullopt;
-    client.self().run(volume.commit(&removals));
-    print_file_count("deleted", count_files(chosen), options.name, volume.version());
+    const client::file_count done = client::remove_files(client, options);
+    if (!options.item.empty()) return print_file_count("deleted", done);
+    std::printf("deleted volume %s\n", printable(options.name).c_str());
 }
 
 }  // namespace

@@ -1,5 +1,6 @@
 #include <peerd/common/callers.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/common/text.hpp>
 
@@ -24,7 +25,7 @@ std::string caller::shown(const std::string& stored_name) const {
 
 std::string caller::own(const std::string& given) const {
     std::string whole = stored(given);
-    if (!owns(whole)) throw std::runtime_error("not allowed: " + printable(given) + " does not belong to " + name);
+    if (!owns(whole)) throw_failure(failure_code::auth_failed, "not allowed: " + printable(given) + " does not belong to " + name);
     return whole;
 }
 
@@ -36,7 +37,8 @@ bool is_user_of(const mesh_options& mesh) {
 
 caller caller_of(const covey::context& ctx) {
     const std::optional<covey::net::certified_name> who = peer_services().get<covey::detail::certificate_rules>()->name_of(ctx.caller());
-    if (!who && ctx.caller_role() != covey::net::link_role::peer) throw std::runtime_error("not allowed: the caller's link has closed");
+    if (!who && ctx.caller_role() != covey::net::link_role::peer)
+        throw_failure(failure_code::auth_failed, "not allowed: the caller's link has closed");
     if (who && has_user_role(*who)) check_user_name(who->name);
     return who ? caller{who->name, has_user_role(*who)} : caller();
 }

@@ -166,7 +166,8 @@ public:
                                   m_apps_changed.set();
                               },
                               [this](const std::string& id, std::uint64_t first) { return copy_job_log(m_jobs, id, first); },
-                              {m_options.state.directory, m_host.programs().directory()}});
+                              {m_options.state.directory, m_host.programs().directory()},
+                              [this](const std::string& id, const data_losses& losses) { return m_jobs.add_losses(id, losses); }});
         job_agent& agent = m_agent.emplace(job_agent{m_records, runner, m_report_now, lease});
         const std::string& bound = m_options.peer.advertise.empty() ? address : m_options.mesh.address;
         const std::filesystem::path addresses_file = std::filesystem::absolute(m_options.state.directory + app_addresses_file);

@@ -186,10 +186,13 @@ covey::task<void> job_runner::add_to_log(attempt& each, std::string line) {
 
 /// Ends the log, makes it durable here and on another daemon, and then lets the outcome be reported.
 covey::task<void> job_runner::save_log(attempt& each) {
-    const auto sync = [&each]() -> std::optional<std::uint64_t> {
+    data_losses losses;
+    const auto sync = [&]() -> std::optional<std::uint64_t> {
         const std::lock_guard lock(each.log->mutex);
         if (!is_batch_id(each.report.id))
             each.log->writer.finish(each.policy.runs_ranks && each.processes && !each.processes->has_succeeded());
+        if (const char* const cause = each.log->writer.take_drop_cause())
+            losses.push_back({loss_kind::dropped_output, "its log on " + m_setup.identity.name + " is incomplete: " + cause});
         return each.log->writer.sync();
     };
     const std::string id = array_of_batch(each.report.id);
@@ -198,6 +201,7 @@ covey::task<void> job_runner::save_log(attempt& each) {
             const auto alone = co_await each.log->saving.lock();
             const std::optional<std::uint64_t> first = co_await covey::blocking(sync);
             if (first && each.policy.is_scheduled) co_await m_setup.copy_log(id, *first);
+            co_await m_setup.add_losses(id, losses);
         }
     } catch (const std::exception&) {
         // The job does not depend on its log.

@@ -1,5 +1,6 @@
 #include <peerd/jobs/job_client.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
@@ -28,7 +29,7 @@ constexpr auto reconnect_timeout = 10min;
 /// Reads the logs that the daemons have of one job, each from where it last stopped.
 class log_follower {
 public:
-    log_follower(bool json, log_options options) : m_printer(json), m_options(options) {}
+    log_follower(bool json, log_options options) : m_printer(json), m_options(std::move(options)) {}
 
     bool is_given_up() const noexcept { return m_options.gives_up != nullptr && *m_options.gives_up; }
     /// Prints what is new, ordered by time. A daemon that does not answer is reported once, and asked again later or at the last poll.
@@ -43,7 +44,7 @@ public:
         }
         print_collected();
         for (const auto& [id, from] : m_sources) {
-            if (m_options.has_timestamps || m_options.task || from.lines.token() != job.token) continue;
+            if (m_options.reader || m_options.has_timestamps || m_options.task || from.lines.token() != job.token) continue;
             for (const auto& [stream, start] : from.lines.unfinished())
                 m_printer.preview(stream.first, stream.second, start, max_peers_of(job.spec) == 1);
         }
@@ -142,6 +143,10 @@ private:
         for (const auto& [time, piece] : std::exchange(m_collected, {})) {
             std::size_t at = 0;
             for (; skipped != 0 && at != piece.text.size(); --skipped) at = piece.text.find('\n', at) + 1;
+            if (m_options.reader) {
+                m_options.reader(piece.text.substr(at));
+                continue;
+            }
             if (!m_options.has_timestamps) m_printer.print(piece.peer, piece.is_error, piece.text.substr(at));
             for (std::size_t end = 0; m_options.has_timestamps && at != piece.text.size(); at = end + 1) {
                 end = piece.text.find('\n', at);
@@ -193,7 +198,7 @@ public:
     job_waiter(observer& first, mesh_options mesh, std::string id, log_follower* log)
         : m_looking(&first), m_mesh(std::move(mesh)), m_id(std::move(id)), m_log(log), m_addresses{m_mesh.address} {}
 
-    job_record wait() {
+    job_record wait(const std::function<bool(const job_record*)>& is_enough) {
         std::chrono::milliseconds answered = steady_ms();
         for (std::chrono::milliseconds pause = 10ms;; pause = std::min<std::chrono::milliseconds>(pause + 10ms, 250ms)) {
             if (m_log != nullptr && m_log->is_given_up()) throw std::runtime_error("job " + m_id + " has not ended");
@@ -205,19 +210,20 @@ public:
                 if (const auto* const refusal = dynamic_cast<const covey::error*>(&e);
                     refusal != nullptr && refusal->code() == covey::errc::auth_failed)
                     throw;
+                if (is_enough) is_enough(nullptr);
                 if (steady_ms() - answered > reconnect_timeout) throw covey::error(covey::errc::unreachable, words_of(e));
                 if (!std::exchange(m_is_cut_off, true)) std::fprintf(stderr, "peerd: %s; retrying\n", words_of(e).c_str());
                 m_looking = nullptr;
                 std::this_thread::sleep_for(250ms);
                 continue;
             }
-            if (!job) throw std::runtime_error("job " + m_id + " is no longer known");
+            if (!job) throw_failure(failure_code::not_found, "job " + m_id + " is no longer known");
             answered = steady_ms();
             m_is_cut_off = false;
             if (job->phase == job_phase::queued && !job->reason.empty() && std::exchange(m_reason, job->reason) != job->reason)
                 std::fprintf(stderr, "peerd: job %s is queued: %s\n", m_id.c_str(), printable(job->reason).c_str());
             m_progress.show(*job);
-            if (job->has_ended()) return std::move(*job);
+            if (job->has_ended() || (is_enough && is_enough(&*job))) return std::move(*job);
             std::this_thread::sleep_for(pause);
         }
     }
@@ -303,8 +309,9 @@ void require_rank_support(observer& looking, covey::peer_id daemon, bool has_per
             is_checked = is_checked || m.id() == daemon;
         } catch (const covey::error& e) {
             if (e.code() == covey::errc::unknown_function)
-                throw std::runtime_error("daemon " + printable(m.name()) + " is too old for --ranks" + (has_per_host ? "-per-host" : "") +
-                                         "; upgrade its peerd");
+                throw_failure(failure_code::too_old,
+                              "daemon " + printable(m.name()) + " is too old for --ranks" + (has_per_host ? "-per-host" : ""),
+                              "upgrade its peerd");
             if (m.id() == daemon) throw;
         }
     }
@@ -337,9 +344,10 @@ void for_each_machine(observer& looking, const std::function<void(const covey::m
     }
 }
 
-job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, const std::optional<log_options>& log) {
+job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, const std::optional<log_options>& log,
+                        const std::function<bool(const job_record*)>& is_enough) {
     log_follower follower(mesh.json, log.value_or(log_options()));
-    job_record job = job_waiter(looking, mesh, id, log ? &follower : nullptr).wait();
+    job_record job = job_waiter(looking, mesh, id, log ? &follower : nullptr).wait(is_enough);
     if (log) follower.finish(job);
     return job;
 }

@@ -41,12 +41,15 @@ std::vector<job_record> list_submitted(observer& looking, bool with_ended);
 struct log_options {
     std::optional<std::size_t> tail;  ///< print only so many of the lines that exist already
     bool has_timestamps = false;
-    std::optional<std::uint32_t> task{};          ///< of an array: print only its lines, and the daemons' own
-    const std::atomic<bool>* gives_up = nullptr;  ///< once it is set, a wait throws std::runtime_error
+    std::optional<std::uint32_t> task{};               ///< of an array: print only its lines, and the daemons' own
+    const std::atomic<bool>* gives_up = nullptr;       ///< once it is set, a wait throws std::runtime_error
+    std::function<void(const std::string&)> reader{};  ///< gets whole lines, which are then not printed
 };
 
 /// Returns when the job has ended. When daemons fail, it connects again to any that it has seen.
-job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, const std::optional<log_options>& log);
+/// `is_enough` can end the wait earlier. It gets null while no daemon answers, and may throw then.
+job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, const std::optional<log_options>& log,
+                        const std::function<bool(const job_record*)>& is_enough = {});
 /// Says on standard error why a job has not succeeded, if it has not.
 void print_end_of_job(const job_record& job);
 /// Prints the job's output so far.

@@ -72,6 +72,8 @@ public:
     void finish(bool has_failed);
     /// Makes the output durable. Returns the first segment that has changed since the last call, or nothing.
     std::optional<std::uint64_t> sync();
+    /// Returns why output was dropped since the last call, or null.
+    const char* take_drop_cause() noexcept { return std::exchange(m_drop_cause, nullptr); }
 
 private:
     void start_segment();
@@ -86,6 +88,7 @@ private:
     std::string m_top;                                      // of the segment, until it is written
     std::set<std::pair<std::uint32_t, bool>> m_open_lines;  // by peer and stream
     std::optional<std::uint64_t> m_first_unsynced;
+    const char* m_drop_cause = nullptr;
     bool m_has_begun = false;
     bool m_has_lost = false;
     bool m_is_finished = false;

@@ -23,8 +23,8 @@ constexpr char ranks_format_version = 2;
 constexpr char third_format_version = 3;
 constexpr std::size_t max_awaited_jobs = 100;
 constexpr std::size_t job_spec_bytes_max = std::size_t{256} << 10;
-constexpr std::array reason_phrases{"waits for a node of type ", "the daemons cannot run ", "cannot start on ", "is held ",
-                                    "waits for its start on "};
+constexpr std::array reason_phrases{"waits for a node of type ", "the daemons cannot run ",        "cannot start on ", "is held ",
+                                    "waits for its start on ",   "it did not start, because job ", "waits behind job "};
 
 }  // namespace
 

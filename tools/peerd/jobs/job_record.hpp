@@ -107,13 +107,12 @@ std::string owner_of(const job_spec& spec);
 bool has_third_format(const job_spec& spec);
 
 /// A record has no member for the kind of its `reason`. It stores these as the phrase with which that begins.
-enum class reason_kind : std::uint8_t { waits_for_node, fits_nowhere, cannot_start, held, slow_start, other };
+enum class reason_kind : std::uint8_t { waits_for_node, fits_nowhere, cannot_start, held, slow_start, awaited_failed, behind_job, other };
 std::string make_reason(reason_kind kind, const std::string& rest);
 reason_kind kind_of_reason(const job_record& job);
 /// How the reason of a job ends that cannot start while the apps run.
 inline constexpr std::string_view blocked_by_apps = ", which apps hold";
-/// How the reason of a job begins that has failed because of --after.
-inline constexpr std::string_view awaited_job_has_failed = "it did not start, because job ";
+inline bool waits_for_apps(const job_record& job) { return job.reason.ends_with(blocked_by_apps); }
 
 void finish_job(job_record& job, job_phase phase, int exit_code, std::string reason, std::int64_t wall_ms);
 void finish_stopped_job(job_record& job, std::int64_t wall_ms);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/jobs/attempt.hpp>
+#include <peerd/jobs/losses.hpp>
 
 #include <covey/task/scope.hpp>
 
@@ -38,6 +39,7 @@ public:
         /// Copies a job's log, from that segment on, to another daemon.
         std::function<covey::task<void>(const std::string& id, std::uint64_t first)> copy_log;
         std::vector<std::string> directories;  ///< in which the daemon must be able to write
+        std::function<covey::task<void>(const std::string& id, const data_losses& losses)> add_losses;
     };
 
     job_runner(job_host& host, covey::scope& tasks, setup how) : m_host(host), m_tasks(tasks), m_setup(std::move(how)) {}

@@ -346,7 +346,7 @@ void job_scheduler::follow_awaited(std::vector<job_record>& jobs, std::int64_t w
             const std::optional<job_phase> phase = phase_of(id);
             if (phase && phase != job_phase::failed && phase != job_phase::stopped) continue;
             const char* const outcome = !phase ? "is no longer known" : phase == job_phase::failed ? "has failed" : "was stopped";
-            finish_job(job, job_phase::failed, 1, std::string(awaited_job_has_failed) + id + " " + outcome, wall_ms);
+            finish_job(job, job_phase::failed, 1, make_reason(reason_kind::awaited_failed, id + " " + outcome), wall_ms);
         }
     }
 }

@@ -175,7 +175,7 @@ std::string job_scheduler::explain_wait(const job_record& job, const job_record*
     hold_back_others(job, false, round);
     const job_record* const competitor = keep_hosts_for(job, round.hosts, usable);
     if (ahead == nullptr) ahead = competitor;
-    return ahead != nullptr ? "waits behind job " + ahead->spec.id : describe_wait(job.spec, types);
+    return ahead != nullptr ? make_reason(reason_kind::behind_job, ahead->spec.id) : describe_wait(job.spec, types);
 }
 
 void job_scheduler::start(job_record& job, std::vector<job_share> shares, placement_round& round) const {

@@ -224,7 +224,7 @@ std::vector<job_need> job_scheduler::needs_of(const std::vector<job_record>& job
     for (const job_record* const job : all) {
         if (kind_of_reason(*job) == reason_kind::held) continue;
         // It must not keep new nodes from later jobs.
-        if (job->reason.ends_with(blocked_by_apps) && !is_replica_id(job->spec.id)) continue;
+        if (waits_for_apps(*job) && !is_replica_id(job->spec.id)) continue;
         if (is_array(job->spec)) {
             const std::uint64_t allowed = quota_of(m_quotas, job->spec).room_for(job->spec.needs, {});
             const auto count = static_cast<std::uint32_t>(job->has_ended() ? 0 : std::min(startable_tasks(*job), allowed));
@@ -287,7 +287,7 @@ void job_scheduler::add_extra_workers(std::vector<job_record>& jobs, time now) c
     if (std::all_of(needs.begin(), needs.end(), [](const job_need& need) { return need.is_queued; })) return;
     std::set<std::string_view> blocked;
     for (const job_record& job : jobs) {
-        if (job.reason.ends_with(blocked_by_apps)) blocked.insert(job.spec.id);
+        if (waits_for_apps(job)) blocked.insert(job.spec.id);
     }
     std::erase_if(needs, [&blocked](const job_need& need) { return blocked.contains(need.job); });
     std::map<daemon_id, host_load> loads = host_loads(jobs, now);

@@ -1,6 +1,7 @@
 #include <peerd/jobs/job_service.hpp>
 
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_arrays.hpp>
@@ -16,6 +17,7 @@
 #include <covey/util/hex.hpp>
 
 #include <algorithm>
+#include <cstdio>
 #include <filesystem>
 
 namespace peerd {
@@ -63,10 +65,10 @@ void check_queue_limits(const job_spec& spec, const std::vector<job_record>& act
         ++own;
         if (kind(each.spec) == kind(spec)) ++alike;
     }
-    const std::string remedy = " are queued or running; wait for some to end, or submit many tasks as one job with --array";
-    if (alike >= max_alike_jobs) throw std::runtime_error("1000 such jobs of " + printable(owner) + remedy);
-    if (own >= max_jobs_of_owner) throw std::runtime_error("2000 jobs of " + printable(owner) + remedy);
-    if (active.size() >= max_active_jobs) throw std::runtime_error("20000 jobs" + remedy);
+    const std::string rest = " are queued or running", remedy = "wait for some to end, or submit many tasks as one job with --array";
+    if (alike >= max_alike_jobs) throw_failure(failure_code::overloaded, "1000 such jobs of " + printable(owner) + rest, remedy);
+    if (own >= max_jobs_of_owner) throw_failure(failure_code::overloaded, "2000 jobs of " + printable(owner) + rest, remedy);
+    if (active.size() >= max_active_jobs) throw_failure(failure_code::overloaded, "20000 jobs" + rest, remedy);
 }
 
 /// Keeps the program's name, and so many bytes of its arguments. An ellipsis stands for more.
@@ -87,7 +89,8 @@ void check_for_cycle(const job_spec& spec, const std::vector<job_record>& active
             if (awaited.contains(each.spec.id)) awaited.insert(each.spec.settings.after.begin(), each.spec.settings.after.end());
         }
     }
-    if (awaited.contains(spec.id)) throw std::runtime_error("--after would make job " + without_owner(spec.id) + " wait for itself");
+    if (awaited.contains(spec.id))
+        throw_failure(failure_code::bad_argument, "--after would make job " + without_owner(spec.id) + " wait for itself");
 }
 
 }  // namespace
@@ -111,7 +114,8 @@ covey::task<void> job_service::check_admission(const job_spec& spec) {
     for (const std::string& each : spec.settings.after) {
         const stored_job awaited = co_await read_job(records(), each);
         if (!awaited.job || is_replica_id(each) || is_batch_id(each))
-            throw std::runtime_error("--after: no job " + without_owner(each) + " is known; `peerd ps --all` lists the jobs");
+            throw_failure(failure_code::not_found, "--after: no job " + without_owner(each) + " is known",
+                          "`peerd ps --all` lists the jobs");
     }
     record_request request;
     request.prefixes = {active_jobs_prefix, quotas_prefix};
@@ -122,8 +126,8 @@ covey::task<void> job_service::check_admission(const job_spec& spec) {
     check_queue_limits(spec, active);
     check_for_cycle(spec, active);
     if (const quota limits = quota_of(decode_quotas(quotas), spec); limits.room_for(spec.needs, {}) < spec.peers) {
-        throw std::runtime_error("the job does not fit the quota of " + printable(owner_of(spec)) + ": " + limits.text() +
-                                 (limits.memory_mib && spec.needs.memory_mib == 0 ? "; reserve its memory with --memory-mib" : ""));
+        throw_failure(failure_code::overloaded, "the job does not fit the quota of " + printable(owner_of(spec)) + ": " + limits.text(),
+                      limits.memory_mib && spec.needs.memory_mib == 0 ? "reserve its memory with --memory-mib" : "");
     }
 }
 
@@ -142,7 +146,8 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
         }
         made.job.spec = spec;
         if (found.job && is_array(found.job->spec) != is_array(spec))
-            throw std::runtime_error("job " + without_owner(spec.id) + " had other tasks; resume it with the same, or use another --id");
+            throw_failure(failure_code::conflict, "job " + without_owner(spec.id) + " had other tasks",
+                          "resume it with the same, or use another --id");
         if (is_array(spec)) begin_array(made.job.spec, found.job ? &*found.job : nullptr);
         co_await check_admission(made.job.spec);
         made.job.shares.clear();
@@ -191,6 +196,39 @@ covey::task<std::optional<job_record>> job_service::stop(std::string id, std::st
         if (is_written) co_return std::move(found.job);
     }
     throw std::runtime_error("job " + id + " keeps changing; try again");
+}
+
+covey::task<void> job_service::add_losses(std::string id, data_losses losses) {
+    constexpr std::size_t max_cause_bytes = 1000;
+    if (losses.empty() || is_replica_id(id)) co_return;
+    id = array_of_batch(id);
+    std::string obstacle = "it keeps changing";
+    try {
+        for (int attempt = 0; attempt < record_attempts_max; ++attempt) {
+            stored_job found = co_await read_job(records(), id);
+            if (!found.job || found.job->has_ended()) co_return;
+            std::map<std::string, std::string>& known = found.job->spec.settings.progress.losses;
+            const std::size_t before = known.size();
+            for (const data_loss& each : losses) {
+                const auto is_alike = [&each](const auto& other) { return other.second == each.kind; };
+                if (std::ranges::count_if(known, is_alike) < max_losses_of_kind) known[printable(each.cause, max_cause_bytes)] = each.kind;
+            }
+            if (known.size() == before) co_return;
+            const std::string key = active_jobs_prefix + id;
+            const std::optional<std::string> value = encode_job(*found.job);
+            const bool is_written = co_await records().put(key, found.version, value);
+            if (is_written) co_return;
+        }
+    } catch (const std::exception& e) {
+        obstacle = e.what();
+    }
+    std::fprintf(stderr, "job %s: only its log says what it has lost, and not its record: %s\n", id.c_str(), obstacle.c_str());
+}
+
+covey::task<void> check_submission(covey::context& ctx, job_spec spec) {
+    spec = adopt_spec(require_submitter(ctx), std::move(spec));
+    check_job_spec(spec);
+    co_await state_service<job_service>().check_admission(spec);
 }
 
 covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resume) {
@@ -288,6 +326,7 @@ covey::task<quota_table> list_quotas(covey::context& ctx) {
 template struct covey::expose<peerd::set_quota>;
 template struct covey::expose<peerd::list_quotas>;
 template struct covey::expose<peerd::submit_job>;
+template struct covey::expose<peerd::check_submission>;
 template struct covey::expose<peerd::find_job>;
 template struct covey::expose<peerd::stop_job>;
 template struct covey::expose<peerd::list_jobs>;

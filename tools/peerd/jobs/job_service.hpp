@@ -8,6 +8,7 @@
 #include <peerd/jobs/job_files.hpp>
 #include <peerd/jobs/job_log.hpp>
 #include <peerd/jobs/job_record.hpp>
+#include <peerd/jobs/losses.hpp>
 
 #include <functional>
 #include <optional>
@@ -38,10 +39,12 @@ public:
     covey::task<std::vector<job_record>> list(bool with_ended);
     /// Asks the job to stop. Returns nothing if there is no such job, or it has ended.
     covey::task<std::optional<job_record>> stop(std::string id, std::string by);
+    /// Throws if the queue would not take the job.
+    covey::task<void> check_admission(const job_spec& spec);
+    /// Adds to the outcome of a job that has not ended, or to that of a batch's array. It reports failures on standard error.
+    covey::task<void> add_losses(std::string id, data_losses losses);
 
 private:
-    covey::task<void> check_admission(const job_spec& spec);
-
     const state_options m_options;
     job_files& m_files;
     const std::function<void()> m_on_change;
@@ -93,6 +96,8 @@ Service& for_daemon_or_deployer(const covey::context& ctx) {
 // ---- Remote functions. They need the deploy role, or are limited to a user's own jobs.
 
 covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resume);
+/// Throws what `submit_job` would for a new job, and changes nothing.
+covey::task<void> check_submission(covey::context& ctx, job_spec spec);
 covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id);
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by);
 covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from);

@@ -86,6 +86,7 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("peak_peers", all.progress.peak_peers);
     visit("failed_workers", all.progress.failed_workers);
     visit("share.", all.progress.extra_workers);
+    visit("loss/", all.progress.losses);
     visit("node_types", all.progress.growth_types);
 }
 

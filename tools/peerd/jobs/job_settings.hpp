@@ -112,6 +112,7 @@ struct job_progress {
     std::optional<std::uint32_t> peak_peers, failed_workers;    ///< of a job that grows
     std::map<std::uint64_t, job_resources> extra_workers;       ///< what each has reserved, by its number
     std::optional<std::vector<covey::node_type>> growth_types;  ///< only in assignments: where the job could get an extra worker
+    std::map<std::string, std::string> losses;                  ///< a loss_kind for each cause; the job's daemons add them
 };
 
 struct job_settings {

@@ -1,6 +1,7 @@
 #include <peerd/jobs/shares.hpp>
 
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
 
@@ -55,9 +56,9 @@ covey::task<void> require_access(record_store& records, std::string user, shared
     const share_access granted = access_in(decode_share(stored.value), user);
     if (granted >= wanted) co_return;
     const caller who{user, true};
-    throw std::runtime_error("not allowed: the " + word_for(kind) + " " + printable(who.shown(name)) + " is " +
-                             (granted == share_access::none ? "not shared with " + user + "; ask its owner"
-                                                            : "shared with " + user + " only for reading; mount it with :ro"));
+    const std::string start = "not allowed: the " + word_for(kind) + " " + printable(who.shown(name)) + " is ";
+    if (granted == share_access::none) throw_failure(failure_code::auth_failed, start + "not shared with " + user, "ask its owner");
+    throw_failure(failure_code::auth_failed, start + "shared with " + user + " only for reading", "mount it with :ro");
 }
 
 covey::task<void> require_shares(record_store& records, const job_spec& spec) {

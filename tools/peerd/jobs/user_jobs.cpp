@@ -1,5 +1,6 @@
 #include <peerd/jobs/user_jobs.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 
 namespace peerd {
@@ -45,8 +46,8 @@ job_record show_job(const caller& who, job_record job) {
     if (!who.is_user) return job;
     job.spec.id = who.shown(job.spec.id);
     rename_references(job.spec.settings, [&who](const std::string& name) { return who.shown(name); });
-    constexpr std::string_view behind = "waits behind job ";
-    if (job.reason.starts_with(behind) && !who.owns(job.reason.substr(behind.size()))) job.reason = "waits behind another person's job";
+    if (kind_of_reason(job) == reason_kind::behind_job && !who.owns(job.reason.substr(make_reason(reason_kind::behind_job, "").size())))
+        job.reason = "waits behind another person's job";
     const std::string own = "job " + with_owner(who.name, "");
     if (const std::size_t at = job.reason.find(own); at != std::string::npos) job.reason.replace(at, own.size(), "job ");
     return job;
@@ -55,7 +56,8 @@ job_record show_job(const caller& who, job_record job) {
 void require_third_format(const record_store& records) {
     for (const covey::member& each : records.daemons()) {
         if (each.is_live() && !each.label(job_format_label))
-            throw std::runtime_error("daemon " + printable(each.name()) + " is too old for users, arrays and --after; upgrade its peerd");
+            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for users, arrays and --after",
+                          "upgrade its peerd");
     }
 }
 

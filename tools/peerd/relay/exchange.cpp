@@ -148,7 +148,11 @@ bool exchange::reach_replica() {
         }
     }
     if (now() >= m_deadline || (replica == nullptr && !m_ticket.is_waiting())) {
-        fail(503, m_router.has_usable_replica() ? "the app is overloaded" : "the app is unavailable; see peerd app logs");
+        if (m_router.has_usable_replica()) {
+            fail(503, "the app is overloaded", "overloaded");
+        } else {
+            fail(503, "the app is unavailable; see peerd app logs", "unavailable");
+        }
         return true;
     }
     if (replica == nullptr && m_request && m_client.has_ended()) send_prefix(1);
@@ -431,13 +435,14 @@ void exchange::abort_connection() noexcept {
     m_is_connected = false;
 }
 
-void exchange::fail(int status, std::string_view reason) {
+void exchange::fail(int status, std::string_view reason, std::string_view code) {
     if (status >= 500) ++m_router.counts().failures;
     m_grpc_status = grpc_status_of(status);
     if (!m_has_responded && (m_request || !m_is_connected)) {
         m_status = status;
         m_body_bytes = 0;
         std::string response = error_response(status, reason, m_facts);
+        if (!code.empty()) response.insert(response.find(crlf), concat({crlf, "Covey-Error: ", code}));
         if (m_extras) m_extras->edit_error(response);
         send_to_client(response);
         return end(outcome::close);

@@ -53,7 +53,8 @@ private:
     void send_to_client(std::string_view bytes);
     void stop_counting_as_new() noexcept;
     void abort_connection() noexcept;
-    void fail(int status, std::string_view reason);
+    /// `code`: for the field Covey-Error, where the status has several causes.
+    void fail(int status, std::string_view reason, std::string_view code = {});
     void end(outcome result) noexcept;
     clock::time_point now() const noexcept { return m_owner.loop().now(); }
 

@@ -132,7 +132,10 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
                                  has_own_writes ? m_writer : "", is_replica ? m_writer : "job " + array_of_batch(spec.id)});
     store.prefer_first_format(has_old_daemon);
     mounted_volume::surroundings around{[this](const std::string& line) { log(line); },
-                                        [this](const std::string& line) { warn(line); },
+                                        [this](const std::string& line) {
+                                            m_result->add_loss(loss_kind::replaced_file, line);
+                                            warn(line);
+                                        },
                                         {},
                                         is_own && m_owner.m_storage.is_directory() ? m_owner.m_storage.location() : "",
                                         m_replica.is_sole ? m_writer : ""};

@@ -6,6 +6,7 @@
 #include <peerd/storage/kept_files.hpp>
 #include <peerd/storage/storage_access.hpp>
 #include <peerd/storage/tree_cache.hpp>
+#include <peerd/storage/volume_control.hpp>
 #include <peerd/storage/volume_states.hpp>
 
 #include <covey/task/scope.hpp>
@@ -60,6 +61,7 @@ public:
     covey::task<std::string> take_step(std::string job, std::uint64_t token, std::uint64_t boot, rank_commit_step step);
     /// Stops the earlier replicas here that write.
     covey::task<release_answer> release(release_request request);
+    covey::task<volume_answer> control(volume_order order);
     std::vector<volume_state> states() const;
     const kept_files& kept() const noexcept { return m_kept; }
     /// Returns the size of the largest volume that would fit here now. Blocks.
@@ -83,6 +85,11 @@ private:
         std::string failure;  // valid once it is done, as are the next two
         volume_state last_state;
         std::chrono::milliseconds done_at{};
+        mutable std::mutex losses_mutex;                                      // guards the next
+        std::vector<std::pair<data_loss, std::chrono::milliseconds>> losses;  // the latest, with their times
+
+        void add_loss(const char* kind, const std::string& cause);
+        data_losses losses_within(std::int64_t max_age_ms) const;
     };
     std::vector<std::shared_ptr<share>> shares() const;
     std::string spare_file() const { return m_jobs.options().directory + "/spare"; }

@@ -280,6 +280,7 @@ covey::task<void> mounted_volume::publish() {
         if (next->is_last) return;
         m_tracker.value().accept();
         if (has_changes) m_intermediate.insert(m_store.version());
+        if (has_changes) ++m_own_versions;
         m_has_new_versions = m_has_new_versions || has_changes;
     };
     co_await covey::blocking(accept);

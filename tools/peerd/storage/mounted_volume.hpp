@@ -52,6 +52,8 @@ public:
     const volumes::file_changes& committed() const noexcept { return m_committed; }
     /// Returns true if a commit has replaced a file that another writer had committed.
     bool has_replaced_files() const noexcept { return m_has_replaced_files; }
+    /// Returns true if it follows the latest version, and the store knows of one that it has neither fetched nor made.
+    bool lacks_commits() const noexcept { return !m_how.version && m_store.version() != m_fetched_version.value_or(0) + m_own_versions; }
     /// Returns true if a later writer of its name has made a commit fail.
     bool is_fenced() const noexcept { return m_is_fenced; }
     /// `find_objection` is asked just before changes are published, with the paths at which they would replace another writer's files. Unless
@@ -90,6 +92,7 @@ private:
     volumes::transfer_progress m_fetching, m_copying, m_storing;
     std::string m_folder = m_how.folder;  // without links
     std::optional<std::uint64_t> m_fetched_version;
+    std::uint64_t m_own_versions = 0;
     std::shared_ptr<const cached_tree> m_tree;
     std::optional<std::uint32_t> m_top_mode;
     volumes::file_changes m_committed;

@@ -1,5 +1,6 @@
 #include <peerd/storage/user_storage.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/launch/process.hpp>
@@ -27,7 +28,7 @@ public:
         : m_path(std::move(path)), m_folder(open(m_path.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC)) {}
 
     bool write(const std::string&, covey::bytes_view, covey::bytes_view, covey::storage::write_mode) override {
-        throw std::runtime_error("not allowed: only its jobs write a user's journals");
+        throw_failure(failure_code::auth_failed, "not allowed: only its jobs write a user's journals");
     }
     std::optional<covey::storage::bytes> read(const std::string& key) override {
         constexpr off_t max_bytes = off_t{1} << 30;
@@ -98,7 +99,7 @@ covey::task<std::vector<std::string>> check_storage_rights(caller who, storage_k
 remote_storage::reply apply_to_user_journals(own_storage& storage, remote_storage::operation what, const storage_key& key,
                                              const std::string& given_folder) {
     using enum remote_storage::operation;
-    if (what == put || what == create) throw std::runtime_error("not allowed: only its jobs write a user's journals");
+    if (what == put || what == create) throw_failure(failure_code::auth_failed, "not allowed: only its jobs write a user's journals");
     const std::string user = owner_in(key.name), folder = "jobs/" + without_owner(key.name);
     check_user_name(user);
     std::shared_ptr<covey::storage::backend> from = storage.backend();

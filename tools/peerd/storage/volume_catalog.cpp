@@ -2,6 +2,7 @@
 
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/job_service.hpp>
@@ -108,8 +109,9 @@ storage_site choose_site(const std::vector<storage_site>& sites, const std::stri
     storage_site chosen;
     for (const storage_site& each : distinct_storages(sites)) {
         if (each.has_volume && chosen.has_volume) {
-            throw std::runtime_error("the daemons " + chosen.name + " and " + each.name + " have different volumes named " + name +
-                                     "; fetch or delete one with `peerd volume` and --daemon, and give all daemons the same --storage");
+            throw_failure(failure_code::conflict,
+                          "the daemons " + chosen.name + " and " + each.name + " have different volumes named " + name,
+                          "fetch or delete one with `peerd volume` and --daemon, and give all daemons the same --storage");
         }
         const bool is_better = chosen.daemon == 0 || (!chosen.has_volume && chosen.location.empty() && !each.location.empty());
         if (each.has_volume || is_better) chosen = each;
@@ -133,9 +135,9 @@ bool names_volume(const job_settings& settings, const std::string& name) {
 [[noreturn]] void refuse_deletion(const caller& who, const std::string& name, const std::string& user) {
     const std::size_t space = user.find(' ');
     const std::string kind = user.substr(0, space), rest = user.substr(space + 1);
-    throw std::runtime_error("the volume " + who.shown(name) + " is used by " +
-                             (who.owns(rest) ? kind + " " + who.shown(rest) + "; stop or remove that first"
-                                             : "another person's " + kind + "; unshare the volume, and wait for running programs to end"));
+    const std::string start = "the volume " + who.shown(name) + " is used by ";
+    if (who.owns(rest)) throw_failure(failure_code::conflict, start + kind + " " + who.shown(rest), "stop or remove that first");
+    throw_failure(failure_code::conflict, start + "another person's " + kind, "unshare the volume, and wait for running programs to end");
 }
 
 struct volume_user {

@@ -45,6 +45,7 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
     std::string& first_failure = self->m_result->failure;
     try {
         co_await self->commit_while_running();
+        const auto last_round = co_await self->m_round.lock();
         std::string obstacle;
         if (self->m_commits_jointly && !self->m_may_commit_last) obstacle = co_await self->agree_on_last_commit();
         if (obstacle.empty()) {
@@ -68,6 +69,8 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
         first_failure = "cannot commit the volumes: " + words_of(e);
         self->log(first_failure);
     }
+    if (!first_failure.empty()) self->m_result->add_loss(loss_kind::failed_commit, first_failure);
+    co_await self->record_losses();
     self->m_result->done_at = steady_ms();
     volume_state& last = self->m_result->last_state = self->state();
     {
@@ -93,17 +96,26 @@ covey::task<void> job_volumes::share::commit_while_running() {
         } catch (const covey::error& e) {
             if (e.code() != covey::errc::timed_out) throw;
         }
-        const time began = steady_ms();
-        std::string failure;
-        if (m_commits_jointly) {
-            failure = co_await ask_shares(rank_commit_step::stage);
-            if (failure.empty()) failure = co_await ask_shares(rank_commit_step::publish);
-        } else {
-            failure = co_await commit_all(mounted_volume::steps::both, false);
-        }
-        if (!roots().is_ending) note_commit(failure, began);
+        co_await commit_once();
+        co_await record_losses();
         if (m_replica.is_sole) co_await retire_if_outdated();
     }
+}
+
+/// Returns why that has failed, or an empty text.
+covey::task<std::string> job_volumes::share::commit_once() {
+    const auto alone = co_await m_round.lock();
+    if (m_has_ended.is_set()) co_return std::string();  // the last commit has it all
+    const time began = steady_ms();
+    std::string failure;
+    if (m_commits_jointly) {
+        failure = co_await ask_shares(rank_commit_step::stage);
+        if (failure.empty()) failure = co_await ask_shares(rank_commit_step::publish);
+    } else {
+        failure = co_await commit_all(mounted_volume::steps::both, false);
+    }
+    if (!roots().is_ending) note_commit(failure, began);
+    co_return failure;
 }
 
 /// While commits keep failing, the log tells so less and less often.
@@ -213,8 +225,12 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
     const std::string merged = without_owner(outputs.how().name), own = without_owner(m_outputs.front().how().name);
     log(own == merged ? "the output is kept; fetch it with: peerd volume get " + own
                       : "the output is kept, in a folder for each task; fetch it with: peerd volume get " + own);
-    if (own == merged && !m_is_alone && outputs.has_replaced_files())
-        log("warning: this replaces files that another daemon or an earlier start has put in " + merged + "; its history has those");
+    if (own == merged && !m_is_alone && outputs.has_replaced_files()) {
+        const std::string cause =
+            "this replaces files that another daemon or an earlier start has put in " + merged + "; its history has those";
+        log("warning: " + cause);
+        m_result->add_loss(loss_kind::replaced_file, cause);
+    }
     if (own != merged && outputs.has_replaced_files() && !m_outputs.front().has_replaced_files())
         log("warning: tasks replace each other's files in " + merged + "; only " + own + " has them all");
     co_return std::string();
@@ -280,7 +296,11 @@ covey::task<void> job_volumes::share::finish_other_shares() {
         } catch (const covey::error& e) {
             if (e.code() == covey::errc::unknown_function) failure = "its peerd is too old for --volume";
         }
-        if (!failure) log("warning: daemon " + other.name + " is lost, with what the workers there wrote since their last commit");
+        if (!failure) {
+            const std::string cause = "daemon " + other.name + " is lost, with what the workers there wrote since their last commit";
+            log("warning: " + cause);
+            m_result->add_loss(loss_kind::unconfirmed, cause);
+        }
         if (failure && !failure->empty() && m_result->failure.empty()) m_result->failure = "on " + other.name + ": " + *failure;
     }
 }

@@ -6,7 +6,6 @@
 
 #include <peerd/apps/app_service.hpp>
 #include <peerd/common/observer.hpp>
-#include <peerd/hosting/job_freezer.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -159,11 +158,7 @@ covey::task<void> job_volumes::share::release(const release_request& request, re
     }
     if (!writes && !m_has_ended.is_set()) {
         const auto alone = co_await m_committing.lock();
-        const std::function<void()> look = [&] {
-            const folder_tracker::inode_finder find_mapped = [this] { return mapped_inodes(roots()); };
-            writes = std::ranges::any_of(
-                m_volumes, [&](mounted_volume& each) { return each.tracker() != nullptr && each.tracker()->is_written(find_mapped); });
-        };
+        const std::function<void()> look = [&] { writes = has_open_writes(); };
         co_await covey::blocking(look);
         // A request that it has accepted may write long after the successor's first commit.
         for (mounted_volume& each : m_volumes) {

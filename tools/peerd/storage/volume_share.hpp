@@ -28,6 +28,15 @@ public:
     // In volume_handover.cpp.
     /// Adds its part of the answer.
     covey::task<void> release(const release_request& request, release_answer& answer);
+    /// Lets a replica finish its requests and end.
+    void retire();
+
+    // In volume_control.cpp.
+    covey::task<void> commit_now(volume_answer* answer);
+    covey::task<void> await_last_commit(volume_answer* answer);
+    /// Returns true if a new start could see other files than this one.
+    covey::task<bool> differs_from_volumes();
+    bool is_ending() const { return m_has_ended.is_set() || roots().is_ending; }
 
     // In volume_space.cpp.
     /// Frees the copies of its open files, unless a commit uses them. Blocks.
@@ -55,6 +64,7 @@ private:
     // In volume_commits.cpp.
     static covey::task<void> run(std::shared_ptr<share> self);
     covey::task<void> commit_while_running();
+    covey::task<std::string> commit_once();
     void note_commit(const std::string& failure, time began);
     covey::task<std::string> commit_all(mounted_volume::steps which, bool is_last);
     covey::task<std::string> take_all();
@@ -75,7 +85,18 @@ private:
     covey::task<std::string> check_still_assigned(bool is_last);
     std::string find_objection(mounted_volume& volume, const std::vector<std::string>& conflicts);
     covey::task<void> retire_if_outdated();
-    void retire();
+
+    // In volume_control.cpp.
+    struct ordered_commit {
+        covey::event is_done;
+        std::string failure;
+        std::map<std::string, std::uint64_t> versions;
+    };
+    static covey::task<void> serve_commit(std::shared_ptr<share> self, std::shared_ptr<ordered_commit> order);
+    /// Adds them to the job's record.
+    covey::task<void> record_losses();
+    /// Call it with m_committing held. Blocks.
+    bool has_open_writes();
 
     job_volumes& m_owner;
     covey::scope& m_tasks;
@@ -100,6 +121,8 @@ private:
 
     std::atomic<bool> m_may_commit_last{false}, m_has_written{false}, m_is_outdated{false}, m_is_retired{false}, m_is_replaced{false};
     covey::event m_has_ended;
+    std::uint64_t m_recorded_loss = 0;  // the id of the latest; only `run` uses it
+    covey::async_mutex m_round;         // keeps the steps of two joint commits apart
 
     covey::async_mutex m_committing;  // guards the next four once they are mounted
     std::shared_ptr<workspace> m_workspace;

@@ -14,6 +14,16 @@ from . import _session, collective, tune
 from ._actor_pool import ActorPool
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
 from ._context import Context, context
+from ._control_errors import (
+    AccessDeniedError,
+    CommitError,
+    ConflictError,
+    InvalidRequestError,
+    NotFoundError,
+    StartError,
+    UnreachableError,
+    UpgradeRequiredError,
+)
 from ._exceptions import (
     ActorLostError,
     ActorNotFoundError,
@@ -67,6 +77,7 @@ else:
 
 
 __all__ = [
+    "AccessDeniedError",
     "ActorClass",
     "ActorHandle",
     "ActorLostError",
@@ -74,6 +85,8 @@ __all__ = [
     "ActorPool",
     "App",
     "CodeMismatchError",
+    "CommitError",
+    "ConflictError",
     "Context",
     "CppError",
     "DeadlockError",
@@ -86,8 +99,10 @@ __all__ = [
     "Gang",
     "GroupBrokenError",
     "Image",
+    "InvalidRequestError",
     "Job",
     "NameTakenError",
+    "NotFoundError",
     "ObjectLostError",
     "Pool",
     "Program",
@@ -102,9 +117,12 @@ __all__ = [
     "Secret",
     "ShutdownError",
     "SpawnedCall",
+    "StartError",
     "Stream",
     "SuspendedError",
     "TimedOutError",
+    "UnreachableError",
+    "UpgradeRequiredError",
     "Volume",
     "WorkerLostError",
     "__version__",

@@ -10,6 +10,10 @@ class Error(RuntimeError):
         message: What has failed, and why.
         code: The name of a `covey::errc`, such as "timed_out" or "actor_lost". It becomes the attribute `code`.
 
+    Attributes:
+        cause: For a request to a cluster, the part of the message that says what is wrong. Otherwise the whole message.
+        remedy: What to do about such a request. Otherwise it is empty.
+
     Examples:
         >>> future = covey.remote(abs).options(gpus=64).remote(-1)
         >>> isinstance(future.exception(), covey.Error), future.exception().code
@@ -18,7 +22,7 @@ class Error(RuntimeError):
 
     def __init__(self, message: str, code: str = "failed") -> None:
         super().__init__(message)
-        self.code = code
+        self.code, self.cause, self.remedy = code, message, ""
 
 
 class TimedOutError(Error):

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 
 from ._bootstrap import WORKER
 from ._exceptions import Error
+from ._peerd import start_peerd
 
 _PACKAGE = os.path.dirname(os.path.abspath(__file__))
 _OWN_FILES = "/proc/self/fd/"
@@ -65,8 +66,7 @@ class Launcher:
         self._socket, other = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self._key_files: list[int] = []
         with other:
-            # In its own session, so that Ctrl-C interrupts only this process, which may go on.
-            self._process = subprocess.Popen(command, stdin=other.fileno(), env=_environment(variables), start_new_session=True)
+            self._process = start_peerd(command, _environment(variables), stdin=other.fileno())
         try:
             self.variables = self._receive()
         except BaseException:

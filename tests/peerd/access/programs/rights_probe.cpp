@@ -16,6 +16,7 @@
 #include <peerd/storage/kept_files.hpp>
 #include <peerd/storage/storage_access.hpp>
 #include <peerd/storage/volume_catalog.hpp>
+#include <peerd/storage/volume_control.hpp>
 #include <peerd/storage/volume_states.hpp>
 
 #include <covey/call/detail/outgoing.hpp>
@@ -152,6 +153,10 @@ struct probe {
             use("peerd::use_storage", use_storage, each, "volumes/" + mine + "/key", nothing);
         job_spec spec;
         spec.id = mine;
+        use("peerd::check_submission", check_submission, spec);
+        use("peerd::check_schedule", check_schedule, mine, schedule_rule(), spec);
+        use("peerd::check_app_request", check_app_request, app_request{mine, {}, {}, {}});
+        use("peerd::control_volumes", control_volumes, volume_order{volume_action::commit, mine});
         use("peerd::submit_job", submit_job, spec, true);
         use("peerd::add_schedule", add_schedule, mine, schedule_rule(), spec);
         use("peerd::run_schedule", run_schedule, mine, std::string(), true);

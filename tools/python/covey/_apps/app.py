@@ -10,11 +10,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, overload
 
 from .._exceptions import Error
-from .cluster import any_cluster, shared_cluster
+from .cluster import shared_cluster
 from .function import Function, Method, check_callable
 from .image import Image
 from .loading import end_if_loading, main_name
 from .options import Needs, Serving, check_name
+from .own_daemon import any_cluster
 from .routes import Route, route_to, token_in
 from .storage import Secret, Volume
 
@@ -227,6 +228,7 @@ class App:
 
         Raises:
             covey.DeploymentError: A secret is missing, an image cannot be built, or a function does not start.
+            covey.CommitError: At the end of the block, a volume lacks files that a function has written.
         """
         end_if_loading()
         from .deployment import running

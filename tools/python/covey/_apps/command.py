@@ -41,20 +41,26 @@ def main() -> int:
     parser = argparse.ArgumentParser("peerd deploy", allow_abbrev=False, add_help=False)
     parser.add_argument("file")
     parser.add_argument("--json", action="store_true")
+    parser.add_argument("--dry-run", action="store_true")
     for flag, variable in MESH_VARIABLES.items():
         parser.add_argument(flag, dest=variable)
     given = parser.parse_args()
     os.environ.update({name: value for name in MESH_VARIABLES.values() if (value := getattr(given, name)) is not None})
     try:
         app = _load_app(given.file)
-        described = deploy(shared_cluster(f"deploy {given.file}"), app.name, list(app._definitions.values()))
+        described = deploy(shared_cluster(f"deploy {given.file}"), app.name, list(app._definitions.values()), given.dry_run)
     except Error as error:
+        if given.json:
+            fields = {"code": error.code, "cause": error.cause, "remedy": error.remedy or "correct the app", "message": str(error)}
+            print(json.dumps({"error": fields, "event": "error"}), file=sys.stderr)
         print(f"peerd: {error}", file=sys.stderr)
         return 3 if error.code == "unreachable" else 1
     except KeyboardInterrupt:
         print("peerd: interrupted; the rolls that have begun continue", file=sys.stderr)
         return 130
-    if given.json:
+    if given.dry_run:
+        print('{"dry_run":true}' if given.json else "the request is valid; nothing was changed")
+    elif given.json:
         print(json.dumps(described, indent=2))
     for each in () if given.json else described:
         for gateway in each["gateways"]:

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol
 
 from .._exceptions import CodeMismatchError, CppError, Error, RemoteTraceback, WorkerLostError
 from .cluster import shared_cluster
+from .commits import commit
 from .loading import main_name
 from .options import check_count
-from .restarting import end_replicas
 from .routes import Route, Stopper, can_ask_daemons, listed_apps, route_to, token_in
 from .values import dump_json, dump_pickle, is_same_secret, load_pickle, sign
 
@@ -230,21 +230,23 @@ class Function(Generic[P, R]):
         return SpawnedCall(f"{route.name}/{handle}", token=token)
 
     def commit(self) -> None:
-        """Returns when its volumes have all that its calls have written. For that, its replicas finish their calls and end.
+        """Returns when its volumes have all that its calls have written, or raises `covey.CommitError`. Warns of replaced files.
 
-        It needs the login, so another function cannot use it.
+        A replica goes on, unless it runs calls, has a file open for writing, or lacks what others have committed. Then it ends as in
+        `reload`. It needs the login, so another function cannot use it.
         """
-        self._end_replicas("commit")
+        self._commit("commit")
 
     def reload(self) -> None:
-        """Makes later calls see the latest version of its volumes. For that, its replicas finish their calls and end, as in `commit`."""
-        self._end_replicas("reload")
+        """Commits, and makes later calls see the latest version of its volumes. For that, its replicas finish their calls and end."""
+        self._commit("reload")
 
-    def _end_replicas(self, verb: str) -> None:
+    def _commit(self, verb: str) -> None:
         if not self._target.is_python:
             raise TypeError(f"{verb} is for Python's functions, and {self._name} is not one")
         route = self._target.route()
-        end_replicas(route.cluster(f"{verb} the volumes of {self._name}"), route, self._target.token())
+        cluster = route.cluster(f"{verb} the volumes of {self._name}")
+        commit(cluster, route, "app.reload" if verb == "reload" else "app.refresh", self._target.token())
 
     @property
     def url(self) -> str:
@@ -404,7 +406,7 @@ def lookup(app: str, name: str, *, retries: int = 0, token: str | None = None) -
     own_name = f"{app}.{owner}"
     known = set(listed_apps())
     if own_name not in known and (can_ask_daemons() or "COVEY_APPS_FILE" not in os.environ):
-        known |= {each["name"] for each in shared_cluster(f"find the app {app}").listing("app")}
+        known |= shared_cluster(f"find the app {app}").apps()
     if own_name in known:
         return Function(member or owner, _Deployed(own_name, True, retries, _token_of(token)), None)
     if app in known:

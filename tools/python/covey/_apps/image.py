@@ -5,6 +5,7 @@ import hashlib
 import os
 import tempfile
 
+from .._control import Options
 from .cluster import user_folder
 
 
@@ -49,7 +50,10 @@ class Image:
         return result
 
     def _flags(self) -> list[str]:
-        flags = [f"--image={self._base}"] if self._base else []
+        return [f"--{name}={value}" for name, value in self._options().items()]
+
+    def _options(self) -> Options:
+        options: Options = {"image": self._base} if self._base else {}
         if self._requirements:
             # The path is part of the name under which peerd caches the packages.
             text = "".join(f"{each}\n" for each in self._requirements).encode()
@@ -59,5 +63,5 @@ class Image:
                 with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
                     file.write(text)
                 os.replace(file.name, path)
-            flags.append(f"--pip={path}")
-        return flags
+            options["pip"] = str(path)
+        return options

@@ -1,12 +1,11 @@
 """Submitted jobs."""
 
-import json
 import os
-import subprocess
 from collections.abc import Mapping, Sequence
 
-from .._exceptions import Error
-from .cluster import Cluster, cause_in, shared_cluster
+from .._control import Options, Program, warn
+from .._exceptions import TimedOutError
+from .cluster import Cluster, shared_cluster
 from .image import Image
 from .options import Needs, check_count, check_seconds
 from .storage import Secret, Volume
@@ -32,33 +31,37 @@ class Job:
 
     def state(self) -> str:
         """Returns "queued", "running", "succeeded", "failed", "stopped" or "suspended"."""
-        for each in json.loads(self._cluster().run("ps", "--all", "--json", "--", self.id)):
-            if "state" in each:
-                return str(each["state"])
-        raise Error(f"there is no submitted job {self.id}")
+        return self._cluster().wait_for_job(self.id, "queued").state
 
     def wait(self, timeout: float | None = None) -> int:
-        """Returns its exit code once it has ended. Raises TimeoutError after `timeout` seconds, and the job goes on."""
-        cluster = self._cluster()
-        command = [cluster.program, "wait", "--json", "--", self.id]
+        """Returns its exit code once it has ended, and warns of its `losses`. Raises TimeoutError after `timeout` seconds; it goes on."""
         try:
-            done = subprocess.run(command, env=cluster.variables(), capture_output=True, timeout=timeout, check=False)
-        except subprocess.TimeoutExpired:
-            if self.state() not in ("queued", "running"):
-                return self.wait()
+            ended = self._cluster().wait_for_job(self.id, "ended", timeout)
+        except TimedOutError:
+            if timeout is None:
+                raise
             raise TimeoutError(f"the job {self.id} has not ended within {timeout} s") from None
-        if not done.stdout:
-            raise Error(cause_in(done.stderr.decode(errors="replace")) or f"peerd wait has ended with the code {done.returncode}")
-        return int(json.loads(done.stdout.splitlines()[-1])["exit_code"])
+        for each in ended.losses:
+            warn(f"job {self.id}: {each.cause}")
+        assert ended.exit_code is not None
+        return ended.exit_code
+
+    def losses(self) -> list[tuple[str, str]]:
+        """Returns the kind and cause of each loss so far: "failed_commit", "replaced_file", "dropped_output" or "unconfirmed"."""
+        return [(each.kind, each.cause) for each in self._cluster().wait_for_job(self.id, "queued").losses]
+
+    def commit(self) -> None:
+        """Returns when its volumes have what it has written so far, or raises `covey.CommitError`. It must be running, and goes on."""
+        for each in self._cluster().commit("job.commit", self.id).losses:
+            warn(f"job {self.id}: {each.cause}")
 
     def logs(self) -> str:
         """Returns the lines that it has printed so far, on both streams."""
-        entries = map(json.loads, self._cluster().run("logs", "--json", "--", self.id, shows_progress=True).splitlines())
-        return "".join(f"{each['line']}\n" for each in entries if "line" in each)
+        return self._cluster().job_log(self.id)
 
     def stop(self) -> None:
         """Sends SIGTERM, and then SIGKILL. The job does not restart."""
-        self._cluster().run("stop", "--", self.id)
+        self._cluster().stop_job(self.id)
 
 
 def submit(
@@ -108,14 +111,12 @@ def submit(
     needs = Needs(locals())
     if not command or not all(isinstance(each, str | os.PathLike) for each in command):
         raise TypeError(f"submit takes a program and its arguments as separate strings, not {command!r}")
-    flags = [*needs.flags(is_app=False), *(f"--files={each}" for each in needs.files)]
-    flags.append(f"--max-restarts={check_count('restarts', restarts, 0, 1_000_000)}")
-    if id is not None:
-        flags.append(f"--id={Job(id).id}")
-    if working_dir is not None:
-        flags.append(f"--working-dir={os.fspath(working_dir)}")
-    if time_limit is not None:
-        flags.append(f"--time-limit={check_seconds('time_limit', time_limit)}")
-    cluster, words = shared_cluster("submit a job"), [os.fspath(each) for each in command]
-    output = cluster.run("submit", "--detach", "--json", *flags, *needs.image._flags(), "--", *words, shows_progress=True)
-    return Job(json.loads(output)["job"])
+    options: Options = {
+        **needs.options(is_app=False),
+        "files": needs.files,
+        "max-restarts": check_count("restarts", restarts, 0, 1_000_000),
+        "id": None if id is None else Job(id).id,
+        "working-dir": None if working_dir is None else os.fspath(working_dir),
+        "time-limit": None if time_limit is None else check_seconds("time_limit", time_limit),
+    }
+    return Job(shared_cluster("submit a job").submit(Program(options, [os.fspath(each) for each in command])))

@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from .._control import Options
 from .image import Image
 from .storage import Secret, Volume
 
@@ -65,10 +66,10 @@ class Needs:
             if name.startswith(("/", "~/", ".")) or ":" in name:
                 example = '{"/cache": "models", "/data:ro": "photos"}'
                 raise ValueError(f"volumes maps folders to names, as in {example}, not {path!r} to {name!r}")
-        self._pairs = {
-            "--resource": check_mapping("resources", given["resources"], (int,)),
-            "--where": check_mapping("where", given["where"], (str,)),
-            "--env": check_mapping("env", given["env"], (str,)),
+        self.pairs = {
+            "resource": check_mapping("resources", given["resources"], (int,)),
+            "where": check_mapping("where", given["where"], (str,)),
+            "env": check_mapping("env", given["env"], (str,)),
         }
 
     def latest_volumes(self) -> set[str]:
@@ -78,16 +79,16 @@ class Needs:
     def written_volumes(self) -> set[str]:
         return {each.partition("/")[0].partition("@")[0] for path, each in self.volumes.items() if not path.endswith(":ro")}
 
-    def flags(self, is_app: bool) -> list[str]:
-        """Returns all but those for the image and the files."""
-        flags = [f"--{name.replace('_', '-')}={count}" for name, count in self.counts.items() if count]
-        flags += [f"{flag}={name}={value}" for flag, pairs in self._pairs.items() for name, value in pairs.items()]
-        flags += [f"--secret={name}" for name in self.secrets]
+    def options(self, is_app: bool) -> Options:
+        """Returns all but that for the files."""
+        options = self.image._options() | {name.replace("_", "-"): count for name, count in self.counts.items() if count}
+        options |= {option: [f"{name}={value}" for name, value in pairs.items()] for option, pairs in self.pairs.items()}
+        volumes = []
         for path, source in self.volumes.items():
             name, slash, folder = source.partition("/")
             # Functions pass files to each other, so a replica starts from the latest version, as a job does.
-            flags.append(f"--volume={name}{'@latest' if is_app and '@' not in name else ''}{slash}{folder}={path}")
-        return flags
+            volumes.append(f"{name}{'@latest' if is_app and '@' not in name else ''}{slash}{folder}={path}")
+        return options | {"secret": self.secrets, "volume": volumes}
 
 
 @dataclasses.dataclass

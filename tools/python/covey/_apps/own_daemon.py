@@ -13,8 +13,9 @@ import threading
 import time
 from pathlib import Path
 
-from .._exceptions import Error
-from .cluster import Cluster, cause_in, user_folder
+from .._control_errors import error_for
+from .._peerd import start_peerd
+from .cluster import Cluster, has_login, is_replica, shared_cluster, user_folder
 
 _START_TIMEOUT_S = 120
 _KEEPER = """\
@@ -52,11 +53,10 @@ def _is_running(folder: Path) -> bool:
 
 
 def _start(folder: Path) -> None:
-    tool = Cluster({})
     for name in ("cluster.key", "secrets.key"):
         if not (folder / name).exists():
-            tool.run("keygen", str(folder / name))
-    command = [tool.program, "up", "--json", "--name=local", "--bind=127.0.0.1:0", f"--gpus={count_gpus()}"]
+            start_peerd(["peerd", "keygen", str(folder / name)], os.environ, stdout=subprocess.DEVNULL).wait()
+    command = ["peerd", "up", "--json", "--name=local", "--bind=127.0.0.1:0", f"--gpus={count_gpus()}"]
     command += [f"--state-dir={folder}/state", f"--key-file={folder}/cluster.key", f"--secrets-key={folder}/secrets.key"]
     variables = {
         name: value
@@ -65,15 +65,10 @@ def _start(folder: Path) -> None:
     }
     with open(folder / "running.lock", "a") as running, open(folder / "events", "w") as events, open(folder / "log", "w") as log:
         fcntl.flock(running, fcntl.LOCK_EX)
-        keeper = subprocess.Popen(
-            [sys.executable, "-I", "-S", "-c", _KEEPER, str(running.fileno()), *command],
-            stdin=subprocess.DEVNULL,
-            stdout=events,
-            stderr=log,
-            cwd=folder,
-            env=variables,
-            pass_fds=[running.fileno()],
-            start_new_session=True,
+        lock = running.fileno()
+        wrapper = [sys.executable, "-I", "-S", "-c", _KEEPER, str(lock)]
+        keeper = start_peerd(
+            command, variables, wrapper=wrapper, stdin=subprocess.DEVNULL, stdout=events, stderr=log, cwd=folder, pass_fds=[lock]
         )
     threading.Thread(target=keeper.wait, daemon=True).start()
 
@@ -85,8 +80,9 @@ def _wait_for_address(folder: Path) -> str:
             if event["event"] == "up":
                 return str(event["address"])
         time.sleep(0.01)
-    cause = cause_in((folder / "log").read_text(errors="replace")) or "it does not answer"
-    raise Error(f"cannot start a daemon in {folder}: {cause}", "unreachable")
+    said = [json.loads(line) for line in (folder / "log").read_bytes().splitlines() if line.startswith(b"{")]
+    failure = said[-1]["error"] if said else {"cause": "it does not answer", "remedy": f"see {folder}/log"}
+    raise error_for("unreachable", f"cannot start a daemon in {folder}: {failure['cause']}", failure["remedy"])
 
 
 def own_daemon() -> Cluster:
@@ -102,6 +98,11 @@ def own_daemon() -> Cluster:
         if is_new:
             _start(folder)
         cluster = Cluster({"COVEY_ADDRESS": _wait_for_address(folder), "COVEY_KEY_FILE": f"{folder}/cluster.key"}, _users[folder])
-        for left in cluster.listing("app") if is_new else ():  # by a script that has ended with its machine
-            cluster.run("app", "remove", left["name"])
+        if is_new and (left := cluster.apps()):  # by a script that has ended with its machine
+            cluster.remove_apps(sorted(left))
     return cluster
+
+
+def any_cluster(action: str) -> Cluster:
+    """Returns the login's cluster, or this machine's daemon if there is none."""
+    return shared_cluster(action) if has_login() or is_replica() else own_daemon()

@@ -7,7 +7,6 @@ import json
 import os
 import select
 import socket
-import subprocess
 import sys
 import threading
 import time
@@ -16,15 +15,15 @@ from collections.abc import Iterator
 from typing import Any
 
 from .._exceptions import CodeMismatchError, Error, ObjectLostError, ResourceError, TimedOutError, WorkerLostError
-from .cluster import Cluster, find_peerd, has_login, shared_cluster
+from .._peerd import find_peerd
+from .cluster import Cluster, has_login, shared_cluster
 from .options import TOKEN_SECRET
-from .storage import KEY_SECRET, read_key
+from .storage import KEY_SECRET
 
 _RETRY_S = 60
 _LISTING_S = 5  # a daemon may not have heard of a new app yet
 _REUSE_S = 20  # a gateway closes a connection that is idle for 60 s
 _CONNECT_S = 10
-_FORWARD = '"$0" forward --json -- "$1" & exec >&-; read _; kill $!'
 _REFUSALS: dict[int, tuple[type[Error], str]] = {
     **dict.fromkeys((401, 403), (Error, "auth_failed")),
     404: (CodeMismatchError, "unknown_function"),
@@ -97,16 +96,17 @@ class Route:
     Args:
         name: The app's name.
         cluster: Where it is, if this process has deployed it.
-        address: Its gateway, if that is known to be on this machine.
+        address: A port of this machine that leads to it, if one is known.
         key: The owner's key, if it is known.
     """
 
     def __init__(self, name: str, cluster: Cluster | None = None, address: str | None = None, key: str | None = None) -> None:
-        self.name = name
+        self.name, self.began = name, time.monotonic()
+        self.reported_losses: set[str] = set()
         self._cluster, self._address = cluster, address
         self._key, self._has_key = key, key is not None
         self._mutex = threading.Lock()
-        self._forwarder: subprocess.Popen[bytes] | None = None
+        self._forwarding = contextlib.ExitStack()
         self._idle: list[tuple[http.client.HTTPConnection, float]] = []
         self._pid = os.getpid()
         self._is_closed = False
@@ -114,7 +114,7 @@ class Route:
     def key(self) -> str | None:
         with self._mutex:
             if not self._has_key:
-                self._key = os.environ.get(KEY_SECRET) or (read_key(Cluster()) if can_ask_daemons() else None)
+                self._key = os.environ.get(KEY_SECRET) or (Cluster().functions_key() if can_ask_daemons() else None)
                 self._has_key = True
         return self._key
 
@@ -126,28 +126,19 @@ class Route:
         with self._mutex:
             while self._idle:
                 self._idle.pop()[0].close()
-            if self._pid == os.getpid():
-                self._end_forwarder()
-
-    def _end_forwarder(self) -> None:
-        if self._forwarder is not None:
-            self._forwarder.communicate(b"\n")
-            self._forwarder = self._address = None
+            self._forwarding.close()
 
     def addresses(self) -> list[str]:
-        """A daemon lists them for its programs. Elsewhere, `peerd forward` brings the port here."""
+        """A daemon lists them for its programs. Elsewhere, the client brings the port here."""
         if self._address is None and ((listed := listed_apps().get(self.name)) or not (self._cluster or can_ask_daemons())):
             if listed is None and "COVEY_APPS_FILE" not in os.environ:
                 shared_cluster(f"call the app {self.name}")
             return listed or []
         with self._mutex:
-            if self._forwarder is not None and is_readable(self._forwarder.stdout):  # it has ended
-                self._end_forwarder()
             if self._address is None:
-                self._forwarder = (self._cluster or Cluster()).start_shell(_FORWARD, self.name)
-                assert self._forwarder.stdout is not None
-                line = self._forwarder.stdout.readline()
-                self._address = json.loads(line)["address"] if line else None
+                self._forwarding.close()
+                with contextlib.suppress(Error):  # the caller tries again
+                    self._address = self._forwarding.enter_context((self._cluster or Cluster()).scope()).forward(self.name)
             return [self._address] if self._address else []
 
     def _open(self, address: str) -> http.client.HTTPConnection:
@@ -184,12 +175,15 @@ class Route:
             except OSError as error:
                 if isinstance(error, ValueError):  # the certificate, which no further attempt would accept
                     raise Error(f"app {self.name} at {address}: {error}", "auth_failed") from None
+                with self._mutex:
+                    if isinstance(error, ConnectionRefusedError) and self._address == address:  # its forwarding has ended
+                        self._address = None
                 failure = error
         raise failure
 
     def _exchange(
         self, link: http.client.HTTPConnection, verb: str, path: str, token: str, body: bytes | None, stopper: Stopper
-    ) -> tuple[int, bytes]:
+    ) -> tuple[int, bytes, bool]:
         headers = {"Content-Type": "application/json"} | ({"Authorization": f"Bearer {token}"} if token else {})
         try:
             with stopper.watching(link.sock):
@@ -204,21 +198,21 @@ class Route:
             self._idle.append((link, time.monotonic()))
         else:
             link.close()
-        return response.status, data
+        return response.status, data, _is_overload(response, data)
 
     def request(self, verb: str, path: str, token: str, body: bytes | None = None, stopper: Stopper | None = None) -> Any:
         """Returns the JSON of a successful answer. Only POST is not repeated once it may have arrived."""
         stopper = stopper or Stopper()
         failing_since, pause = None, 0.02
         while True:
-            began, status, limit = time.monotonic(), 0, _RETRY_S
+            began, status, limit, is_overload = time.monotonic(), 0, _RETRY_S, False
             try:
                 link = self._connect()
             except (OSError, LookupError) as error:
                 cause, limit = str(error), _RETRY_S if isinstance(error, OSError) else _LISTING_S
             else:
                 try:
-                    status, data = self._exchange(link, verb, path, token, body, stopper)
+                    status, data, is_overload = self._exchange(link, verb, path, token, body, stopper)
                 except (OSError, http.client.HTTPException) as error:
                     status, cause = 502, f"the connection was lost ({error or type(error).__name__})"
                 else:
@@ -227,7 +221,7 @@ class Route:
                     cause = _cause_of(status, data)
             stopper.check()
             now = time.monotonic()
-            if (status == 429 or "the app is overloaded" in cause) and now - began > 0.5:
+            if is_overload and now - began > 0.5:
                 failing_since = None  # it has waited in a queue, and goes on waiting
                 continue
             failing_since = failing_since or now
@@ -245,10 +239,17 @@ class Route:
             raise Error(f"app {self.name} does not serve functions: its answer is not JSON", "protocol_error") from None
 
     def _last_output(self) -> str:
-        if self._cluster is None and not can_ask_daemons():
-            return ""
-        lines = (self._cluster or Cluster()).attempt("app", "logs", self.name)[1].decode(errors="replace").splitlines()
+        lines = []
+        with contextlib.suppress(Error):
+            lines = (self._cluster or Cluster()).app_log(self.name).splitlines() if self._cluster or can_ask_daemons() else []
         return "\nits last output:\n" + "\n".join(lines[-20:]) if lines else ""
+
+
+def _is_overload(response: http.client.HTTPResponse, data: bytes) -> bool:
+    if response.status != 503:
+        return response.status == 429
+    code = response.getheader("Covey-Error")
+    return code == "overloaded" if code else data == b'{"error":"the app is overloaded"}'  # gateways up to 0.5 send only this
 
 
 def _cause_of(status: int, data: bytes) -> str:

@@ -17,10 +17,12 @@ def _check_deployed(app: str) -> None:
     if not can_ask_daemons():
         raise Error(f"this machine knows no app {app}; if it was removed, use `peerd schedule remove {app}`")
     cluster = Cluster()
-    if all(each["name"] != app for each in cluster.listing("app")):
-        code, _, errors = cluster.attempt("schedule", "remove", app)
-        fate = "its schedule is removed too" if code == 0 else f"use `peerd schedule remove {app}`. {errors.strip()}"
-        raise Error(f"the app {app} was removed; {fate}")
+    if app not in cluster.apps():
+        try:
+            cluster.remove_schedule(app)
+        except Error as error:
+            raise Error(f"the app {app} was removed; use `peerd schedule remove {app}`. {error}") from None
+        raise Error(f"the app {app} was removed; its schedule is removed too")
 
 
 def _call(app: str, name: str, retries: int, token: str) -> int:

@@ -16,7 +16,7 @@ def __getattr__(name: str) -> object:
         raise AttributeError(name)  # a module of the package, which the import system looks for next
     if name == "durable":
         return importlib.import_module("covey.durable")
-    for module in map(importlib.import_module, ("covey._apps", "covey._exceptions")):
+    for module in map(importlib.import_module, ("covey._apps", "covey._exceptions", "covey._control_errors")):
         if name in vars(module) and name != "__all__":
             return getattr(module, name)
     if _installed is None or _installed.origin is None or _installed.loader is None:

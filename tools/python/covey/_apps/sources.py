@@ -16,14 +16,20 @@ from .cluster import PACKAGE
 RUNTIME = "covey-replica.zip"
 # A replica's image need not have covey, so `_apps` may import only these from the rest of the package.
 _SHARED = ("_exceptions.py", "_signals.py", "durable.py")
-_MAIN = b"import os, sys\nsys.path[0] = os.path.abspath(sys.path[0])\nfrom covey._apps.replica import main\nmain()\n"
+_CLIENT = ("_control.py", "_control_errors.py", "_control_session.py", "_peerd.py")
+_MAIN = b"""import os, sys
+sys.version_info >= (3, 10) or sys.exit("the image needs Python 3.10 or later")
+sys.path[0] = os.path.abspath(sys.path[0])
+from covey._apps.replica import main
+main()
+"""
 
 
 def write_runtime(path: Path) -> None:
     """Writes a program for Python. Its bytecode shortens each start, and another version of Python ignores it."""
     files = {f"covey/_apps/{each.name}": each.read_bytes() for each in sorted((PACKAGE / "_apps").glob("*.py"))}
     files["covey/__init__.py"] = files.pop("covey/_apps/shipped_package.py")
-    files |= {f"covey/{name}": (PACKAGE / name).read_bytes() for name in _SHARED} | {"__main__.py": _MAIN}
+    files |= {f"covey/{name}": (PACKAGE / name).read_bytes() for name in _SHARED + _CLIENT} | {"__main__.py": _MAIN}
     with zipfile.ZipFile(path, "w") as archive:
         for name, text in files.items():
             header = importlib.util.MAGIC_NUMBER + (1).to_bytes(4, "little") + bytes(8)  # PEP 552, with a hash that is not checked

@@ -5,7 +5,8 @@ import os
 import tempfile
 from pathlib import Path
 
-from .cluster import Cluster, any_cluster
+from .cluster import Cluster
+from .own_daemon import any_cluster
 
 KEY_SECRET = "COVEY_FUNCTIONS_KEY"
 
@@ -36,11 +37,11 @@ class Volume:
 
     def put(self, source: str | os.PathLike[str], path: str = "") -> None:
         """Stores a local file, or the contents of a folder, in one commit. `path` is its place in the volume, by default the top."""
-        self._cluster().run("volume", "put", "--", self.name, os.fspath(source), *([path] if path else []))
+        self._cluster().put_files(self.name, os.fspath(source), path)
 
     def get(self, path: str, target: str | os.PathLike[str], *, force: bool = False) -> None:
         """Fetches a file or folder. The path "/" is the whole volume. Local files are replaced only with `force`."""
-        self._cluster().run("volume", "get", *(["--force"] if force else []), "--", self.name, path, os.path.abspath(target))
+        self._cluster().get_files(self.name, path, os.path.abspath(target), bool(force))
 
     def write(self, path: str, data: bytes) -> None:
         """Stores one file."""
@@ -53,25 +54,21 @@ class Volume:
 
     def read(self, path: str) -> bytes:
         """Returns the contents of one file."""
-        return self._cluster().run("volume", "get", "--", self.name, path, "-")
+        return self._cluster().read_file(self.name, path)
 
     def list(self, path: str = "") -> builtins.list[str]:
         """Returns the paths of all files, links and empty folders, or of those below `path`."""
-        return [each["path"] for each in self._cluster().listing("volume", "--", self.name, *([path] if path else []))]
+        return self._cluster().files(self.name, path)
 
     def remove(self, path: str) -> None:
         """Deletes a file or folder."""
         if not path.strip("/."):
             raise ValueError("remove needs the path of a file or folder; delete() deletes the whole volume")
-        self._cluster().run("volume", "remove", "--", self.name, path)
+        self._cluster().remove_files(self.name, path)
 
     def delete(self) -> None:
         """Deletes the volume with all its versions, unless a job, schedule or app uses it."""
-        self._cluster().run("volume", "remove", "--", self.name)
-
-
-def set_secret(cluster: Cluster, name: str, value: str) -> None:
-    cluster.run("secret", "set", "--", name, data=f"\ufeff{value}\r\n".encode())  # peerd drops these, and so nothing of the value
+        self._cluster().remove_files(self.name, None)
 
 
 class Secret:
@@ -96,17 +93,12 @@ class Secret:
         """Stores or replaces it. Processes that are running keep the old value."""
         if not isinstance(value, str):
             raise TypeError(f"a secret is a str, not {type(value).__name__}")
-        set_secret(self._cluster(), self.name, value)
+        self._cluster().set_secret(self.name, value.encode())
 
     def exists(self) -> bool:
         """Returns whether it has a value."""
-        return self.name in self._cluster().listing("secret")
+        return self.name in self._cluster().secrets()
 
     def delete(self) -> None:
         """Deletes it. Whatever names it can then start no process."""
-        self._cluster().run("secret", "remove", "--", self.name)
-
-
-def read_key(cluster: Cluster) -> str:
-    """Returns the value of the owner's KEY_SECRET, which a daemon makes if there is none."""
-    return cluster.run("secret", "functions-key").decode()
+        self._cluster().remove_secret(self.name)

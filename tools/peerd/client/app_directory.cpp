@@ -1,6 +1,7 @@
-#include <peerd/cli/app_directory.hpp>
+#include <peerd/client/app_directory.hpp>
 
 #include <peerd/apps/app_logs.hpp>
+#include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/common/text.hpp>
 
 #include <cstdio>
@@ -101,6 +102,21 @@ void add_daemon_warnings(app_survey& survey, app_directory& mesh, const std::str
 }
 
 }  // namespace
+
+std::string url_of(const app_definition& app, const gateway_address& gateway) {
+    const access_rules rules = declared_rules(app.versions.at(0));
+    return (rules.needs_tls ? "https://" : "http://") + gateway.listen + rules.prefix;
+}
+
+const gateway_address& shown_gateway(const app_definition& app, const app_survey& survey) {
+    const auto found = std::ranges::find_if(app.gateways, [&](const auto& each) { return !survey.failures.contains(each.daemon); });
+    return found != app.gateways.end() ? *found : app.gateways.at(0);
+}
+
+void print_app_warnings(const std::string& name, const app_survey& survey) {
+    for (const std::string& each : survey.warnings)
+        std::fprintf(stderr, "peerd: warning: app %s: %s\n", name.c_str(), printable(each).c_str());
+}
 
 bool knows_fourth_app_format(observer& looking, covey::peer_id daemon) try {
     ask_daemon(looking, daemon, survey_deadline, tell_app_warnings, std::string());

@@ -1,8 +1,8 @@
-// What the commands for apps know of a cluster.
+// What the requests for apps know of a cluster.
 #pragma once
 
 #include <peerd/apps/app_host.hpp>
-#include <peerd/jobs/job_client.hpp>
+#include <peerd/client/requests.hpp>
 
 #include <covey/call/remote.hpp>
 
@@ -11,21 +11,9 @@
 
 namespace peerd {
 
-/// Calls `older` if the daemon lacks the remote function that `newer` calls.
-template <class Newer, class Older>
-auto with_fallback(Newer newer, Older older) {
-    try {
-        return newer();
-    } catch (const covey::error& e) {
-        if (e.code() != covey::errc::unknown_function) throw;
-    }
-    return older();
-}
-
 /// A view of the mesh's apps, and of the daemons that serve them.
 struct app_directory {
-    explicit app_directory(const mesh_options& mesh)
-        : looking(mesh, "peerd-app"), first(find_state_daemon(looking)), daemons(state_daemons(looking)) {
+    explicit app_directory(observer& connection) : looking(connection), first(find_state_daemon(looking)), daemons(state_daemons(looking)) {
         with_fallback([&] { apps = looking.call(covey::on(first), list_app_definitions); },
                       [&] {
                           for (const auto& each : looking.call(covey::on(first), list_apps)) apps[each.first] = definition_of(each.second);
@@ -34,7 +22,7 @@ struct app_directory {
 
     const app_definition& app(const std::string& name) const {
         const auto found = apps.find(name);
-        if (found == apps.end()) throw std::runtime_error("there is no app " + name + "; `peerd app list` lists the apps");
+        if (found == apps.end()) throw_failure(failure_code::not_found, "there is no app " + name, "`peerd app list` lists the apps");
         return found->second;
     }
     /// Prefers the daemon that has already answered.
@@ -50,10 +38,11 @@ struct app_directory {
     }
     covey::peer_id require_gateway(const std::vector<gateway_address>& gateways) {
         if (const auto daemon = find_gateway(gateways)) return *daemon;
-        throw std::runtime_error("the app's machine, " + gateways.at(0).machine + ", is down; start it, or use peerd app remove");
+        throw_failure(failure_code::conflict, "the app's machine, " + gateways.at(0).machine + ", is down",
+                      "start it, or use peerd app remove");
     }
 
-    observer looking;
+    observer& looking;
     covey::peer_id first;
     std::vector<covey::member> daemons;
     std::map<std::string, app_definition> apps;
@@ -69,6 +58,11 @@ struct app_survey {
     std::map<daemon_id, std::string> failures;  ///< why a gateway does not serve
     std::vector<std::string> warnings;          ///< with those failures, unless the details have them
 };
+
+std::string url_of(const app_definition& app, const gateway_address& gateway);
+/// Returns the first that serves, or else the first.
+const gateway_address& shown_gateway(const app_definition& app, const app_survey& survey);
+void print_app_warnings(const std::string& name, const app_survey& survey);
 
 /// `jobs`: the active ones, among which are its queued replicas.
 app_survey survey_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs);

@@ -1,4 +1,4 @@
-#include <peerd/cli/volume_client.hpp>
+#include <peerd/client/volume_client.hpp>
 
 #include <peerd/common/text.hpp>
 #include <peerd/launch/job_monitor.hpp>
@@ -51,7 +51,7 @@ std::string path_in_volume(const std::string& given) {
     if (path.ends_with('/')) path.pop_back();
     if (path.empty() || path == ".") return {};
     if (!covey::durable::detail::is_contained(path))
-        throw std::runtime_error("a path in a volume has no \"..\", at most 4000 bytes, and names of at most 255");
+        throw_failure(failure_code::bad_argument, "a path in a volume has no \"..\", at most 4000 bytes, and names of at most 255");
     return path;
 }
 
@@ -59,18 +59,13 @@ volumes::file_set select_files(const volumes::file_set& files, const std::string
     if (path.empty()) return files;
     volumes::file_set chosen(files.lower_bound(path + '/'), files.lower_bound(path + char{'/' + 1}));
     if (const auto own = files.find(path); own != files.end()) chosen.insert(*own);
-    if (chosen.empty()) throw std::runtime_error("the volume " + printable(volume) + " has no " + printable(path));
+    if (chosen.empty()) throw_failure(failure_code::not_found, "the volume " + printable(volume) + " has no " + printable(path));
     return chosen;
 }
 
 std::size_t count_files(const volumes::file_set& files) {
     return static_cast<std::size_t>(
         std::ranges::count_if(files, [](const auto& each) { return each.second.kind != volumes::entry_kind::folder; }));
-}
-
-void print_file_count(const char* verb, std::size_t count, const std::string& name, std::uint64_t version) {
-    std::printf("%s %zu file%s; volume %s is at version %s\n", verb, count, count == 1 ? "" : "s", printable(name).c_str(),
-                std::to_string(version).c_str());
 }
 
 std::string utc_time_of(std::int64_t seconds) {
@@ -81,7 +76,7 @@ std::string utc_time_of(std::int64_t seconds) {
 }
 
 void throw_no_volume(const std::string& name) {
-    throw std::runtime_error("there is no volume " + printable(name) + "; `peerd volume list` lists them");
+    throw_failure(failure_code::not_found, "there is no volume " + printable(name), "`peerd volume list` lists them");
 }
 
 std::vector<volume_state> read_volume_states(observer& looking, const covey::member& daemon) try {

@@ -1,5 +1,5 @@
-// `peerd volume put` and `peerd volume get`.
-#include <peerd/cli/volume_client.hpp>
+// Stores and fetches the files of a volume.
+#include <peerd/client/volumes.hpp>
 #include <peerd/common/text.hpp>
 
 #include <cstdio>
@@ -8,7 +8,7 @@
 
 #include <sys/stat.h>
 
-namespace peerd {
+namespace peerd::client {
 
 namespace {
 
@@ -65,7 +65,8 @@ void check_nothing_in_the_way(const volumes::file_set& files, const std::string&
             obstacle = (entry->kind == entry_kind::link ? "link " : "file ") + path.substr(0, end);
     }
     if (!obstacle.empty())
-        throw std::runtime_error(printable("cannot store " + path + ": the " + obstacle + " is in its way; delete that first"));
+        throw_failure(failure_code::conflict, printable("cannot store " + path + ": the " + obstacle + " is in its way"),
+                      "delete that first");
 }
 
 /// An interrupted upload then leaves a volume that can be listed and deleted, but not mounted.
@@ -73,20 +74,20 @@ void create_volume(storage_client& client, const storage_options& options, named
     if (options.daemon.empty()) {
         volume.store = read_volume(client.looking(), client.ask(find_volume, volume.name, true), volume.name);
     } else if (const daemon_id home = client.ask(find_volume, volume.name, false).daemon; home != 0 && home != volume.site.daemon) {
-        throw std::runtime_error("another daemon has the volume " + printable(volume.name) + "; leave out --daemon");
+        throw_failure(failure_code::conflict, "another daemon has the volume " + printable(volume.name), "leave out --daemon");
     }
     if (!volume.exists()) client.self().run(volume.store.value().storage().create(volumes::uploading_key, covey::bytes_view()));
     warn_of_default_storage(client.looking(), client.ask(find_volume, volume.name, true), volume.name);
 }
 
 void print_volume_file(storage_client& client, const volumes::volume_store& volume, const std::string& path,
-                       const volumes::file_entry* entry) {
+                       const volumes::file_entry* entry, std::FILE* stream) {
     if (entry == nullptr || entry->kind != entry_kind::file)
-        throw std::runtime_error("only a single file can be written to standard output");
+        throw_failure(failure_code::bad_argument, "only a single file can be written to standard output");
     for (const volumes::file_piece& each : entry->pieces) {
         const covey::storage::bytes chunk = client.self().run(volume.read_chunk(each.chunk, path));
         const covey::bytes_view piece = volumes::piece_in(chunk, each);
-        if (std::fwrite(piece.data(), 1, piece.size(), stdout) != piece.size()) return;  // main reports it
+        if (std::fwrite(piece.data(), 1, piece.size(), stream) != piece.size()) return;
     }
 }
 
@@ -104,10 +105,10 @@ void fetch_into(storage_client& client, const volumes::volume_store& volume, vol
         const std::string file = folder == "." ? path : path_below(folder, path);
         const std::filesystem::file_status status = std::filesystem::symlink_status(file);
         if (!exists(status) || (entry.kind == entry_kind::folder && is_directory(status))) continue;
-        if (entry.kind == entry_kind::folder) throw std::runtime_error(printable(file) + " exists, and is not a folder");
+        if (entry.kind == entry_kind::folder) throw_failure(failure_code::conflict, printable(file) + " exists, and is not a folder");
         if (!is_regular_file(status) && !(is_symlink(status) && entry.kind == entry_kind::link))
-            throw std::runtime_error(printable(file) + " exists, and is not a regular file");
-        if (!overwrites) throw std::runtime_error(printable(file) + " exists; add --force to replace it");
+            throw_failure(failure_code::conflict, printable(file) + " exists, and is not a regular file");
+        if (!overwrites) throw_failure(failure_code::conflict, printable(file) + " exists", "add --force to replace it");
     }
     std::filesystem::create_directories(folder);
     volumes::transfer_progress progress(progress_printer("fetched"));
@@ -116,14 +117,16 @@ void fetch_into(storage_client& client, const volumes::volume_store& volume, vol
 
 }  // namespace
 
-void run_volume_put(storage_client& client, const storage_options& options) {
+file_count put_files(storage_client& client, const storage_options& options) {
+    if (!std::filesystem::exists(options.local)) throw_misuse("there is no file or folder " + printable(options.local));
     const std::string source = std::filesystem::canonical(options.local);
     std::string path = path_in_volume(options.item);
     const bool is_folder = std::filesystem::is_directory(source);
     volumes::local_changes changes = is_folder ? collect_folder(source, path) : volumes::local_changes();
     const volumes::local_change single = change_for(source);
     named_volume found = find_named_volume(client, options, true);
-    if (found.version) throw std::runtime_error("a version cannot be changed; write " + printable(found.name) + " to add a new one");
+    if (found.version)
+        throw_failure(failure_code::bad_argument, "a version cannot be changed", "write " + printable(found.name) + " to add a new one");
     if (!found.exists()) create_volume(client, options, found);
     volumes::volume_store& volume = found.store.value();
     if (!is_folder && (path.empty() || options.item.ends_with('/') || is_folder_in(volume.files(), path)))
@@ -146,10 +149,10 @@ void run_volume_put(storage_client& client, const storage_options& options) {
     const volumes::file_changes none;
     if (volume.version() == 0) client.self().run(volume.commit(&none, true));
     if (is_first) client.self().run(volume.storage().remove(volumes::uploading_key));
-    print_file_count("stored", count, found.name, volume.version());
+    return {found.name, volume.version(), count};
 }
 
-void run_volume_get(storage_client& client, const storage_options& options) {
+file_count get_files(storage_client& client, const storage_options& options, std::FILE* stream) {
     const named_volume found = find_named_volume(client, options);
     const volumes::volume_store& volume = found.store.value();
     const volumes::file_set files = client.self().run(volume.files_at(found.version.value_or(volume.version())));
@@ -159,7 +162,11 @@ void run_volume_get(storage_client& client, const storage_options& options) {
     const volumes::file_entry* const entry = volumes::find_file(files, path);
     const bool is_single = entry != nullptr && entry->kind != entry_kind::folder;
     const volumes::file_set contents = is_single ? volumes::file_set() : contents_of_folder(files, path, options.name);
-    if (options.local == "-") return print_volume_file(client, volume, path, entry);
+    file_count fetched{found.name, volume.version(), is_single ? 1 : count_files(contents), found.version.has_value()};
+    if (stream != nullptr) {
+        print_volume_file(client, volume, path, entry, stream);
+        return fetched;
+    }
     const std::string name = given.empty() ? found.name : given.substr(given.rfind('/') + 1);
     std::filesystem::path target = options.local.empty() ? name : options.local;
     if (is_single && (!target.has_filename() || std::filesystem::is_directory(options.local))) target /= name;
@@ -169,9 +176,7 @@ void run_volume_get(storage_client& client, const storage_options& options) {
     if (is_single || (entry != nullptr && is_new))
         fetch_into(client, volume, {{target.filename(), *entry}}, target.has_parent_path() ? target.parent_path() : ".",
                    options.overwrites);
-    const std::size_t count = is_single ? 1 : count_files(contents);
-    if (!found.version) return print_file_count("fetched", count, found.name, volume.version());
-    std::printf("fetched %zu file%s of %s\n", count, count == 1 ? "" : "s", printable(options.name).c_str());
+    return fetched;
 }
 
-}  // namespace peerd
+}  // namespace peerd::client

@@ -1,11 +1,13 @@
-// How commands find and read a volume.
+// How the client finds and reads a volume.
 #pragma once
 
 #include <peerd/apps/stored_formats.hpp>
-#include <peerd/cli/storage_client.hpp>
+#include <peerd/client/storage_client.hpp>
 #include <peerd/storage/volume_states.hpp>
 
 #include <covey/durable/detail/volume_transfer.hpp>
+
+#include <set>
 
 namespace peerd {
 
@@ -35,7 +37,6 @@ volumes::file_set select_files(const volumes::file_set& files, const std::string
 /// Folders do not count.
 std::size_t count_files(const volumes::file_set& files);
 
-void print_file_count(const char* verb, std::size_t count, const std::string& name, std::uint64_t version);
 [[noreturn]] void throw_no_volume(const std::string& name);
 void warn_of_default_storage(observer& looking, const storage_site& site, const std::string& name);
 
@@ -48,8 +49,8 @@ void warn_of_app_volumes(observer& looking, const std::map<std::string, app_defi
 /// Returns "2026-03-29T01:00:00Z".
 std::string utc_time_of(std::int64_t seconds);
 
-void run_volume_kept(storage_client& client, const storage_options& options);
-void run_volume_put(storage_client& client, const storage_options& options);
-void run_volume_get(storage_client& client, const storage_options& options);
+/// Resolves the names of versions, and creates the new volumes. `keeps_versions`: the others get their latest. Throws if one is out of
+/// reach, or a daemon is too old for them. With `promised`, it changes and prints nothing, and takes those volumes to exist.
+void prepare_volumes(observer& looking, job_settings& settings, bool keeps_versions, const std::set<std::string>* promised = nullptr);
 
 }  // namespace peerd

@@ -1,4 +1,4 @@
-#include <peerd/cli/app_options.hpp>
+#include <peerd/client/app_options.hpp>
 
 #include <peerd/bundles/local_program.hpp>
 
@@ -21,7 +21,7 @@ std::string secret_variable(const std::string& name) { return without_owner(name
 
 /// Takes each previous setting, and either keeps it or names it.
 struct setting_carrier {
-    const CLI::App& command;
+    const std::set<std::string>& named;
     bool keeps;
     std::vector<std::string> dropped{};
 
@@ -33,7 +33,7 @@ struct setting_carrier {
 
     template <class T>
     void value(const std::string& option, T& now, const T& before, const T& usual = T()) {
-        if (before != usual && before != now && command.count(option) == 0 && take(option + " " + option_text(before))) now = before;
+        if (before != usual && before != now && !named.contains(option) && take(option + " " + option_text(before))) now = before;
     }
 
     void flag(const char* option, bool& now, bool before) { now = now || (before && take(option)); }
@@ -135,8 +135,8 @@ void carry_gateway_gpus(setting_carrier& carry, app_options& options, std::size_
 
 }  // namespace
 
-std::vector<std::string> carry_over(app_options& options, const CLI::App& command, const app_version& previous, std::size_t gateways) {
-    setting_carrier carry{command, options.keeps_options};
+std::vector<std::string> carry_over(app_options& options, const app_version& previous, std::size_t gateways) {
+    setting_carrier carry{options.given, options.keeps_options};
     const job_settings before = decode_settings(previous.options.extras);
     job_settings& now = options.job.spec.settings;
     const app_build usual;

@@ -2,7 +2,7 @@
 #pragma once
 
 #include <peerd/apps/app_host.hpp>
-#include <peerd/cli/submit.hpp>
+#include <peerd/client/job_draft.hpp>
 #include <peerd/launch/process.hpp>
 
 namespace peerd {
@@ -18,11 +18,14 @@ struct app_options {
     std::uint32_t stop_grace_s = static_cast<std::uint32_t>(grace.count());
     bool allow_unauthenticated = false;
     bool keeps_options = false;
+    std::vector<std::string> argv;
+    std::set<std::string> given;  // the options that do not just have their defaults, such as "--max"
+    std::string interpreter;      // a program that its image must have; may be empty
 };
 
 /// Finds the settings of the previous version that the command does not give again. With `keeps_options` it adds them to `options`.
 /// Returns the others, as they would be written. `gateways`: how many the app will have.
-std::vector<std::string> carry_over(app_options& options, const CLI::App& command, const app_version& previous, std::size_t gateways);
+std::vector<std::string> carry_over(app_options& options, const app_version& previous, std::size_t gateways);
 /// Gives the volumes that `carry_over` has added their previous versions. `given`: the settings from before that call.
 void keep_volume_versions(job_settings& settings, const job_settings& given, const app_version& previous);
 

@@ -1,12 +1,9 @@
-// What `peerd volume`, `journal` and `queue` share.
+// How the client reaches the storage of the daemons.
 #pragma once
 
-#include <peerd/cli/command_line.hpp>
-#include <peerd/jobs/job_client.hpp>
+#include <peerd/client/requests.hpp>
 #include <peerd/storage/storage_access.hpp>
 #include <peerd/storage/volume_catalog.hpp>
-
-#include <nlohmann/json_fwd.hpp>
 
 namespace peerd {
 
@@ -26,7 +23,8 @@ std::shared_ptr<remote_storage> reach_storage(observer& looking, const storage_s
 
 class storage_client {
 public:
-    explicit storage_client(const storage_options& options);
+    /// `chosen`: as storage_options::daemon.
+    explicit storage_client(observer& looking, std::string chosen = {});
 
     observer& looking() noexcept { return m_looking; }
     covey::peer& self() noexcept { return m_looking.self(); }
@@ -43,17 +41,11 @@ public:
 
 private:
     const std::string m_chosen;
-    observer m_looking;
+    observer& m_looking;
     const covey::peer_id m_daemon;
 };
 
 /// Returns --storage, or the name of the daemon that has a default storage.
 inline const std::string& storage_text(const storage_site& site) { return site.location.empty() ? site.name : site.location; }
-
-/// Adds a command with the options of the mesh and --daemon, and with --json if it `lists`.
-command_line::command<storage_options> add_storage_command(command_line& line, CLI::App& group, const char* name, const char* help,
-                                                           void (*run)(storage_client&, const storage_options&), bool lists);
-/// Prints an array of objects as JSON, or those of their fields as a table.
-void print_listing(const nlohmann::json& all, std::initializer_list<const char*> columns, bool as_json);
 
 }  // namespace peerd

@@ -1,0 +1,73 @@
+"""What a script learns of failures and losses."""
+
+import json
+
+import covey
+import pytest
+from app_support import apps, cluster, home  # noqa: F401
+from support import PEERD, run, script, write
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
+
+APP = """
+import os, pathlib, shutil
+import covey
+app = covey.App("files")
+held = []
+
+@app.function(volumes={"data": "vol"})
+def store(name, closes=True):
+    held.append(open(f"data/{name}", "w"))
+    held[-1].write(name)
+    if closes:
+        held.pop().close()
+    return os.getpid()
+"""
+
+
+def test_a_commit_keeps_the_replica_and_reports_what_is_lost():
+    text = """
+import pytest
+with pytest.raises(covey.CommitError, match="its files are kept"), app.run():
+    pid = store.call("a")
+    store.commit()
+    assert covey.Volume("vol").read("a") == b"a" and store.call("buffered", closes=False) == pid
+    store.commit()
+    assert covey.Volume("vol").read("buffered") == b"buffered"
+    store.call("b")
+    covey.Volume("vol").write("c", b"other")
+    store.call("c")
+    store.commit()
+    store.call("a")
+    [chunks] = pathlib.Path().glob("state/**/volumes/vol/chunks")
+    shutil.rmtree(chunks)
+    chunks.touch()
+    store.call("lost")
+    with pytest.raises(covey.CommitError, match="cannot commit the volume vol"):
+        store.commit()
+    print("the block has ended")
+"""
+    done = script(APP + text)
+    assert done.stdout == "the block has ended\n" and done.stderr.count("data/c replaces") == 1 and not apps()
+
+
+def test_a_failure_has_a_class_a_cause_and_a_remedy():
+    with pytest.raises(covey.NotFoundError) as raised:
+        covey.Volume("none").list()
+    assert vars(raised.value) == {"code": "not_found", "cause": "there is no volume none", "remedy": "`peerd volume list` lists them"}
+    with pytest.raises(covey.StartError):
+        covey.submit("./missing")
+    job = covey.submit("true")
+    assert (job.wait(), job.losses()) == (0, [])
+    with pytest.raises(covey.ConflictError):
+        job.commit()
+    refused = run(PEERD, "deploy", "--json", write("bad.py", APP.replace('"data"', '"data:ro"')), code=1)
+    assert json.loads(refused.stderr.splitlines()[0])["error"]["cause"] == "there is no volume vol"
+
+
+def test_a_dry_run_creates_nothing():
+    covey.Volume("other").write("file", b"")
+    write("app.py", APP + '@app.function(volumes={"data:ro": "vol"}, schedule="@daily")\ndef read(): pass\n')
+    audit = run(PEERD, "audit").stdout
+    assert "nothing was changed" in run(PEERD, "deploy", "--dry-run", "app.py").stdout
+    assert not apps() and run(PEERD, "audit").stdout == audit and "vol " not in run(PEERD, "volume", "list").stdout

@@ -1,0 +1,354 @@
+// Deploys apps, one or several together.
+#include <peerd/apps/gateway_credentials.hpp>
+#include <peerd/apps/replica_host.hpp>
+#include <peerd/bundles/image.hpp>
+#include <peerd/client/apps.hpp>
+#include <peerd/client/running_volumes.hpp>
+#include <peerd/client/secrets.hpp>
+#include <peerd/client/volume_client.hpp>
+#include <peerd/relay/relay.hpp>
+#include <peerd/storage/volume_mounts.hpp>
+
+#include <array>
+#include <atomic>
+#include <cstdio>
+#include <future>
+
+namespace peerd::client {
+
+namespace {
+
+void warn_of_build(const app_view& now) {
+    const auto& [name, app, survey] = now;
+    const app_status& status = survey.details.status;
+    if (!status.failure.empty()) std::fprintf(stderr, "peerd: warning: %s\n", printable(status.failure).c_str());
+    print_app_warnings(name, survey);
+    if (!relay_reads_http())
+        std::fputs("peerd: warning: this peerd was built without Boost, so it routes whole connections and retries no request\n", stderr);
+    if (app.versions.size() > 1 && app.versions[1].has_token() && !app.versions[0].has_token())
+        std::fputs(
+            "peerd: warning: the previous build had --secret COVEY_HTTP_TOKEN or --token-secret, and this one has no token; "
+            "it may serve anyone\n",
+            stderr);
+    if (app.versions.size() > 1 && declared_rules(app.versions[1]).needs_tls && !declared_rules(app.versions[0]).needs_tls)
+        std::fputs("peerd: warning: the previous build had --tls-cert, and this one does not; its requests are not encrypted\n", stderr);
+}
+
+/// A daemon that serves the app already may be down.
+std::vector<gateway_address> chosen_gateways(const app_directory& mesh, const app_options& options) {
+    std::map<std::string, daemon_id> known;
+    std::map<std::string, daemon_id> fixed;
+    if (mesh.apps.contains(options.name)) {
+        for (const gateway_address& each : mesh.app(options.name).gateways) known[each.machine] = fixed[each.machine] = each.daemon;
+    }
+    for (auto each = mesh.daemons.rbegin(); each != mesh.daemons.rend(); ++each) {
+        known[each->name()] = daemon_id_of(*each);
+        if (!each->label(worker_label)) fixed[each->name()] = daemon_id_of(*each);
+    }
+    std::vector<gateway_address> chosen;
+    for (const std::string& text : options.machines) {
+        const std::string name = text.substr(0, text.find('='));
+        const std::string listen = text.substr(std::min(name.size() + 1, text.size()));
+        if (known.contains(name)) {
+            chosen.push_back({known[name], name, listen});
+        } else if (name == "all") {
+            for (const auto& each : fixed) chosen.push_back({each.second, each.first, listen});
+        } else {
+            throw_failure(failure_code::not_found, "no daemon with a state directory is named " + name);
+        }
+    }
+    return chosen;
+}
+
+deployment roll(app_directory& mesh, covey::peer_id daemon, const app_request& request) {
+    const covey::call_options there = covey::on(daemon);
+    const auto older = [&] {
+        if (!request.version) return definition_of(mesh.looking.call(there, roll_back_app, request.name));
+        if (request.gateways.size() > 1 || request.version->options != replica_options())
+            throw_failure(failure_code::too_old, "these options need a newer peerd on all daemons");
+        const std::string& listen =
+            request.gateways.empty() || request.gateways[0].listen.empty() ? request.listen : request.gateways[0].listen;
+        return definition_of(
+            mesh.looking.call(there, deploy_app, request.name, listen, request.version->build, request.allow_unauthenticated));
+    };
+    // An earlier version would store these options and ignore them.
+    if (request.version && decode_settings(request.version->options.extras).gateway != gateway_settings()) {
+        with_fallback([&] { mesh.looking.call(there, check_app_gateway, std::optional<app_version>()); },
+                      [] { throw_failure(failure_code::too_old, "these options need a newer peerd on all daemons"); });
+    }
+    if (request.version && request.version->has_fourth_format() && !knows_fourth_app_format(mesh.looking, daemon))
+        throw_failure(failure_code::too_old, "these options need a newer peerd on all daemons");
+    app_definition& app = mesh.apps[request.name];
+    std::optional<running_volumes> written;
+    if (may_write_volumes(app)) written.emplace(mesh.looking, request.name, app, 0);
+    show_deployment(mesh, daemon, request.name,
+                    [&] { app = with_fallback([&] { return mesh.looking.call(there, roll_app, request); }, older); });
+    deployment done;
+    if (written) done.losses = written->await_last_commits(30, false);
+    for (const data_loss& each : done.losses) {
+        if (each.kind == loss_kind::unconfirmed)
+            std::fprintf(stderr, "peerd: warning: app %s: %s\n", request.name.c_str(), printable(each.cause).c_str());
+    }
+    warn_of_app_volumes(mesh.looking, {{request.name, app}});
+    mesh.daemons = state_daemons(mesh.looking);
+    done.now = {request.name, app, survey_app(mesh, request.name, {})};
+    warn_of_build(done.now);
+    return done;
+}
+
+/// Fills in what follows from the options that were given.
+void complete_options(app_options& options) {
+    replica_options& replicas = options.replicas;
+    job_settings& settings = options.job.spec.settings;
+    if (!options.given.contains("--max")) replicas.max = std::max(replicas.min, 1U);
+    if (!options.given.contains("--concurrency") && replicas.max_requests != 0) replicas.concurrency = replicas.max_requests;
+    if (options.given.contains("--drain-timeout")) settings.replica.drain_timeout_s = options.drain_timeout_s;
+    if (options.given.contains("--health-timeout")) settings.replica.health_timeout_s = replicas.health_timeout_s;
+    if (options.given.contains("--stop-grace")) settings.stop_grace_s = options.stop_grace_s;
+    if (std::optional<std::string>& own = settings.gateway.token_secret) {
+        if (std::ranges::count(options.build.secrets, *own) == 0) options.build.secrets.push_back(*own);
+        own = without_owner(*own);
+        if (*own == token_secret) own.reset();
+    }
+}
+
+/// Throws if the options do not fit together.
+void check_deploy_options(const app_options& options) {
+    const gateway_settings& gateway = options.job.spec.settings.gateway;
+    const bool has_common_token = !find_token_secret(options.build.secrets).empty(), has_token = has_common_token || gateway.token_secret;
+    const std::array<std::pair<bool, const char*>, 5> conflicts{
+        {{options.replicas.max < options.replicas.min, "--max must be at least --min"},
+         {options.replicas.health == no_health_check && options.given.contains("--health-timeout"),
+          "--health-timeout has no effect with --health none; leave out one of them"},
+         {!gateway.public_paths.empty() && !has_token,
+          "--public has no effect without --secret COVEY_HTTP_TOKEN or --token-secret, because all paths are public then"},
+         {has_common_token && gateway.token_secret, "--token-secret takes the place of --secret COVEY_HTTP_TOKEN; leave out one of them"},
+         {gateway.keeps_prefix && !gateway.prefix, "--keep-prefix needs --prefix"}}};
+    for (const auto& [exists, text] : conflicts) {
+        if (exists) throw_misuse(text);
+    }
+    for (const std::string& each : gateway.keeps_prefix ? gateway.public_paths : std::vector<std::string>()) {
+        const std::string folder = each.ends_with("/*") ? each.substr(0, each.size() - 2) : each;
+        if (!relaying::is_within(folder, *gateway.prefix) && !relaying::is_within(*gateway.prefix, folder))
+            std::fprintf(stderr, "peerd: warning: --public %s has no effect, because the kept prefix is part of every path\n",
+                         printable(each).c_str());
+    }
+    const auto sets_token = [](const std::string& each) { return variable_name(each) == token_secret; };
+    if (std::ranges::any_of(options.job.environment, sets_token) && !has_token)
+        std::fputs("peerd: warning: the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env\n", stderr);
+}
+
+/// An earlier daemon does not show the variables.
+std::optional<app_version> previous_version(app_directory& mesh, covey::peer_id daemon, const app_options& options) {
+    if (!mesh.apps.contains(options.name)) return std::nullopt;
+    return with_fallback([&] { return ask_daemon(mesh.looking, daemon, records_deadline, tell_app_version, options.name); },
+                         [&] {
+                             if (options.keeps_options)
+                                 throw_failure(failure_code::too_old, "--keep-options needs a newer peerd on the app's gateways");
+                             return std::optional(mesh.app(options.name).versions.at(0));
+                         });
+}
+
+void take_previous_options(app_options& options, const deploy_hooks& hooks, const app_version& previous,
+                           const std::vector<gateway_address>& before, const std::vector<gateway_address>& chosen) {
+    std::string dropped;
+    for (const std::string& each : carry_over(options, previous, chosen.empty() ? before.size() : chosen.size()))
+        dropped.append(dropped.empty() ? "" : ", ").append(each);
+    if (!dropped.empty()) {
+        hooks.on_dropped_options("this deployment drops " + printable(dropped),
+                                 options.keeps_options ? "" : "--keep-options keeps the settings of the previous one");
+    }
+    // The ports that it has were allowed to serve without a token.
+    if (options.keeps_options && !previous.has_token() && chosen.empty()) options.allow_unauthenticated = true;
+}
+
+/// Files and packages belong to a build, so --keep-options cannot keep them.
+void warn_of_dropped_contents(app_directory& mesh, covey::peer_id daemon, const app_options& options) {
+    const bundle_options& given = options.job.bundle;
+    const std::vector<std::string> before =
+        with_fallback([&] { return ask_daemon(mesh.looking, daemon, records_deadline, tell_app_contents, options.name); },
+                      [] { return std::vector<std::string>(); });
+    for (const std::string& each : before) {
+        const char* const dropped = each == build_has_files && given.files.empty() && given.working_directory.empty()
+                                        ? "--files or --working-dir"
+                                    : each == build_has_image && !given.has_image() ? "--image, --conda or --pip"
+                                                                                    : nullptr;
+        if (dropped != nullptr)
+            std::fprintf(stderr, "peerd: warning: the previous build had %s, and this one does not; each build needs its own\n", dropped);
+    }
+}
+
+/// One deployment. Making it has no effect on the cluster.
+class deployment_plan {
+public:
+    deployment_plan(observer& looking, app_options options, const deploy_hooks& hooks)
+        : m_options(completed(std::move(options))),
+          m_given(m_options.job.spec.settings),
+          m_mesh(looking),
+          m_gateways(chosen_gateways(m_mesh, m_options)),
+          m_daemon(m_mesh.first),
+          m_is_new(!m_mesh.apps.contains(m_options.name)) {
+        const std::string& name = m_options.name;
+        if (!m_gateways.empty() || !m_is_new)
+            m_daemon = m_mesh.require_gateway(m_gateways.empty() ? m_mesh.app(name).gateways : m_gateways);
+        m_previous = previous_version(m_mesh, m_daemon, m_options);
+        if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
+        if (m_previous) warn_of_dropped_contents(m_mesh, m_daemon, m_options);
+        if (!m_previous && m_options.keeps_options)
+            std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());
+        if (m_options.keeps_options) check_deploy_options(m_options);
+        m_draft = draft_service(looking, m_daemon, m_options.job, m_options.argv);
+    }
+
+    /// Returns false if the daemon is too old for its part.
+    bool check(const std::set<std::string>& promised_volumes) {
+        require_secrets(m_mesh.looking, m_options.build.secrets);
+        const app_request request = request_for(check_draft(m_mesh.looking, m_draft, promised_volumes));
+        bool is_whole = true;
+        with_fallback([&] { m_mesh.looking.call(covey::on(m_daemon), check_app_request, request); }, [&] { is_whole = false; });
+        return is_whole;
+    }
+
+    void send() { m_request = request_for(send_draft(m_mesh.looking, m_daemon, m_draft)); }
+
+    deployment start(const deploy_hooks& hooks) {
+        if (hooks.before_roll) hooks.before_roll(m_options.name);
+        return roll(m_mesh, m_daemon, m_request);
+    }
+
+    app_outcome::fate undo() {
+        const std::string& name = m_options.name;
+        if (app_directory(m_mesh.looking).app(name).versions.at(0).build.number != m_mesh.app(name).versions.at(0).build.number)
+            throw_failure(failure_code::conflict, "the app was changed meanwhile", "see peerd app list");
+        if (m_is_new) {
+            delete_app(m_mesh.looking, name);
+            return app_outcome::fate::removed;
+        }
+        roll_back(m_mesh.looking, name);
+        return app_outcome::fate::rolled_back;
+    }
+
+private:
+    static app_options completed(app_options options) {
+        complete_options(options);
+        if (!options.keeps_options) check_deploy_options(options);
+        return options;
+    }
+
+    app_request request_for(job_spec spec) const {
+        app_version version{m_options.build, m_options.replicas};
+        version.build.program = spec.program;
+        version.build.blobs = spec.blobs;
+        version.build.argv = spec.argv;
+        version.build.environment = spec.environment;
+        version.build.by = spec.by;
+        version.options.resources = spec.needs.custom;
+        version.options.where = spec.where;
+        if (m_previous && m_options.keeps_options) keep_volume_versions(spec.settings, m_given, *m_previous);
+        version.options.extras = encode_settings(spec.settings);
+        return {m_options.name, m_options.listen, m_gateways, std::move(version), m_options.allow_unauthenticated};
+    }
+
+    app_options m_options;
+    job_settings m_given;  // without those that it keeps
+    app_directory m_mesh;
+    std::vector<gateway_address> m_gateways;
+    covey::peer_id m_daemon;
+    bool m_is_new;
+    std::optional<app_version> m_previous;
+    job_draft m_draft;
+    app_request m_request;
+};
+
+/// Apps with the same image share one build.
+void build_image_once(app_options& app, const std::vector<app_options>& all) {
+    bundle_options& own = app.job.bundle;
+    if (!own.has_image() || app.argv.at(0) == entry_point_word) return;
+    const auto recipe = [](const bundle_options& of) { return std::tie(of.image, of.conda, of.pip, of.working_directory, of.rebuilds); };
+    for (const app_options& other : all) {
+        if (!own.built && recipe(other.job.bundle) == recipe(own)) own.built = other.job.bundle.built;
+    }
+    own.built = build_image(own);
+    if (!app.interpreter.empty() && !own.image.empty() && program_in_image(*own.built, app.interpreter).empty())
+        throw_failure(failure_code::bad_argument, "the image has no " + app.interpreter, "choose one that has it");
+}
+
+std::set<std::string> written_volumes(const std::vector<app_options>& all) {
+    std::set<std::string> names;
+    for (const app_options& app : all) {
+        for (const volume_mount& each : volume_mounts(app.job.spec.settings)) {
+            if (!each.is_read_only) names.insert(each.name.substr(0, each.name.rfind('@')));
+        }
+    }
+    return names;
+}
+
+/// Returns false if it has failed.
+bool try_step(app_outcome& outcome, const std::function<void()>& step) try {
+    step();
+    return true;
+} catch (...) {
+    outcome.failure = current_failure();
+    return false;
+}
+
+/// Takes the step for each app, on so many threads. After a failure, a thread begins no further app, and it returns false.
+bool step_all(std::vector<app_outcome>& outcomes, std::size_t max_threads, const std::function<void(std::size_t)>& step) {
+    std::atomic<std::size_t> next{max_threads};
+    std::atomic<bool> is_well{true};
+    const auto work = [&](std::size_t i) {
+        for (; i < outcomes.size(); i = is_well ? next++ : outcomes.size()) {
+            if (!try_step(outcomes[i], [&] { step(i); })) is_well = false;
+        }
+    };
+    std::vector<std::future<void>> others;
+    for (std::size_t i = 1; i < std::min(max_threads, outcomes.size()); ++i) others.push_back(std::async(std::launch::async, work, i));
+    work(0);
+    for (std::future<void>& each : others) each.get();
+    return is_well;
+}
+
+}  // namespace
+
+deployment deploy(observer& looking, const app_options& options, const deploy_hooks& hooks) {
+    deployment_plan plan(looking, options, hooks);
+    plan.send();
+    return plan.start(hooks);
+}
+
+void check(observer& looking, const app_options& options, const deploy_hooks& hooks) {
+    if (!deployment_plan(looking, options, hooks).check({})) warn_of_partial_check();
+}
+
+deployment roll_back(observer& looking, const std::string& name) {
+    app_directory mesh(looking);
+    return roll(mesh, mesh.require_gateway(mesh.app(name).gateways), {name, {}, {}, {}});
+}
+
+std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const deploy_hooks& hooks, bool is_dry_run) {
+    constexpr std::size_t max_parallel_rolls = 8;
+    std::vector<app_outcome> outcomes(all.size());
+    std::vector<std::unique_ptr<deployment_plan>> plans;
+    const std::set<std::string> promised = written_volumes(all);
+    bool is_check_whole = true;
+    const auto prepare = [&](std::size_t i) {
+        if (std::ranges::count(all, all[i].name, &app_options::name) != 1) throw_misuse("two apps have the name " + all[i].name);
+        build_image_once(all[i], all);
+        plans.push_back(std::make_unique<deployment_plan>(looking, all[i], hooks));
+        if (!plans[i]->check(promised)) is_check_whole = false;
+    };
+    const auto start = [&](std::size_t i) {
+        outcomes[i].result = plans[i]->start(hooks);
+        outcomes[i].state = app_outcome::fate::deployed;
+    };
+    if (!step_all(outcomes, 1, prepare)) return outcomes;
+    if (is_dry_run && !is_check_whole) warn_of_partial_check();
+    if (is_dry_run || !step_all(outcomes, 1, [&](std::size_t i) { plans[i]->send(); })) return outcomes;
+    if (step_all(outcomes, max_parallel_rolls, start)) return outcomes;
+    for (std::size_t i = 0; i < all.size(); ++i) {
+        if (outcomes[i].result) try_step(outcomes[i], [&] { outcomes[i].state = plans[i]->undo(); });
+    }
+    return outcomes;
+}
+
+}  // namespace peerd::client

@@ -1,0 +1,125 @@
+#include <peerd/client/job_draft.hpp>
+
+#include <peerd/bundles/local_program.hpp>
+#include <peerd/bundles/scripts.hpp>
+#include <peerd/client/secrets.hpp>
+#include <peerd/client/volume_client.hpp>
+#include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/rank_spread.hpp>
+#include <peerd/jobs/inline_scripts.hpp>
+#include <peerd/jobs/job_ranks.hpp>
+#include <peerd/jobs/task_set.hpp>
+#include <peerd/launch/job_monitor.hpp>
+
+#include <cstdio>
+#include <fstream>
+#include <iostream>
+
+namespace peerd {
+
+namespace {
+
+/// Returns the stored form of the lines, and sets the tasks.
+std::string read_lines_option(const std::string& path, array_settings& array) {
+    std::ifstream file;
+    if (path != "-") file.open(path, std::ios::binary);
+    std::istream& in = path == "-" ? std::cin : file;
+    std::string text, piece(std::size_t{1} << 20, '\0');
+    while (in && text.size() <= task_lines::max_bytes)
+        text.append(piece, 0, static_cast<std::size_t>(in.read(piece.data(), std::ssize(piece)).gcount()));
+    try {
+        if (in.bad() || (path != "-" && !file.is_open())) throw std::system_error(errno, std::generic_category(), "it cannot be read");
+        task_lines lines = encode_task_lines(text);
+        array.tasks = lines.tasks.text();
+        return std::move(lines.stored);
+    } catch (const std::runtime_error& e) {
+        throw_misuse("--each-line " + path + ": " + e.what());
+    }
+}
+
+}  // namespace
+
+void check_ranks_per_host_option(rank_range range, std::uint64_t per_host) try {
+    check_ranks_per_host(range, per_host);
+} catch (const std::invalid_argument& e) {
+    throw_misuse(e.what());
+}
+
+job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv) {
+    job_spec spec = options.spec;
+    spec.argv = argv;
+    spec.by = own_name();
+    spec.environment = job_environment(options.environment);
+    covey::peer_config parsed;
+    for (const std::string& each : options.resources) parsed.add_resource(each);
+    for (const std::string& each : options.where) parsed.add_label(each);
+    spec.needs.custom.insert(parsed.resources.begin(), parsed.resources.end());
+    spec.where.insert(parsed.labels.begin(), parsed.labels.end());
+    if (options.max_peers != 0 && options.max_peers < spec.peers) throw_misuse("--max-peers must be at least -n");
+    if (options.max_peers != 0) spec.settings.max_peers = options.max_peers;
+    spec.settings.secrets = options.secrets;
+    if (has_ranks(spec)) {
+        check_rank_environment(options.secrets);
+        check_ranks_per_host_option(rank_range_of(spec), spec.settings.ranks_per_host.value_or(1));
+        require_rank_support(looking, daemon, spec.settings.ranks_per_host.has_value());
+    }
+    bundle lines;
+    if (!options.lines_file.empty()) {
+        const std::string stored = read_lines_option(options.lines_file, spec.settings.array);
+        hasher hash;
+        hash.add(stored);
+        spec.settings.array.lines = lines.hash = lines.program = hash.finish();
+        lines.blobs.push_back({lines.hash, stored.size(), {}, stored});
+        if (const std::string interpreter = interpreter_of_lines(spec.argv); !interpreter.empty()) {
+            std::fprintf(stderr,
+                         "peerd: warning: %s reads each line that replaces {line} in its script as code; use $COVEY_TASK_LINE there\n",
+                         interpreter.c_str());
+        }
+    }
+    if (spec.settings.array.parallel && !is_array(spec)) throw_misuse("--parallel needs --array or --each-line");
+    // An earlier version would run the program once, and at once.
+    const bool is_new_kind = has_third_format(spec) || !spec.settings.after_any.empty();
+    for (const covey::member& each : is_new_kind ? state_daemons(looking) : std::vector<covey::member>()) {
+        if (!each.label(job_format_label))
+            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for arrays and --after",
+                          "upgrade its peerd");
+        if (each.label(job_format_label) != "3") continue;
+        if (!spec.settings.after_any.empty())
+            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for --after-any", "upgrade its peerd");
+        if (is_array(spec))
+            std::fprintf(stderr, "peerd: warning: until daemon %s is upgraded, tasks there share their files and outputs\n",
+                         printable(each.name()).c_str());
+    }
+    job_outline outline{spec.environment, has_ranks(spec)};
+    for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
+    for (const auto& each : spec.settings.outputs) outline.outputs.push_back(each.first);
+    bundle files = collect_command_line(spec.argv, options.bundle, outline);
+    spec.program = files.hash;
+    spec.blobs = files.parts();
+    if (!lines.blobs.empty()) spec.blobs.push_back(lines.hash);
+    return {std::move(spec), std::move(files), std::move(lines), options.keeps_volume_versions};
+}
+
+job_draft draft_service(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv) try {
+    return draft_job(looking, daemon, options, argv);
+} catch (const start_failure&) {
+    const failure_report why = current_failure();
+    throw_failure(why.code, why.cause, why.remedy);
+}
+
+job_spec send_draft(observer& looking, covey::peer_id daemon, const job_draft& draft) {
+    job_spec spec = draft.spec;
+    prepare_volumes(looking, spec.settings, draft.keeps_volume_versions);
+    looking.self().run(send_bundle(daemon, draft.files));
+    if (!draft.lines.blobs.empty()) looking.self().run(send_bundle(daemon, draft.lines));
+    return spec;
+}
+
+job_spec check_draft(observer& looking, const job_draft& draft, const std::set<std::string>& promised) {
+    job_spec spec = draft.spec;
+    prepare_volumes(looking, spec.settings, draft.keeps_volume_versions, &promised);
+    client::require_secrets(looking, spec.settings.secrets);
+    return spec;
+}
+
+}  // namespace peerd

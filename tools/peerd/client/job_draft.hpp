@@ -1,0 +1,43 @@
+// Turns the options of a job, schedule or app into what a daemon takes.
+#pragma once
+
+#include <peerd/bundles/bundle.hpp>
+#include <peerd/client/requests.hpp>
+
+#include <set>
+
+namespace peerd {
+
+struct submit_options {
+    mesh_options mesh;
+    job_spec spec;
+    std::vector<std::string> environment;  ///< "NAME=value", or "NAME" for the local value
+    std::vector<std::string> resources;    ///< "name=count"
+    std::vector<std::string> where;        ///< "name=value"
+    std::vector<std::string> secrets;
+    bundle_options bundle;
+    std::string lines_file;       ///< of --each-line
+    std::uint32_t max_peers = 0;  ///< 0: the job does not grow
+    bool keeps_volume_versions = false;
+};
+
+/// As check_ranks_per_host, but throws start_failure.
+void check_ranks_per_host_option(rank_range range, std::uint64_t per_host);
+
+/// A job whose files are collected on this machine. The cluster knows nothing of it yet.
+struct job_draft {
+    job_spec spec;
+    bundle files, lines;
+    bool keeps_volume_versions = false;
+};
+
+/// It builds the image. Throws start_failure for a program that cannot be run.
+job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv);
+/// The same for a program that runs later, so that a failure has no exit code of its own.
+job_draft draft_service(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv);
+/// Creates its volumes, and sends the files that the daemon lacks.
+job_spec send_draft(observer& looking, covey::peer_id daemon, const job_draft& draft);
+/// Returns the same without an effect, and checks its secrets. `promised`: volumes that will exist by then.
+job_spec check_draft(observer& looking, const job_draft& draft, const std::set<std::string>& promised = {});
+
+}  // namespace peerd

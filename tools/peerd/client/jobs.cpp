@@ -1,0 +1,106 @@
+#include <peerd/client/jobs.hpp>
+
+#include <peerd/client/running_volumes.hpp>
+#include <peerd/launch/job_monitor.hpp>
+
+#include <cstdio>
+
+namespace peerd::client {
+
+namespace {
+
+using namespace std::chrono_literals;
+
+job_spec completed(job_spec spec) {
+    job_settings& settings = spec.settings;
+    std::erase_if(settings.after_any, [&settings](const std::string& each) { return std::ranges::count(settings.after, each) != 0; });
+    settings.after.insert(settings.after.end(), settings.after_any.begin(), settings.after_any.end());
+    if (spec.id.empty()) spec.id = "job-" + to_hex(random_id() >> 24, 10);
+    return spec;
+}
+
+}  // namespace
+
+submission submit(observer& looking, const job_request& request) {
+    const covey::peer_id daemon = find_state_daemon(looking);
+    const job_spec spec = completed(send_draft(looking, daemon, draft_job(looking, daemon, request.job, request.argv)));
+    if (request.resumes && !find_submitted(looking, spec.id))
+        std::fprintf(stderr, "peerd: warning: no earlier job %s is known, so --resume starts afresh, with a new journal\n",
+                     spec.id.c_str());
+    submission made;
+    try {
+        made = ask_daemon(looking, daemon, 30min, submit_job, spec, request.resumes);
+    } catch (const covey::error& e) {
+        throw covey::error(covey::errc::unreachable, words_of(e) + "; the job may have been recorded, so retry with --id " + spec.id);
+    }
+    if (made.job.spec.program != spec.program || made.job.spec.argv != spec.argv)
+        std::fprintf(stderr, "peerd: job %s exists with another program or arguments, which are kept\n", spec.id.c_str());
+    return made;
+}
+
+void check(observer& looking, const job_request& request) {
+    const covey::peer_id daemon = find_state_daemon(looking);
+    const job_spec spec = completed(check_draft(looking, draft_job(looking, daemon, request.job, request.argv)));
+    with_fallback([&] { ask_daemon(looking, daemon, records_deadline, check_submission, spec); }, warn_of_partial_check);
+}
+
+job_record require_job(observer& looking, const std::string& id) {
+    std::optional<job_record> job = find_submitted(looking, id);
+    if (!job) throw_failure(failure_code::not_found, "no job " + id + " was submitted", "`peerd ps --all` lists the jobs");
+    return std::move(*job);
+}
+
+job_record await_job(observer& looking, const std::string& id, job_phase phase, std::optional<double> timeout_s) {
+    const std::function<bool()> is_late = timer_for(timeout_s);
+    require_job(looking, id);
+    job_record job = wait_for_job(looking, looking.options(), id, std::nullopt, [&](const job_record* seen) {
+        if (seen != nullptr && seen->phase >= phase) return true;
+        if (is_late())
+            throw_failure(failure_code::timed_out, "job " + id + " has not reached that state in time", "it goes on, so wait again");
+        return false;
+    });
+    add_unrecorded_losses(looking, job);
+    return job;
+}
+
+data_losses losses_of(const job_record& job) {
+    data_losses all;
+    for (const auto& [cause, kind] : job.spec.settings.progress.losses) all.push_back({kind, cause});
+    return all;
+}
+
+std::string read_log(observer& looking, const std::string& id) {
+    std::string text;
+    log_options how;
+    how.reader = [&text](const std::string& lines) { text += lines; };
+    print_job_log(looking, require_job(looking, id), false, how);
+    return text;
+}
+
+std::optional<job_record> find_unless_direct(observer& looking, const std::string& id) try {
+    return find_submitted(looking, id);
+} catch (const covey::remote_error&) {
+    if (id.size() == 8 && id.find_first_not_of("0123456789abcdef") == std::string::npos) return std::nullopt;
+    throw;
+}
+
+stopping_job stop(observer& looking, const std::string& id) {
+    const std::string by = own_name();
+    stopping_job result{{}, find_unless_direct(looking, id).has_value()};
+    if (result.was_submitted) {
+        const std::optional<job_record> job = ask_daemon(looking, find_state_daemon(looking), records_deadline, stop_job, id, by);
+        if (!job) throw_failure(failure_code::conflict, "job " + id + " has already ended");
+        for (const job_share& share : job->shares) {
+            if (job->phase == job_phase::running) result.machines.push_back(share.name);
+        }
+        return result;
+    }
+    for_each_machine(looking, [&](const covey::member& m) {
+        if (!is_user_of(looking.options()) && looking.call(covey::on(m.id(), {.deadline = 5s}), end_job, id, by, false))
+            result.machines.push_back(m.name());
+    });
+    if (result.machines.empty()) throw_failure(failure_code::not_found, "no job " + id + " runs there", "`peerd ps` lists those that do");
+    return result;
+}
+
+}  // namespace peerd::client

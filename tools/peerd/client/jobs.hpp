@@ -1,0 +1,34 @@
+// The requests for jobs.
+#pragma once
+
+#include <peerd/client/job_draft.hpp>
+#include <peerd/jobs/job_service.hpp>
+
+namespace peerd::client {
+
+struct job_request {
+    submit_options job;
+    std::vector<std::string> argv;
+    bool resumes = false;
+};
+submission submit(observer& looking, const job_request& request);
+/// Throws what `submit` would, and changes nothing.
+void check(observer& looking, const job_request& request);
+
+job_record require_job(observer& looking, const std::string& id);
+/// Returns when the job has ended, or has reached that phase. It outlasts the loss of daemons.
+job_record await_job(observer& looking, const std::string& id, job_phase phase = job_phase::succeeded,
+                     std::optional<double> timeout_s = {});
+data_losses losses_of(const job_record& job);
+/// Returns the lines of both streams so far.
+std::string read_log(observer& looking, const std::string& id);
+
+struct stopping_job {
+    std::vector<std::string> machines;
+    bool was_submitted = false;
+};
+stopping_job stop(observer& looking, const std::string& id);
+/// Jobs of `peerd run` need no quorum, so for their ids this returns nothing when the records cannot be read.
+std::optional<job_record> find_unless_direct(observer& looking, const std::string& id);
+
+}  // namespace peerd::client

@@ -1,0 +1,39 @@
+#include <peerd/client/schedules.hpp>
+
+#include <peerd/launch/job_monitor.hpp>
+
+#include <algorithm>
+
+namespace peerd::client {
+
+stored_schedule store_schedule(observer& looking, const schedule_request& request) {
+    const covey::peer_id daemon = find_state_daemon(looking);
+    const job_spec spec = send_draft(looking, daemon, draft_service(looking, daemon, request.job, request.argv));
+    const bool replaces = std::ranges::count(looking.call(covey::on(daemon), list_schedules), request.name, &schedule_summary::name) != 0;
+    return {looking.call(covey::on(daemon), add_schedule, request.name, request.rule, spec), replaces};
+}
+
+void check(observer& looking, const schedule_request& request) {
+    const covey::peer_id daemon = find_state_daemon(looking);
+    const job_spec spec = check_draft(looking, draft_service(looking, daemon, request.job, request.argv));
+    with_fallback([&] { looking.call(covey::on(daemon), check_schedule, request.name, request.rule, spec); },
+                  [&] {
+                      cron_expression(request.rule.cron).next_after(0, time_zone(request.rule.zone));
+                      warn_of_partial_check();
+                  });
+}
+
+std::vector<schedule_summary> all_schedules(observer& looking) {
+    return looking.call(covey::on(find_state_daemon(looking)), list_schedules);
+}
+
+std::string fire_schedule(observer& looking, const std::string& name, bool is_forced) {
+    return looking.call(covey::on(find_state_daemon(looking)), run_schedule, name, own_name(), is_forced);
+}
+
+void delete_schedule(observer& looking, const std::string& name) {
+    if (!looking.call(covey::on(find_state_daemon(looking)), remove_schedule, name))
+        throw_failure(failure_code::not_found, "there is no schedule " + name);
+}
+
+}  // namespace peerd::client

@@ -1,0 +1,46 @@
+#include <peerd/client/secrets.hpp>
+
+#include <peerd/apps/secrets.hpp>
+#include <peerd/client/app_directory.hpp>
+
+#include <cstdio>
+
+namespace peerd::client {
+
+std::vector<std::string> secret_names(observer& looking) { return looking.call(covey::on(find_state_daemon(looking)), list_secrets); }
+
+void require_secrets(observer& looking, const std::vector<std::string>& names) {
+    const auto is_checked = [](const std::string& name) { return name != functions_key_secret && owner_in(name).empty(); };
+    if (std::ranges::none_of(names, is_checked)) return;
+    const std::vector<std::string> known = secret_names(looking);
+    for (const std::string& each : names) {
+        if (is_checked(each) && std::ranges::count(known, each) == 0)
+            throw_failure(failure_code::not_found, "there is no secret " + each, "add it with peerd secret set");
+    }
+}
+
+bool store_secret(observer& looking, const std::string& name, const std::string& value) {
+    const covey::call_options there = covey::on(find_state_daemon(looking));
+    const bool replaces = std::ranges::count(looking.call(there, list_secrets), name) != 0;
+    looking.call(there, set_secret, name, value);
+    return replaces;
+}
+
+void delete_secret(observer& looking, const std::string& name) {
+    const covey::peer_id daemon = find_state_daemon(looking);
+    const std::vector<std::string> users = looking.call(covey::on(daemon), list_secret_users, name);
+    if (!looking.call(covey::on(daemon), remove_secret, name)) throw_failure(failure_code::not_found, "there is no secret " + name);
+    for (const std::string& user : users)
+        std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(), name.c_str());
+    const auto is_too_old = [&](const covey::member& each) { return !knows_fourth_app_format(looking, each.id()); };
+    if (!users.empty() && without_owner(name) == token_secret && std::ranges::any_of(state_daemons(looking), is_too_old))
+        std::fputs("peerd: warning: gateways with an earlier peerd still accept the token; to revoke it, set another\n", stderr);
+}
+
+std::string functions_key(observer& looking) {
+    return with_fallback(
+        [&] { return looking.call(covey::on(find_state_daemon(looking)), tell_functions_key); },
+        []() -> std::string { throw_failure(failure_code::too_old, "Python functions need a newer peerd on all daemons"); });
+}
+
+}  // namespace peerd::client

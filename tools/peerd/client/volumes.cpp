@@ -1,0 +1,109 @@
+#include <peerd/client/volumes.hpp>
+
+#include <peerd/storage/counted_storage.hpp>
+#include <peerd/storage/volume_mounts.hpp>
+
+namespace peerd::client {
+
+namespace {
+
+void check_unused(storage_client& client, const covey::storage::store& store, const std::string& name) {
+    client.ask(require_unused_volume, name, client.self().run(store.sub(covey::durable::detail::user_prefix).list()));
+}
+
+/// On a full storage, it removes contents until the mark fits. Returns false if that was there already.
+bool mark_as_deleted(storage_client& client, const covey::storage::store& store) {
+    std::optional<std::vector<std::string>> chunks;
+    for (;;) {
+        try {
+            return client.self().run(store.create(volumes::deleting_key, covey::bytes_view()));
+        } catch (const covey::storage::storage_error& e) {
+            if (!is_storage_full(e)) throw;
+            if (!chunks) chunks = client.self().run(store.list(volumes::chunk_prefix));
+            if (chunks->empty()) throw;
+        }
+        client.self().run(store.remove(chunks->back()));
+        chunks->pop_back();
+    }
+}
+
+/// A job that comes after the mark cannot mount the volume, and one that came before it is seen by the second check.
+void delete_whole_volume(storage_client& client, const covey::storage::store& store, const std::string& name) {
+    using covey::durable::detail::deleting_key;
+    const bool is_first_attempt = mark_as_deleted(client, store);
+    try {
+        check_unused(client, store, name);
+    } catch (const std::exception&) {
+        if (is_first_attempt) client.self().run(store.remove(deleting_key));
+        throw;
+    }
+    std::vector<std::string> keys = client.self().run(store.list());
+    std::erase(keys, deleting_key);
+    client.remove_keys(store, keys);
+    client.self().run(store.remove(deleting_key));
+    if (keys.empty() && is_first_attempt) std::fputs("peerd: warning: that storage had nothing of this volume\n", stderr);
+}
+
+}  // namespace
+
+std::vector<volume_summary> list_volumes(storage_client& client) {
+    std::vector<volume_summary> all;
+    for (const storage_site& site : client.sites()) {
+        std::set<std::string> names;
+        for (const std::string& folder : client.backend(site)->folders("volumes/")) names.insert(folder.substr(0, folder.find('/')));
+        for (const std::string& name : names) {
+            try {
+                const volumes::volume_store volume = read_volume(client.looking(), site, name);
+                client.self().run(volume.require_finished());
+                if (volume.version() != 0) all.push_back({name, storage_text(site), volume.version(), count_files(volume.files())});
+            } catch (const covey::storage::storage_error& e) {
+                std::fprintf(stderr, "peerd: warning: %s\n", printable(e.what()).c_str());
+                all.push_back({name, storage_text(site)});
+            }
+        }
+    }
+    return all;
+}
+
+volumes::file_set list_files(storage_client& client, const storage_options& options) {
+    const named_volume found = find_named_volume(client, options);
+    const volumes::file_set files = client.self().run(found.store.value().files_at(found.version.value_or(found.store.value().version())));
+    volumes::file_set chosen = select_files(files, path_in_volume(options.item), options.name);
+    std::erase_if(chosen, [&files](const auto& each) { return volumes::has_files_below(files, each.first); });
+    return chosen;
+}
+
+file_count remove_files(storage_client& client, const storage_options& options) {
+    const storage_site site = options.daemon.empty() ? client.ask(find_volume, options.name, false) : client.sites().front();
+    if (site.daemon == 0 && volumes::split_version(options.name))
+        throw_failure(failure_code::not_found, "there is no volume " + printable(options.name), "`peerd volume prune` removes versions");
+    if (site.daemon == 0) throw_no_volume(options.name);
+    const covey::storage::store store = client.open(site, volume_folder(options.name));
+    check_unused(client, store, options.name);
+    if (options.item.empty()) {
+        delete_whole_volume(client, store, options.name);
+        client.ask(forget_volume, options.name, site.daemon);
+        return {options.name};
+    }
+    volumes::volume_store volume = read_volume(client.looking(), site, options.name);
+    if (volume.version() == 0) throw_no_volume(options.name);
+    const volumes::file_set chosen = select_files(volume.files(), path_in_volume(options.item), options.name);
+    volumes::file_changes removals;
+    for (const auto& each : chosen) removals[each.first] = std::nullopt;
+    client.self().run(volume.commit(&removals));
+    return {options.name, volume.version(), count_files(chosen)};
+}
+
+pruned_volume prune_versions(storage_client& client, const storage_options& options) {
+    named_volume found = find_named_volume(client, options);
+    if (found.version)
+        throw_failure(failure_code::bad_argument, "a whole volume is pruned",
+                      "write " + printable(found.name) + ", and choose with --keep");
+    if (const std::optional<std::string> old = find_daemon_of_first_format(state_daemons(client.looking())))
+        throw_failure(failure_code::too_old, "daemon " + printable(*old) + " could not read a pruned volume", "upgrade its peerd");
+    const std::function<std::vector<volumes::volume_pin>()> find_pins = [&] { return client.ask(find_volume_pins, found.name); };
+    const volumes::prune_result done = client.self().run(volumes::prune_volume(&found.store.value(), options.count, &find_pins));
+    return {found.name, found.store.value().version(), done};
+}
+
+}  // namespace peerd::client

@@ -1,0 +1,114 @@
+#include <peerd/common/failure.hpp>
+
+#include <peerd/launch/process.hpp>
+
+#include <covey/core/error.hpp>
+
+#include <algorithm>
+#include <array>
+#include <charconv>
+#include <string_view>
+#include <utility>
+
+namespace peerd {
+
+/// A call sends only the type's name and the text of an exception. So this number has twice the code, and 1 if the text ends with a
+/// remedy. The name is part of the wire format.
+template <int Number>
+struct coded_error : request_error {
+    explicit coded_error(const request_error& error) : request_error(error) {}
+};
+
+namespace {
+
+constexpr std::array failure_names{"failed",      "bad_argument", "not_found",  "conflict",      "auth_failed",  "too_old",
+                                   "unreachable", "timed_out",    "overloaded", "insecure_bind", "start_failed", "commit_failed"};
+constexpr std::string_view before_remedy = "; ";
+
+template <int Number = 0>
+[[noreturn]] void throw_coded(int number, const request_error& error) {
+    if constexpr (Number + 1 < 2 * std::ssize(failure_names)) {
+        if (number != Number) throw_coded<Number + 1>(number, error);
+    }
+    throw coded_error<Number>(error);
+}
+
+failure_report split_message(failure_code code, const std::string& message, std::size_t cause_bytes) {
+    const bool has_remedy = cause_bytes < message.size();
+    return {code, message.substr(0, cause_bytes), has_remedy ? message.substr(cause_bytes + before_remedy.size()) : "", message};
+}
+
+/// Translates a failure that has only a text, as all do that daemons up to 0.5 send. No other code may look into a message.
+failure_report translate_message(const std::string& message, failure_code code = failure_code::failed) {
+    using phrase = std::pair<std::string_view, failure_code>;
+    constexpr std::array starts{phrase{"there is no ", failure_code::not_found},
+                                phrase{"not allowed: ", failure_code::auth_failed},
+                                phrase{"unknown time zone ", failure_code::bad_argument},
+                                phrase{"other machines can reach ", failure_code::insecure_bind},
+                                phrase{"these options need a newer peerd", failure_code::too_old},
+                                phrase{"the program ", failure_code::start_failed},
+                                phrase{"cannot place a replica: ", failure_code::start_failed},
+                                phrase{"the app ", failure_code::conflict}};
+    constexpr std::array verbs{"add ", "ask ",   "check ", "give ", "install ", "leave ",   "make ", "remove ", "retry ", "run ",   "see ",
+                               "set ", "start ", "stop ",  "to ",   "try ",     "upgrade ", "use ",  "wait ",   "write ", "`peerd "};
+    for (const auto& [start, meaning] : starts) {
+        if (code == failure_code::failed && message.starts_with(start)) code = meaning;
+    }
+    const std::size_t last = message.rfind(before_remedy);
+    const std::string rest = last != std::string::npos ? message.substr(last + before_remedy.size()) : "";
+    const bool is_advice = std::ranges::any_of(verbs, [&rest](const char* each) { return rest.starts_with(each); });
+    return split_message(code, message, is_advice ? last : std::string::npos);
+}
+
+failure_report read_remote_error(const covey::remote_error& error) {
+    constexpr std::string_view start = "peerd::coded_error<";
+    const std::string& type = error.type_name();
+    if (!type.starts_with(start)) return translate_message(error.message());
+    std::size_t number = 0;
+    std::from_chars(type.data() + start.size(), type.data() + type.size(), number);
+    const auto code = number / 2 < failure_names.size() ? static_cast<failure_code>(number / 2) : failure_code::failed;
+    return split_message(code, error.message(), number % 2 != 0 ? error.message().rfind(before_remedy) : std::string::npos);
+}
+
+failure_code code_of_library(const covey::error& error) {
+    using covey::errc;
+    switch (static_cast<errc>(error.code().value())) {
+        case errc::unreachable: return failure_code::unreachable;
+        case errc::timed_out: return failure_code::timed_out;
+        case errc::unknown_function: return failure_code::too_old;
+        case errc::auth_failed:
+        case errc::wrong_cluster: return failure_code::auth_failed;
+        case errc::bad_address:
+        case errc::bad_argument: return failure_code::bad_argument;
+        case errc::insecure_bind: return failure_code::insecure_bind;
+        case errc::address_in_use: return failure_code::conflict;
+        case errc::overloaded: return failure_code::overloaded;
+        default: return failure_code::failed;
+    }
+}
+
+}  // namespace
+
+const char* code_name(failure_code code) { return failure_names.at(static_cast<std::size_t>(code)); }
+
+void throw_failure(failure_code code, const std::string& cause, const std::string& remedy) {
+    throw_coded(2 * static_cast<int>(code) + (remedy.empty() ? 0 : 1), request_error(code, cause, remedy));
+}
+
+failure_report current_failure() {
+    try {
+        throw;
+    } catch (const request_error& e) {
+        return split_message(e.code(), e.what(), e.cause_bytes());
+    } catch (const covey::remote_error& e) {
+        return read_remote_error(e);
+    } catch (const covey::error& e) {
+        return translate_message(e.what(), code_of_library(e));
+    } catch (const start_failure& e) {
+        return translate_message(e.what, e.exit_code == 2 ? failure_code::bad_argument : failure_code::start_failed);
+    } catch (const std::exception& e) {
+        return translate_message(e.what());
+    }
+}
+
+}  // namespace peerd

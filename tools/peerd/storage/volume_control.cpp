@@ -1,0 +1,138 @@
+// The part of job_volumes that takes a client's orders, and keeps track of losses.
+#include <peerd/storage/volume_control.hpp>
+
+#include <peerd/apps/app_service.hpp>
+#include <peerd/common/failure.hpp>
+#include <peerd/hosting/job_freezer.hpp>
+#include <peerd/storage/volume_share.hpp>
+
+#include <covey/call/expose.hpp>
+#include <covey/sched/blocking.hpp>
+#include <covey/task/schedule.hpp>
+
+namespace peerd {
+
+namespace {
+
+bool is_subject_of(const volume_order& order, const std::string& job) {
+    return order.is_app ? is_replica_id(job) && app_of_replica(job) == order.name : array_of_batch(job) == order.name;
+}
+
+}  // namespace
+
+void job_volumes::result::add_loss(const char* kind, const std::string& cause) {
+    const auto is_alike = [kind](const auto& each) { return each.first.kind == kind; };
+    const std::lock_guard lock(losses_mutex);
+    if (std::ranges::count_if(losses, is_alike) >= max_losses_of_kind) losses.erase(std::ranges::find_if(losses, is_alike));
+    losses.emplace_back(data_loss{kind, cause, 0, random_id()}, steady_ms());
+}
+
+data_losses job_volumes::result::losses_within(std::int64_t max_age_ms) const {
+    data_losses found;
+    const std::lock_guard lock(losses_mutex);
+    for (const auto& [loss, at] : losses) {
+        if (const std::int64_t age = (steady_ms() - at).count(); age <= max_age_ms) found.emplace_back(loss).age_ms = age;
+    }
+    return found;
+}
+
+covey::task<void> job_volumes::share::record_losses() {
+    data_losses all = m_result->losses_within(INT64_MAX);
+    const std::uint64_t latest = all.empty() ? 0 : all.back().id;
+    if (std::exchange(m_recorded_loss, latest) == latest && !m_has_ended.is_set()) all.clear();
+    return m_owner.m_jobs.add_losses(m_result->job, std::move(all));
+}
+
+covey::task<void> job_volumes::share::serve_commit(std::shared_ptr<share> self, std::shared_ptr<ordered_commit> order) {
+    constexpr int max_waits = 100;
+    try {
+        for (int i = 0; i < max_waits && self->roots().is_changing && !self->is_ending(); ++i)
+            co_await covey::schedule_after(std::chrono::milliseconds(20));
+        std::string failure;
+        if (!self->is_ending() && (self->m_leads || !self->m_commits_jointly)) failure = co_await self->commit_once();
+        if (self->is_ending()) {
+            co_await self->m_result->is_done.wait();
+            failure = self->m_result->failure;
+        }
+        const auto alone = co_await self->m_committing.lock();
+        for (mounted_volume& each : self->m_volumes) {
+            if (each.tracker() != nullptr) order->versions[each.how().name] = each.store().version();
+        }
+        order->failure = failure;
+    } catch (const std::exception& e) {
+        order->failure = std::string("cannot commit the volumes: ") + e.what();
+    }
+    order->is_done.set();
+}
+
+/// The commit is a task of the daemon, so that a client which leaves does not interrupt it.
+covey::task<void> job_volumes::share::commit_now(volume_answer* answer) {
+    if (!m_has_started) co_return;
+    const auto order = std::make_shared<ordered_commit>();
+    m_tasks.spawn(serve_commit(shared_from_this(), order));
+    co_await order->is_done.wait();
+    if (answer->failure.empty()) answer->failure = order->failure;
+    for (const auto& [name, version] : order->versions) answer->versions[name] = std::max(answer->versions[name], version);
+}
+
+covey::task<bool> job_volumes::share::differs_from_volumes() {
+    if (!m_has_started) co_return true;
+    const auto alone = co_await m_committing.lock();
+    for (mounted_volume& each : m_volumes) {
+        co_await each.store().refresh();
+        if (each.lacks_commits()) co_return true;
+    }
+    const std::function<bool()> look = [this] { return has_open_writes(); };
+    co_return co_await covey::blocking(look);
+}
+
+bool job_volumes::share::has_open_writes() {
+    const folder_tracker::inode_finder find_mapped = [this] { return mapped_inodes(roots()); };
+    return std::ranges::any_of(m_volumes,
+                               [&](mounted_volume& each) { return each.tracker() != nullptr && each.tracker()->is_written(find_mapped); });
+}
+
+covey::task<void> job_volumes::share::await_last_commit(volume_answer* answer) {
+    if (!m_has_started || !m_has_main) co_return;
+    co_await m_result->is_done.wait();
+    if (answer->failure.empty()) answer->failure = m_result->failure;
+}
+
+covey::task<volume_answer> job_volumes::control(volume_order order) {
+    volume_answer answer;
+    std::vector<std::shared_ptr<share>> chosen = shares(), retired;
+    std::erase_if(chosen, [&order](const auto& each) { return each->is_done() || !is_subject_of(order, each->state().job); });
+    for (const auto& each : chosen) {
+        if (order.action == volume_action::commit) co_await each->commit_now(&answer);
+        bool must_end = order.action == volume_action::reload;
+        if (order.action == volume_action::refresh) must_end = co_await each->differs_from_volumes();
+        if (must_end) retired.emplace_back(each)->retire();
+    }
+    for (const auto& each : retired) co_await each->await_last_commit(&answer);
+    for (const auto& each : results()) {
+        if (!is_subject_of(order, each->job)) continue;
+        if (const std::shared_ptr<share> source = each->source.lock(); source && !source->is_done())
+            ++(source->is_ending() ? answer.ending : answer.running);
+        for (data_loss& loss : each->losses_within(order.max_age_ms)) answer.losses.push_back(std::move(loss));
+    }
+    co_return answer;
+}
+
+covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order) {
+    const caller who = require_submitter(ctx);
+    order.name = who.own(order.name);
+    if (order.action > volume_action::reload) throw_failure(failure_code::too_old, "the daemon lacks this operation", "upgrade its peerd");
+    if (order.action > volume_action::commit && !order.is_app)
+        throw_failure(failure_code::bad_argument, "a job gets its volumes when it starts", "stop it, and use `peerd rerun`");
+    if (order.action == volume_action::reload) {  // also those without volumes
+        state_service<app_service>().replicas().retire(
+            [&order](const replica_report& each) { return each.has_main && is_subject_of(order, each.id); });
+    }
+    volume_answer answer = co_await state_service<job_volumes>().control(order);
+    for (const auto& [name, version] : std::exchange(answer.versions, {})) answer.versions[who.shown(name)] = version;
+    co_return answer;
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::control_volumes>;

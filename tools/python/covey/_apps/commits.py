@@ -1,0 +1,47 @@
+"""Commits the volumes of a function, and tells the script what was lost."""
+
+import time
+from collections.abc import Iterable
+from typing import Literal
+
+from .._control import Client, Loss, warn
+from .._control_errors import NotFoundError, error_for
+from .._exceptions import CodeMismatchError
+from .routes import Route
+from .values import dump_json, sign
+
+_EARLIER_S = 3600  # for the calls that another script has spawned
+
+
+def order(route: Route, verb: str, token: str) -> None:
+    """Sends "expire" or "retire" to one replica."""
+    route.request("PUT", f"/{verb}", token, dump_json({"signature": sign(route.key() or "", verb, route.name)}))
+
+
+def report_losses(losses: Iterable[tuple[Route, Loss]], may_raise: bool = True) -> None:
+    """Reports each once. It raises for a commit that has failed while this process has used the app, and otherwise warns."""
+    failed = []
+    for route, loss in losses:
+        if loss.id in route.reported_losses:
+            continue
+        route.reported_losses.add(loss.id)
+        if may_raise and loss.kind == "failed_commit" and loss.age_s <= time.monotonic() - route.began:
+            failed.append(f"app {route.name}: {loss.cause}")
+        else:
+            warn(f"app {route.name}: {loss.cause}")
+    if failed:
+        cause = "\n".join(failed)
+        raise error_for("commit_failed", cause, "see `peerd volume kept`", cause)
+
+
+def commit(client: Client, route: Route, op: Literal["app.refresh", "app.reload"], token: str) -> None:
+    try:
+        done = client.commit(op, route.name, time.monotonic() - route.began + _EARLIER_S)
+    except NotFoundError as error:  # as a call does
+        raise error_for("unknown_function", error.cause, error.remedy, kind=CodeMismatchError) from None
+    if done.has_stale_replica:
+        try:
+            order(route, "retire", token)
+        except CodeMismatchError:
+            raise error_for("too_old", f"app {route.name}: its daemon cannot restart an ASGI app", "upgrade its peerd") from None
+    report_losses((route, each) for each in done.losses)
