@@ -10,17 +10,15 @@ from support import PEERD, run, script, write
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
 APP = """
-import os, pathlib, shutil
+import atexit, os, pathlib, shutil
 import covey
 app = covey.App("files")
-held = []
 
 @app.function(volumes={"data": "vol"})
 def store(name, closes=True):
-    held.append(open(f"data/{name}", "w"))
-    held[-1].write(name)
-    if closes:
-        held.pop().close()
+    file = open(f"data/{name}", "w")
+    file.write(name)
+    file.close() if closes else atexit.register(file.close)
     return os.getpid()
 """
 
