@@ -213,7 +213,42 @@ def mixed_client():
     peerd("wait", "loud", program=OLD)
 
 
-CASES = [upgrade, upgrade_app] + [mixed_app] * HAS_RANKS + [mixed_client] * HAS_FUNCTIONS
+FUNCTIONS = """
+import os, covey
+app = covey.App("files")
+
+@app.function(volumes={"v": "files"})
+def write(name):
+    open(f"v/{name}", "w").close()
+
+@app.function(volumes={"v:ro": "files"})
+def read():
+    return sorted(os.listdir("v"))
+
+with app.run():
+    for names in (["a"], ["a", "b"]):
+        write.call(names[-1])
+        write.commit()
+        read.reload()
+        assert read.call() == names
+"""
+
+
+def old_daemon_with_functions():
+    """This build's Python package commits and reloads on an old daemon."""
+    python = Path(PEERD).parents[1] / "python/bin/python"
+    if not python.exists():
+        print("SKIPPED: functions on an old daemon, because this build has no Python package")
+        return
+    peerd("keygen", "key")
+    os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd())
+    os.environ["COVEY_ADDRESS"] = start(OLD, "a").address
+    Path("functions.py").write_text(FUNCTIONS)
+    subprocess.run([python, "functions.py"], check=True, timeout=240)
+    assert not client().apps()
+
+
+CASES = [upgrade, upgrade_app] + [mixed_app] * HAS_RANKS + [mixed_client, old_daemon_with_functions] * HAS_FUNCTIONS
 for each in CASES:
     if sys.argv[2:] in ([], [each.__name__]):
         run_case(each)
