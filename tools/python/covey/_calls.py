@@ -4,14 +4,14 @@ import pickle
 from collections.abc import Callable
 from typing import Any
 
-from . import _globals, _native, _pickling, _sharing
+from . import _globals, _libraries, _native, _pickling, _sharing
 from ._code import Published
 from ._future import Future
 from ._objects import Ref
-from ._options import Options
+from ._options import DEFAULT, Options
 from ._pickling import PROTOCOL, Links
 from ._protocol import ATOMS
-from ._session import Session
+from ._session import Session, kept
 
 _are_atoms = ATOMS.issuperset
 
@@ -44,7 +44,10 @@ def dump_call(
     links: Links | None = None
     if not kwargs and not retry_on and type(target) in ATOMS and _are_atoms(map(type, args)):
         data = pickle.dumps((target, args, None, ()), PROTOCOL)
+        if target is not None:
+            _libraries.refresh()
     else:
+        _libraries.refresh()
         args = tuple(_ValueOf(each) if type(each) is Ref else each for each in args)
         kwargs = {name: _ValueOf(each) if type(each) is Ref else each for name, each in kwargs.items()}
         links = [], [], []
@@ -74,6 +77,21 @@ def start(
     kwargs: dict[str, Any],
     initializer: _native.Code | None = None,
 ) -> _native.Call:
+    if type(function) is Published and function.instances:
+        function = function.for_arguments(args)
     code = session.code.code_of(function)
     data, links = dump_call(session, function if code is None else None, args, kwargs, options.retry_on)
     return session.native.call(options.native, group, code, session.code.context(), initializer, data, links)
+
+
+def _first(values: list[Any]) -> Any:
+    return values[0]
+
+
+def _future_of_value(value: Any) -> Future[Any]:
+    """Returns a future in place of one whose result is only in the process that has pickled it."""
+    session = kept()
+    return Future(start(session, DEFAULT.updated({"retries": 0}), session.calls, _first, ([value],), {}), session)
+
+
+Future._from_value = _future_of_value

@@ -13,16 +13,13 @@ from typing import Any
 
 from . import _native
 from ._protocol import CANCEL, INTERRUPT, PRINTED, WARNING
+from ._running import Interrupted
 
 HAS_LINKS, HAS_PRINTER, IS_FROM_SCRIPT, REPORTS_START, ENDS_BATCH, IS_SHARED = 1, 2, 4, 8, 16, 32
 INTERRUPT_SIGNAL = signal.SIGRTMIN + 2  # says that there is something to read
 _INCOMING = struct.Struct("=6Q2BHI")
 _OUTGOING = struct.Struct("=2Q2B6x")
 _READ_SIZE = 1 << 14
-
-
-class Interrupted(BaseException):
-    """Raised in a method that is cancelled, or has reached its time limit."""
 
 
 class Job:
@@ -206,7 +203,12 @@ def send_output(kind: int, data: bytes) -> bool:
     return job is not None
 
 
+def warn_without_script(text: str) -> None:
+    """A tuning trial replaces this, because its output goes to a file."""
+    print(f"covey: warning: {text}", file=sys.stderr, flush=True)
+
+
 def warn(text: str) -> None:
     """Warns the script, or else on this process's standard error, which the launcher shows."""
     if not send_output(WARNING, text.encode(errors="backslashreplace")):
-        print(f"covey: warning: {text}", file=sys.stderr, flush=True)
+        warn_without_script(text)

@@ -12,13 +12,14 @@ import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _assignments, _globals, _modules, _native, _pickling, _settings
+from . import _assignments, _globals, _guards, _libraries, _modules, _native, _pickling, _settings
 from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
 REUSABLE = 1  # this bit of a key says that a worker may keep the loaded function, and not only its pickle
 _MISSING = object()
 _MAX_FUNCTIONS = 512
+_MAX_REPEATED_BYTES = 16 << 10
 
 
 class Wrapper:
@@ -37,12 +38,21 @@ def _global_names(code: types.CodeType) -> Iterator[str]:
             yield from _global_names(constant)
 
 
+def _is_self_contained(function: Any) -> bool:
+    """Returns whether it can reach only its arguments, so that no module or library matters while those are numbers and text."""
+    function = function.__wrapped__ if isinstance(function, Wrapper) else function
+    if type(function) is not types.FunctionType or function.__closure__ or function.__defaults__ or function.__kwdefaults__:
+        return False
+    return not any(each.co_names for each in _guards.with_inner_code(function.__code__))
+
+
 class _Captured:
     """The variables that a function's pickle contains. Their values cannot change, so it stays right until one is assigned."""
 
     def __init__(self, root: Any = None) -> None:
         """It does not keep `root` alive, unless that refers to itself."""
         self._root = id(root)
+        self.is_self_contained = _is_self_contained(root)
         self._variables: list[tuple[dict[str, Any], str, Any]] = []
         self._attributes: list[tuple[Any, str, Any]] = []
         self._seen: set[int] = set()
@@ -74,6 +84,8 @@ class _Captured:
         return is_importable(value, value) or (kind is types.FunctionType and self._add_function(value))
 
     def _add_function(self, function: types.FunctionType) -> bool:
+        if _globals.lists_subclasses(function.__code__):
+            return False
         names = {*_global_names(function.__code__), *(_globals.names_in_queries(function.__code__) or ())}
         variables = [(function.__globals__, name) for name in names]
         variables += [(each, name) for each in (function.__kwdefaults__ or {}, function.__dict__) for name in each]
@@ -102,8 +114,21 @@ def _check_imported_generators(function: Any) -> None:
 class Published:
     """A function as it was pickled once, for all calls of a map."""
 
-    def __init__(self, code: _native.Code) -> None:
-        self.code = code
+    def __init__(self, code: _native.Code, function: Any = None, instances: dict[int, Any] | None = None) -> None:
+        """`function` is None if it is too large to be sent with each call. `instances` are as for `_globals.dump`."""
+        self.code, self._function, self.instances = code, function, instances or {}
+
+    def for_arguments(self, args: tuple[Any, ...]) -> Any:
+        """Returns the function itself if it has captured one of the arguments, which only a common pickle preserves."""
+        if self.instances.keys().isdisjoint(map(id, args)):
+            return self
+        if self._function is None:
+            _globals.warn_once(
+                "map()",
+                "an argument of this map is also in the function's globals, and arrives as a copy that does not equal the one there; "
+                "pass an index or key instead",
+            )
+        return self if self._function is None else self._function
 
 
 class Publisher:
@@ -130,12 +155,15 @@ class Publisher:
 
     def code_of(self, function: Callable[..., Any] | Published) -> _native.Code | None:
         """Returns None if the function is to be pickled with the arguments, as a lambda or closure is when it is used for the first time."""
-        _assignments.check(function)
-        known = self._functions.get(id(function))
-        if known is not None and known[1] is not None and known[1].is_current():
-            return known[2]
         if isinstance(function, Published):
             return function.code
+        known = self._functions.get(id(function))
+        is_current = known is not None and known[1] is not None and known[1].is_current()
+        if not is_current or not known[1].is_self_contained:  # type: ignore[index, union-attr]
+            _assignments.check(function)
+            _libraries.refresh()
+        if known is not None and is_current:
+            return known[2]
         if not isinstance(function, (types.FunctionType, types.BuiltinFunctionType, type, Wrapper)):
             return None
         if len(self._functions) >= _MAX_FUNCTIONS:
@@ -161,12 +189,16 @@ class Publisher:
         if "<" not in getattr(function, "__qualname__", "<") and (code := self.code_of(function)) is not None:
             return Published(code)
         _assignments.check(function)
-        return Published(self._publish(*_globals.dump_code(function), REUSABLE if _Captured().add(function) else 0))
+        _libraries.refresh()
+        instances: dict[int, Any] = {}
+        data, handles = _globals.dump_code(function, instances)
+        code = self._publish(data, handles, REUSABLE if _Captured().add(function) else 0)
+        return Published(code, function if instances and len(data) < _MAX_REPEATED_BYTES else None, instances)
 
     def initializer(self, function: Callable[..., Any], args: tuple[Any, ...]) -> _native.Code:
         """Its key is new, so the interpreters that have run it serve no other executor."""
         _assignments.note_initializer(function)
-        return self._publish(*_globals.dump_code((function, args, os.urandom(8))), 0)
+        return self._publish(*_globals.dump_code((function, args, os.urandom(8)), named=args), 0)
 
     def _publish(self, data: bytes, handles: list[Any] | None, reusable: int) -> _native.Code:
         identity = os.urandom(8) if handles else importlib.util.source_hash(data)

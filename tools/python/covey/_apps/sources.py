@@ -15,7 +15,7 @@ from .cluster import PACKAGE
 
 RUNTIME = "covey-replica.zip"
 # A replica's image need not have covey, so `_apps` may import only these from the rest of the package.
-_SHARED = ("_exceptions.py", "_signals.py", "durable.py")
+_SHARED = ("_devices.py", "_exceptions.py", "_running.py", "_signals.py", "durable.py")
 _CLIENT = ("_control.py", "_control_errors.py", "_control_session.py", "_peerd.py")
 _MAIN = b"""import os, sys
 sys.version_info >= (3, 10) or sys.exit("the image needs Python 3.10 or later")
