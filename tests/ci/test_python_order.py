@@ -7,8 +7,6 @@ import unittest
 from pathlib import Path
 
 FOLDER = Path(__file__).resolve().parents[2] / "tools/python"
-# Imports that still close a cycle.
-TOLERATED = {("_apps/app", "_apps/deployment"), ("_apps/cluster", "_apps/own_daemon")}
 
 
 def executed_nodes(node):
@@ -59,7 +57,7 @@ def faults_of(listing, sources):
     graph = {}
     for module, text in sorted(sources.items()):
         imported = {module_of(name, sources) for name in imported_names(module, text)} - {None, module}
-        graph[module] = sorted(each for each in imported if (module, each) not in TOLERATED)
+        graph[module] = sorted(imported)
         for other in graph[module]:
             own, others = layers[entry_of(module)], layers[entry_of(other)]
             if others > own:

@@ -59,8 +59,8 @@ struct replica_settings {
     bool is_open = false;                ///< its port needs no guard; see is_open_to_all
     std::optional<std::string> address;  ///< "IP:PORT" of a gateway that listens at one address other than loopback
 
-    setting spare;            ///< it has GPUs, and its app could do without so many such replicas now
-    bool is_wanted = false;   ///< it is spare, and a waiting job would start in its place
+    setting spare;           ///< it has GPUs, and its app could do without so many such replicas now
+    bool is_wanted = false;  ///< it is spare, and a waiting job would start in its place
 };
 
 /// The options of `peerd deploy` with these names. They concern the app's port. No entry of a list has white space.
@@ -120,6 +120,7 @@ struct job_progress {
     std::optional<std::uint32_t> peak_peers, failed_workers;    ///< of a job that grows
     std::map<std::uint64_t, job_resources> extra_workers;       ///< what each has reserved, by its number
     std::optional<std::vector<covey::node_type>> growth_types;  ///< only in assignments: where the job could get an extra worker
+    std::map<std::string, std::string> losses;                  ///< a loss_kind for each cause; the job's daemons add them
 };
 
 struct job_settings {

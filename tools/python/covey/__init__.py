@@ -15,6 +15,16 @@ from ._actor_pool import ActorPool
 from ._actors import ActorClass, ActorHandle, get_actor, get_or_create, kill, stop
 from ._cancelling import cancel
 from ._context import Context, context
+from ._control_errors import (
+    AccessDeniedError,
+    CommitError,
+    ConflictError,
+    InvalidRequestError,
+    NotFoundError,
+    StartError,
+    UnreachableError,
+    UpgradeRequiredError,
+)
 from ._exceptions import (
     ActorLostError,
     ActorNotFoundError,
@@ -68,6 +78,7 @@ else:
 
 
 __all__ = [
+    "AccessDeniedError",
     "ActorClass",
     "ActorHandle",
     "ActorLostError",
@@ -75,6 +86,8 @@ __all__ = [
     "ActorPool",
     "App",
     "CodeMismatchError",
+    "CommitError",
+    "ConflictError",
     "Context",
     "CppError",
     "DeadlockError",
@@ -87,8 +100,10 @@ __all__ = [
     "Gang",
     "GroupBrokenError",
     "Image",
+    "InvalidRequestError",
     "Job",
     "NameTakenError",
+    "NotFoundError",
     "ObjectLostError",
     "Pool",
     "Program",
@@ -103,9 +118,12 @@ __all__ = [
     "Secret",
     "ShutdownError",
     "SpawnedCall",
+    "StartError",
     "Stream",
     "SuspendedError",
     "TimedOutError",
+    "UnreachableError",
+    "UpgradeRequiredError",
     "Volume",
     "WorkerLostError",
     "__version__",
