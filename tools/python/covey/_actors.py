@@ -13,7 +13,7 @@ import types
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
-from . import _assignments, _channel, _kept, _native, _pickling, _session
+from . import _assignments, _channel, _globals, _guards, _kept, _native, _pickling, _session
 from ._calls import dump_call, futures_of
 from ._code import Wrapper
 from ._errors import error
@@ -45,6 +45,22 @@ class Description(NamedTuple):
     held: str  # its resources
     gang: str
     visible_gpus: str = ""  # the option of its gang
+    attributes: tuple[str, ...] = ()  # the public ones that its class or constructor names
+
+
+def check_assignment(description: Description, name: str) -> None:
+    """A program may keep its own notes on a handle, so only the names that the actor uses get a warning."""
+    if name in description.attributes:
+        title = f"{description.title}.{name}"
+        _globals.warn_once(title, f"assigning {title} on a handle does not change the actor; call a method that sets it")
+
+
+def _attributes_of(kind: type) -> tuple[str, ...]:
+    names = {name for base in kind.__mro__ for name, each in vars(base).items() if not callable(each)}
+    for base in kind.__mro__:
+        if code := getattr(vars(base).get("__init__"), "__code__", None):
+            names.update(each[1:] for each in _guards.names_in(code) if each.startswith("."))
+    return tuple(sorted(name for name in names if not name.startswith("_")))
 
 
 class _OwnCall(Future[Any]):
@@ -164,6 +180,11 @@ class ActorHandle(Generic[T]):
 
     def __init__(self, native: _native.Actor, description: Description, session: _session.Session) -> None:
         self._native, self._description, self._session = native, description, session
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if not name.startswith("_"):
+            check_assignment(self._description, name)
+        super().__setattr__(name, value)
 
     def __getattr__(self, name: str) -> ActorMethod:
         if name.startswith("_") and name != "__call__" or name not in self._description.methods:
@@ -305,7 +326,7 @@ def dump_constructor(
     may_outlive_caller = kind._options.given.get("name") or kind._options.given.get("restarts")
     _assignments.check(kind._original)
     data, links = dump_call(None if may_outlive_caller else session, kind._original, args, kwargs)
-    description = _describe(kind.__wrapped__, kind._options, gang)._replace(visible_gpus=visible_gpus)
+    description = _describe(kind.__wrapped__, kind._options, gang)._replace(visible_gpus=visible_gpus, attributes=_attributes_of(kind.__wrapped__))
     return description, pickle.dumps((description, session.code.pickled_context(), data), _pickling.PROTOCOL), links
 
 

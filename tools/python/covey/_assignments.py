@@ -16,7 +16,7 @@ import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _caches, _classes, _globals, _module_state, _modules
+from . import _caches, _classes, _globals, _module_state, _modules, _registries
 from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
@@ -37,6 +37,7 @@ class _Known(NamedTuple):
     unloaded: set[str]
     variables: set[_module_state.Variable]
     attributes: frozenset[str]
+    registries: list[Any]
 
 
 _known: dict[int, _Known] = {}  # by the id of a code object or class
@@ -118,7 +119,10 @@ class _Reach:
         self._last: _module_state.Variable | None = None  # which the current instruction has read
         self._open = [start]
         seen: set[int] = set()
+        self.registries: list[Any] = []
+        classes, lists_subclasses = [], False
         while self._open and len(seen) < _MAX_VISITS:
+            self._note_registry(self._open[-1])
             value = _unwrapped(self._open.pop())
             if id(value) in seen or not issubclass(type(value), (type, types.FunctionType)):
                 continue
@@ -130,8 +134,19 @@ class _Reach:
                 self._open += [*value.__bases__, *vars(value).values()]
                 if is_importable(value, value):
                     self.variables.add((module, value.__qualname__.partition(".")[0]))
+                    classes.append(value)
             else:
+                lists_subclasses |= _globals.lists_subclasses(value.__code__)
                 self._visit(value)
+        self.registries += classes if lists_subclasses else ()
+
+    def _note_registry(self, value: Any) -> None:
+        if type(value) in (types.ModuleType, types.FunctionType, types.BuiltinFunctionType):
+            module = str(value.__name__ if type(value) is types.ModuleType else value.__module__)
+            package = module.partition(".")[0].lstrip("_")
+            registry = package if package in _registries.LIBRARIES else value if _registries.is_dispatcher(value) else None
+            if registry is not None and registry not in self.registries:
+                self.registries.append(registry)
 
     def _visit(self, function: types.FunctionType) -> None:
         local = _enclosed_modules(function)
@@ -253,12 +268,18 @@ def note_initializer(function: Any) -> None:
         _module_state.ignore(reach.written)
 
 
-def check(function: Any) -> None:
-    """Warns once for each constant, and publishes the other variables that the function reads."""
+def _key_of(function: Any) -> Any:
     function = _unwrapped(function)
-    key = function.__code__ if type(function) is types.FunctionType else function if issubclass(type(function), type) else None
-    if key is None:
-        return
+    return function.__code__ if type(function) is types.FunctionType else function if issubclass(type(function), type) else None
+
+
+def check(function: Any) -> bool:
+    """Warns once for each constant, and publishes the other variables that the function reads.
+
+    Returns whether its calls must carry the entries of a registry.
+    """
+    if (key := _key_of(function)) is None:
+        return False
     known = _known.get(id(key))
     if known is None or (known.unloaded and any(each in sys.modules for each in known.unloaded)):
         if len(_known) >= _MAX_KNOWN:
@@ -269,7 +290,7 @@ def check(function: Any) -> None:
         if _classes.current is None:
             _module_state.ignore(reach.written | {each for each in reach.variables if each[1] in attributes})
         reference = weakref.ref(key, functools.partial(_known.pop, id(key)))
-        known = _known[id(key)] = _Known(reference, list(distinct.values()), reach.unloaded, reach.variables, attributes)
+        known = _known[id(key)] = _Known(reference, list(distinct.values()), reach.unloaded, reach.variables, attributes, reach.registries)
     if known.variables and _classes.current is None:
         _module_state.publish(known.variables, known.attributes)
     for each in known.constants:
@@ -280,11 +301,14 @@ def check(function: Any) -> None:
                 f"this process has changed {title}, but covey's workers import that module for themselves and get {each.literal!r:.60}; "
                 "pass the value as an argument, or set it in an initializer",
             )
+    return bool(known.registries) and _registries.are_extended(known.registries)
 
 
-def _check_imported(value: Any) -> None:
+def _check_imported(value: Any, found: dict[tuple[str, str], Any]) -> None:
     if _is_users(str(value.__module__)):
         check(value)
+    if (known := _known.get(id(_key_of(value)))) is not None:
+        _registries.add_parts(known.registries, found)
 
 
 _globals.observers.append(_check_imported)

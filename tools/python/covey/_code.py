@@ -160,7 +160,8 @@ class Publisher:
         known = self._functions.get(id(function))
         is_current = known is not None and known[1] is not None and known[1].is_current()
         if not is_current or not known[1].is_self_contained:  # type: ignore[index, union-attr]
-            _assignments.check(function)
+            if _assignments.check(function):
+                return None
             _libraries.refresh()
         if known is not None and is_current:
             return known[2]
@@ -188,11 +189,11 @@ class Publisher:
         # Pickling takes a millisecond, and a program may map the same function in each of its steps.
         if "<" not in getattr(function, "__qualname__", "<") and (code := self.code_of(function)) is not None:
             return Published(code)
-        _assignments.check(function)
+        has_entries = _assignments.check(function)
         _libraries.refresh()
         instances: dict[int, Any] = {}
         data, handles = _globals.dump_code(function, instances)
-        code = self._publish(data, handles, REUSABLE if _Captured().add(function) else 0)
+        code = self._publish(data, handles, REUSABLE if not has_entries and _Captured().add(function) else 0)
         return Published(code, function if instances and len(data) < _MAX_REPEATED_BYTES else None, instances)
 
     def initializer(self, function: Callable[..., Any], args: tuple[Any, ...]) -> _native.Code:

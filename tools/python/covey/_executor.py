@@ -8,7 +8,7 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
-from . import _assignments, _calls, _native, _options, _pickling, _session
+from . import _assignments, _calls, _native, _options, _pickling, _session, _settings
 from ._code import Published
 from ._future import Future
 from ._session import Path
@@ -102,6 +102,7 @@ class Executor(concurrent.futures.Executor):
         )
         queued = _session.settings_of(cpus=cpus, gpus=gpus, memory_mib=memory_mib, volumes=volumes, secrets=secrets)
         self._session, self._group = _session.add_executor(max_workers, {**settings, **queued})
+        _settings.note_executor()
         self._max_workers = max_workers or _session.slots_of(self._session) or 1  # Dask reads it
         self._is_shut_down = False
         self._finalizer = weakref.finalize(self, _close_later, self._session, self._group)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Generic, Literal, TypeVar, get_args
 
 from . import _native, _session
-from ._actors import ActorClass, ActorHandle, ActorMethod, actor_class_of, dump_constructor
+from ._actors import ActorClass, ActorHandle, ActorMethod, actor_class_of, check_assignment, dump_constructor
 from ._errors import error_of
 from ._exceptions import GroupBrokenError
 from ._future import Future, finish
@@ -215,6 +215,11 @@ class Gang(Generic[T]):
             raise
         handles = enumerate(finish(call, session)[1])
         self._ranks = _Ranks(ActorHandle(each, description._replace(identity=f"{name}-{rank}"), session) for rank, each in handles)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if not name.startswith("_"):
+            check_assignment(self[0]._description, name)
+        super().__setattr__(name, value)
 
     def __getattr__(self, name: str) -> GangMethod:
         if (name.startswith("_") and name != "__call__") or name not in self._ranks[0]._description.methods:

@@ -21,7 +21,7 @@ import warnings
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from . import _channel, _classes, _guards, _kept, _lasting, _pickling
+from . import _channel, _classes, _guards, _kept, _lasting, _pickling, _reducers
 from ._changes import can_change, is_random_generator
 from ._kept import Key, namespace
 from ._pickling import PROTOCOL, Links
@@ -29,9 +29,10 @@ from ._protocol import ATOMS, Payload
 
 _VALUE: Key = "", ""  # stands for what is being pickled
 _MAX_WARNINGS = 64
+_WRAPPERS = "covey._remote", "covey._actors"
 _LOOKUPS = frozenset({"eval", "evaluate", "exec", "f_globals", "globals", "query"})
 
-observers: list[Callable[[Any], None]] = []  # get each function and class in a call
+observers: list[Callable[[Any, dict[Key, Any]], None]] = []  # get each function and class in a call, and may add parts
 _warned: set[str] = set()
 _opened: "collections.deque[Bundle]" = collections.deque(maxlen=2)  # those of the last function and its arguments
 _call_namespaces: dict[str, dict[str, Any]] = {}  # of the call that a threaded interpreter is loading
@@ -137,13 +138,16 @@ class _PartPickler(_pickling.Pickler):
         self._found, self._title = found, title
         self.looks_up_names = False
         self.lists_subclasses = False
+        self.joined: set[int] = set()  # the ids of the globals that share this pickle
 
     def reducer_override(self, value: Any) -> Any:
         if self._title is not None:
             check_generator(value, self._title)
-        if type(value) is types.FunctionType or issubclass(type(value), type):
+        if type(value) is types.FunctionType or issubclass(type(value), type) or type(value).__module__ in _WRAPPERS:
             for observe in observers:
-                observe(value)
+                observe(value, self._found)
+        if id(value) in self.joined and id(_reducers.base_of_view(value)) in self.joined:
+            return _reducers.reduce_view(value)
         return super().reducer_override(value)
 
     def _add_own_name(self, value: Any) -> None:
@@ -198,6 +202,7 @@ class _Group:
         title = f"in the class {first.parts[0].__name__}" if type(first) is _Attributes else repr(keys[0][1])
         self.pickler = _PartPickler(found, title if len(keys) == 1 and keys[0] != _VALUE else None)
         self.pickler.may_share_arrays = keys == [_VALUE]  # a global must have its bytes in its digest
+        self.pickler.joined = set(map(id, self.values)) if len(keys) > 1 else set()
         before = len(links[0]), len(links[1] or ())
         try:
             _pickling.dump_with(self.pickler, self.values, links)
@@ -264,6 +269,10 @@ def _join_sharing(parts: list[_Group], found: dict[Key, Any], links: Links) -> l
             owner = owners.setdefault(address, (part, value))[0]
             if owner is not part and can_change(value):
                 leaders[leader_of(part)] = leader_of(owner)
+    by_value = {id(part.values[0]): part for part in parts[1:]}
+    for part in parts[1:]:
+        if (base := _reducers.base_of_view(part.values[0])) is not None and id(base) in by_value:
+            leaders[leader_of(part)] = leader_of(by_value[id(base)])
     for address in owners.keys() & parts[0].objects().keys() if owners else ():
         if can_change(owners[address][1]):
             leaders[leader_of(parts[0])] = leader_of(owners[address][0])

@@ -6,6 +6,7 @@ The name of an attribute starts with a dot, and that of a global does not.
 
 import dis
 import functools
+import inspect
 import types
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
@@ -40,6 +41,20 @@ def with_inner_code(code: types.CodeType) -> Iterator[types.CodeType]:
 @functools.lru_cache(maxsize=_MAX_FUNCTIONS)
 def names_in(code: types.CodeType) -> frozenset[str]:
     return _names_of(dis.get_instructions(code))
+
+
+@functools.lru_cache(maxsize=_MAX_FUNCTIONS)
+def read_by_class_bodies(code: types.CodeType) -> tuple[str, ...]:
+    """Returns the globals that the classes defined in a function read, which cloudpickle overlooks."""
+    names = []
+    for body in [each for each in with_inner_code(code) if not each.co_flags & inspect.CO_OPTIMIZED]:
+        own = {"__name__", "__annotations__"}
+        for each in dis.get_instructions(body):
+            if each.opname == "STORE_NAME":
+                own.add(each.argval)
+            elif each.opname == "LOAD_NAME" and each.argval not in own:
+                names.append(each.argval)
+    return tuple(names)
 
 
 def _names_for(code: types.CodeType) -> list[str]:

@@ -28,6 +28,7 @@ from . import (
     _mapped,
     _modules,
     _native,
+    _open_files,
     _output,
     _proxy,
     _session,
@@ -489,6 +490,7 @@ def prepare() -> None:
     _globals.share_with_spawned_processes()
     _modules.generation()
     _classes.current = set()
+    _open_files.protect_logs()
     _output.install()
     faulthandler.enable(2)
     _Forked.kib = _anonymous_kib()

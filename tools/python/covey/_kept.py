@@ -132,7 +132,9 @@ def drop_outdated_loads(digests: dict[Key, int]) -> None:
 
 
 def _holds_loaded_value(key: Key) -> bool:
-    return (is_assigned(key) and _variables[key][0] is None) or (key in _watches and _watches[key].snapshot.has_loaded())
+    if key in _watches and (_watches[key].snapshot.has_loaded() or _watches[key].snapshot.cached_names):
+        return True
+    return is_assigned(key) and _variables[key][0] is None
 
 
 def hide_all_but(brought: set[Key]) -> None:

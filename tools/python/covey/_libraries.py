@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import cloudpickle
 
-from . import _channel
+from . import _channel, _environment
 from ._protocol import ATOMS
 
 # By module, the pickle of each setting. It is empty if the value has none.
@@ -74,6 +74,7 @@ def _read_keras(keras: Any) -> dict[str, Any]:
 
 _LIBRARIES = {
     "sys": _functions(setrecursionlimit="getrecursionlimit", set_int_max_str_digits="get_int_max_str_digits"),
+    "calendar": _functions(setfirstweekday="firstweekday"),
     "csv": _functions(field_size_limit="field_size_limit"),
     "locale": _Library(
         lambda module: {name: module.setlocale(getattr(module, name)) for name in _LOCALE},
@@ -136,6 +137,7 @@ def _copy(sign: Any) -> Any:
 
 def refresh() -> State:
     """Returns the settings of the libraries that are loaded, as the same object until one changes."""
+    _environment.refresh()
     signs, modules = thread.signs, sys.modules
     for name, library in _LIBRARIES.items():
         if name in modules:
@@ -168,6 +170,12 @@ def apply(theirs: State, is_forced: bool = False) -> None:
         _wanted = thread.taken = theirs
         for name in list(_defaults):
             _set_up(name, is_forced)
+
+
+def are_changed_by_tasks() -> bool:
+    applied = {**_defaults, **_applied, **thread.applied}
+    names = _defaults.keys() & sys.modules.keys()
+    return any(data != applied[name].get(key, data) for name in names for key, data in _read(name).items())
 
 
 def _note_import(name: str) -> None:

@@ -4,7 +4,7 @@ import pickle
 import threading
 from typing import Any
 
-from . import _channel, _classes, _globals, _libraries, _module_state, _modules, _pickling, _proxy, _settings
+from . import _channel, _classes, _environment, _globals, _libraries, _module_state, _modules, _open_files, _pickling, _proxy, _settings
 from ._channel import HAS_LINKS, IS_FROM_SCRIPT, Job
 from ._code import REUSABLE
 from ._errors import error
@@ -42,6 +42,7 @@ class _State:
     functions: dict[int, tuple[Any, list[Any]]] = {}  # noqa: RUF012
     cached_bytes = 0
     initializer = 0
+    executors = 0
     has_run_task = False
     own_classes: frozenset[str] = frozenset()  # of the actors
 
@@ -96,6 +97,7 @@ def check_late_imports(context: Context) -> None:
         if context.generation != _modules.generation():
             _compare(context)
             _module_state.compare(context.settings.variables)
+            _open_files.compare(context.settings.files)
     except _modules.Mismatch as failure:
         raise error(f"the result of a worker is not used, because {failure}", "build_mismatch") from None
 
@@ -111,6 +113,15 @@ def _initialize(key: int, context: Context) -> None:
     _State.initializer = key
 
 
+def _check_for_new_executor(job: Job, context: Context) -> None:
+    """Raises Stale if earlier tasks have changed settings. Undoing those could break the modules that they have imported."""
+    if job.flags & IS_FROM_SCRIPT and context.settings.executors > _State.executors:
+        _State.executors = context.settings.executors
+        is_reused = _State.has_run_task and _channel.is_in_plain_task() and not _channel.is_threaded
+        if is_reused and (_environment.is_changed_by_tasks() or _libraries.are_changed_by_tasks()):
+            raise Stale
+
+
 def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> Loaded:
     """Raises Refusal and Stale."""
     try:
@@ -121,6 +132,7 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
         raise (Stale if is_stale else Refusal)(str(failure)) from None
     has_new_settings = takes_settings and context.settings is not _settings.Applied.settings
     if has_new_settings:
+        _check_for_new_executor(job, context)
         _settings.apply_before_loading(context.settings)
     _classes.current = set(_State.own_classes)
     try:
@@ -148,6 +160,7 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
         _libraries.apply(context.settings.libraries, is_forced=has_imported and _channel.is_in_plain_task())
     if has_new_settings or has_imported:
         _module_state.compare(context.settings.variables)
+        _open_files.compare(context.settings.files)
     return function if job.function else target, args, kwargs, retry_on, context
 
 

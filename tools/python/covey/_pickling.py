@@ -13,7 +13,7 @@ from typing import Any
 
 import cloudpickle
 
-from . import _caches, _channel, _classes, _layout, _mapped, _native, _reducers, _tensors
+from . import _caches, _channel, _classes, _guards, _layout, _mapped, _native, _reducers, _tensors
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
@@ -92,6 +92,7 @@ _REDUCERS: dict[str, Callable[[Any], Any]] = {
     "cached_property": _reduce_cached_property,
     "object": _reducers.reduce_sentinel,
     **dict.fromkeys(("_MISSING_TYPE", "_KW_ONLY_TYPE", "_HAS_DEFAULT_FACTORY_CLASS"), _reducers.reduce_marker),
+    "TextIOWrapper": _reducers.reduce_text_file,
     "Random": _reduce_generator,
     "RandomState": _reduce_generator,
     "TypedStorage": _tensors.reduce_storage,
@@ -112,7 +113,11 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         kind = type(value)
         if kind is types.FunctionType:
             reduced = super().reducer_override(value)
-            return reduced if reduced is NotImplemented else _reducers.reduce_dispatcher(value) or self.reduce_function(value, reduced)
+            if reduced is NotImplemented:
+                return reduced
+            for name in filter(value.__globals__.__contains__, _guards.read_by_class_bodies(value.__code__)):
+                reduced[2][1]["__globals__"][name] = value.__globals__[name]
+            return _reducers.reduce_dispatcher(value) or self.reduce_function(value, reduced)
         if issubclass(kind, type):
             reduced = super().reducer_override(value)
             if reduced is NotImplemented or len(reduced) == 2:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Generic, NoReturn, TypeVar
 
 from . import _native, _session
-from ._actors import ActorClass, actor_class_of, dump_constructor, method_options
+from ._actors import ActorClass, actor_class_of, check_assignment, dump_constructor, method_options
 from ._calls import dump_call, futures_of
 from ._future import Future, finish
 from ._options import Options
@@ -98,6 +98,11 @@ class Pool(Generic[T]):
         self._capacity = most * concurrency
         self._native = session.native.spawn_pool(remote._options.native, least, most, concurrency, self._description.identity, data, links)
         session.pools.add(self)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if not name.startswith("_"):
+            check_assignment(self._description, name)
+        super().__setattr__(name, value)
 
     def __getattr__(self, name: str) -> PoolMethod:
         if (name.startswith("_") and name != "__call__") or name not in self._description.methods:

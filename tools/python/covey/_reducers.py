@@ -2,6 +2,7 @@
 
 import functools
 import importlib
+import io
 import os
 import sys
 import threading
@@ -80,6 +81,52 @@ def reduce_exception(exception: BaseException) -> Any:
     if has_fields or kind.__reduce__ is not BaseException.__reduce__ or kind.__reduce_ex__ is not object.__reduce_ex__:
         return NotImplemented
     return _rebuild, (kind, exception.args, {}), vars(exception) or None
+
+
+class _TextCopy(io.TextIOWrapper):
+    """The contents of a text file, with its offsets."""
+
+    def __init__(self, name: Any, data: bytes, encoding: str, errors: str | None, newline: str | None, position: int) -> None:
+        buffer = io.BytesIO(data)
+        buffer.name = name
+        super().__init__(buffer, encoding, errors, newline)
+        self._args = name, data, encoding, errors, newline
+        self.seek(position)
+
+    def __reduce_ex__(self, protocol: Any) -> tuple[Any, ...]:
+        return _TextCopy, (*self._args, self.tell())
+
+
+def reduce_text_file(file: Any) -> Any:
+    """cloudpickle makes a StringIO, whose offsets count characters instead of bytes."""
+    try:
+        if type(file) is not io.TextIOWrapper or file is sys.stdin or file.writable():
+            return NotImplemented
+        name, position = file.name, file.tell()
+        try:
+            file.seek(0)
+            data = file.buffer.read()
+            file.seek(0)
+            text = file.read()
+        finally:
+            file.seek(position)
+    except (AttributeError, OSError, ValueError):  # cloudpickle gives the cause
+        return NotImplemented
+    if len(text) == len(data):
+        return NotImplemented
+    return _TextCopy, (name, data, file.encoding, file.errors, "" if "\r" in text else None, position)
+
+
+def base_of_view(value: Any) -> Any:
+    """Returns None unless it is a view that `reduce_view` can rebuild on a copy of its NumPy array."""
+    kind = getattr(sys.modules.get("numpy"), "ndarray", None)
+    if type(value) is not kind or type(value.base) is not kind or value.dtype.kind not in "biufc" or not value.size:
+        return None
+    return value.base if value.base.flags.forc and value.base.flags.writeable and value.flags.writeable else None
+
+
+def reduce_view(view: Any) -> Any:
+    return type(view), (view.shape, view.dtype, view.base, view.ctypes.data - view.base.ctypes.data, view.strides)
 
 
 def _register(function: Any, registry: dict[type, Any]) -> None:

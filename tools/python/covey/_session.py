@@ -196,7 +196,7 @@ def _start(workers: int | None, settings: Settings) -> Session:
         raise TypeError("secrets is a list of names")
     options += [word for name in given.pop("secrets", ()) for word in ("--secret", name)]
     options += [word for name, value in given.items() for word in ("--" + name.replace("_", "-"), _text_of(value))]
-    _settings.note_start()
+    _settings.note_start(has_local_workers=not options)
     launcher = Launcher(workers, options, variables)
     try:
         for name in PEER_VARIABLES:

@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from . import _caches, _channel, _libraries, _module_state
+from . import _caches, _channel, _environment, _libraries, _module_state, _open_files
 from ._protocol import LOG_RECORD, WARNING
 
 # A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
@@ -31,6 +31,10 @@ class Settings(NamedTuple):
     argv: list[str]
     libraries: _libraries.State
     variables: Mapping[_module_state.Variable, Any]
+    environment: _environment.Changes
+    logs: list[str]
+    files: list[tuple[str, str]]
+    executors: int  # how many the caller has created
 
 
 def _directory() -> str:
@@ -42,12 +46,19 @@ def _directory() -> str:
 
 _records: dict[tuple[Any, ...], logging.LogRecord | None] = {}  # the latest ones of tasks, after the filters
 _start_directory = ""
+_executors = 0
 _current: tuple[tuple[Any, ...], Settings, tuple[Any, ...]] | None = None
 
 
-def note_start() -> None:
+def note_start(has_local_workers: bool = False) -> None:
     global _current, _start_directory
     _start_directory, _current = _directory(), None
+    _environment.note_start(has_local_workers)
+
+
+def note_executor() -> None:
+    global _current, _executors
+    _current, _executors = None, _executors + 1
 
 
 def current() -> Settings:
@@ -57,7 +68,7 @@ def current() -> Settings:
     # Each change of a level clears `_cache`, and each new handler is in `_handlerList`.
     handlers = len(logging._handlerList)  # type: ignore[attr-defined]
     signs = _directory(), warnings.filters, _MARK in root._cache, len(root.handlers), handlers, len(sys.modules), _caches.imported
-    known, carried = _current, (sys.argv, _libraries.thread.state, _module_state.published)
+    known, carried = _current, (sys.argv, _libraries.thread.state, _module_state.published, _environment.changes)
     if known is not None and signs == known[0] and carried == known[2]:
         return known[1]
     root._cache[_MARK] = False
@@ -74,9 +85,12 @@ def current() -> Settings:
         _caches.imported,
         [str(each) for each in sys.argv],
         *carried[1:],
+        _open_files.logs_of([root, *named.values()]),
+        _open_files.of_modules(),
+        _executors,
     )
-    if _current is not None and settings == _current[1]:
-        settings = _current[1]
+    if known is not None and settings == known[1]:
+        settings = known[1]
     _current = (signs[0], list(signs[1]), True, *signs[3:]), settings, (sys.argv[:], *carried[1:])
     return settings
 
@@ -134,7 +148,7 @@ class _Forwarder(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         try:
             # A module that adds a handler when it is imported has done so in both processes.
-            own = [_signature_of(each) for each in _handlers_of(self._logger)]
+            own = [_signature_of(each) for each in _handlers_of(self._logger) if not _open_files.is_left_to_script(each)]
             filters = [_name_of_filter(each) for each in logging.getLogger(record.name).filters]
             fields = {name: value if _is_plain(value) else str(value) for name, value in vars(record).items()}
             text = logging.Formatter().formatException(record.exc_info) if record.exc_info else record.exc_text
@@ -210,6 +224,8 @@ def _apply_logger(name: str, state: LoggerState) -> None:
 def apply_before_loading(theirs: Settings) -> None:
     """Arguments may connect to a manager, and modules may read files and the command line when they are imported."""
     before = Applied.settings
+    _environment.apply(theirs.environment)
+    _open_files.script_logs = set(theirs.logs)
     if theirs.authkey is not None and (before is None or theirs.authkey != before.authkey):
         sys.modules["multiprocessing"].current_process().authkey = theirs.authkey
     if before is None or before.argv != theirs.argv:

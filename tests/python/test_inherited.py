@@ -1,0 +1,89 @@
+"""Calls see what the script has set up: variables, registrations and log files."""
+
+from support import script, write
+
+
+def test_caches_class_bodies_and_variables_follow_the_script():
+    done = script("""
+        import decimal, functools, os, covey
+        covey.init(1)
+        @functools.cache
+        def price(): return RATE
+        def read():
+            class Local: size = SIZE
+            return price(), Local.size, os.environ.get("MODE"), decimal.getcontext().prec
+        def spoil(): decimal.getcontext().prec = 3
+        pids = set()
+        for RATE, SIZE, mode in (1, 4, "a"), (2, 5, "b"), (3, 6, None):
+            os.environ.update(MODE=mode) if mode else os.environ.pop("MODE")
+            with covey.Executor(1) as pool:
+                assert pool.submit(read).result() == (RATE, SIZE, mode, 28)
+                pids.add(pool.submit(os.getpid).result())
+        assert len(pids) == 1
+        for change in spoil, lambda: os.environ.update(MODE="task"):
+            with covey.Executor(1) as pool: pool.submit(change).result()
+            with covey.Executor(1) as pool: assert pool.submit(read).result() == (3, 6, None, 28)
+    """)
+    assert not done.stderr
+
+
+def test_calls_carry_registrations():
+    write("base.py", "import functools\nclass Base: pass\n@functools.singledispatch\ndef show(x): return 0")
+    write("plugin.py", "import base\nclass Plugin(base.Base): pass\nbase.show.register(float, lambda x: -1)")
+    done = script("""
+        import json, sqlite3, base, plugin, covey
+        covey.init(1)
+        @covey.remote
+        def read(_=0):
+            row = sqlite3.connect(":memory:", detect_types=2).execute("select '[1]' as 'a [J]'").fetchone()
+            return base.show(1), base.show(1.5), len(base.Base.__subclasses__()), row
+        assert read.remote().result() == read()
+        base.show.register(int, lambda x: RATE)
+        sqlite3.register_converter("J", json.loads)
+        for RATE in 1, 2:
+            assert [read.remote().result(), *read.map([0])] == [(RATE, -1, 1, ([1],))] * 2
+        RATE = 3
+        assert covey.remote(base.show).remote(1).result() == 3
+    """)
+    assert not done.stderr
+
+
+def test_a_module_s_log_is_kept_and_an_emptied_file_is_reported():
+    write("logs.py", "import logging\nlogging.basicConfig(filename='log', filemode='w')\nout = open('out', 'w')\ndef say(x): logging.error(x)")
+    done = script("""
+        import logs, covey
+        logs.say("a")
+        with covey.Executor(1) as pool: pool.submit(logs.say, "b").result()
+        logs.say("c")
+        assert open("log").read().split() == ["ERROR:root:" + each for each in "abc"]
+    """)
+    assert done.stderr.count("warning") == 1 and "has emptied out" in done.stderr
+
+
+def test_an_assignment_on_a_handle_is_reported():
+    done = script("""
+        import covey
+        covey.init(2)
+        @covey.remote
+        class Model:
+            def __init__(self): self.a = self.b = self.c = 1
+        actor, pool, gang = Model.remote(), covey.Pool(Model, 1), covey.Gang(Model, 1)
+        actor.a = pool.b = gang.c = actor.note = 2
+    """)
+    assert [f"Model.{name} on a handle" in done.stderr for name in ("a", "b", "c", "note")] == [True, True, True, False]
+
+
+def test_views_and_the_offsets_of_files_are_kept():
+    done = script(r"""
+        import numpy, covey
+        with open("text", "wb") as out: out.write(b"a\r\n\xc3\xa9\r\nd\r\n")
+        files = [open("text", encoding="utf-8", newline=each) for each in (None, "")]
+        table = numpy.zeros((2, 3), order="F")
+        row = table[1, ::-1]
+        def work(offset):
+            table[1, 0] = offset
+            return list(row), [(each.seek(offset), each.readline()) for each in files]
+        with covey.Executor(1, initializer=int) as pool:
+            assert list(pool.map(work, [3, 7])) == [work(3), work(7)]
+    """)
+    assert not done.stderr
