@@ -5,6 +5,7 @@
 #include <covey/run.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/tune/detail/database.hpp>
+#include <covey/tune/detail/winner_doubts.hpp>
 #include <covey/util/files.hpp>
 
 #include <unistd.h>
@@ -101,6 +102,7 @@ void show_study(const arguments& given) {
     if (given.has("report")) write_output(given, "report", found.html());
     if (found.directions().size() == 1 && found.count(covey::tune::trial_state::complete) != 0)
         files.best = find_best(files.folder, found.best());
+    covey::tune::detail::warn_of_doubtful_winners(found, {}, files.best.has_value() || found.history().rule.ends_with("best step"));
     print_summary(given, files, found);
 }
 

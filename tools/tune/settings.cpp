@@ -115,6 +115,14 @@ tune::scheduler to_scheduler(const std::string& text) {
     return found;
 }
 
+/// Returns the alternative with this text, or else one that is the same number.
+std::string to_alternative(const std::string& text, const std::vector<tune::alternative>& offered) {
+    auto same = std::find_if(offered.begin(), offered.end(), [&text](const tune::alternative& each) { return each.text == text; });
+    const auto is_equal = [&text](const tune::alternative& each) { return each.is_number && try_number<double>(text) == each.number; };
+    if (same == offered.end()) same = std::find_if(offered.begin(), offered.end(), is_equal);
+    return same != offered.end() ? same->text : text;
+}
+
 tune::configuration to_configuration(const std::string& text, const std::vector<tune::parameter>& space) {
     tune::configuration values;
     for (const std::string& each : split_at(text, ',')) {
@@ -123,7 +131,7 @@ tune::configuration to_configuration(const std::string& text, const std::vector<
             std::find_if(space.begin(), space.end(), [&](const tune::parameter& known) { return known.name == given.first; });
         if (found == space.end()) throw usage_error("there is no parameter " + given.first);
         if (found->range.kind == tune::distribution::type::choice) {
-            values.emplace_back(given.first, given.second);
+            values.emplace_back(given.first, to_alternative(given.second, found->range.alternatives));
         } else {
             values.emplace_back(given.first, to_number<double>(given.second));
         }

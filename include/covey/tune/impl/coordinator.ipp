@@ -31,6 +31,49 @@ private:
     std::string m_path;
 };
 
+/// Returns what `revision::types` says about the chosen alternative, or nothing.
+std::string_view description_in(std::string_view types, const parameter& chosen) {
+    for (const std::string& key : {chosen.name, chosen.text()}) {
+        std::string quoted = "\"";
+        for (const char c : key) quoted.append(c == '"' || c == '\\' || c == '\n' ? "\\" : "").push_back(c == '\n' ? 'n' : c);
+        const std::size_t at = types.find(quoted.append("\": {"));
+        if (at == std::string_view::npos) return {};
+        types.remove_prefix(at + quoted.size());
+    }
+    return types.substr(0, types.find("\"}"));
+}
+
+bool has_changed_choice(const trial_record& failed, const provenance& history, const revision& present) {
+    if (history.revisions.empty()) return false;
+    const auto own = history.revision_of.find(failed.number);
+    const revision& earlier = own != history.revision_of.end() ? history.revisions.at(own->second) : history.revisions.back();
+    return std::any_of(failed.parameters.begin(), failed.parameters.end(), [&](const parameter& each) {
+        const std::string_view before = description_in(earlier.types, each), now = description_in(present.types, each);
+        return !before.empty() && !now.empty() && before != now;
+    });
+}
+
+/// Adds the failed trials whose own cause may be gone to `reopened`, and says how to run the others.
+void reopen_corrected(stored_study& contents, const options& how, const revision& present, std::vector<std::size_t>& reopened) {
+    constexpr double margin = 1.05;  // the clocks of a trial and of its timeout do not start together
+    std::size_t left = 0;
+    for (stored_trial& each : contents.trials) {
+        const trial_record& record = each.record;
+        if (record.state != trial_state::failed) continue;
+        const bool is_late = record.error == "it exceeded its timeout" && record.seconds > 0;
+        const bool has_more_time = is_late && std::chrono::duration<double>(how.timeout).count() > margin * record.seconds;
+        if (!has_more_time && !has_changed_choice(record, contents.history, present)) {
+            ++left;
+            continue;
+        }
+        std::vector<stored_trial> alone(1, each);
+        reopened.push_back(reopen_failed(alone, 0, true).front());
+        each = std::move(alone.front());
+    }
+    if (left != 0 && !how.quiet)
+        warn("failed trials of earlier runs (" + std::to_string(left) + ") stay failed; if their cause is gone, raise `retry_failed`");
+}
+
 }  // namespace
 
 coordinator::coordinator(const options& how, std::uint64_t id, const run_description& run)
@@ -43,7 +86,8 @@ coordinator::coordinator(const options& how, std::uint64_t id, const run_descrip
     m_is_resumed = contents.id != util::to_hex(id);
     const std::string& command = run.version.command;
     const bool has_new_command = is_other_command(contents.command, command) || (command.empty() && !contents.command.empty());
-    const std::vector<std::size_t> reopened = reopen_failed(contents.trials, how.retry_failed, has_new_command);
+    std::vector<std::size_t> reopened = reopen_failed(contents.trials, how.retry_failed, has_new_command);
+    reopen_corrected(contents, how, run.version, reopened);
     if (const std::string warning = add_run(contents, run); !warning.empty()) warn(warning);
     if (m_has_file) m_database->begin_run(contents, reopened);
     m_history = std::move(contents.history);

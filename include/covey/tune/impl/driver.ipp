@@ -10,6 +10,7 @@
 #include <covey/tune/detail/launcher.hpp>
 #include <covey/tune/detail/table.hpp>
 #include <covey/tune/detail/unused_options.hpp>
+#include <covey/tune/detail/winner_doubts.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/files.hpp>
 #include <covey/tune/impl/overdue.hpp>
@@ -305,12 +306,16 @@ private:
     std::optional<scope> m_reservation;
 };
 
-/// Says why a resumed study may have fewer trials than the user expects.
+/// Says why a study may have fewer trials than the user expects.
 void explain_end(const options& how, const study& ended, std::size_t earlier_trials) {
     const std::string remedy = "set `find_appended`, which runs earlier trials again, or start a new study";
     const bool is_stuck = ended.size() == earlier_trials && earlier_trials < how.trials && how.time_limit == duration::zero();
     if (ended.enqueued() != 0)
         warn("the study has ended before it could try " + std::to_string(ended.enqueued()) + " of the configurations in `enqueue`");
+    if (how.sample.kind == sampler::method::grid && ended.size() != 0 && ended.has_untried()) {
+        warn("the grid is not finished after " + std::to_string(ended.size()) + " trials, so its best point may be untried; raise " +
+             (ended.size() < how.trials ? "`time_limit`" : "`trials`"));
+    }
     if (ended.has_missed_change()) {
         warn("a parameter was appended or removed, and earlier trials still count as tried. To search their values again, " + remedy);
     } else if (is_stuck && !how.quiet && !how.find_appended && !how.find_appended_late) {
@@ -367,6 +372,7 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     shared->rethrow_failure();
     shared->with_study([&](const study& state) { explain_end(how, state, earlier_trials); });
     results found = shared->to_results();
+    if (metrics.empty()) warn_of_doubtful_winners(found, {}, false);  // the study of a command does so with its space
     const auto write = [&] { write_report(report, found); };
     if (!report.empty()) co_await blocking(write);
     co_return found;

@@ -65,7 +65,8 @@ class Choices:
         self.warnings: set[str] = set()
 
     def dump(self) -> bytes:
-        return json.dumps(self._current).encode()
+        """The study finds the text of an alternative in this layout, to notice that one of a failed trial has changed."""
+        return json.dumps(self._current, ensure_ascii=False).encode(errors="backslashreplace")
 
     def read_revisions(self, texts: Sequence[str]) -> None:
         self._revisions = [json.loads(each or "{}") for each in texts]

@@ -147,12 +147,14 @@ def run_study(
     uses, choices = Fingerprint(function), Choices(space)
     arguments = inherited.arguments if uses.names & {"argv", "parse_args", "parse_known_args"} else []
     digest = Fingerprint([uses.digest, constants, arguments]).digest if constants or arguments else uses.digest
+    method, _, count = str(options.get("combine") or "none").partition(":")
     plan = Plan(
         function=pickled,
         arguments=inherited.arguments,
         metrics=[name for names in goals.values() for name in names],
         selection=[each.partition("=")[2] for each in _flags({"select": options.get("select")})],
-        combines=options.get("combine") not in (None, False, "none"),
+        combines=method != "none",
+        values_per_step=1 if method == "none" else int(count) if count.isdecimal() else 0,
         reuses_process=reuse_process,
         named_modules=[] if isinstance(preload, bool) else _as_list(preload),
         found_modules=[] if preload is False else _safe_modules(uses, space),

@@ -1,6 +1,7 @@
 """The values that a parameter can have."""
 
 import dataclasses
+import numbers
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -23,6 +24,10 @@ class Range:
         for label, each in (self.alternatives or {}).items():
             if each is value or (type(each) is type(value) and each == value):
                 return label
+        if isinstance(value, numbers.Real):
+            for label, each in (self.alternatives or {}).items():
+                if isinstance(each, numbers.Real) and each == value:
+                    return label
         return str(value)
 
 

@@ -48,6 +48,7 @@ class Dialog:
     def __init__(self, trial: Assignment) -> None:
         self.trial = trial
         self._step = -1
+        self._numbers_reports = not trial.may_repeat_steps  # otherwise the server does
         self._lock = threading.Lock()
 
     def ask(self, kind: str, **fields: Any) -> bytes:
@@ -61,21 +62,20 @@ class Dialog:
     def _is_main(self) -> bool:
         return os.getpid() == self.trial.pid
 
-    def _rank(self) -> int:
-        if self._is_main():
-            return 0
+    def _rank(self) -> int | None:
         group = sys.modules.get("torch.distributed")
         if group is not None and group.is_available() and group.is_initialized():
-            return int(group.get_rank())
+            return 0 if self._is_main() else int(group.get_rank())
         text = os.environ.get("RANK") or os.environ.get("LOCAL_RANK") or ""
-        return int(text) if text.isdecimal() else 0
+        return int(text) if text.isdecimal() and not self._is_main() else None
 
-    def _send(self, kind: str, step: int, given: Mapping[str, Any]) -> bytes:
+    def _send(self, kind: str, step: int | None, given: Mapping[str, Any]) -> bytes:
         values = {name: float(given[name]) for name in self.trial.metrics if name in given}
         others = {str(name): f"{value}" for name, value in given.items() if name not in values}
         if others:
             print(" ".join(f"{name}={text}" for name, text in others.items()))
-        return self.ask(kind, step=step, values=values, others=others, rank=self._rank())
+        rank = self._rank()
+        return self.ask(kind, step=step, values=values, others=others, rank=rank or 0, is_rank=rank is not None)
 
     def report(self, step: int | None, values: Mapping[str, Any]) -> None:
         if step is not None and step != int(step):
@@ -87,8 +87,9 @@ class Dialog:
                 if number < 0 or (number <= self._step and self._is_main() and not self.trial.may_repeat_steps):
                     raise ValueError(f"the step {number} is negative, or not above the previous step; for folds, pass combine= to tune.run")
                 self._step = number
+                self._numbers_reports |= step is not None
             try:
-                if self._send("report", number, values) != b"1":
+                if self._send("report", number if self._numbers_reports or step is not None else None, values) != b"1":
                     raise Pruned
             except ConnectionRefusedError:
                 if self._is_main():

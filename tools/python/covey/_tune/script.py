@@ -10,7 +10,7 @@ from typing import Any
 
 from .. import _channel, _libraries, _module_state, _pickling
 from .._running import result_of
-from . import inheritance, seeds
+from . import absent_files, inheritance, seeds
 from .ranges import Range
 from .reporting import Assignment, Pruned, begin, own_dialog
 
@@ -92,11 +92,13 @@ def become_script(data: bytes, first: Assignment) -> Call:
     main = sys.modules["__main__"]
     main.__file__ = _STAND_IN
     sys.argv[0] = _STAND_IN
+    absent_files.watch(first.folder)  # a module may look for files when it is imported
     return _load(data, vars(main), first.seed)
 
 
 def run_trial(call: Call, trial: Assignment) -> None:
     dialog = begin(trial)
+    absent_files.watch(trial.folder)
     try:
         dialog.finish(result_of(call(trial.texts)))
     except Pruned:
@@ -105,6 +107,8 @@ def run_trial(call: Call, trial: Assignment) -> None:
         if not ending.code and os.getpid() == trial.pid:  # as some trainers do on SIGTERM
             _warn("a function has exited instead of returning, and its trial counts as complete at its last report")
         raise
+    for each in absent_files.finish(trial.origin):
+        _warn(f'a trial looked for "{each}" in its own folder, which lacks it; pass input=, or use an absolute path')
 
 
 def run_again(main: dict[str, Any]) -> None:

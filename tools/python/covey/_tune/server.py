@@ -22,6 +22,7 @@ from typing import Any, NamedTuple, NoReturn
 from .. import _devices, _libraries
 from . import preloading, script
 from .ending import QuickExit
+from .numbering import Numbering
 from .reporting import Assignment, Dialog
 
 _SET_CHILD_SUBREAPER = 36
@@ -40,6 +41,7 @@ class Plan(NamedTuple):
     metrics: list[str]
     selection: list[str]
     combines: bool
+    values_per_step: int  # see Numbering
     reuses_process: bool
     named_modules: list[str]  # these two: see preloading.preload
     found_modules: list[str]
@@ -59,6 +61,7 @@ class _Relay:
 
     def _begin_trial(self) -> None:
         self._verdict = b"1"
+        self._numbering = Numbering(self._plan.values_per_step)
         self._has_objective = self._has_other_ranks = False
         self._other_names: list[str] = []
 
@@ -95,9 +98,14 @@ class _Relay:
     def _forward(self, request: Mapping[str, Any]) -> None:
         fields = {"rank": request["rank"], **request["others"]}
         labels = {name: text for name, text in fields.items() if name in self._selected or text in self._selected}
-        _say(f"{request['kind']} {json.dumps({**labels, 'step': request['step'], **request['values']}, ensure_ascii=False)}")
+        if (step := request["step"]) is None:
+            series = frozenset(labels.items()), next(iter(request["values"]), None)
+            step = self._numbering.next(series, request["rank"], request["is_rank"]) if request["values"] else 1
+        _say(f"{request['kind']} {json.dumps({**labels, 'step': step, **request['values']}, ensure_ascii=False)}")
 
     def warn_of_unused_reports(self) -> None:
+        if self._numbering.is_ambiguous():
+            _say("warning each report of a rank counts as its next step, and `combine` takes only the ranks together; pass step= to report")
         if self._has_objective:
             return
         if self._other_names:

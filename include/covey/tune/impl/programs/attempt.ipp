@@ -359,6 +359,7 @@ private:
     task<std::optional<double>> keep_best(std::optional<double> result) {
         trial_folder::verdict found;
         const auto tidy = [&] {
+            if (result && !m_more.has_dialog) warn_of_absent_arguments();
             try {
                 found = m_folder->keep_best(result, m_plan.spec.metrics.size() == 1);
             } catch (const std::system_error& e) {
@@ -369,6 +370,20 @@ private:
         if (!found.doubt.empty())
             m_warnings.insert((found.value ? "`checkpoints`: " : "`checkpoints`: none is linked as best: ") + found.doubt);
         co_return found.value;
+    }
+
+    /// A command that takes a file as optional succeeds without it.
+    void warn_of_absent_arguments() {
+        if (m_command.spec().directory != path()) return;
+        for (const std::string& each : m_command.spec().arguments) {
+            const std::string name = each.substr(each.find('=') + 1);
+            std::error_code ignored;
+            if (name.starts_with('/') || name.find_first_of("./") == std::string::npos) continue;
+            if (!std::filesystem::exists(m_plan.origin + "/" + name, ignored) || std::filesystem::exists(path() + "/" + name, ignored))
+                continue;
+            m_warnings.insert("the command runs in its trial's folder, which lacks \"" + name +
+                              "\"; if it reads that, name it as an `input`");
+        }
     }
 
     std::string tail() const { return m_tail.substr(0, m_tail.find_last_not_of("\r\n ") + 1); }

@@ -6,7 +6,9 @@
 #include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/launcher.hpp>
 #include <covey/tune/detail/space.hpp>
+#include <covey/tune/detail/winner_doubts.hpp>
 #include <covey/tune/detail/writer_lock.hpp>
+#include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
 #include <covey/tune/impl/programs/used_sources.hpp>
 #include <covey/util/hex.hpp>
@@ -43,6 +45,18 @@ void refuse_output_in_input(const std::string& pattern, const std::vector<std::s
     }
 }
 
+/// Takes a text whose placeholders are filled. It only warns, because the braces may be meant for the command.
+void warn_of_unfilled(std::string_view text) {
+    constexpr std::string_view name_characters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_0123456789.-";
+    for (std::size_t open = text.find('{'); open != std::string_view::npos; open = text.find('{', open + 1)) {
+        const std::size_t close = text.find_first_of("{} \n", open + 1);
+        if (close == std::string_view::npos || text[close] != '}' || (open != 0 && text[open - 1] == '$')) continue;
+        const std::string_view inside = text.substr(open + 1, close - open - 1), name = inside.substr(0, inside.find_first_of(":!"));
+        if (name.empty() || name.front() <= '9' || name.find_first_not_of(name_characters) != std::string_view::npos) continue;
+        warn("the command gets {" + std::string(inside) + "} as it is written; a placeholder is the name of a parameter, without a format");
+    }
+}
+
 void check_program(const options& how, const program_spec& spec, const program_extensions& more) {
     const std::vector<std::string>& words = spec.what.spec().arguments;
     require_of_program(!words.empty() && !words.front().empty(), "the command names no program");
@@ -60,6 +74,13 @@ void check_program(const options& how, const program_spec& spec, const program_e
     command copy = spec.what;
     for (const std::string& name : fill_placeholders(copy, values))
         require_of_program(false, "the command does not use a parameter; put {" + name + "} into an argument or a variable");
+    for (const char* const each : {"trial", "seed", "folder", "origin"}) values[each];
+    for (auto& each : values) each.second = " ";
+    copy = spec.what;
+    fill_placeholders(copy, values);
+    for (const std::string& each : copy.spec().arguments) warn_of_unfilled(each);
+    for (const auto& each : copy.spec().variables) warn_of_unfilled(each.second.value_or(""));
+    warn_of_unfilled(copy.spec().directory);
 }
 
 bool is_script_name(const std::string& word) {
@@ -130,7 +151,7 @@ run_description description_of(const options& how, const program& what, const st
     run_description run{
         .metrics = what.spec().metrics, .rule = rule_of(what.spec(), what.rules()), .accepts_metrics = context.accepts_metrics};
     run.version = {fingerprint_of(what.spec(), what.extensions(), what.rules()) + context.code, context.types};
-    run.version.command += hash_used_sources(what.spec(), what.extensions());
+    if (!how.study.empty()) run.version.command += hash_used_sources(what.spec(), what.extensions());
     const std::string study(how.study);
     std::error_code ignored;
     if (!study.empty() && !fs::equivalent(folder, study + ".trials", ignored))
@@ -194,7 +215,10 @@ task<results> study_program(options how, std::shared_ptr<const program> what) {
     starts.start_program = program_starter{plan, what, how.prune.kind != scheduler::method::none};
     if (const auto hook = what->study_context().on_open) starts.on_open = [hook](const std::string& id) { (*hook)(id); };
     task<results> running = run_study(how, std::move(starts));
-    co_return co_await std::move(running);
+    results found = co_await std::move(running);
+    const bool has_best_checkpoint = what->extensions().takes_best && has_step_marker(what->spec().checkpoints);
+    warn_of_doubtful_winners(found, what->spec().space, has_best_checkpoint || what->rules().takes_best_step);
+    co_return found;
 }
 
 }  // namespace

@@ -65,6 +65,24 @@ public:
         add_path(real.parent_path());
     }
 
+    /// Takes a file, or all files below a folder except for hidden ones, bytecode and the folders of trials.
+    void add_data(const fs::path& root) {
+        std::set<fs::path> open{root};
+        while (!open.empty() && m_data_entries < max_data_entries) {
+            const fs::path path = open.extract(open.begin()).value();
+            std::error_code failure;
+            if (fs::is_regular_file(path, failure)) m_hash += hash_combine(fnv1a(path.string()), hash_data_file(path));
+            if (!fs::is_directory(path, failure) || fs::exists(path / "trial-0", failure)) continue;
+            if (!m_data_folders.insert(fs::canonical(path, failure)).second) continue;
+            for (fs::directory_iterator each(path, failure); !failure && each != fs::directory_iterator(); each.increment(failure)) {
+                if (++m_data_entries == max_data_entries) break;
+                const std::string name = each->path().filename().string();
+                if (!name.starts_with('.') && name != "__pycache__") open.insert(each->path());
+            }
+        }
+        if (!open.empty()) warn("the inputs have too many files, so a resumed study may not notice a change in " + root.string());
+    }
+
     std::string finish() {
         while (!m_open.empty() && m_visited.size() < max_visits) {
             const fs::path path = m_open.extract(m_open.begin()).value();
@@ -80,7 +98,24 @@ public:
 
 private:
     static constexpr std::uintmax_t max_bytes = 1 << 20;
-    static constexpr std::size_t max_visits = 5000, max_entries = 20'000;
+    static constexpr std::size_t max_visits = 5000, max_entries = 20'000, max_data_entries = 100'000;
+
+    /// The time of the last change stands for contents that would take too long to read.
+    std::uint64_t hash_data_file(const fs::path& path) {
+        std::error_code ignored;
+        const std::uintmax_t size = fs::file_size(path, ignored);
+        if (size > m_data_bytes_left)
+            return hash_combine(size, static_cast<std::uint64_t>(fs::last_write_time(path, ignored).time_since_epoch().count()));
+        m_data_bytes_left -= size;
+        std::uint64_t hash = size;
+        std::ifstream in(path, std::ios::binary);
+        std::string block(std::min(size, max_bytes), '\0');
+        for (std::uintmax_t done = 0; done < size; done += block.size()) {
+            in.read(block.data(), std::ssize(block));
+            hash = hash_combine(hash, fnv1a(block));
+        }
+        return hash;
+    }
 
     void add_name(const std::string& name) {
         if (!m_names.insert(name).second) return;
@@ -113,7 +148,9 @@ private:
 
     std::set<std::string> m_names{"__init__", "__main__", "src"};
     std::multimap<std::string, fs::path> m_unnamed;  // entries of the listed folders
-    std::set<fs::path> m_open, m_visited;
+    std::set<fs::path> m_open, m_visited, m_data_folders;
+    std::size_t m_data_entries = 0;
+    std::uintmax_t m_data_bytes_left = 256 * max_bytes;
     std::uint64_t m_hash = 0;
 };
 
@@ -122,6 +159,7 @@ private:
 std::string hash_used_sources(const program_spec& spec, const program_extensions& more) {
     source_search search;
     for (const std::string& each : more.inputs) search.add_file(each);
+    for (const std::string& each : more.inputs) search.add_data(each);
     if (more.has_dialog) return search.finish();  // covey.tune knows the code of its function
     const auto& given = spec.what.spec();
     search.add_path(".");
@@ -130,6 +168,9 @@ std::string hash_used_sources(const program_spec& spec, const program_extensions
     for (const std::string& each : given.arguments) {
         search.add_text(each, ".");
         if (is_source_file(each)) search.add_file(each);
+        constexpr std::string_view origin = "{origin}/";
+        const std::size_t at = each.find(origin);
+        if (at == 0 || (at != std::string::npos && each[at - 1] == '=')) search.add_data(each.substr(at + origin.size()));
     }
     for (const std::string& each : more.inputs) search.add_text(each, ".");
     for (const program_flag& each : more.flags) search.add_text(each.on + " " + each.off, ".");
