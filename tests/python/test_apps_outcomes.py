@@ -1,11 +1,12 @@
 """What a script learns of failures and losses."""
 
 import json
+from pathlib import Path
 
 import covey
 import pytest
 from app_support import apps, cluster, home  # noqa: F401
-from support import PEERD, run, script, write
+from support import PEERD, run, script, until, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -69,3 +70,31 @@ def test_a_dry_run_creates_nothing():
     audit = run(PEERD, "audit").stdout
     assert "nothing was changed" in run(PEERD, "deploy", "--dry-run", "app.py").stdout
     assert not apps() and run(PEERD, "audit").stdout == audit and "vol " not in run(PEERD, "volume", "list").stdout
+
+
+def test_an_interrupted_run_leaves_no_replica_and_a_usable_client(tmp_path):
+    text = f"""
+        import os, signal, time
+        import covey
+        app = covey.App("slow")
+
+        @app.cls(env=dict(SCRIPT=str(os.getpid())))
+        class Slow:
+            def __init__(self):
+                with open("{tmp_path}/pid", "w") as file:
+                    print(os.getpid(), end="", file=file)
+                os.kill(int(os.environ["SCRIPT"]), signal.SIGINT)
+                time.sleep(600)
+
+            @covey.method
+            def work(self): pass
+
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        try:
+            with app.run():
+                pass
+        except KeyboardInterrupt:
+            print(covey.Secret("NONE").exists())
+    """
+    assert script(text).stdout == "False\n"
+    until(lambda: not Path("/proc", Path("pid").read_text()).exists())
