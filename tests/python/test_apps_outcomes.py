@@ -98,3 +98,11 @@ def test_an_interrupted_run_leaves_no_replica_and_a_usable_client(tmp_path):
     """
     assert script(text).stdout == "False\n"
     until(lambda: not Path("/proc", Path("pid").read_text()).exists())
+
+
+def test_the_log_of_a_job_that_was_run_directly():
+    run(PEERD, "run", "--address", json.loads(run(PEERD, "members", "--json").stdout)[0]["address"], "-n", "1", "printf", "first\\nlast")
+    [job] = json.loads(run(PEERD, "ps", "--all", "--json").stdout)
+    assert covey.Job(job["job"]).logs() == "first\nlast\n"
+    with pytest.raises(covey.NotFoundError):
+        covey.Job("0123abcd").logs()

@@ -1,9 +1,13 @@
 #include <peerd/client/jobs.hpp>
 
 #include <peerd/client/running_volumes.hpp>
+#include <peerd/hosting/deploy.hpp>
 #include <peerd/launch/job_monitor.hpp>
 
+#include <covey/call/remote.hpp>
+
 #include <cstdio>
+#include <map>
 
 namespace peerd::client {
 
@@ -17,6 +21,28 @@ job_spec completed(job_spec spec) {
     settings.after.insert(settings.after.end(), settings.after_any.begin(), settings.after_any.end());
     if (spec.id.empty()) spec.id = "job-" + to_hex(random_id() >> 24, 10);
     return spec;
+}
+
+/// Returns the lines of a job of `peerd run`, or nothing if no machine has any.
+covey::task<std::optional<std::string>> read_direct_log(std::vector<covey::member> machines, std::string id) {
+    std::string text;
+    std::map<std::pair<std::uint32_t, happening::what>, std::string> unfinished;
+    for (const covey::member& each : machines) {
+        covey::stream<happening> all = covey::remote_stream(covey::on(each.id()), tell_log, id, false);
+        for (;;) {
+            const std::optional<happening> next = co_await all.next();
+            if (!next) break;
+            std::string& rest = unfinished[{next->peer, next->kind}].append(next->text);
+            const std::size_t whole = rest.rfind('\n') + 1;
+            text.append(rest, 0, whole);
+            rest.erase(0, whole);
+        }
+    }
+    if (unfinished.empty()) co_return std::nullopt;
+    for (const auto& [source, rest] : unfinished) {
+        if (!rest.empty()) text.append(rest).append("\n");
+    }
+    co_return text;
 }
 
 }  // namespace
@@ -70,10 +96,14 @@ data_losses losses_of(const job_record& job) {
 }
 
 std::string read_log(observer& looking, const std::string& id) {
+    const std::optional<job_record> job = find_unless_direct(looking, id);
+    if (!job && !is_user_of(looking.options())) {
+        if (auto direct = looking.self().run(read_direct_log(machines_of(looking), id))) return std::move(*direct);
+    }
     std::string text;
     log_options how;
     how.reader = [&text](const std::string& lines) { text += lines; };
-    print_job_log(looking, require_job(looking, id), false, how);
+    print_job_log(looking, job ? *job : require_job(looking, id), false, how);
     return text;
 }
 
