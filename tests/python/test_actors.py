@@ -8,7 +8,7 @@ import time
 
 import covey
 from lazy_pytest import pytest
-from support import first_time, until, wait_for_file
+from support import first_time, script, until, wait_for_file
 
 pytestmark = pytest.mark.usefixtures("two_workers")
 
@@ -182,3 +182,27 @@ def test_passing_a_handle_does_not_wait_for_the_constructor():
     assert covey.get(calls) == [100] * 4 and returned == slow
     assert type(failing.exception()) is type(broken.balance.remote().exception()) is ZeroDivisionError
     assert isinstance(endless.balance.remote().exception(), covey.ActorLostError)
+
+
+def test_every_actor_that_loses_its_state_is_named():
+    done = script("""
+        import os, covey
+        covey.init(2)
+        class Counter:
+            count = 0
+            def add(self):
+                self.count += 1
+                return self.count
+            def peer(self):
+                return int(open(f"/proc/{os.getppid()}/stat").read().rpartition(") ")[2].split()[1])
+        actors = [covey.remote(Counter).options(name=f"c{index}", restarts=2).remote() for index in range(8)]
+        covey.get([each.add.remote() for each in actors])
+        peers = covey.get([each.peer.remote() for each in actors])
+        os.kill(max(peers, key=peers.count), 9)
+        for index, each in enumerate(actors):
+            if each.add.remote().exception() or each.add.remote().result() != 3:
+                each.add.remote().result()
+                print(f"c{index}")
+    """)
+    assert len(done.stdout.split()) >= 4
+    assert all(f'"{name}" has lost state' in done.stderr for name in done.stdout.split()), done.stderr

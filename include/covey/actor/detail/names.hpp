@@ -201,6 +201,7 @@ private:
     name_log m_log;
     replica_report m_report{"actor"};  // used by the maintenance callback
     told_log m_lost_states;
+    std::atomic<std::uint64_t> m_lost_state_count{0};
 };
 
 }  // namespace covey::detail

@@ -141,7 +141,14 @@ COVEY_INLINE task<void> names::redirect_handles(std::shared_ptr<named_actor> los
 
 COVEY_INLINE void names::report_lost_state(call_service& calls, const std::string& name, std::string_view cause) {
     metrics::counter("covey_actor_state_lost_total", "Actors that started again without state that they had.").add();
-    m_lost_states.add_line(calls.env(), concat({"the actor \"", name, "\" has lost state and starts again without it: ", cause}));
+    constexpr std::uint64_t max_listed = 100;  // one lost peer takes many actors at the same moment
+    const std::string line = concat({"the actor \"", name, "\" has lost state and starts again without it: ", cause});
+    const std::uint64_t earlier = m_lost_state_count.fetch_add(1, std::memory_order_relaxed);
+    if (earlier < max_listed) return calls.env().log(log_level::warning, line);
+    if (earlier == max_listed)
+        calls.env().log(log_level::warning,
+                        "further actors have lost state, and only some are named; covey_actor_state_lost_total counts them all");
+    m_lost_states.add_line(calls.env(), line);
 }
 
 }  // namespace covey::detail
