@@ -28,6 +28,7 @@ from . import (
     _mapped,
     _modules,
     _native,
+    _observations,
     _open_files,
     _output,
     _proxy,
@@ -350,6 +351,8 @@ class _Runner:
             _kept.undo_changes()
         if job.unsent:
             _output.flush(job)
+            if job.files:
+                _observations.send_files(job)
         if payload[1]:
             _proxy.request("attach", payload[1], [])
         job.is_done, job.data, job.inputs, self._must_end = True, None, None, must_end or status == STALE

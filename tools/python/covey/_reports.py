@@ -6,9 +6,9 @@ import sys
 import threading
 import time
 
-from . import _native, _settings
+from . import _differences, _native, _settings
 from ._errors import error_of, with_source_lines
-from ._protocol import FAILED, LOG_RECORD, STDOUT, WARNING
+from ._protocol import FAILED, LOG_RECORD, OBSERVED, STDOUT, WARNING
 
 _INTERVAL_S = 1.0
 _REPEAT_S = 10.0  # the same warning is left out for so long
@@ -46,6 +46,8 @@ class Reporter:
                 if number == LOG_RECORD:
                     with contextlib.suppress(Exception):  # of a filter or handler, which must not end this thread
                         _settings.handle_record(data)
+                elif number == OBSERVED:
+                    _differences.compare(data)
                 elif number == WARNING:
                     self.warn(data.decode(errors="replace"))
                 else:

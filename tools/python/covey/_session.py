@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import cloudpickle
 
-from . import _channel, _devices, _mapped, _native, _proxy, _settings
+from . import _channel, _devices, _differences, _mapped, _native, _proxy, _settings
 from ._code import Publisher
 from ._errors import error
 from ._exceptions import Error
@@ -197,6 +197,7 @@ def _start(workers: int | None, settings: Settings) -> Session:
     options += [word for name in given.pop("secrets", ()) for word in ("--secret", name)]
     options += [word for name, value in given.items() for word in ("--" + name.replace("_", "-"), _text_of(value))]
     _settings.note_start(has_local_workers=not options)
+    _differences.note_start(settings)
     launcher = Launcher(workers, options, variables)
     try:
         for name in PEER_VARIABLES:
@@ -411,7 +412,10 @@ def join_job_if_launched() -> None:
     text = os.environ.get("COVEY_PEERS", "")
     peers = int(text) if text.isdigit() else 0
     if peers > 1 or (peers == 1 and os.environ.get("COVEY_NODE_TYPES")):
-        _settings.note_start()
+        # Without these, the peer listens only on loopback and contacts nobody.
+        is_local = not any(os.environ.get(f"COVEY_{each}") for each in ("BIND", "ADVERTISE", "JOIN", "JOB_ID", "NODE_TYPES"))
+        _settings.note_start(has_local_workers=is_local)
+        _differences.note_start({} if is_local else None)
         with peer_environment({}):
             _current = Session(_native.Session.start_main(), None, peers)
         _current.is_kept = True

@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from . import _caches, _channel, _environment, _libraries, _module_state, _open_files
+from . import _caches, _channel, _environment, _libraries, _module_state, _observations, _open_files
 from ._protocol import LOG_RECORD, WARNING
 
 # A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
@@ -35,6 +35,8 @@ class Settings(NamedTuple):
     logs: list[str]
     files: list[tuple[str, str]]
     executors: int  # how many the caller has created
+    environment_version: int
+    origin: _observations.Origin | None
 
 
 def _directory() -> str:
@@ -50,7 +52,8 @@ _executors = 0
 _current: tuple[tuple[Any, ...], Settings, tuple[Any, ...]] | None = None
 
 
-def note_start(has_local_workers: bool = False) -> None:
+def note_start(has_local_workers: bool | None = None) -> None:
+    """None stands for a worker."""
     global _current, _start_directory
     _start_directory, _current = _directory(), None
     _environment.note_start(has_local_workers)
@@ -68,7 +71,7 @@ def current() -> Settings:
     # Each change of a level clears `_cache`, and each new handler is in `_handlerList`.
     handlers = len(logging._handlerList)  # type: ignore[attr-defined]
     signs = _directory(), warnings.filters, _MARK in root._cache, len(root.handlers), handlers, len(sys.modules), _caches.imported
-    known, carried = _current, (sys.argv, _libraries.thread.state, _module_state.published, _environment.changes)
+    known, carried = _current, (sys.argv, _libraries.thread.state, _module_state.published, _environment.version)
     if known is not None and signs == known[0] and carried == known[2]:
         return known[1]
     root._cache[_MARK] = False
@@ -84,10 +87,13 @@ def current() -> Settings:
         bytes(process.current_process().authkey) if hasattr(process, "current_process") else None,  # type: ignore[union-attr]
         _caches.imported,
         [str(each) for each in sys.argv],
-        *carried[1:],
+        *carried[1:3],
+        _environment.changes,
         _open_files.logs_of([root, *named.values()]),
         _open_files.of_modules(),
         _executors,
+        _environment.version,
+        _observations.origin,
     )
     if known is not None and settings == known[1]:
         settings = known[1]
@@ -224,7 +230,8 @@ def _apply_logger(name: str, state: LoggerState) -> None:
 def apply_before_loading(theirs: Settings) -> None:
     """Arguments may connect to a manager, and modules may read files and the command line when they are imported."""
     before = Applied.settings
-    _environment.apply(theirs.environment)
+    _environment.apply(theirs.environment, theirs.environment_version)
+    _observations.start(theirs.origin, _start_directory)
     _open_files.script_logs = set(theirs.logs)
     if theirs.authkey is not None and (before is None or theirs.authkey != before.authkey):
         sys.modules["multiprocessing"].current_process().authkey = theirs.authkey
