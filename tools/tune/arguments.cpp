@@ -69,6 +69,7 @@ constexpr auto option_kinds = std::to_array<option_kind>({
     {launch_group, "image", "IMAGE", "An image to run in"},
     {"Other", "help", "", "Print this text"},
     {"Other", "version", "", "Print the version"},
+    {"Other", "uses-variable", "NAME", ""},
     {"Other", "launched", "", ""},
     {"Other", "dialog", "", ""},
 });

@@ -39,10 +39,12 @@ void require_member(const covey::context& call) {
         throw covey::error(covey::errc::auth_failed, "only a member may read checkpoints");
 }
 
-std::optional<checkpoint_listing> list_in(const fs::path& folder, const std::string& parameters) {
+/// `owner` is the start of the folder's `trial.txt`. Callers of release 0.5 pass all but its first line instead.
+std::optional<checkpoint_listing> list_in(const fs::path& folder, const std::string& owner) {
     const std::string identity = contents_of(folder / "trial.txt");
     const std::optional<double> value = covey::tune::detail::number_after(contents_of(folder / "best.txt"), "value");
-    if (!value || identity.substr(identity.find('\n') + 1) != parameters || !fs::exists(folder / "best")) return std::nullopt;
+    const bool is_owned = identity.starts_with(owner) || identity.substr(identity.find('\n') + 1) == owner;
+    if (!value || !is_owned || !fs::exists(folder / "best")) return std::nullopt;
     checkpoint_listing found{fs::is_symlink(folder / "best") ? fs::read_symlink(folder / "best").string() : "best", *value, {}};
     if (!fs::is_directory(folder / found.target)) found.files.push_back(found.target);
     if (!found.files.empty()) return found;
@@ -55,9 +57,9 @@ std::optional<checkpoint_listing> list_in(const fs::path& folder, const std::str
 }  // namespace
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its call
-task<std::optional<checkpoint_listing>> list_best(covey::context& call, std::string folder, std::string parameters) {
+task<std::optional<checkpoint_listing>> list_best(covey::context& call, std::string folder, std::string owner) {
     require_member(call);
-    const auto list = [&] { return list_in(folder, parameters); };
+    const auto list = [&] { return list_in(folder, owner); };
     co_return co_await covey::blocking(list);
 }
 
@@ -103,8 +105,11 @@ task<void> copy_checkpoint(covey::peer_id host, const checkpoint_listing* found,
     }
 }
 
-std::string parameters_of(const covey::tune::trial_record& trial) {
-    std::string text;
+std::string folder_name(std::size_t trial) { return "trial-" + std::to_string(trial); }
+std::string copy_name(std::size_t trial) { return "best.copy/" + folder_name(trial); }
+
+std::string identity_of(const checkpoint_search& study, const covey::tune::trial_record& trial) {
+    std::string text = "study " + study.study_id + "\n";
     for (const covey::tune::parameter& each : trial.parameters) text.append(each.name).append(" = ").append(each.text()).append("\n");
     return text;
 }
@@ -113,8 +118,8 @@ std::string parameters_of(const covey::tune::trial_record& trial) {
 std::string link_with_extension(const fs::path& target) { return "best" + target.extension().string(); }
 
 /// Gives a copy the files by which `list_in` knows a trial's folder.
-void describe_copy(const fs::path& folder, const checkpoint_listing& copied, const std::string& parameters) {
-    covey::util::replacement((folder / "trial.txt").string()).write("copy\n" + parameters).commit();
+void describe_copy(const fs::path& folder, const checkpoint_listing& copied, const std::string& identity) {
+    covey::util::replacement((folder / "trial.txt").string()).write(identity).commit();
     covey::util::replacement((folder / "best.txt").string())
         .write("value " + covey::tune::detail::format_number(copied.value) + "\n")
         .commit();
@@ -137,48 +142,59 @@ void unlink_best(const std::string& folder) {
     for (const std::string& each : best_links(folder)) fs::remove(fs::path(folder) / each, ignored);
 }
 
-std::optional<best_checkpoint> find_best(const std::string& folder, const covey::tune::trial_record& winner) {
-    const std::string name = "trial-" + std::to_string(winner.number);
-    for (const std::string& holder : {"best.copy/" + name, name}) {
-        const std::optional<checkpoint_listing> found = list_in(fs::path(folder) / holder, parameters_of(winner));
-        if (!found) continue;
+std::optional<best_checkpoint> find_best(const checkpoint_search& study, const covey::tune::trial_record& trial) {
+    std::optional<best_checkpoint> best;
+    for (const std::string& holder : {copy_name(trial.number), folder_name(trial.number)}) {
+        const std::optional<checkpoint_listing> found = list_in(fs::path(study.folder) / holder, identity_of(study, trial));
+        if (!found || (found->value != trial.value() && (study.needs_result || best))) continue;
         const std::string target = holder + "/" + found->target;
         std::error_code ignored;
-        return best_checkpoint{fs::read_symlink(folder + "/best", ignored) == target, target, found->value};
+        best = best_checkpoint{fs::read_symlink(study.folder + "/best", ignored) == target, target, found->value};
     }
-    return std::nullopt;
+    return best;
 }
 
-task<std::optional<best_checkpoint>> link_best(covey::peer* self, const settings* study, const covey::tune::trial_record* winner) {
-    unlink_best(study->folder);
-    const std::string name = "trial-" + std::to_string(winner->number), folder = (fs::canonical(study->folder) / name).string();
-    const std::string parameters = parameters_of(*winner);
+task<std::optional<best_checkpoint>> fetch_best(covey::peer* self, const checkpoint_search* study, const covey::tune::trial_record* trial) {
+    const auto find = [&] { return find_best(*study, *trial); };
+    std::optional<best_checkpoint> best = co_await covey::blocking(find);
+    const std::string folder = (fs::canonical(study->folder) / folder_name(trial->number)).string();
+    const std::string owner = identity_of(*study, *trial), identity_file = folder + "/trial.txt";
+    const fs::path copy = fs::path(study->folder) / copy_name(trial->number);
 
-    std::vector<covey::peer_id> hosts(1, self->id());
+    std::vector<covey::peer_id> hosts;
     for (const covey::member& each : self->members()) {
         if (each.id() != self->id()) hosts.push_back(each.id());
     }
     for (const covey::peer_id host : hosts) {
+        if (best) break;
         try {
-            const std::optional<checkpoint_listing> found =
-                co_await covey::remote(covey::on(host), covey::fn<list_best>, folder, parameters);
-            if (!found || (study->what.extensions().takes_best && found->value != winner->value())) continue;  // of another attempt
-            const std::string holder = host == self->id() ? name : "best.copy/" + name;
-            if (host != self->id()) {
-                task<void> copying = copy_checkpoint(host, &*found, folder, fs::path(study->folder) / holder);
-                co_await std::move(copying);
-                describe_copy(fs::path(study->folder) / holder, *found, parameters);
-            }
-            best_checkpoint linked{true, holder + "/" + found->target, found->value};
-            fs::create_symlink(linked.target, study->folder + "/best");
-            std::error_code is_taken;
-            fs::create_symlink(linked.target, study->folder + "/" + link_with_extension(linked.target), is_taken);
-            co_return linked;
+            const std::optional<checkpoint_listing> found = co_await covey::remote(covey::on(host), covey::fn<list_best>, folder, owner);
+            if (!found || (study->needs_result && found->value != trial->value())) continue;
+            const std::string identity = co_await covey::remote(covey::on(host), covey::fn<read_piece>, identity_file, std::int64_t{0});
+            task<void> copying = copy_checkpoint(host, &*found, folder, copy);
+            co_await std::move(copying);
+            describe_copy(copy, *found, identity);
+            best = co_await covey::blocking(find);
         } catch (const std::exception& e) {
             std::fprintf(stderr, "covey-tune: cannot get the best checkpoint in %s: %s\n", folder.c_str(), e.what());
         }
     }
-    co_return std::nullopt;
+    co_return best;
+}
+
+void remove_copy(const std::string& folder, std::size_t trial) {
+    std::error_code ignored;
+    fs::remove(fs::path(folder) / copy_name(trial) / "trial.txt", ignored);  // first, so that a part of it never counts
+    fs::remove_all(fs::path(folder) / copy_name(trial), ignored);
+}
+
+void link_best(const std::string& folder, best_checkpoint& best) {
+    unlink_best(folder);
+    std::error_code failure;
+    fs::create_symlink(best.target, folder + "/best", failure);
+    best.is_linked = !failure;
+    if (failure) std::fprintf(stderr, "covey-tune: cannot link %s/best: %s\n", folder.c_str(), failure.message().c_str());
+    if (!failure) fs::create_symlink(best.target, folder + "/" + link_with_extension(best.target), failure);  // the name may be taken
 }
 
 }  // namespace covey_tune

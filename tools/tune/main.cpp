@@ -1,10 +1,13 @@
 // covey-tune [OPTIONS] COMMAND: tunes any command, on this machine or on a cluster.
 #include <tune/study_folder.hpp>
 #include <tune/summary.hpp>
+#include <tune/unsent_variables.hpp>
 
 #include <covey/run.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/tune/detail/database.hpp>
+#include <covey/tune/detail/file_pattern.hpp>
+#include <covey/tune/detail/program_hooks.hpp>
 #include <covey/tune/detail/winner_doubts.hpp>
 #include <covey/util/files.hpp>
 
@@ -72,7 +75,11 @@ covey::task<void> run_study(covey::peer* self, const arguments* given) {
     settings study = settings::from(*given);
     if (given->has("dialog")) receive_function(study.what);
     study_files files{study.folder, std::string(study.how.report), !study.what.spec().checkpoints.empty()};
+    const bool has_one_objective = study.what.spec().metrics.size() == 1;
+    const bool has_steps = covey::tune::detail::has_step_marker(study.what.spec().checkpoints);
+    checkpoint_search search{study.folder, {}, study.what.extensions().takes_best || !has_one_objective || !has_steps};
     const auto on_open = [&](const std::string& id) {
+        search.study_id = id;
         claim_folder(study.folder, id, given->has("folder") || !given->has("study"));
         unlink_best(study.folder);
         if (!given->has("json")) return;
@@ -80,11 +87,13 @@ covey::task<void> run_study(covey::peer* self, const arguments* given) {
         if (!given->has("report")) files.report = files.folder + "/report.html";
     };
     study.what.edit_study_context().on_open = std::make_shared<covey::unique_function<void(const std::string&)>>(on_open);
-    const covey::tune::results found = co_await covey::tune::run(study.how, study.what);
+    checkpoint_collector collector(self, &study, &search);
+    const covey::tune::results found = co_await collector.run();
     const auto write_csv = [&] { write_output(*given, "csv", found.csv()); };
     if (!given->value_of("csv").empty()) co_await covey::blocking(write_csv);
     const covey::tune::trial_record& winner = found.best();
-    if (files.has_checkpoints && winner.values.size() == 1) files.best = co_await link_best(self, &study, &winner);
+    if (files.has_checkpoints) files.winners = co_await collector.finish(&found);
+    if (has_one_objective && !files.winners.empty()) link_best(study.folder, files.best.emplace(files.winners.at(winner.number)));
     print_summary(*given, files, found);
 }
 
@@ -97,11 +106,14 @@ void show_study(const arguments& given) {
     std::string folder =
         found.history().folder.empty() ? path + ".trials" : (fs::path(path).parent_path() / found.history().folder).string();
     if (given.has("folder")) folder = given.value_of("folder");
-    study_files files{lasting_folder(folder, covey::tune::detail::database::read(path).id), given.value_of("report")};
+    const std::string id = covey::tune::detail::database::read(path).id;
+    study_files files{lasting_folder(folder, id), given.value_of("report")};
     if (given.has("csv")) write_output(given, "csv", found.csv());
     if (given.has("report")) write_output(given, "report", found.html());
-    if (found.directions().size() == 1 && found.count(covey::tune::trial_state::complete) != 0)
-        files.best = find_best(files.folder, found.best());
+    for (const covey::tune::trial_record& each : winners_of(found)) {
+        if (const std::optional<best_checkpoint> best = find_best({files.folder, id}, each)) files.winners.emplace(each.number, *best);
+    }
+    if (found.directions().size() == 1 && !files.winners.empty()) files.best = files.winners.begin()->second;
     covey::tune::detail::warn_of_doubtful_winners(found, {}, files.best.has_value() || found.history().rule.ends_with("best step"));
     print_summary(given, files, found);
 }
@@ -141,6 +153,10 @@ int run_with_peerd(arguments given) {
     const std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe"), beside = self.parent_path() / "peerd";
     std::vector<std::string> words{std::filesystem::exists(beside) ? beside.string() : "peerd", "run"};
     for (std::string& each : given.launch_words()) words.push_back(std::move(each));
+    if (given.has("address")) warn_of_unsent_variables(given);
+    std::erase_if(given.options, [](const option& each) { return each.name == "uses-variable"; });
+    if (given.has("address") && (given.has("working-dir") || given.has("files")))
+        words.insert(words.end(), {"--env", std::string(covey::tune::detail::sent_files_variable) + "=1"});
     words.push_back(self.string());
     given.options.push_back({"launched", {}});
     for (std::string& each : given.words()) words.push_back(std::move(each));

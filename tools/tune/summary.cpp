@@ -76,6 +76,8 @@ std::string summary_text(const study_files& study, const covey::tune::results& f
         for (const covey::tune::parameter& each : trial.parameters)
             text.append("  ").append(each.name).append(" = ").append(each.text()).append("\n");
         text.append("  folder: ").append(folder_of(study, trial)).append("\n");
+        if (metrics.size() != 1 && study.winners.contains(trial.number))
+            text.append("  checkpoint: ").append(study.folder).append("/").append(study.winners.at(trial.number).target).append("\n");
     }
     if (best) {
         text += "checkpoint: " + study.folder + (best->is_linked ? "/best -> " : "/") + best->target + ", " + metrics.front() + " " +
@@ -91,6 +93,7 @@ std::string summary_json(const study_files& study, const covey::tune::results& f
     for (const trial_record& each : found.trials()) trials.push_back(trial_json(study, each));
     for (const trial_record& each : found.pareto_front()) front.push_back(each.number);
     for (const covey::tune::parameter_importance& each : found.importance()) importance[each.name] = each.share;
+    for (const auto& each : study.winners) trials[each.first]["checkpoint"] = absolute_or_empty(study.folder + "/" + each.second.target);
     if (study.best) {
         const std::string file = absolute_or_empty(study.folder + "/" + study.best->target);
         checkpoint = {{"path", study.best->is_linked ? absolute_or_empty(study.folder + "/best") : file},

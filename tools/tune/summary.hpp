@@ -1,7 +1,7 @@
 // What covey-tune prints at its end.
 #pragma once
 
-#include <tune/best_checkpoint.hpp>
+#include <tune/checkpoint_collector.hpp>
 
 namespace covey_tune {
 
@@ -10,7 +10,8 @@ struct study_files {
     std::string folder;
     std::string report;  ///< empty if there is none
     bool has_checkpoints = false;
-    std::optional<best_checkpoint> best{};
+    std::optional<best_checkpoint> best{};  ///< with one objective
+    checkpoints_by_trial winners{};
 };
 
 /// Throws study_error unless a trial is complete.

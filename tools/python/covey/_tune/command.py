@@ -18,6 +18,7 @@ from .fingerprint import Fingerprint
 from .ranges import Range, escaped
 from .results import Results, Study, StudyError, Trial
 from .server import Plan
+from .variables import used_by
 
 _PROGRAM = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "bin", "covey-tune")
 # Studies store a hash of these two texts, so a change would look like one of the function. A host without this interpreter uses its own.
@@ -40,7 +41,7 @@ def _trial_command(function: Callable[..., Any], space: Mapping[str, Range], int
     source, file = "", ""
     with contextlib.suppress(OSError, TypeError):
         source, file = inspect.getsource(inner), _relative(inspect.getfile(inner))
-    # By these two, the study notices a corrected function, and a host finds the copy of the working directory.
+    # By these two, the study notices a corrected function, and a worker that was started by hand finds its checkout.
     version, landmark = hashlib.sha256(source.encode()).hexdigest()[:16], "in={origin}/" + ("" if os.path.isabs(file) else file)
     arguments = ["{origin}", "{trial}", "{seed}", version, landmark, *("{" + name + "}" for name in space)]
     return ["sh", "-c", _INTERPRETER, "sh", interpreter, "-c", _TRIAL, *arguments]
@@ -105,6 +106,7 @@ def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
             parameters={name: value_of(each, name, given) for name, given in each["parameters"].items()},
             metrics=dict(zip(document["metrics"], map(float, each["values"]), strict=False)),
             reports=[(step, float(value)) for step, value in each["reports"]],
+            checkpoint=each.get("checkpoint"),
             **{name: each[name] for name in ("number", "state", "error", "restarts", "seconds", "folder")},
         )
         for each in document["trials"]
@@ -161,6 +163,10 @@ def run_study(
     )
     prefixes = tuple(os.path.join(each, "lib") for each in (sys.prefix, sys.base_prefix))
     paths = [_relative(each) for each in sys.path if isinstance(each, str) and not each.startswith(prefixes)]
+    if options.get("files") and not options.get("working_dir"):
+        paths += [os.path.abspath(each) for each in paths if not os.path.isabs(each)]  # for the modules that were not sent
+    if options.get("address"):
+        known["uses_variable"] = used_by(pickled)
     blocks = pickle.dumps(paths) + pickle.dumps(plan), digest.encode(), choices.dump()
     document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
     found = _read_study(document, choices)

@@ -16,7 +16,7 @@ class StudyError(Error):
 class Trial:
     """One trial. `state` is "complete", "pruned" or "failed", and in a loaded study also "waiting" or "running".
 
-    `metrics` is empty unless it is complete.
+    `metrics` is empty unless it is complete. The best trial, or each of a Pareto front, has the path of its `checkpoint` on this machine.
     """
 
     number: int
@@ -28,6 +28,7 @@ class Trial:
     restarts: int
     seconds: float
     folder: str
+    checkpoint: str | None = None
 
     @property
     def value(self) -> float:

@@ -7,6 +7,8 @@ namespace covey::tune::detail {
 
 /// This variable of a plan's command has the version of its code. Earlier releases share the plan's type, so it cannot be a field.
 inline constexpr const char* version_variable = "_COVEY_TUNE_VERSION";
+/// This one has the `origin_identity` that the study's peer sees.
+inline constexpr const char* origin_variable = "_COVEY_TUNE_ORIGIN";
 
 /// What a worker needs besides its assignment.
 struct program_plan {

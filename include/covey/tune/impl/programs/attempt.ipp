@@ -110,14 +110,14 @@ private:
 
     task<void> start() {
         const auto open = [this] {
-            locate_origin(m_plan, m_more);
+            const std::vector<std::string> inputs = locate_origin(m_plan, m_more, m_warnings);
             m_folder.emplace(path(), identity(), m_plan.spec.checkpoints, m_plan.goal, !m_rules.is_default());
             if (!m_folder->warning().empty()) m_warnings.insert(m_folder->warning());
-            for (const std::string& each : m_more.inputs) m_folder->link_input(each, m_plan.origin + "/" + each);
+            for (std::size_t i = 0; i < inputs.size(); ++i) m_folder->link_input(m_more.inputs[i], inputs[i]);
             if (!m_more.metrics_file.empty())
                 m_files.emplace(path(), m_more.metrics_file, metric_names{m_plan.spec.metrics, m_plan.spec.step, m_rules.selection});
             m_command = fill_command(
-                m_plan, m_more,
+                m_plan, m_more, inputs,
                 {{"trial", std::to_string(m_trial.number())}, {"seed", std::to_string(m_trial.seed() >> 33)}, {"folder", path()}});
         };
         co_await blocking(open);

@@ -1,8 +1,12 @@
 #pragma once
 
+#include <covey/tune/detail/program_hooks.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
 
+#include <sys/stat.h>
+
 #include <algorithm>
+#include <cstdlib>
 #include <filesystem>
 #include <set>
 
@@ -26,6 +30,46 @@ bool has_file(const fs::path& folder, const fs::path& name) {
     std::error_code ignored;
     return fs::exists(folder / name, ignored);
 }
+
+/// A job that covey-tune has not launched lacks the variable, and has its files in the daemon's `workspaces/NAME/work`.
+bool has_sent_files(const fs::path& here) {
+    std::error_code ignored;
+    return std::getenv(sent_files_variable) != nullptr ||
+           (here.filename() == "work" && here.parent_path().parent_path().filename() == "workspaces" && !fs::is_empty(here, ignored));
+}
+
+/// Looks for each path in two directories.
+struct search_path {
+    std::string first, second;
+    std::set<std::string> only_in_second{};
+
+    const std::string& root_of(const std::string& name) {
+        if (name.empty() || has_file(first, name) || !has_file(second, name)) return first;
+        only_in_second.insert(name);
+        return second;
+    }
+
+    /// Returns the path with which a text starts, without the parts from its first placeholder on.
+    std::string leading_path(std::string text) const {
+        if (has_file(first, text) || has_file(second, text)) return text;
+        text.resize(std::min(text.size(), text.find_first_of(" \t\r\n=,:;'\"`()[]<>|&")));
+        if (const std::size_t open = text.find_first_of("{*$"); open != std::string::npos) text.resize(text.rfind('/', open) + 1);
+        return text;
+    }
+
+    void resolve(std::string& text, const std::string& origin) {
+        if (text.starts_with(origin + "/")) {
+            const std::string name = text.substr(origin.size() + 1);
+            if (const std::string& root = root_of(name); has_file(root, name)) text.replace(0, origin.size(), root);
+        }
+        constexpr std::string_view mark = "{origin}/";
+        for (std::size_t at = text.find(mark); at != std::string::npos; at = text.find(mark, at + 1)) {
+            if ((at != 0 && text[at - 1] == '$') || root_of(leading_path(text.substr(at + mark.size()))) == first) continue;
+            text.replace(at, mark.size() - 1, second);
+            at += second.size();
+        }
+    }
+};
 
 }  // namespace
 
@@ -58,7 +102,8 @@ std::vector<std::string> fill_placeholders(command& what, const std::map<std::st
     return unused;
 }
 
-command fill_command(const program_plan& plan, const program_extensions& more, std::map<std::string, std::string> values) {
+command fill_command(const program_plan& plan, const program_extensions& more, const std::vector<std::string>& inputs,
+                     std::map<std::string, std::string> values) {
     command filled = plan.spec.what.output(output_mode::capture).errors(output_mode::merge);
     values["origin"] = plan.origin;
     for (const parameter& each : plan.spec.space) values[each.name] = each.text();
@@ -69,23 +114,45 @@ command fill_command(const program_plan& plan, const program_extensions& more, s
     }
     fill_placeholders(filled, values);
     if (filled.spec().environment.empty()) return filled;
-    for (const std::string& each : more.inputs) filled = filled.share(plan.origin + "/" + each);
+    for (const std::string& each : inputs) filled = filled.share(each);
     return filled.share(values["folder"]);
 }
 
-void locate_origin(program_plan& plan, const program_extensions& more) {
-    constexpr std::string_view placeholder = "{origin}/";
+std::string origin_identity(const program_plan& plan) {
+    struct stat origin = {}, lock = {};
+    if (::stat(plan.origin.c_str(), &origin) != 0 || ::stat((plan.spec.folder + "-lock").c_str(), &lock) != 0) return {};
+    return std::to_string(origin.st_ino) + " " + std::to_string(lock.st_ino) + " " + std::to_string(lock.st_ctim.tv_sec) + " " +
+           std::to_string(lock.st_ctim.tv_nsec);
+}
+
+std::vector<std::string> locate_origin(program_plan& plan, const program_extensions& more, std::set<std::string>& warnings) {
+    auto& spec = plan.spec.what.edit_spec();
     std::error_code ignored;
-    const std::string here = fs::current_path(ignored).string(), absolute = plan.origin + "/";
-    const auto is_only_here = [&](const std::string& name) { return !has_file(plan.origin, name) && has_file(here, name); };
-    bool has_moved = std::any_of(more.inputs.begin(), more.inputs.end(), is_only_here);
-    for (std::string& each : plan.spec.what.edit_spec().arguments) {
-        if (each.starts_with(absolute) && is_only_here(each.substr(absolute.size()))) each.replace(0, absolute.size(), placeholder);
-        for (const std::string& word : split_words(each))
-            has_moved = has_moved || (word.starts_with(placeholder) && is_only_here(word.substr(placeholder.size())));
-        has_moved = has_moved || (each.starts_with(placeholder) && is_only_here(each.substr(placeholder.size())));
+    const std::string here = fs::current_path(ignored).string(), identity = spec.variables[origin_variable].value_or("");
+    spec.variables.erase(origin_variable);
+    const bool is_shared = !identity.empty() && identity == origin_identity(plan), uses_copy = !is_shared && has_sent_files(here);
+
+    search_path roots{uses_copy ? here : plan.origin, uses_copy ? plan.origin : here};
+    std::vector<std::string> inputs;
+    inputs.reserve(more.inputs.size());
+    for (const std::string& each : more.inputs) inputs.push_back(roots.root_of(each) + "/" + each);
+    for (std::string& each : spec.arguments) roots.resolve(each, plan.origin);
+    for (auto& each : spec.variables) {
+        if (each.second) roots.resolve(*each.second, plan.origin);
     }
-    if (has_moved) plan.origin = here;
+    roots.resolve(spec.directory, plan.origin);
+
+    if (uses_copy) {
+        for (const std::string& each : roots.only_in_second)
+            warnings.insert(each + " was not sent, so a host uses its own, which is not compared with the one here");
+        plan.origin = here;
+    } else if (!is_shared) {
+        if (!roots.only_in_second.empty()) plan.origin = here;  // a worker that was started by hand in its own checkout
+        if (!identity.empty())
+            warnings.insert("a host uses the files that it has in " + plan.origin +
+                            ", which may differ from those here; --working-dir sends yours");
+    }
+    return inputs;
 }
 
 std::string explain_missing_input(const command& filled, std::string_view output, const std::string& origin, const std::string& folder) {

@@ -5,6 +5,7 @@
 #include <covey/sched/blocking.hpp>
 #include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/launcher.hpp>
+#include <covey/tune/detail/program_hooks.hpp>
 #include <covey/tune/detail/space.hpp>
 #include <covey/tune/detail/winner_doubts.hpp>
 #include <covey/tune/detail/writer_lock.hpp>
@@ -177,12 +178,24 @@ program_plan plan_of(const options& how, program_spec spec, const program_extens
     return {std::move(spec), fs::current_path().string(), how.objectives.directions().front()};
 }
 
+task<outcome> observe_attempt(task<outcome> attempt, std::size_t number, result_observer observer) {
+    outcome how = co_await std::move(attempt);
+    if (how.kind == outcome::type::returned) observer(number, how.values);
+    co_return how;
+}
+
 struct program_starter {
     std::shared_ptr<const program_plan> plan;
     std::shared_ptr<const program> source;
     bool is_pruning = false;
+    result_observer observer{};
 
     task<outcome> operator()(const call_options& where, const assignment& what, const std::string& study_id, bool is_probe) const {
+        if (is_probe || !observer) return start(where, what, study_id, is_probe);
+        return observe_attempt(start(where, what, study_id, is_probe), what.attempt.trial, observer);
+    }
+
+    task<outcome> start(const call_options& where, const assignment& what, const std::string& study_id, bool is_probe) const {
         program_plan own = *plan;
         own.study_id = study_id;
         own.is_probe = is_probe;
@@ -197,7 +210,7 @@ struct program_starter {
     }
 };
 
-task<results> study_program(options how, std::shared_ptr<const program> what) {
+task<results> study_program(options how, std::shared_ptr<const program> what, result_observer observer) {
     check_options(how);
     check_program(how, what->spec(), what->extensions());
     require_of_program(!what->rules().takes_best_step || what->spec().metrics.size() == 1, "result_of_best_step() needs one objective");
@@ -210,9 +223,10 @@ task<results> study_program(options how, std::shared_ptr<const program> what) {
         starts.description = description_of(how, *what, plan->spec.folder);
         plan->spec.what.edit_spec().variables[version_variable] = starts.description.version.command;
         lock.emplace(plan->spec.folder, "folder");
+        plan->spec.what.edit_spec().variables[origin_variable] = origin_identity(*plan);
     };
     co_await blocking(prepare);
-    starts.start_program = program_starter{plan, what, how.prune.kind != scheduler::method::none};
+    starts.start_program = program_starter{plan, what, how.prune.kind != scheduler::method::none, std::move(observer)};
     if (const auto hook = what->study_context().on_open) starts.on_open = [hook](const std::string& id) { (*hook)(id); };
     task<results> running = run_study(how, std::move(starts));
     results found = co_await std::move(running);
@@ -222,6 +236,11 @@ task<results> study_program(options how, std::shared_ptr<const program> what) {
 }
 
 }  // namespace
+
+task<results> run_observed(const options& how, const program& what, result_observer observer) {
+    return study_program(how, std::make_shared<program>(what), std::move(observer));
+}
+
 }  // namespace detail
 
 program program::with_parameter(std::string name, distribution range) const {
@@ -339,6 +358,6 @@ program program::checkpoints(std::string pattern) const {
     return changed;
 }
 
-task<results> run(const options& how, const program& what) { return detail::study_program(how, std::make_shared<program>(what)); }
+task<results> run(const options& how, const program& what) { return detail::run_observed(how, what, {}); }
 
 }  // namespace covey::tune

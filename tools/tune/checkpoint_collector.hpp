@@ -1,0 +1,44 @@
+// Copies the checkpoints of the leading trials here while a study runs, so that they outlast their hosts.
+#pragma once
+
+#include <tune/best_checkpoint.hpp>
+
+#include <map>
+#include <mutex>
+#include <set>
+
+namespace covey_tune {
+
+using checkpoints_by_trial = std::map<std::size_t, best_checkpoint>;
+
+/// Returns the best trial, if any, or with several objectives the Pareto front.
+std::vector<covey::tune::trial_record> winners_of(const covey::tune::results& found);
+
+class checkpoint_collector {
+public:
+    /// The arguments must outlive it. `search` must have the study's id before the first trial.
+    checkpoint_collector(covey::peer* self, const settings* study, const checkpoint_search* search)
+        : m_self(self), m_study(study), m_search(search) {}
+
+    /// Runs the study.
+    covey::task<covey::tune::results> run();
+    /// Returns the checkpoints of the winners, and warns of each that is missing.
+    covey::task<checkpoints_by_trial> finish(const covey::tune::results* found);
+
+private:
+    void add_result(std::size_t number, const std::vector<double>& values);
+    std::vector<covey::tune::trial_record> take_changed_leaders();
+    covey::task<void> follow();
+    covey::task<checkpoints_by_trial> collect(const std::vector<covey::tune::trial_record>* leaders);
+
+    covey::peer* m_self;
+    const settings* m_study;
+    const checkpoint_search* m_search;
+    std::set<std::size_t> m_copied;  // leaders of this run, whose copies go when they are beaten
+
+    std::mutex m_mutex;  // guards the members below
+    std::vector<covey::tune::trial_record> m_leaders;
+    bool m_has_changed = false;
+};
+
+}  // namespace covey_tune
