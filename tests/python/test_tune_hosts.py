@@ -46,6 +46,15 @@ def test_sent_code_beats_a_checkout_of_the_host(host, words):
     assert "loss 1\n" in run(TUNE, *host("a"), *GRID, *words).stdout
 
 
+@pytest.mark.parametrize("has_checkout", [True, False])
+def test_with_single_files_the_origin_is_the_checkout_of_the_host(host, has_checkout):
+    write("v", "5")
+    if has_checkout:
+        write("../a/v", "7")
+    done = run(TUNE, *host("a")[:2], "--files=v", *GRID, "sh", "-c", "cd {origin} && echo loss={x}$(cat v)")
+    assert ("loss 17\n" if has_checkout else "loss 15\n") in done.stdout and ("a host's own" in done.stderr) == has_checkout
+
+
 def test_a_host_that_shares_the_directory_uses_the_original(host):
     done = run(TUNE, *host("home"), *GRID, "sh", "-c", "echo loss={x} | tee -a {origin}/log")
     assert len(Path("log").read_text().split()) == 3 and "a host uses" not in done.stderr

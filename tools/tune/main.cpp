@@ -156,7 +156,8 @@ int run_with_peerd(arguments given) {
     if (given.has("address")) warn_of_unsent_variables(given);
     std::erase_if(given.options, [](const option& each) { return each.name == "uses-variable"; });
     if (given.has("address") && (given.has("working-dir") || given.has("files")))
-        words.insert(words.end(), {"--env", std::string(covey::tune::detail::sent_files_variable) + "=1"});
+        words.insert(words.end(),
+                     {"--env", std::string(covey::tune::detail::sent_files_variable) + (given.has("working-dir") ? "=1" : "=files")});
     words.push_back(self.string());
     given.options.push_back({"launched", {}});
     for (std::string& each : given.words()) words.push_back(std::move(each));

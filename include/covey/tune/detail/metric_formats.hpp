@@ -3,6 +3,7 @@
 
 #include <covey/tune/detail/metric_rules.hpp>
 
+#include <bitset>
 #include <iosfwd>
 #include <optional>
 #include <string>
@@ -23,6 +24,9 @@ struct metric_record {
     std::vector<std::optional<double>> values{};  ///< by metric
     std::string unreadable{};                     ///< a name and its value, if that is no number
     bool is_selected = true;
+    std::bitset<256> fields{};     ///< hashes of all names that have a value
+    bool has_blank = false;        ///< a metric is empty or null
+    std::size_t blanks_after = 0;  ///< the following rows that have a blank, and no field that this one lacks
 
     bool has_values() const noexcept;
     /// NaN equals NaN.

@@ -7,7 +7,7 @@
 
 namespace covey::tune::detail {
 
-/// A peer that has this variable runs in the files that were sent with its job.
+/// A peer that has this variable runs in the files that were sent with its job. It is "files" if they are no whole directory.
 inline constexpr const char* sent_files_variable = "_COVEY_TUNE_SENT";
 
 /// Gets the number and the values of each trial that returns. It is called on any thread, and must not block.

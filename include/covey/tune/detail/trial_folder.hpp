@@ -40,6 +40,8 @@ public:
     void record(std::span<const measurement> samples, const step_evidence& evidence);
     /// Returns the best among the first values of the steps. An attempt replaces the steps from its first one on.
     std::optional<double> best_value() const;
+    /// Returns the value of the last step of the latest attempt that has any, unless that step has several.
+    std::optional<double> last_value() const;
     /// Returns true if this is the value of a step.
     bool has_value(double value) const;
     /// Returns true if `reports.txt` has an earlier attempt.

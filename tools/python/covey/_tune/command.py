@@ -14,6 +14,7 @@ from typing import IO, Any
 from .._launch import inherited_environment
 from . import preloading, reporting, script
 from .choices import Choices
+from .edits import warning_of_edits
 from .fingerprint import Fingerprint
 from .ranges import Range, escaped
 from .results import Results, Study, StudyError, Trial
@@ -119,9 +120,8 @@ def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
     return Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
 
 
-def _safe_modules(function: Fingerprint, space: Mapping[str, Range]) -> list[str]:
+def _safe_modules(*uses: Fingerprint) -> list[str]:
     """Returns the libraries to preload. Code that may set a variable before it imports one must import that itself."""
-    uses = [function, Fingerprint([each.alternatives for each in space.values()])]
     may_set_variables = any(each.names & {"environ", "environb", "putenv", "load_dotenv"} for each in uses)
     names = {name for each in uses for name in each.referenced | (set() if may_set_variables else each.imported)}
     return sorted(each for each in names if each.partition(".")[0] in preloading.SAFE_PACKAGES)
@@ -147,6 +147,7 @@ def run_study(
 
     pickled, inherited, constants = script.dump(function, space)
     uses, choices = Fingerprint(function), Choices(space)
+    alternatives = Fingerprint([each.alternatives for each in space.values()])
     arguments = inherited.arguments if uses.names & {"argv", "parse_args", "parse_known_args"} else []
     digest = Fingerprint([uses.digest, constants, arguments]).digest if constants or arguments else uses.digest
     method, _, count = str(options.get("combine") or "none").partition(":")
@@ -159,7 +160,7 @@ def run_study(
         values_per_step=1 if method == "none" else int(count) if count.isdecimal() else 0,
         reuses_process=reuse_process,
         named_modules=[] if isinstance(preload, bool) else _as_list(preload),
-        found_modules=[] if preload is False else _safe_modules(uses, space),
+        found_modules=[] if preload is False else _safe_modules(uses, alternatives),
     )
     prefixes = tuple(os.path.join(each, "lib") for each in (sys.prefix, sys.base_prefix))
     paths = [_relative(each) for each in sys.path if isinstance(each, str) and not each.startswith(prefixes)]
@@ -168,7 +169,8 @@ def run_study(
     if options.get("address"):
         known["uses_variable"] = used_by(pickled)
     blocks = pickle.dumps(paths) + pickle.dumps(plan), digest.encode(), choices.dump()
-    document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
+    with warning_of_edits(uses.files | alternatives.files):
+        document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
     found = _read_study(document, choices)
     assert found.best is not None
     return Results(found.trials, found.best, found.pareto_front, found.checkpoint, found.importance, document["report"])

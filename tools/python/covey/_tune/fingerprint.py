@@ -55,6 +55,7 @@ class Fingerprint:
         self.referenced: set[str] = set()  # the modules that its pickle imports
         self.imported: set[str] = set()  # those that its code may import, among other names
         self.names: set[str] = set()  # the globals and attributes in that code
+        self.files: set[str] = set()  # of the own modules among them
         self._pickler = _pickling.Pickler(io.BytesIO(), protocol=_pickling.PROTOCOL)
         self._open_sets: set[int] = set()
         own = self._hash(value)
@@ -184,6 +185,7 @@ class Fingerprint:
                 self.imported.add(name.rpartition(".")[0] or name)
                 if len(codes) == _MAX_OWN_MODULES or (path := _own_source(name)) is None:
                     continue
+                self.files.add(path)
                 with contextlib.suppress(OSError, SyntaxError, ValueError), open(path, "rb") as file, warnings.catch_warnings():
                     warnings.simplefilter("ignore")
                     codes[name] = compile(file.read(), path, "exec", dont_inherit=True)

@@ -288,7 +288,13 @@ private:
         co_await check_status();
         if (m_pruned_at && m_reports.size() > 1) m_warnings.insert(buffering);
         if (m_rules.combine != combination::none) co_await watch_host(combine_open_steps());
-        std::vector<double> values = last_values();
+        if (m_files && m_files->ends_with_blanks()) {
+            m_warnings.insert("a trial's " + m_more.metrics_file +
+                              " ends with empty values, so an earlier value counts. If they mean NaN, a diverged trial may win: write nan, "
+                              "as pandas does with na_rep=\"nan\"");
+        }
+        const std::optional<double> earlier = value_before_restart();
+        std::vector<double> values = earlier ? std::vector<double>(1, *earlier) : last_values();
         const double last = values.front();
         if (m_rules.takes_best_step) values.front() = best_step_or(values.front());
         for (const measurement& each : m_reports) co_await send(each);
@@ -334,6 +340,18 @@ private:
         const auto explain = [this] { return explain_missing_input(m_command, tail(), m_plan.origin, path()); };
         const std::string remedy = co_await blocking(explain);
         fail("failed: " + m_status->describe() + remedy);
+    }
+
+    /// A command that was interrupted after its last step has nothing more to report.
+    std::optional<double> value_before_restart() {
+        if (m_reader.values().size() != 1 || m_reader.values().front() || m_rules.combine != combination::none ||
+            !m_folder->warning().empty())
+            return std::nullopt;
+        const std::optional<double> value = m_folder->last_value();
+        if (value)
+            m_warnings.insert("trial " + std::to_string(m_trial.number()) +
+                              " reported nothing after its restart, so its earlier values count");
+        return value;
     }
 
     std::vector<double> last_values() const {

@@ -38,12 +38,27 @@ bool has_sent_files(const fs::path& here) {
            (here.filename() == "work" && here.parent_path().parent_path().filename() == "workspaces" && !fs::is_empty(here, ignored));
 }
 
+/// Returns true if no whole directory was sent, and the origin on this host has more than the folders that trials create.
+bool has_own_checkout(const program_plan& plan) {
+    const char* const sent = std::getenv(sent_files_variable);
+    if (sent == nullptr || std::string_view(sent) != "files") return false;
+    std::error_code failure;
+    for (fs::directory_iterator each(plan.origin, failure); !failure && each != fs::directory_iterator(); each.increment(failure)) {
+        const fs::path& path = each->path();
+        if (path.filename() != "trials" && path.extension() != ".trials" && !(plan.spec.folder + "/").starts_with(path.string() + "/"))
+            return true;
+    }
+    return false;
+}
+
 /// Looks for each path in two directories.
 struct search_path {
     std::string first, second;
     std::set<std::string> only_in_second{};
+    bool needs_first = false;  // a path is only there
 
     const std::string& root_of(const std::string& name) {
+        needs_first = needs_first || (!name.empty() && has_file(first, name) && !has_file(second, name));
         if (name.empty() || has_file(first, name) || !has_file(second, name)) return first;
         only_in_second.insert(name);
         return second;
@@ -64,9 +79,12 @@ struct search_path {
         }
         constexpr std::string_view mark = "{origin}/";
         for (std::size_t at = text.find(mark); at != std::string::npos; at = text.find(mark, at + 1)) {
-            if ((at != 0 && text[at - 1] == '$') || root_of(leading_path(text.substr(at + mark.size()))) == first) continue;
-            text.replace(at, mark.size() - 1, second);
-            at += second.size();
+            if (at != 0 && text[at - 1] == '$') continue;
+            const std::string name = leading_path(text.substr(at + mark.size()));
+            const std::string& root = root_of(name);
+            if (name.empty() || !has_file(root, name) || (root == first && root == origin)) continue;
+            text.replace(at, mark.size() - 1, root);
+            at += root.size();
         }
     }
 };
@@ -137,6 +155,8 @@ std::vector<std::string> locate_origin(program_plan& plan, const program_extensi
     inputs.reserve(more.inputs.size());
     for (const std::string& each : more.inputs) inputs.push_back(roots.root_of(each) + "/" + each);
     for (std::string& each : spec.arguments) roots.resolve(each, plan.origin);
+    // A Python function imports from both directories.
+    const bool keeps_origin = uses_copy && !more.has_dialog && !roots.needs_first && has_own_checkout(plan);
     for (auto& each : spec.variables) {
         if (each.second) roots.resolve(*each.second, plan.origin);
     }
@@ -145,7 +165,11 @@ std::vector<std::string> locate_origin(program_plan& plan, const program_extensi
     if (uses_copy) {
         for (const std::string& each : roots.only_in_second)
             warnings.insert(each + " was not sent, so a host uses its own, which is not compared with the one here");
-        plan.origin = here;
+        if (!keeps_origin) {
+            plan.origin = here;
+        } else if (command copy = plan.spec.what; fill_placeholders(copy, {{"origin", ""}}).empty()) {
+            warnings.insert("{origin} is a host's own " + plan.origin + ", which may differ from the one here; --working-dir sends yours");
+        }
     } else if (!is_shared) {
         if (!roots.only_in_second.empty()) plan.origin = here;  // a worker that was started by hand in its own checkout
         if (!identity.empty())

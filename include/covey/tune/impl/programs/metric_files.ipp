@@ -18,6 +18,14 @@ std::pair<std::int64_t, std::uintmax_t> version_of(const std::filesystem::path& 
     return {last_change_of(file), std::filesystem::file_size(file, ignored)};
 }
 
+bool has_blank_end(const std::vector<metric_record>& records) {
+    std::size_t usual = 0, last = 0;
+    for (const metric_record& each : records) {
+        if (each.is_selected && !each.has_blank) usual = std::max(usual, std::exchange(last, each.blanks_after));
+    }
+    return last > usual;
+}
+
 }  // namespace
 
 metric_files::metric_files(std::filesystem::path folder, std::string pattern, metric_names names)
@@ -40,6 +48,7 @@ std::vector<metric_record> metric_files::read(const std::filesystem::path& file,
 }
 
 std::vector<metric_record> metric_files::update(known_file& known, std::vector<metric_record> now, bool is_last) {
+    known.ends_with_blanks = has_blank_end(now);
     const auto is_same = [](const metric_record& a, const metric_record& b) { return a.is_same(b) && a.unreadable == b.unreadable; };
     auto fresh = std::mismatch(now.begin(), now.end(), known.records.begin(), known.records.end(), is_same).first;
     if (fresh == now.end() && !(known.is_old && is_last)) return {};  // nothing is new, or the file is being rewritten
@@ -53,19 +62,27 @@ std::vector<metric_record> metric_files::update(known_file& known, std::vector<m
     return added;
 }
 
+bool metric_files::ends_with_blanks() const {
+    return std::any_of(m_files.begin(), m_files.end(), [](const auto& each) { return each.second.ends_with_blanks; });
+}
+
 std::string metric_files::conflict() const {
     std::map<double, double> first_values;
     for (const auto& file : m_files) {
         const known_file& known = file.second;
         std::set<double> seen;
-        // Without steps, records are compared by position. Files with one record may each be a step.
+        // Without steps, records are compared by position. Files with one record are compared with each other.
         const bool has_series = known.records.size() > 1;
         for (std::size_t i = 0; known.is_changed && i < known.records.size(); ++i) {
             const metric_record& each = known.records[i];
-            const double step = each.step.value_or(has_series ? static_cast<double>(i) : std::nan("")),
+            const double step = each.step.value_or(has_series ? static_cast<double>(i) : -1.0),
                          value = each.values.front().value_or(std::nan(""));
             if (!each.is_selected || std::isnan(step) || std::isnan(value) || !seen.insert(step).second) continue;
             if (first_values.try_emplace(step, value).first->second == value) continue;
+            if (!each.step && !has_series) {
+                return "several files that match " + m_pattern + " each have one value of \"" + m_names.metrics.front() +
+                       "\", and count as steps, so one of them is the result; set `combine` to mean for folds, or name a `step`";
+            }
             return "several files that match " + m_pattern + " give one step different values of \"" + m_names.metrics.front() +
                    "\", and all count; make `metrics_file` more exact";
         }

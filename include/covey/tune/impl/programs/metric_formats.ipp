@@ -60,6 +60,9 @@ public:
     void set(std::string_view name, std::string_view text) {
         text = without_spaces(text);
         match(name, text);
+        const bool is_blank = text.empty() || text == "null" || text == "None" || text == "NA";
+        if (!is_blank) m_record.fields.set(std::hash<std::string_view>()(name) % m_record.fields.size());
+        if (is_blank && name != m_names->step && slot_of(name) != nullptr) m_record.has_blank = true;
         if (slot_of(name) == nullptr || text.empty()) return;
         double value = 0;
         const std::string_view number = unwrapped(text);
@@ -86,10 +89,18 @@ public:
         m_record.values.resize(record.values.size());
         record.is_selected = std::find(m_matches.begin(), m_matches.end(), false) == m_matches.end();
         m_matches.assign(m_matches.size(), false);
+        if (record.has_blank && record.is_selected) count_blank(record, to);
         if (record.has_values() || !record.unreadable.empty()) to.push_back(std::move(record));
     }
 
 private:
+    static void count_blank(const metric_record& blank, std::vector<metric_record>& earlier) {
+        constexpr std::ptrdiff_t max_distance = 64;
+        const auto end = earlier.rbegin() + std::min(max_distance, std::ssize(earlier));
+        const auto full =
+            std::find_if(earlier.rbegin(), end, [](const metric_record& each) { return each.is_selected && !each.has_blank; });
+        if (full != end && (blank.fields & ~full->fields).none()) ++full->blanks_after;
+    }
     void match(std::string_view name, std::string_view text) {
         for (std::size_t i = 0; i < m_matches.size(); ++i) m_matches[i] = m_matches[i] || m_names->selection[i].matches_field(name, text);
     }

@@ -3,6 +3,7 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/task/shield.hpp>
 #include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/launcher.hpp>
 #include <covey/tune/detail/program_hooks.hpp>
@@ -152,7 +153,6 @@ run_description description_of(const options& how, const program& what, const st
     run_description run{
         .metrics = what.spec().metrics, .rule = rule_of(what.spec(), what.rules()), .accepts_metrics = context.accepts_metrics};
     run.version = {fingerprint_of(what.spec(), what.extensions(), what.rules()) + context.code, context.types};
-    if (!how.study.empty()) run.version.command += hash_used_sources(what.spec(), what.extensions());
     const std::string study(how.study);
     std::error_code ignored;
     if (!study.empty() && !fs::equivalent(folder, study + ".trials", ignored))
@@ -218,9 +218,12 @@ task<results> study_program(options how, std::shared_ptr<const program> what, re
     std::shared_ptr<program_plan> plan;
     std::optional<writer_lock> lock;
     launcher starts;
+    used_sources sources;
     const auto prepare = [&] {
         plan = std::make_shared<program_plan>(plan_of(how, what->spec(), what->extensions()));
         starts.description = description_of(how, *what, plan->spec.folder);
+        sources = find_used_sources(what->spec(), what->extensions(), plan->spec.folder, !how.study.empty());
+        starts.description.version.command += sources.hash;
         plan->spec.what.edit_spec().variables[version_variable] = starts.description.version.command;
         lock.emplace(plan->spec.folder, "folder");
         plan->spec.what.edit_spec().variables[origin_variable] = origin_identity(*plan);
@@ -229,7 +232,20 @@ task<results> study_program(options how, std::shared_ptr<const program> what, re
     starts.start_program = program_starter{plan, what, how.prune.kind != scheduler::method::none, std::move(observer)};
     if (const auto hook = what->study_context().on_open) starts.on_open = [hook](const std::string& id) { (*hook)(id); };
     task<results> running = run_study(how, std::move(starts));
-    results found = co_await std::move(running);
+    std::optional<results> ended;
+    std::exception_ptr failure;
+    try {
+        ended.emplace(co_await std::move(running));
+    } catch (...) {
+        failure = std::current_exception();
+    }
+    const auto compare = [&] {
+        const std::string& folder = plan->spec.folder;
+        report_changed_sources(sources, find_used_sources(what->spec(), what->extensions(), folder, false), folder);
+    };
+    co_await shield(blocking(compare));
+    if (!ended) std::rethrow_exception(failure);
+    results found = std::move(*ended);
     const bool has_best_checkpoint = what->extensions().takes_best && has_step_marker(what->spec().checkpoints);
     warn_of_doubtful_winners(found, what->spec().space, has_best_checkpoint || what->rules().takes_best_step);
     co_return found;

@@ -189,6 +189,15 @@ std::optional<double> trial_folder::best_value() const {
     return std::isnan(best) ? std::nullopt : std::optional(as_loss(best, m_goal));
 }
 
+std::optional<double> trial_folder::last_value() const {
+    for (std::size_t i = m_attempts.size(); i-- > 0;) {
+        if (m_attempts[i].by_step.empty()) continue;
+        const attempt_losses::range& last = m_attempts[i].by_step.rbegin()->second;
+        return last.low == last.high ? std::optional(as_loss(last.first, m_goal)) : std::nullopt;
+    }
+    return std::nullopt;
+}
+
 bool trial_folder::has_value(double value) const {
     const auto is_same = [loss = as_loss(value, m_goal)](const auto& step) {
         return step.second.first == loss || (std::isnan(loss) && std::isnan(step.second.first));
@@ -224,6 +233,13 @@ trial_folder::verdict trial_folder::link_final_model(double result) {
     if (found.size() > 1) std::erase_if(found, [this](const found_checkpoint& each) { return each.attempt + 1 != m_attempts.size(); });
     if (found.size() != 1) return {std::nullopt, "a pattern without {step} must match exactly one file or folder in the trial's folder"};
     link_best(found.front().path, result);
+    const auto& own = m_attempts[found.front().attempt].by_step;
+    const auto is_worse = [&](const auto& each) { return each.second.low > as_loss(result, m_goal); };
+    if (!own.empty() && has_value(result) && std::all_of(own.begin(), own.end(), is_worse)) {
+        return {result, m_path.filename().string() + " has restarted, and the attempt that saved its model never reached " +
+                            format_number(result) +
+                            ", so that model is probably worse than its result; put {step} into the names of checkpoints"};
+    }
     const auto is_better = [&](const auto& each) { return each.second.low < as_loss(result, m_goal); };
     if (std::none_of(m_attempts.back().by_step.begin(), m_attempts.back().by_step.end(), is_better)) return {result, doubt_about_link({})};
     return {result,
@@ -245,7 +261,13 @@ trial_folder::verdict trial_folder::keep_best(std::optional<double> result, bool
     if (m_pattern.empty()) return {};
     if (!has_step_marker(m_pattern)) return result ? link_final_model(*result) : verdict();
     const std::vector<found_checkpoint> found = list_checkpoints();
-    const checkpoint_choice choice = choose_checkpoints(m_attempts, found, result.has_value());
+    // A success with nothing left to do completes the attempt before it, but is no reason to delete anything.
+    std::span<const attempt_losses> attempts = m_attempts;
+    const auto is_of_last = [&attempts](const found_checkpoint& each) { return each.attempt + 1 == attempts.size(); };
+    while (result && attempts.size() > 2 && attempts.back().by_step.empty() && std::none_of(found.begin(), found.end(), is_of_last))
+        attempts = attempts.first(attempts.size() - 1);
+    checkpoint_choice choice = choose_checkpoints(attempts, found, result.has_value());
+    if (attempts.size() != m_attempts.size()) choice.useless.clear();
     if (!choice.best) return {std::nullopt, choice.doubt};
     if (result && !has_one_objective) {
         verdict last = link_last_step(found, *result);

@@ -10,6 +10,7 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <iomanip>
 #include <map>
 #include <set>
 
@@ -37,10 +38,28 @@ bool is_source_file(const fs::path& path) {
            fs::is_regular_file(path, ignored);
 }
 
+constexpr const char* additions_file = "/.input-additions";
+
+std::uint64_t stamp_of(const fs::path& file) {
+    std::error_code ignored;
+    return hash_combine(fs::file_size(file, ignored),
+                        static_cast<std::uint64_t>(fs::last_write_time(file, ignored).time_since_epoch().count()));
+}
+
+std::string name_some(const std::set<std::string>& paths) {
+    return *paths.begin() + (paths.size() > 1 ? " and " + std::to_string(paths.size() - 1) + " more" : "");
+}
+
 /// Parses no language: a file or folder counts once its name is a word of a text that counts. Imports and Hydra's configurations leave
 /// out the extension, so that is optional, except for JSON, which is often an output.
 class source_search {
 public:
+    source_search(const std::string& folder, bool needs_hash) : m_needs_hash(needs_hash) {
+        std::ifstream in(folder + additions_file);
+        std::uint64_t stamp = 0;
+        for (std::string path; in >> stamp >> std::quoted(path);) m_earlier_additions[path] = stamp;
+    }
+
     void add_text(std::string_view text, const fs::path& base) {
         for (const std::string& word : split_at_any(text, " \t\r\n=,:;'\"`()[]{}<>@+~|&*")) {
             for (const std::string& part : split_at_any(word, "/")) add_name(part);
@@ -57,6 +76,7 @@ public:
         const std::uintmax_t size = fs::file_size(path, failure);
         const fs::path real = fs::weakly_canonical(path, failure);
         if (!fs::is_regular_file(real, failure) || !m_visited.insert(real).second) return;
+        m_found.code[real.string()] = stamp_of(real);
         std::string contents(std::min(size, max_bytes), '\0');
         std::ifstream(real, std::ios::binary).read(contents.data(), std::ssize(contents));
         m_hash += hash_combine(hash_combine(fnv1a(real.filename().string()), size), fnv1a(contents));  // in any order
@@ -71,7 +91,7 @@ public:
         while (!open.empty() && m_data_entries < max_data_entries) {
             const fs::path path = open.extract(open.begin()).value();
             std::error_code failure;
-            if (fs::is_regular_file(path, failure)) m_hash += hash_combine(fnv1a(path.string()), hash_data_file(path));
+            if (fs::is_regular_file(path, failure)) add_data_file(path);
             if (!fs::is_directory(path, failure) || fs::exists(path / "trial-0", failure)) continue;
             if (!m_data_folders.insert(fs::canonical(path, failure)).second) continue;
             for (fs::directory_iterator each(path, failure); !failure && each != fs::directory_iterator(); each.increment(failure)) {
@@ -80,10 +100,12 @@ public:
                 if (!name.starts_with('.') && name != "__pycache__") open.insert(each->path());
             }
         }
-        if (!open.empty()) warn("the inputs have too many files, so a resumed study may not notice a change in " + root.string());
+        m_found.has_all_data = m_data_entries < max_data_entries;
+        if (!open.empty() && m_needs_hash)
+            warn("the inputs have too many files, so a resumed study may not notice a change in " + root.string());
     }
 
-    std::string finish() {
+    used_sources finish() {
         while (!m_open.empty() && m_visited.size() < max_visits) {
             const fs::path path = m_open.extract(m_open.begin()).value();
             if (is_source_file(path)) {
@@ -92,20 +114,31 @@ public:
                 list(path);
             }
         }
-        if (!m_open.empty()) warn("the command refers to too many files, so a resumed study may not notice that one has changed");
-        return m_hash == 0 ? "" : util::to_hex(m_hash);
+        if (!m_open.empty() && m_needs_hash)
+            warn("the command refers to too many files, so a resumed study may not notice that one has changed");
+        if (m_hash != 0 && m_needs_hash) m_found.hash = util::to_hex(m_hash);
+        return std::move(m_found);
     }
 
 private:
     static constexpr std::uintmax_t max_bytes = 1 << 20;
     static constexpr std::size_t max_visits = 5000, max_entries = 20'000, max_data_entries = 100'000;
 
+    void add_data_file(const fs::path& path) {
+        const std::uint64_t stamp = stamp_of(path);
+        m_found.data[path.string()] = stamp;
+        if (const auto added = m_earlier_additions.find(path.string()); added != m_earlier_additions.end() && added->second == stamp) {
+            m_found.additions.insert(*added);
+        } else if (m_needs_hash) {
+            m_hash += hash_combine(fnv1a(path.string()), hash_data_file(path));
+        }
+    }
+
     /// The time of the last change stands for contents that would take too long to read.
     std::uint64_t hash_data_file(const fs::path& path) {
         std::error_code ignored;
         const std::uintmax_t size = fs::file_size(path, ignored);
-        if (size > m_data_bytes_left)
-            return hash_combine(size, static_cast<std::uint64_t>(fs::last_write_time(path, ignored).time_since_epoch().count()));
+        if (size > m_data_bytes_left) return stamp_of(path);
         m_data_bytes_left -= size;
         std::uint64_t hash = size;
         std::ifstream in(path, std::ios::binary);
@@ -146,6 +179,9 @@ private:
         }
     }
 
+    bool m_needs_hash;
+    used_sources m_found;
+    file_stamps m_earlier_additions;
     std::set<std::string> m_names{"__init__", "__main__", "src"};
     std::multimap<std::string, fs::path> m_unnamed;  // entries of the listed folders
     std::set<fs::path> m_open, m_visited, m_data_folders;
@@ -156,8 +192,33 @@ private:
 
 }  // namespace
 
-std::string hash_used_sources(const program_spec& spec, const program_extensions& more) {
-    source_search search;
+void report_changed_sources(const used_sources& before, const used_sources& after, const std::string& folder) {
+    std::set<std::string> modified, added;
+    for (const file_stamps* const files : {&before.code, &before.data}) {
+        for (const auto& each : *files) {
+            std::error_code ignored;
+            if (stamp_of(each.first) != each.second) modified.insert(fs::proximate(each.first, ignored).string());
+        }
+    }
+    file_stamps additions = after.additions;
+    additions.insert(before.additions.begin(), before.additions.end());
+    for (const auto& each : after.data) {
+        if (!before.has_all_data || before.data.contains(each.first)) continue;
+        added.insert(each.first);
+        additions[each.first] = each.second;
+    }
+    if (!modified.empty())
+        warn(name_some(modified) +
+             " changed while the study ran, so trials of different versions may be ranked together; if so, start a new study");
+    if (!added.empty())
+        warn(name_some(added) + " appeared in the inputs while the study ran; unless that is a cache or an output, start a new study");
+    if (additions.empty()) return;
+    std::ofstream out(folder + additions_file);  // if this fails, the next run warns of another version
+    for (const auto& each : additions) out << each.second << ' ' << std::quoted(each.first) << '\n';
+}
+
+used_sources find_used_sources(const program_spec& spec, const program_extensions& more, const std::string& folder, bool needs_hash) {
+    source_search search(folder, needs_hash);
     for (const std::string& each : more.inputs) search.add_file(each);
     for (const std::string& each : more.inputs) search.add_data(each);
     if (more.has_dialog) return search.finish();  // covey.tune knows the code of its function
