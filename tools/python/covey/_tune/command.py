@@ -14,10 +14,12 @@ from typing import IO, Any
 from .._launch import inherited_environment
 from . import preloading, reporting, script
 from .choices import Choices
+from .edits import warning_of_edits
 from .fingerprint import Fingerprint
 from .ranges import Range, escaped
 from .results import Results, Study, StudyError, Trial
 from .server import Plan
+from .variables import used_by
 
 _PROGRAM = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "bin", "covey-tune")
 # Studies store a hash of these two texts, so a change would look like one of the function. A host without this interpreter uses its own.
@@ -40,7 +42,7 @@ def _trial_command(function: Callable[..., Any], space: Mapping[str, Range], int
     source, file = "", ""
     with contextlib.suppress(OSError, TypeError):
         source, file = inspect.getsource(inner), _relative(inspect.getfile(inner))
-    # By these two, the study notices a corrected function, and a host finds the copy of the working directory.
+    # By these two, the study notices a corrected function, and a worker that was started by hand finds its checkout.
     version, landmark = hashlib.sha256(source.encode()).hexdigest()[:16], "in={origin}/" + ("" if os.path.isabs(file) else file)
     arguments = ["{origin}", "{trial}", "{seed}", version, landmark, *("{" + name + "}" for name in space)]
     return ["sh", "-c", _INTERPRETER, "sh", interpreter, "-c", _TRIAL, *arguments]
@@ -105,6 +107,7 @@ def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
             parameters={name: value_of(each, name, given) for name, given in each["parameters"].items()},
             metrics=dict(zip(document["metrics"], map(float, each["values"]), strict=False)),
             reports=[(step, float(value)) for step, value in each["reports"]],
+            checkpoint=each.get("checkpoint"),
             **{name: each[name] for name in ("number", "state", "error", "restarts", "seconds", "folder")},
         )
         for each in document["trials"]
@@ -117,9 +120,8 @@ def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
     return Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
 
 
-def _safe_modules(function: Fingerprint, space: Mapping[str, Range]) -> list[str]:
+def _safe_modules(*uses: Fingerprint) -> list[str]:
     """Returns the libraries to preload. Code that may set a variable before it imports one must import that itself."""
-    uses = [function, Fingerprint([each.alternatives for each in space.values()])]
     may_set_variables = any(each.names & {"environ", "environb", "putenv", "load_dotenv"} for each in uses)
     names = {name for each in uses for name in each.referenced | (set() if may_set_variables else each.imported)}
     return sorted(each for each in names if each.partition(".")[0] in preloading.SAFE_PACKAGES)
@@ -145,6 +147,7 @@ def run_study(
 
     pickled, inherited, constants = script.dump(function, space)
     uses, choices = Fingerprint(function), Choices(space)
+    alternatives = Fingerprint([each.alternatives for each in space.values()])
     arguments = inherited.arguments if uses.names & {"argv", "parse_args", "parse_known_args"} else []
     digest = Fingerprint([uses.digest, constants, arguments]).digest if constants or arguments else uses.digest
     method, _, count = str(options.get("combine") or "none").partition(":")
@@ -157,12 +160,17 @@ def run_study(
         values_per_step=1 if method == "none" else int(count) if count.isdecimal() else 0,
         reuses_process=reuse_process,
         named_modules=[] if isinstance(preload, bool) else _as_list(preload),
-        found_modules=[] if preload is False else _safe_modules(uses, space),
+        found_modules=[] if preload is False else _safe_modules(uses, alternatives),
     )
     prefixes = tuple(os.path.join(each, "lib") for each in (sys.prefix, sys.base_prefix))
     paths = [_relative(each) for each in sys.path if isinstance(each, str) and not each.startswith(prefixes)]
+    if options.get("files") and not options.get("working_dir"):
+        paths += [os.path.abspath(each) for each in paths if not os.path.isabs(each)]  # for the modules that were not sent
+    if options.get("address"):
+        known["uses_variable"] = used_by(pickled)
     blocks = pickle.dumps(paths) + pickle.dumps(plan), digest.encode(), choices.dump()
-    document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
+    with warning_of_edits(uses.files | alternatives.files):
+        document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
     found = _read_study(document, choices)
     assert found.best is not None
     return Results(found.trials, found.best, found.pareto_front, found.checkpoint, found.importance, document["report"])

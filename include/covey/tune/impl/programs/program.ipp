@@ -3,8 +3,10 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/task/shield.hpp>
 #include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/launcher.hpp>
+#include <covey/tune/detail/program_hooks.hpp>
 #include <covey/tune/detail/space.hpp>
 #include <covey/tune/detail/winner_doubts.hpp>
 #include <covey/tune/detail/writer_lock.hpp>
@@ -151,7 +153,6 @@ run_description description_of(const options& how, const program& what, const st
     run_description run{
         .metrics = what.spec().metrics, .rule = rule_of(what.spec(), what.rules()), .accepts_metrics = context.accepts_metrics};
     run.version = {fingerprint_of(what.spec(), what.extensions(), what.rules()) + context.code, context.types};
-    if (!how.study.empty()) run.version.command += hash_used_sources(what.spec(), what.extensions());
     const std::string study(how.study);
     std::error_code ignored;
     if (!study.empty() && !fs::equivalent(folder, study + ".trials", ignored))
@@ -177,12 +178,24 @@ program_plan plan_of(const options& how, program_spec spec, const program_extens
     return {std::move(spec), fs::current_path().string(), how.objectives.directions().front()};
 }
 
+task<outcome> observe_attempt(task<outcome> attempt, std::size_t number, result_observer observer) {
+    outcome how = co_await std::move(attempt);
+    if (how.kind == outcome::type::returned) observer(number, how.values);
+    co_return how;
+}
+
 struct program_starter {
     std::shared_ptr<const program_plan> plan;
     std::shared_ptr<const program> source;
     bool is_pruning = false;
+    result_observer observer{};
 
     task<outcome> operator()(const call_options& where, const assignment& what, const std::string& study_id, bool is_probe) const {
+        if (is_probe || !observer) return start(where, what, study_id, is_probe);
+        return observe_attempt(start(where, what, study_id, is_probe), what.attempt.trial, observer);
+    }
+
+    task<outcome> start(const call_options& where, const assignment& what, const std::string& study_id, bool is_probe) const {
         program_plan own = *plan;
         own.study_id = study_id;
         own.is_probe = is_probe;
@@ -197,7 +210,7 @@ struct program_starter {
     }
 };
 
-task<results> study_program(options how, std::shared_ptr<const program> what) {
+task<results> study_program(options how, std::shared_ptr<const program> what, result_observer observer) {
     check_options(how);
     check_program(how, what->spec(), what->extensions());
     require_of_program(!what->rules().takes_best_step || what->spec().metrics.size() == 1, "result_of_best_step() needs one objective");
@@ -205,23 +218,45 @@ task<results> study_program(options how, std::shared_ptr<const program> what) {
     std::shared_ptr<program_plan> plan;
     std::optional<writer_lock> lock;
     launcher starts;
+    used_sources sources;
     const auto prepare = [&] {
         plan = std::make_shared<program_plan>(plan_of(how, what->spec(), what->extensions()));
         starts.description = description_of(how, *what, plan->spec.folder);
+        sources = find_used_sources(what->spec(), what->extensions(), plan->spec.folder, !how.study.empty());
+        starts.description.version.command += sources.hash;
         plan->spec.what.edit_spec().variables[version_variable] = starts.description.version.command;
         lock.emplace(plan->spec.folder, "folder");
+        plan->spec.what.edit_spec().variables[origin_variable] = origin_identity(*plan);
     };
     co_await blocking(prepare);
-    starts.start_program = program_starter{plan, what, how.prune.kind != scheduler::method::none};
+    starts.start_program = program_starter{plan, what, how.prune.kind != scheduler::method::none, std::move(observer)};
     if (const auto hook = what->study_context().on_open) starts.on_open = [hook](const std::string& id) { (*hook)(id); };
     task<results> running = run_study(how, std::move(starts));
-    results found = co_await std::move(running);
+    std::optional<results> ended;
+    std::exception_ptr failure;
+    try {
+        ended.emplace(co_await std::move(running));
+    } catch (...) {
+        failure = std::current_exception();
+    }
+    const auto compare = [&] {
+        const std::string& folder = plan->spec.folder;
+        report_changed_sources(sources, find_used_sources(what->spec(), what->extensions(), folder, false), folder);
+    };
+    co_await shield(blocking(compare));
+    if (!ended) std::rethrow_exception(failure);
+    results found = std::move(*ended);
     const bool has_best_checkpoint = what->extensions().takes_best && has_step_marker(what->spec().checkpoints);
     warn_of_doubtful_winners(found, what->spec().space, has_best_checkpoint || what->rules().takes_best_step);
     co_return found;
 }
 
 }  // namespace
+
+task<results> run_observed(const options& how, const program& what, result_observer observer) {
+    return study_program(how, std::make_shared<program>(what), std::move(observer));
+}
+
 }  // namespace detail
 
 program program::with_parameter(std::string name, distribution range) const {
@@ -339,6 +374,6 @@ program program::checkpoints(std::string pattern) const {
     return changed;
 }
 
-task<results> run(const options& how, const program& what) { return detail::study_program(how, std::make_shared<program>(what)); }
+task<results> run(const options& how, const program& what) { return detail::run_observed(how, what, {}); }
 
 }  // namespace covey::tune
