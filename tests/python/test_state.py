@@ -323,3 +323,92 @@ def test_an_array_in_an_empty_place_is_undone_or_its_changes_are_reported():
         assert covey.remote(step).map(range(4)) == [1] * 4
     """)
     assert "'small' in place, which neither" in done.stderr and "'large' in place, which later tasks" in done.stderr
+
+
+def test_undoing_a_change_rewinds_no_generator():
+    script("""
+        import random, types, numpy, covey
+        covey.init(1)
+        env = types.SimpleNamespace(last=None, sources=[random.Random(1), numpy.random.default_rng(2), numpy.random.RandomState(3)])
+        def play(_):
+            env.last = [each.random() for each in env.sources]
+            return env.last
+        for seed in (4, 5):
+            env.sources[0].seed(seed)
+            assert sorted(covey.remote(play).map(range(6))) == sorted(map(play, range(6)))
+    """)
+
+
+def test_an_imported_object_is_the_module_s_unless_the_script_has_changed_it():
+    write("shop.py", "class Unit: pass\nKM, rates = Unit(), {'a': 1}\ndef price(u): return rates['a'], u is KM\ndef setup(r): rates['a'] = r")
+    done = script("""
+        import covey
+        from shop import KM, price, rates, setup
+        covey.init(1)
+        def prepare(rate):
+            rates["a"] = rate
+        assert covey.remote(lambda: price(KM)).remote().result() == (1, True)
+        for initializer in (prepare, setup):
+            with covey.Executor(1, initializer=initializer, initargs=(5,)) as executor:
+                assert executor.submit(lambda: (rates["a"], price(KM))).result() == (5, (5, True))
+        rates["a"] = 7
+        assert covey.remote(lambda: rates["a"]).remote().result() == 7
+    """)
+    assert done.stderr == ""
+
+
+def test_a_model_goes_when_its_loader_or_its_inputs_change():
+    done = script("""
+        import os, covey
+        covey.init(1)
+        class Config:
+            path = 0
+        model, folder, name, limit = None, 0, 0, 0
+        def get(given):
+            global model
+            path = folder + given
+            if model is None:
+                model = path + Config.path, os.urandom(8)
+            return model
+        work = covey.remote(lambda: get(name)[limit * 0 :])
+        for total, (Config.path, folder, name) in enumerate([(0, 0, 0), (1, 0, 0), (1, 1, 0), (1, 1, 1)]):
+            first = work.remote().result()
+            limit += 1
+            assert first[0] == total and work.remote().result() == first
+        for version in "12":
+            exec(f"other = None\\n@covey.remote\\ndef cell():\\n global other\\n if other is None: other = {version}\\n return other")
+            assert cell.remote().result() == int(version)
+    """)
+    assert done.stderr == ""
+
+
+def test_scratch_data_is_reported_and_a_cache_is_not():
+    done = script("""
+        import covey
+        covey.init(1)
+        parts, options, cache = {}, {"rate": 1, "step": None}, {}
+        def scratch(key):
+            parts[key] = object()
+            options.update([{"rate": 9, "step": object()}, {}, {}][key])
+        def load(key):
+            if key not in cache:
+                cache[key] = object()
+        covey.remote(scratch).map(range(3)), covey.remote(load).map(range(3))
+    """)
+    assert "'parts' in place, which later" in done.stderr and "'options' in place" in done.stderr and "cache" not in done.stderr
+
+
+def test_slots_aliases_and_registered_formats_are_as_in_the_script():
+    script("""
+        import csv, dataclasses, enum, covey, xml.etree.ElementTree as tree
+        covey.init(1)
+        @dataclasses.dataclass(slots=True)
+        class Point:
+            x: int = 1
+        class Mode(enum.Flag):
+            NONE, R, W, RW, READ = 0, 1, 2, 3, 1
+        csv.register_dialect("pipes", delimiter="|"), tree.register_namespace("s", "urn:s")
+        def work():
+            return Point(4), dict(Mode.__members__), Mode.RW.name, *csv.reader(["a|b"], "pipes"), tree.tostring(tree.Element("{urn:s}a"))
+        assert covey.remote(work).remote().result() == work()
+    """)

@@ -16,7 +16,7 @@ import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _caches, _classes, _globals, _module_state, _modules, _registries
+from . import _caches, _classes, _globals, _imported, _module_state, _modules, _registries
 from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
@@ -218,6 +218,7 @@ class _Reach:
             if name in literals:
                 self.constants.append(_Constant(variables, name, literals[name]))
             value = variables.get(name)
+            _imported.read_by_modules.add((module, name))
             if name in variables and literals.get(name) is None and type(value) is not types.ModuleType:
                 self._last = module, name
                 is_original = type(value) is types.FunctionType and not is_by_value(str(value.__module__))

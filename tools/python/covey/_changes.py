@@ -48,6 +48,16 @@ def is_random_generator(value: Any) -> bool:
     return isinstance(value, kinds) and type(value).__name__ != "SystemRandom" and not _pickling.is_hidden_generator(value)
 
 
+def continue_sequence(new: Any, old: Any) -> None:
+    """Gives a random generator the state of an earlier copy."""
+    if type(new) is not type(old):
+        return
+    if hasattr(new, "set_state") and type(new).__module__.startswith("torch"):
+        new.set_state(old.get_state())
+    else:
+        getattr(new, "bit_generator", new).__setstate__(getattr(old, "bit_generator", old).__getstate__())
+
+
 def _array_size(value: Any) -> int | None:
     """Returns the number of elements, if it is an array or tensor of numbers in the main memory."""
     if type(value) is getattr(sys.modules.get("numpy"), "ndarray", None):
@@ -102,6 +112,7 @@ class _Pickler(pickle.Pickler):
     """Writes only the addresses of code and of what has a state of its own in each process. Its pickles are never loaded."""
 
     dispatch_table = _pickling.Pickler.dispatch_table
+    generators: list[Any]
 
     def reducer_override(self, value: Any) -> Any:
         if value is int:
@@ -116,7 +127,10 @@ class _Pickler(pickle.Pickler):
             return int, (id(getattr(value, "__code__", type(value))),)
         if (file := _mapped.file_of(value)) is not None:
             return int, (file.origin,)
-        return (int, (id(value),)) if is_random_generator(value) or _pickling.is_hidden_generator(value) else NotImplemented
+        if is_random_generator(value):
+            self.generators.append(value)
+            return int, (id(value),)
+        return (int, (id(value),)) if _pickling.is_hidden_generator(value) else NotImplemented
 
 
 class _PicklerWithout(_Pickler):
@@ -145,13 +159,17 @@ class Snapshot:
         self.loaded_names: set[str] = set()  # of the attributes that hold loaded values
         self.cached_names: set[str] = set()  # of the functions with `functools.cache`
         self.size = 0
+        self.is_load_doubtful = False  # it has added to an earlier one, or a setting has changed along with it
+        tables = [each for each in values if isinstance(each, dict) and len(each) <= _MAX_PLAIN_SIZE]
+        self._settings = [(table, key, each) for table in tables for key, each in table.items() if type(each) in ATOMS and each]
         self._classes = {each: _attributes(each) for each in classes if not issubclass(each, enum.Enum)}
         self._roots: list[Any] = []
         self._places = [self._place_of("", each, attributes) for each, attributes in self._classes.items()]
         self._loaded: dict[int, Any] = {}
         members = [each for attributes in self._classes.values() for each in attributes.items()]
         self._explore([("", each) for each in values] + [each for each in members if not each[0].startswith("__") or _is_code(each[1])])
-        self._state = self._read()
+        self.generators: list[Any] = []  # copies of the values have them in the same order
+        self._state = self._read(self.generators)
 
     @staticmethod
     def _place_of(name: str, owner: Any, attributes: Mapping[str, Any]) -> _Place:
@@ -196,7 +214,7 @@ class Snapshot:
             captured += [each for name, each in variables.items() if not name.startswith("__")]
         return captured
 
-    def _read(self) -> Any:
+    def _read(self, generators: list[Any] | None = None) -> Any:
         state: list[Any] = [[(name, id(value)) for name, value in _attributes(each).items()] for each in self._classes]
         for variables in self._namespaces.values():
             state.append([id(value) for name, value in variables.items() if not name.startswith("__")])
@@ -205,6 +223,7 @@ class Snapshot:
         file = io.BytesIO()
         buffers: list[pickle.PickleBuffer] = []
         pickler = (_PicklerWithout if self._loaded else _Pickler)(file, _pickling.PROTOCOL, buffer_callback=buffers.append)
+        pickler.generators = [] if generators is None else generators
         if isinstance(pickler, _PicklerWithout):
             pickler.left_out = {
                 key: each for key, each in self._loaded.items() if not 0 < (_array_size(each) or 0) <= _MAX_COMPARED_ELEMENTS
@@ -234,6 +253,7 @@ class Snapshot:
                     self.loaded_names.add(f".{name if entries is owner else key}")
         if not loaded.keys() > self._loaded.keys():  # replacing a loaded value is a change
             return False
+        self.is_load_doubtful = bool(self._loaded) or any(table.get(key) is not each for table, key, each in self._settings)
         self._loaded = loaded
         self._state = self._read()
         return True

@@ -48,6 +48,10 @@ def fill(kind: type, setter: SetState, state: Any) -> type:
     return kind
 
 
+def is_received(kind: type) -> bool:
+    return kind in _received
+
+
 def may_fill(kind: type, identity: str) -> bool:
     return kind in _empty or (current is not None and identity not in current and kind in _received)
 

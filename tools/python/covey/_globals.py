@@ -21,7 +21,7 @@ import warnings
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from . import _channel, _classes, _guards, _kept, _lasting, _pickling, _reducers
+from . import _channel, _classes, _guards, _imported, _kept, _lasting, _pickling, _reducers
 from ._changes import can_change, is_random_generator
 from ._kept import Key, namespace
 from ._pickling import PROTOCOL, Links
@@ -138,6 +138,7 @@ class _PartPickler(_pickling.Pickler):
         self._found, self._title = found, title
         self.looks_up_names = False
         self.lists_subclasses = False
+        self.definitions: dict[Key, int] = {}
         self.joined: set[int] = set()  # the ids of the globals that share this pickle
 
     def reducer_override(self, value: Any) -> Any:
@@ -167,6 +168,8 @@ class _PartPickler(_pickling.Pickler):
             return reduced
         self._add_own_name(function)
         _check_hashing(code)
+        if "<" not in function.__qualname__:
+            self.definitions[f"{module}.{function.__qualname__}", _guards.definition_of(code)] = hash(code)
         self.lists_subclasses |= lists_subclasses(code)
         for name, value in state[1]["__globals__"].items():
             self._found.setdefault((module, name), value)
@@ -291,6 +294,8 @@ class Bundle(NamedTuple):
     looks_up_names: bool
     digests: dict[Key, int | None]  # of each part by itself
     subclasses: list[str]  # the identities of those that the code may list, in the order of their definitions
+    definitions: dict[Key, int]  # the hashes of the functions' code
+    sources: dict[Key, _imported.Source]  # of the imported globals that share nothing with other parts
 
     def open(self, loaded: list[Any] | None = None, has_come_with_call: bool = True) -> Any:
         """Updates the globals and classes, and returns the value.
@@ -314,7 +319,7 @@ class Bundle(NamedTuple):
         for keys, digest, data in self.groups:
             if not is_task:
                 classes = classes or (self.classes and pickle.loads(self.classes))
-                values = _lasting.update(keys, self.digests, data, _VALUE in keys and (digest is None or not loaded))
+                values = _lasting.update(keys, self.digests, data, _VALUE in keys and (digest is None or not loaded), self.sources.get(keys[0]))
                 if _VALUE in values:
                     loaded[:] = [values[_VALUE], None]
             elif digest is None or not all(loaded if key == _VALUE else _kept.digest_of(key) == digest for key in keys):
@@ -323,7 +328,8 @@ class Bundle(NamedTuple):
                     if key == _VALUE:
                         loaded[:] = [value, None]
                     else:
-                        _kept.install(key, digest, value)
+                        source = self.sources.get(key)
+                        _kept.install(key, digest, _imported.resolve(value, source) if source and source.is_read else value)
         for identity in self.subclasses:
             kind = _classes.installed[identity][0]
             with contextlib.suppress(TypeError):
@@ -337,7 +343,7 @@ class Bundle(NamedTuple):
 
     def _drop_old_values(self) -> None:
         if (job := _channel.current.get()) is not None and job.flags & _channel.IS_FROM_SCRIPT:
-            _kept.drop_outdated_loads({key: digest for keys, digest, _ in self.groups if digest for key in keys if key[0]})
+            _kept.drop_outdated_loads({key: digest for key, digest in self.digests.items() if digest} | self.definitions)
 
     def _open_for_thread(self, loaded: list[Any]) -> Any:
         """Calls that run at the same time may have different values of a global, so each gets namespaces of its own."""
@@ -401,14 +407,20 @@ def dump(value: Any, links: Links, instances: dict[int, Any] | None = None, name
         instances.update((id(each), each) for _, each in part.objects().values() if _has_identity(each))  # type: ignore[union-attr]
     if len(found) == 1 and not parts[0].looks_up_names():
         return parts[0].data
-    groups = _in_order(_join_sharing(parts, found, links))
+    groups = list(_in_order(_join_sharing(parts, found, links)))
     kinds = [each.parts[0] for each in found.values() if type(each) is _Attributes and not issubclass(each.parts[0], enum.Enum)]
     has_hooks = any(type(each) in kinds or "__init_subclass__" in vars(each) for each in kinds)
     classes = _Group([_VALUE], {_VALUE: kinds}, links).data if has_hooks else None
     pickles = [(each.keys, 0 if each.keys == [_VALUE] else each.digest, each.data) for each in groups]
+    sources = {}
+    for index, (keys, digest, data) in enumerate(pickles):
+        if digest and len(keys) == 1 and keys[0][0] and groups[index].pickler and (source := _imported.source_of(found[keys[0]])):
+            sources[keys[0]] = source
+            pickles[index] = keys, digest + source.is_read, data
+    definitions = {key: each for part in parts if part.pickler for key, each in part.pickler.definitions.items()}
     digests = {part.keys[0]: part.digest for part in parts[1:]}
     order = [key[1] for kind in subclasses for key, each in found.items() if type(each) is _Attributes and each.parts[0] is kind]
-    return pickle.dumps(Bundle(pickles, classes, any(map(_Group.looks_up_names, parts)), digests, order), PROTOCOL)
+    return pickle.dumps(Bundle(pickles, classes, any(map(_Group.looks_up_names, parts)), digests, order, definitions, sources), PROTOCOL)
 
 
 def dump_code(value: Any, instances: dict[int, Any] | None = None, named: tuple[Any, ...] = ()) -> Payload:

@@ -11,8 +11,8 @@ import weakref
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from . import _channel, _classes, _guards
-from ._changes import Snapshot
+from . import _channel, _classes, _guards, _imported
+from ._changes import Snapshot, continue_sequence
 from ._protocol import ATOMS
 
 # A module and the name of its variable, or "" and the identity of a class.
@@ -30,6 +30,7 @@ in_use: "dict[_Watch, bool]" = {}  # by the running task, and whether the value 
 _variables: dict[Key, tuple[Any, int]] = {}  # as they were received, with their digests
 _watches: "dict[Key, _Watch]" = {}
 _script_digests: dict[Key, int] = {}  # those of nested calls differ although nothing has changed
+_drawn: dict[Key, tuple[int | None, list[Any]]] = {}  # the digests and random generators of forgotten values
 _stored: set[Key] = set()  # the classes in the object that is being read
 _warned: set[str] = set()
 
@@ -81,6 +82,8 @@ def _forget(keys: Iterable[Key]) -> None:
     for key in keys:
         if (watched := _watches.pop(key, None)) is not None:
             watched.snapshot.remove_new_attributes()
+            if watched.snapshot.generators:
+                _drawn[watched.keys[0]] = digest_of(key), watched.snapshot.generators
         if key[0]:
             _variables.pop(key, None)
         else:
@@ -90,6 +93,9 @@ def _forget(keys: Iterable[Key]) -> None:
 def limit_classes() -> None:
     if len(_classes.installed) > _MAX_CLASSES:
         _classes.installed.clear()
+        for key in [key for key in (*_drawn, *_script_digests) if not key[0]]:
+            _drawn.pop(key, None)
+            _script_digests.pop(key, None)
         for key in [key for key in _watches if not key[0]]:
             del _watches[key]
 
@@ -123,9 +129,9 @@ def drop_outdated_loads(digests: dict[Key, int]) -> None:
     """Takes the digests of a call of the script, before its values are installed.
 
     A script that empties a place which only its workers have filled changes nothing that could be sent. So a loaded value goes when the
-    script changes a global that was used to load it.
+    script changes a global, class or function that was used to load it.
     """
-    changed = {key[1] for key, digest in digests.items() if _script_digests.get(key, digest) != digest}
+    changed = {name_of(key) for key, digest in digests.items() if _script_digests.get(key, digest) != digest}
     _script_digests.update(digests)
     if changed:
         _forget([key for key, used in _kept_values() if used & changed and _holds_loaded_value(key)])
@@ -153,6 +159,9 @@ class _Watch:
         self.keys = keys
         values, classes = [_received(key)[0] for key in keys if key[0]], [_received(key)[0] for key in keys if not key[0]]
         self.snapshot = Snapshot(values, classes, has_own_globals)
+        digest, generators = _drawn.pop(keys[0], (None, []))
+        for new, old in zip(self.snapshot.generators, generators if digest == digest_of(keys[0]) else ()):
+            continue_sequence(new, old)
         self.unchecked = 0  # the calls since the last comparison
         self._calls = 0
         self._due = 0.0
@@ -175,7 +184,8 @@ class _Watch:
         if not has_loaded and snapshot.has_changed() and not snapshot.accept_loads():
             return True
         self.unchecked = 0
-        return False
+        is_doubtful, snapshot.is_load_doubtful = snapshot.is_load_doubtful, False
+        return is_doubtful and all(isinstance(_received(key)[0], dict) and _guards.is_filled_blindly(key[1]) for key in self.keys)
 
 
 def _undo(changed: _Watch) -> None:
@@ -183,6 +193,8 @@ def _undo(changed: _Watch) -> None:
     text = f"a task has changed the {'global' if changed.keys[0][0] else 'class'} {' or '.join(map(repr, names))} in place"
     if changed.snapshot.has_loaded():
         text += ", which later tasks in its process see, because it also holds something that a task has loaded"
+    elif _imported.is_original(_received(changed.keys[0])[0]):
+        text += ", which only later tasks in its process see, because it belongs to an imported module"
     else:
         # A flag or a model must not stay without a table that was filled along with it.
         others = [key for key, used in _kept_values() if key not in changed.keys and not used.isdisjoint(names)]
@@ -238,3 +250,4 @@ def forget_all() -> None:
             _undo(watched)
     _watches.clear()
     _variables.clear()
+    _drawn.clear()

@@ -8,7 +8,7 @@ import pickle
 from collections.abc import Iterator
 from typing import Any
 
-from . import _channel, _classes, _kept
+from . import _channel, _classes, _imported, _kept
 from ._changes import Snapshot, can_change
 from ._kept import Key
 
@@ -76,7 +76,7 @@ def _load(data: bytes, kept: list[Key]) -> Any:
         _classes.unchanged = outer
 
 
-def update(keys: list[Key], digests: dict[Key, int | None], data: bytes, needs_values: bool) -> dict[Key, Any]:
+def update(keys: list[Key], digests: dict[Key, int | None], data: bytes, needs_values: bool, source: _imported.Source | None) -> dict[Key, Any]:
     """Installs those values of a pickle that have new digests, and returns all of them if it has loaded it."""
     kept = [key for key in keys if digests.get(key) is not None and _kept.digest_of(key) == digests[key]]
     new = [key for key in keys if key in digests and key not in kept]
@@ -89,6 +89,7 @@ def update(keys: list[Key], digests: dict[Key, int | None], data: bytes, needs_v
     for key in new:
         _warn_if_changed(key)
     values = dict(zip(keys, _load(data, kept), strict=True))
+    values[keys[0]] = _imported.resolve(values[keys[0]], source)
     pairs = [pair for key in kept if new for pair in zip(_objects_in(values[key]), _objects.get(key, ()))]
     originals = {id(copy): original for copy, original in pairs if type(copy) is type(original)}
     objects = {key: [originals.get(id(each), each) for each in _objects_in(values[key])] for key in new}

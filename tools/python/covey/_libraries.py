@@ -72,10 +72,29 @@ def _read_keras(keras: Any) -> dict[str, Any]:
     return {**found, "set_dtype_policy": policy and policy.name}
 
 
+def _read_csv(csv: Any) -> dict[str, Any]:
+    fields = "delimiter", "doublequote", "escapechar", "lineterminator", "quotechar", "quoting", "skipinitialspace", "strict"
+    dialects = {name: {each: getattr(csv.get_dialect(name), each) for each in fields} for name in csv.list_dialects()}
+    return {"field_size_limit": csv.field_size_limit(), "dialects": dialects}
+
+
+def _write_csv(csv: Any, name: str, value: Any) -> None:
+    if name == "field_size_limit":
+        csv.field_size_limit(value)
+    else:
+        for dialect, fields in value.items():
+            csv.register_dialect(dialect, **fields)
+
+
 _LIBRARIES = {
     "sys": _functions(setrecursionlimit="getrecursionlimit", set_int_max_str_digits="get_int_max_str_digits"),
     "calendar": _functions(setfirstweekday="firstweekday"),
-    "csv": _functions(field_size_limit="field_size_limit"),
+    "csv": _Library(_read_csv, _write_csv, lambda module: (module.field_size_limit(), *map(module.get_dialect, module.list_dialects()))),
+    "xml.etree.ElementTree": _Library(
+        lambda module: {"prefixes": module._namespace_map},
+        lambda module, _, prefixes: [module.register_namespace(prefix, uri) for uri, prefix in prefixes.items()],
+    ),
+    "gmpy2": _attributes(lambda module: module.get_context(), "precision", "round")._replace(is_per_thread=True),
     "locale": _Library(
         lambda module: {name: module.setlocale(getattr(module, name)) for name in _LOCALE},
         lambda module, name, value: module.setlocale(getattr(module, name), value),

@@ -4,7 +4,20 @@ import pickle
 import threading
 from typing import Any
 
-from . import _channel, _classes, _environment, _globals, _libraries, _module_state, _modules, _open_files, _pickling, _proxy, _settings
+from . import (
+    _channel,
+    _classes,
+    _environment,
+    _globals,
+    _imported,
+    _libraries,
+    _module_state,
+    _modules,
+    _open_files,
+    _pickling,
+    _proxy,
+    _settings,
+)
 from ._channel import HAS_LINKS, IS_FROM_SCRIPT, Job
 from ._code import REUSABLE
 from ._errors import error
@@ -105,6 +118,7 @@ def check_late_imports(context: Context) -> None:
 def _initialize(key: int, context: Context) -> None:
     function, args, _ = _function(key)
     _settings.apply(context.settings)
+    _imported.note_originals()
     try:
         function(*args)
     except Exception as failure:

@@ -29,6 +29,8 @@ _WITH_TEXT = frozenset({"datetime", "decimal", "fractions", "pathlib", "re", "uu
 _WITH_ATTRIBUTES = frozenset({"argparse", "configparser", "omegaconf", "types"})
 
 published: Mapping[Variable, tuple[Summary, frozenset[str]]] = {}  # with the attributes left out; it is replaced, and never changed
+# In a worker, the objects that calls use in place of the script's, and so may change, each with an unchanged copy.
+unchanged: dict[Variable, tuple[Any, Any]] = {}
 _versions: collections.Counter[Variable] = collections.Counter()
 _due: dict[Variable, float] = {}
 _ignored: set[Variable] = set()
@@ -78,7 +80,8 @@ def _parts(value: Any, left_out: frozenset[str]) -> Iterable[tuple[str, Any]]:
 
 def _summary(variable: Variable, left_out: frozenset[str]) -> Summary:
     found = {}
-    entries = [("", getattr(sys.modules.get(variable[0]), "__dict__", {}).get(variable[1]))]
+    own = getattr(sys.modules.get(variable[0]), "__dict__", {}).get(variable[1])
+    entries = [("", next((copy for each, copy in unchanged.values() if each is own), own))]
     for path, value in entries:
         if value is None:
             continue

@@ -125,6 +125,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             maker, arguments, state, _, _, setter = reduced
             state[0].pop("__slotnames__", None)  # a cache of pickle's
             if issubclass(value, enum.Enum):
+                members = {name: each.value for name, each in value.__members__.items()}  # with aliases and composite flags
+                arguments = *arguments[:3], members, *arguments[4:]
+                state = {name: each for name, each in state[0].items() if name not in members}, state[1]
                 setter, state = _reducers.with_members(value, setter, state)
             return self.reduce_class(value, _classes.identify(value, arguments), (_classes.make, (maker, arguments)), setter, state)
         if kind.__name__ in ("ndarray", "memmap") and (mapped := _mapped.reduce(value, _is_writing_call())) is not None:
@@ -133,6 +136,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return _state.reduce_array(value)
         if issubclass(kind, (BaseException, types.ModuleType)) and kind not in self.dispatch_table:
             return _reducers.reduce_exception(value) if issubclass(kind, BaseException) else _reducers.reduce_module(value)
+        if hasattr(kind, "__slots__") and kind.__dictoffset__ and _classes.is_received(kind) and kind not in self.dispatch_table:
+            return _reducers.without_slots_in_dict(value, value.__reduce_ex__(PROTOCOL))
         reducer = _REDUCERS.get(kind.__name__)
         return NotImplemented if reducer is None else reducer(value)
 

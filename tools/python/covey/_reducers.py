@@ -83,6 +83,15 @@ def reduce_exception(exception: BaseException) -> Any:
     return _rebuild, (kind, exception.args, {}), vars(exception) or None
 
 
+def without_slots_in_dict(value: Any, reduced: Any) -> Any:
+    """cloudpickle's copy of a class keeps the slots in a `__dict__`, which the instances of the original may lack."""
+    state = reduced[2] if type(reduced) is tuple and len(reduced) > 2 else None
+    if type(state) is not tuple or list(map(type, state)) != [dict, dict] or hasattr(type(value), "__setstate__"):
+        return reduced
+    attributes, slots = state
+    return *reduced[:2], ({name: each for name, each in attributes.items() if name not in slots} or None, slots), *reduced[3:]
+
+
 class _TextCopy(io.TextIOWrapper):
     """The contents of a text file, with its offsets."""
 
@@ -150,5 +159,5 @@ def _fill_enum(kind: Any, parts: tuple[SetState, Any, dict[str, dict[str, Any]]]
 
 def with_members(kind: Any, setter: SetState, state: Any) -> tuple[SetState, Any]:
     """Adds what the constructor of an enumeration has stored in its members."""
-    members = {each.name: {key: value for key, value in vars(each).items() if not key[0] == key[-1] == "_"} for each in kind}
+    members = {each.name: {key: value for key, value in vars(each).items() if not key[0] == key[-1] == "_"} for each in kind.__members__.values()}
     return (_fill_enum, (setter, state, members)) if any(members.values()) else (setter, state)
