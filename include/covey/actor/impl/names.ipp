@@ -344,7 +344,8 @@ inline task<claim_answer> ask_to_hold(std::shared_ptr<names> self, peer_id keepe
         co_return co_await remote(on(keeper, {.deadline = std::chrono::seconds(2)}), control_fn<claim_name>(), name, wanted, after);
     } catch (const std::exception& e) {
         const auto* const of_keeper = dynamic_cast<const remote_error*>(&e);
-        const bool is_full = of_keeper != nullptr ? threw<directory_full>(*of_keeper) : dynamic_cast<const directory_full*>(&e) != nullptr;
+        // A class that derives from `error` arrives as `error`, and a claim throws no other.
+        const bool is_full = of_keeper != nullptr ? threw<error>(*of_keeper) : dynamic_cast<const directory_full*>(&e) != nullptr;
         if (full != nullptr && is_full) full->emplace_back(e.what());
         co_return claim_answer{};
     }
