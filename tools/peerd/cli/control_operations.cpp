@@ -233,7 +233,7 @@ json app_forward(control_session& session, const json& request) {
     auto finder = std::make_unique<channel_finder>(session.looking(), name_in(request, check_record_name), std::nullopt, true);
     finder->find();
     descriptor listener = bind_socket(covey::endpoint::v4(127, 0, 0, 1, 0), SOCK_STREAM);
-    const std::string address = to_string(local_endpoint(listener));
+    std::string address = to_string(local_endpoint(listener));
     std::thread([connection = session.connection(), found = std::move(finder), port = std::move(listener)]() mutable {
         try {
             client::forward_port(*connection, *found, std::move(port), 0);
