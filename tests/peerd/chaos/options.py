@@ -9,7 +9,7 @@ COMMANDS = ("submit", "run", "schedule add", "deploy")
 LOGIN = "the people use logins; tests/peerd/access has keys and certificates"
 INSTALLS = "it installs software, which takes longer than a fault; see tests/peerd/bundles"
 EXCUSED = {
-    "--help": "it starts nothing",
+    **dict.fromkeys(["--help", "--dry-run"], "it starts nothing"),
     **dict.fromkeys(["--key-file", "--certificate", "--private-key", "--authority", "--cluster"], LOGIN),
     **dict.fromkeys(["--image", "--use-entrypoint", "--conda", "--pip", "--rebuild"], INSTALLS),
     "--library": "the programs load no library",
