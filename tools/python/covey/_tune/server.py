@@ -215,8 +215,10 @@ def serve() -> None:
     _libraries.watch_imports()
     _adopt_orphans()
     ending = QuickExit()
+    gc.disable()  # imports leave little garbage, and each collection visits all that they have made
     preloading.preload(plan.named_modules, plan.found_modules)
     ending.freeze()
+    gc.enable()
     trial = _fork_trials(plan, arguments)
     with open(os.devnull, "rb") as nothing:
         os.dup2(nothing.fileno(), 0)
