@@ -101,7 +101,8 @@ def test_an_interrupted_run_leaves_no_replica_and_a_usable_client(tmp_path):
 
 
 def test_the_log_of_a_job_that_was_run_directly():
-    run(PEERD, "run", "--address", json.loads(run(PEERD, "members", "--json").stdout)[0]["address"], "-n", "1", "printf", "first\\nlast")
+    address = json.loads(run(PEERD, "members", "--json").stdout)[0]["address"]
+    run(PEERD, "run", "--address", address, "--ranks", "1", "printf", "first\\nlast")
     [job] = json.loads(run(PEERD, "ps", "--all", "--json").stdout)
     assert covey.Job(job["job"]).logs() == "first\nlast\n"
     with pytest.raises(covey.NotFoundError):
