@@ -1,12 +1,13 @@
 # bench/<name>.cpp is the program bin/bench_<name>, bench/<room>/<name>.cpp is bin/bench_<room>_<name>, and so is a folder
 # bench/<room>/<name>/ that has a main.cpp. Each is a driver of its own with bench/support/report.hpp, but for files that include
 # <benchmark/benchmark.h>: those use Google Benchmark. A file that includes that or oneTBB is left out where it is missing.
-# gRPC, CAF, Open MPI and OpenMP, which some can be compared with, are used where they are. A folder with .cu files needs nvcc.
+# gRPC, Cap'n Proto, CAF, Open MPI and OpenMP, which some can be compared with, are used where they are. A folder with .cu files needs nvcc.
 find_package(TBB QUIET CONFIG)
 find_package(OpenMP QUIET COMPONENTS CXX)
 find_package(PkgConfig QUIET)
 if(PkgConfig_FOUND)
   pkg_check_modules(GRPC QUIET IMPORTED_TARGET grpc++)
+  pkg_check_modules(CAPNP_RPC QUIET IMPORTED_TARGET capnp-rpc)
   pkg_check_modules(OPENMPI QUIET IMPORTED_TARGET ompi-c)
 endif()
 
@@ -113,6 +114,24 @@ foreach(source IN LISTS sources)
   endif()
   covey_own_target(${name})
 endforeach()
+
+# The generated stubs are a library of their own, so that the project's warnings do not apply to them.
+find_program(CAPNP_COMPILER capnp)
+mark_as_advanced(CAPNP_COMPILER)
+if(TARGET PkgConfig::CAPNP_RPC AND CAPNP_COMPILER)
+  set(stubs ${CMAKE_CURRENT_BINARY_DIR}/capnp_stubs)
+  file(MAKE_DIRECTORY ${stubs})
+  add_custom_command(OUTPUT ${stubs}/echo.capnp.c++ ${stubs}/echo.capnp.h
+    COMMAND ${CAPNP_COMPILER} compile -oc++:${stubs} echo.capnp
+    WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}/call
+    DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/call/echo.capnp VERBATIM)
+  add_library(capnp_stubs STATIC EXCLUDE_FROM_ALL ${stubs}/echo.capnp.c++)
+  target_compile_options(capnp_stubs PRIVATE ${fast})
+  target_include_directories(capnp_stubs SYSTEM PUBLIC ${stubs})
+  target_link_libraries(capnp_stubs PUBLIC PkgConfig::CAPNP_RPC)
+  target_link_libraries(bench_call PRIVATE capnp_stubs)
+  target_compile_definitions(capnp_stubs INTERFACE COVEY_BENCH_CAPNP)
+endif()
 
 if(TARGET peerd-run)
   add_dependencies(bench_growth peerd-run)

@@ -1,7 +1,8 @@
 // Calls to another process over loopback TCP, beside a plain Asio coroutine echo of as many bytes in the same placement and the
 // same run: one at a time, and many under way; with what they allocate and what processor time they take. With --grpc 1 beside gRPC
-// as well, a tenth as many calls of it, where that is installed (Debian: libgrpc++-dev).
-//   call [--links network|socket|memory] [--placement LIST] [--outstanding 1,16,64,256] [--rounds 20000] [--repeat 3] [--side both|plain|calls] [--grpc 0|1] [--csv FILE]
+// as well, a tenth as many calls of it, where that is installed (Debian: libgrpc++-dev). --capnp 1 does the same for
+// Cap'n Proto's RPC (Debian: libcapnp-dev and capnproto).
+//   call [--links network|socket|memory] [--placement LIST] [--outstanding 1,16,64,256] [--rounds 20000] [--repeat 3] [--side both|plain|calls] [--grpc 0|1] [--capnp 0|1] [--csv FILE]
 // Placements: one_core (both processes on CPU 0), two_cores (bound to one each: threads sleep while nothing comes), polling (not bound;
 // threads never sleep), default (not bound: covey's threads look for events for a while before they sleep, the echo's sleep at once).
 // One call at a time is measured encrypted as well. Links: what calls go over; network is loopback TCP, as the echo's.
@@ -126,6 +127,33 @@ struct figures {
     }
 };
 
+/// Another RPC library. Its functions are null if it is not installed.
+struct rival {
+    const char* name;
+    const char* flag;
+    const char* packages;
+    bench::server serve;
+    bench::client measure;
+    bench::goal rate_goal;
+};
+
+/// Returns the rivals that are asked for and installed, and reports those that are missing.
+std::vector<rival> chosen_rivals(const bench::arguments& given) {
+    const rival all[] = {
+        {"gRPC", "--grpc", "libgrpc++-dev", bench::serve_grpc(), bench::measure_grpc(), {bench::goal::kind::ratio_at_least, 20}},
+        {"Cap'n Proto", "--capnp", "libcapnp-dev and capnproto", bench::serve_capnp(), bench::measure_capnp(), {}}};
+    std::vector<rival> chosen;
+    for (const rival& each : all) {
+        if (given.text(each.flag, "0") == "0") continue;
+        if (each.measure != nullptr) {
+            chosen.push_back(each);
+        } else {
+            std::printf("Built without %s (Debian: %s), so it is left out.\n", each.name, each.packages);
+        }
+    }
+    return chosen;
+}
+
 /// Measures one when_all over `count` calls, in turn with `best`, the pipelined run that had the highest rate.
 void compare_when_all(const placement& where, const bench::work& best, unsigned count, unsigned repeat, bench::report& out) {
     bench::work all = best;
@@ -148,7 +176,8 @@ void compare_when_all(const placement& where, const bench::work& best, unsigned 
 
 int main(int argc, char** argv) {
     const bench::arguments given(
-        argc, argv, {"--links", "--placement", "--outstanding", "--rounds", "--repeat", "--side", "--grpc", "--when-all", "--csv"});
+        argc, argv,
+        {"--links", "--placement", "--outstanding", "--rounds", "--repeat", "--side", "--grpc", "--capnp", "--when-all", "--csv"});
     bench::report out("call", given);
     const unsigned repeat = given.number("--repeat", 3);
     const std::vector<std::string> wanted = given.list("--placement", "one_core,two_cores,polling,default");
@@ -156,8 +185,7 @@ int main(int argc, char** argv) {
     const bool by_memory = links == "memory";
     const std::string side = given.text("--side", "both");
     const temporary_key key;
-    const bool wants_grpc = given.text("--grpc", "0") != "0", with_grpc = wants_grpc && bench::measure_grpc() != nullptr;
-    if (wants_grpc && !with_grpc) std::puts("Built without gRPC (Debian: libgrpc++-dev), so it is left out.");
+    const std::vector<rival> rivals = chosen_rivals(given);
     // A call is a header of 24 bytes and 64 of arguments or result: the plain echo sends as many.
     bench::work plain;
     plain.bytes = 88;
@@ -182,11 +210,11 @@ int main(int argc, char** argv) {
             bench::work calls_now = calls;
             plain_now.rounds *= factor;
             calls_now.rounds *= factor;
-            bench::work grpc_now = calls_now;
-            grpc_now.rounds /= 10;
+            bench::work rival_now = calls_now;
+            rival_now.rounds /= 10;
             figures ours;
             figures theirs;
-            figures grpc;
+            std::vector<figures> of_rivals(rivals.size());
             figures encrypted;
             bench::work encrypted_now = calls_now;
             encrypted_now.key_file = key.path();
@@ -195,7 +223,7 @@ int main(int argc, char** argv) {
                 if (side != "plain") ours.add(run(where, calls_now, bench::serve_calls, bench::measure_calls));
                 if (side != "plain" && plain.outstanding == 1)
                     encrypted.add(run(where, encrypted_now, bench::serve_calls, bench::measure_calls));
-                if (with_grpc) grpc.add(run(where, grpc_now, bench::serve_grpc(), bench::measure_grpc()));
+                for (std::size_t r = 0; r < rivals.size(); ++r) of_rivals[r].add(run(where, rival_now, rivals[r].serve, rivals[r].measure));
             }
             if (calls.outstanding > 1 && ours.rate.median() > best_rate) {
                 best_rate = ours.rate.median();
@@ -229,11 +257,13 @@ int main(int argc, char** argv) {
                 line("rate", "/s", ours.rate, theirs.rate,
                      by_memory && where.is_polling && plain.outstanding == 256 ? pipelined : bench::goal{});
             }
-            if (!with_grpc) continue;
-            if (plain.outstanding == 1) {
-                line("p50, beside gRPC", "us", ours.p50, grpc.p50, {}, "gRPC");
-            } else {
-                line("rate, beside gRPC", "/s", ours.rate, grpc.rate, {bench::goal::kind::ratio_at_least, 20}, "gRPC");
+            for (std::size_t r = 0; r < rivals.size(); ++r) {
+                const std::string beside = std::string(", beside ") + rivals[r].name;
+                if (plain.outstanding == 1) {
+                    line(("p50" + beside).c_str(), "us", ours.p50, of_rivals[r].p50, {}, rivals[r].name);
+                } else {
+                    line(("rate" + beside).c_str(), "/s", ours.rate, of_rivals[r].rate, rivals[r].rate_goal, rivals[r].name);
+                }
             }
         }
         if (best_rate > 0 && given.text("--when-all", "") != "0") {

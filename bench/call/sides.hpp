@@ -50,4 +50,8 @@ result measure_when_all(const work& how, unsigned short port);
 server serve_grpc() noexcept;
 client measure_grpc() noexcept;
 
+// Cap'n Proto's RPC: null where it is not installed.
+server serve_capnp() noexcept;
+client measure_capnp() noexcept;
+
 }  // namespace bench
