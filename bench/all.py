@@ -16,11 +16,13 @@ import tempfile
 import time
 from pathlib import Path
 
+import goals
 import page
+import results
 
 # One entry per command. Other programs run once, without arguments.
 ARGUMENTS = {
-    "call": ["--outstanding 1,256 --grpc 1", "--outstanding 1,256 --links memory"],
+    "call": ["--outstanding 1,256 --grpc 1 --capnp 1", "--outstanding 1,256 --links memory"],
     "efficiency": ["--repeat 3"],
     "group_all_reduce": ["--links network"],  # its baseline uses TCP
     "mesh_real": ["--rounds 1"],
@@ -83,10 +85,10 @@ FIGURES = Path("build/figures.csv")
 
 
 def git(*arguments: str) -> str:
-    return subprocess.run(["git", *arguments], cwd=page.BENCH.parent, capture_output=True, text=True, check=False).stdout.strip()
+    return subprocess.run(["git", *arguments], cwd=results.BENCH.parent, capture_output=True, text=True, check=False).stdout.strip()
 
 
-def describe_run() -> page.Row:
+def describe_run() -> results.Row:
     model = re.search(r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text("utf-8"), re.MULTILINE)
     system = platform.freedesktop_os_release()["PRETTY_NAME"]
     return {
@@ -97,22 +99,22 @@ def describe_run() -> page.Row:
     }
 
 
-def measure(program: Path, arguments: str, deadline: float) -> list[page.Row]:
+def measure(program: Path, arguments: str, deadline: float) -> list[results.Row]:
     """Runs one command and returns its rows. Raises subprocess.SubprocessError if it fails or passes the deadline."""
     print("==>", program, arguments, file=sys.stderr, flush=True)
     start = time.monotonic()
     if start >= deadline:
         raise subprocess.SubprocessError("the time limit of --short has passed")
-    before = len(page.read(FIGURES))
+    before = len(results.read(FIGURES))
     command = [str(program), *arguments.split(), "--csv", str(FIGURES)]
     done = subprocess.run(command, stdout=sys.stderr, timeout=min(COMMAND_LIMIT_S, deadline - start), check=False)
     if done.returncode != NOTHING_TO_MEASURE:
         done.check_returncode()
     print(f"==> {time.monotonic() - start:.0f} s", file=sys.stderr)
-    return [row | {"command": f"{program.name} {arguments}".strip()} for row in page.read(FIGURES)[before:]]
+    return [row | {"command": f"{program.name} {arguments}".strip()} for row in results.read(FIGURES)[before:]]
 
 
-def run_all(builds: list[Path], only: str | None, short: bool) -> tuple[list[page.Row], bool]:
+def run_all(builds: list[Path], only: str | None, short: bool) -> tuple[list[results.Row], bool]:
     """Returns the rows of the programs that succeeded, and whether all did."""
     built = sorted({path.name.removeprefix("bench_") for build in builds for path in (build / "bin").glob("bench_*")})
     if not built:
@@ -123,7 +125,7 @@ def run_all(builds: list[Path], only: str | None, short: bool) -> tuple[list[pag
     FIGURES.parent.mkdir(exist_ok=True)
     FIGURES.write_text("")
     deadline = time.monotonic() + (SHORT_RUN_LIMIT_S if short else float("inf"))
-    rows: list[page.Row] = []
+    rows: list[results.Row] = []
     succeeded = True
     for name in names:
         programs = [path for build in builds if (path := build / "bin" / f"bench_{name}").exists()]
@@ -139,12 +141,12 @@ def run_all(builds: list[Path], only: str | None, short: bool) -> tuple[list[pag
 def render() -> None:
     """Writes the generated pages, and the plots that they show."""
     with tempfile.TemporaryDirectory() as plots:
-        subprocess.run([sys.executable, page.BENCH / "plot.py", page.RESULTS, "--out", plots], stdout=subprocess.DEVNULL, check=True)
-        (page.BENCH / "plots").mkdir(exist_ok=True)
-        for path, text in page.generated(page.read(page.RESULTS)).items():
+        subprocess.run([sys.executable, results.BENCH / "plot.py", results.RESULTS, "--out", plots], stdout=subprocess.DEVNULL, check=True)
+        (results.BENCH / "plots").mkdir(exist_ok=True)
+        for path, text in page.generated(results.read(results.RESULTS)).items():
             path.write_text(text, "utf-8")
             for name in re.findall(r"bench/plots/(\w+\.svg)", text):
-                shutil.copy(Path(plots, name), page.BENCH / "plots")
+                shutil.copy(Path(plots, name), results.BENCH / "plots")
 
 
 def main() -> int:
@@ -162,19 +164,19 @@ def main() -> int:
         parser.error("give either build directories, or one of --render, --check and --figures")
 
     if options.check:
-        stored = page.read(page.RESULTS)
-        if problems := "\n".join(page.undescribed(stored)):
+        stored = results.read(results.RESULTS)
+        if problems := "\n".join(results.undescribed(stored)):
             sys.exit(problems)
         return int(any(path.read_text("utf-8") != text for path, text in page.generated(stored).items()))
     if options.render:
         render()
         return 0
     run = describe_run() if options.update else {}
-    rows, succeeded = (page.read(options.figures), True) if options.figures else run_all(options.builds, options.only, options.short)
-    for (program,), own in page.grouped(rows, "program").items():
-        print(f"## {program}\n\n{page.table(own)}\n")
+    rows, succeeded = (results.read(options.figures), True) if options.figures else run_all(options.builds, options.only, options.short)
+    for (program,), own in results.grouped(rows, "program").items():
+        print(f"## {program}\n\n{goals.table(own)}\n")
     if options.update and rows:
-        page.store([row | run for row in rows])
+        results.store([row | run for row in rows])
         render()
     return 0 if succeeded else 1
 

@@ -1,4 +1,4 @@
-"""Describes what each benchmark is compared with, and selects the headline figures. Used by page.py."""
+"""Describes what each benchmark is compared with, and selects the headline figures."""
 
 import re
 from typing import NamedTuple
@@ -14,13 +14,28 @@ class Setup(NamedTuple):
     shown_as: str = ""  # a clearer name for the baseline
 
 
-class Headline(NamedTuple):
+class Figure(NamedTuple):
     label: str
     program: str
-    figure: str  # against the best rival
-    in_readme: bool = False  # only where both sides do the same work, and wait alike
-    beside: str = ""  # the same figure against another rival, shown where it is measured
+    name: str  # as stored, without an ending such as ", beside gRPC"
+    threads: str = ""  # by default, the first count that is stored
 
+
+class Headline(NamedTuple):
+    """A row of the README's table."""
+
+    figure: Figure
+    has_limit: bool = False  # whether its baseline bounds what any library can reach
+
+
+# The baselines that a user could choose instead of covey, as the programs report them.
+RIVALS = {
+    "Acero", "asio::awaitable", "CAF", "Cap'n Proto", "DuckDB", "gRPC", "llama-embedding", "llama-server", "nginx", "nginx proxy", "oneTBB",
+    "Open MPI", "OpenMP", "Optuna", "ProcessPoolExecutor", "PyTorch DDP", "Ray", "rclone copy", "Serf", "Stable-Baselines3", "xargs -P 2",
+}  # fmt: skip
+
+# Programs that the benchmark page leaves out. README.md has their methods.
+ONLY_STORED = {"dataflow", "echo", "fabric", "idle", "place", "place_sim", "primitives", "simulate", "spread"}
 
 ONE = "1 process each"
 TCP = "2 processes each, TCP"
@@ -38,6 +53,8 @@ SETUPS = [
     Setup("call", "best call rate", TCP, shown_as="pipelined calls"),
     Setup("call", "gRPC", MEMORY_AND_TCP, "^by memory"),
     Setup("call", "gRPC", TCP),
+    Setup("call", "Cap'n Proto", MEMORY_AND_TCP, "^by memory"),
+    Setup("call", "Cap'n Proto", TCP),
     Setup("call_bulk", "Asio", TCP),
     Setup("data", "Acero", TWO_PEERS),
     Setup("data", "DuckDB", TWO_PEERS),
@@ -114,31 +131,21 @@ DIFFERENCES = [
 ]
 
 HEADLINES = [
-    Headline("Call round trip, sleeping", "call", "two_cores x1 p50", in_readme=True, beside="two_cores x1 p50, beside gRPC"),
-    Headline("Call round trip, polling", "call", "polling x1 p50", in_readme=True),
-    Headline("Pipelined calls, sleeping", "call", "two_cores x256 rate", in_readme=True, beside="two_cores x256 rate, beside gRPC"),
-    Headline("Call round trip, default settings", "call", "default x1 p50"),
-    Headline("Pipelined calls against gRPC", "call", "default x256 rate, beside gRPC"),
-    Headline("Same-host round trip", "call", "by memory, default x1 p50"),
-    Headline("8 B all-reduce", "group_collectives", "by memory, 2 ranks, all_reduce of 8 B", in_readme=True),
-    Headline("8 MiB all-reduce", "group_collectives", "by memory, 2 ranks, all_reduce of 8 MiB", in_readme=True),
-    Headline("8 B all-reduce, oversubscribed", "group_collectives", "4 ranks, all_reduce of 8 B", in_readme=True),
-    Headline("8 MiB all-reduce, oversubscribed", "group_collectives", "4 ranks, all_reduce of 8 MiB"),
-    Headline("Efficiency of `map`, 1 ms sleeps on 8 processes, TCP", "efficiency", "8x2 network: map at 1 ms"),
-    Headline("Recursive fib(34)", "fork_join", "fib(34) on a peer, oneTBB one branch inline"),
-    Headline("Parallel reduction", "parallel", "reduce, 33554432"),
-    Headline("Python tasks", "python", "tasks, against the pool", in_readme=True, beside="tasks"),
-    Headline("Local actor call", "actor", "ask"),
-    Headline("`get` of 1 GiB", "object", "get 1024 MiB over TCP"),
-    Headline("HTTP echo", "http", "echo, local instance", in_readme=True),
-    Headline("App gateway", "relay", "relayed requests"),
-    Headline("Token generation", "models", "generation"),
-    Headline("TPC-H at scale 1, geometric mean", "tpch", "22 queries at scale 1, geometric mean", in_readme=True),
-    Headline("Sort into Parquet", "data", "sort into Parquet"),
-    Headline("Training step", "train", "step with two hidden layers of 2048", in_readme=True),
-    Headline("Minimum found by TPE", "tune", "Hartmann-6, best value", in_readme=True),
-    Headline("Trial rate", "tune", "trials in one process"),
-    Headline("PPO", "rl", "PPO, 8 environments, as in the example", in_readme=True),
+    Headline(Figure("Call round trip", "call", "default x1 p50")),  # an echo that sleeps is no limit for a caller that spins
+    Headline(Figure("Call round trip, all sleep", "call", "two_cores x1 p50"), has_limit=True),
+    Headline(Figure("Call round trip, polling", "call", "polling x1 p50"), has_limit=True),
+    Headline(Figure("Calls, 256 in flight", "call", "default x256 rate"), has_limit=True),
+    Headline(Figure("Iterating: 8 B all-reduce", "group_collectives", "by memory, 2 ranks, all_reduce of 8 B")),
+    Headline(Figure("Iterating: 8 MiB all-reduce", "group_collectives", "by memory, 2 ranks, all_reduce of 8 MiB")),
+    Headline(Figure("Iterating: 8 B all-reduce, oversubscribed", "group_collectives", "4 ranks, all_reduce of 8 B")),
+    Headline(Figure("Iterating: shortest task, one per worker and step", "graphs", "2 processes, stencil, 2 wide")),
+    Headline(Figure("Task graph: shortest task, stencil 16 wide", "graphs", "2 processes, stencil, 16 wide")),
+    Headline(Figure("Python tasks", "python", "tasks")),
+    Headline(Figure("HTTP echo", "http", "echo, local instance")),
+    Headline(Figure("TPC-H at scale 1, geometric mean", "tpch", "22 queries at scale 1, geometric mean")),
+    Headline(Figure("Training step", "train", "step with two hidden layers of 2048")),
+    Headline(Figure("Minimum found by TPE", "tune", "Hartmann-6, best value")),
+    Headline(Figure("PPO", "rl", "PPO, 8 environments, as in the example")),
 ]
 
 

@@ -1,252 +1,142 @@
-"""Renders stored benchmark results as docs/reference/benchmarks.md and as the README's headline figures. Used by all.py."""
+"""Renders stored benchmark results as docs/reference/benchmarks.md and as the README's table. Used by all.py."""
 
-import csv
 import re
-import statistics
-from collections.abc import Iterable, Iterator, Sequence
-from operator import itemgetter
+from collections.abc import Iterator
 from pathlib import Path
 
 import comparisons
+import results
+from comparisons import Figure
+from results import BENCH, Row, figure, grouped, joined, markdown, median
 
-Row = dict[str, str]
-
-BENCH = Path(__file__).resolve().parent
-RESULTS = BENCH / "results.csv"
-# Figures with neither a goal nor a baseline are stored, but shown only if they match this.
-ALSO_SHOWN = re.compile(
-    r": mixed at |^calls: utilization|^the same, only|: one process$|: threads at |never talk|^(CPU|elapsed) time at |^round trip, set to "
-)
-# A figure that is its own baseline.
-NEVER_SHOWN = "fsync of the disk"
-# Programs with too many comparisons for a table. It shows those with a goal, and the plot shows all.
-ONLY_GOALS = {"group_collectives"}
-# Patterns in a figure's stored name, and what is shown instead. The table's header or the text above it states the rest.
-SHORTER = {
-    r"^by memory, |, beside .*| over TCP$| by a peer in a second|^2,000 inputs of 1 ms, |(?<= takes 100), 2 processes": "",
-    r"utilisation but for first and last twentieth": "utilization",
-    r"questions": "steal requests",
-    r"number (\d+) takes 100": r"slow input \1",
-    r"two processes are faster by": "speed-up on two processes",
-    r"two processes, of the time of one with two threads": "time against two threads",
-    r"two searches that never talk are faster by": "speed-up of two independent searches, without covey",
-    r"^4 stages on (\d+) workers with": r"\1 workers,",
-    r"^step with two hidden layers of": "width",
-    r"^PPO, |, against the pool$": "",
-    r"the fabric's thread while it is connected and idle": "idle connected thread",
-}
-# The end of a figure's name that becomes a column, in tables without a baseline.
-COLUMN = re.compile(r" at (\d+ (?:peers|ms|us))$")
-MIN_RUNS = 3
-# The other programs repeat their measurements at least MIN_RUNS times by default.
-MEASURE_ONCE = {"efficiency", "idle", "spread"}
+TABLE = re.compile(r"^\{\{\n(.*?)^\}\}$", re.MULTILINE | re.DOTALL)
+README_TABLE = re.compile(r"(?<=<!-- figures -->\n).*?(?=<!-- /figures -->)", re.DOTALL)
+# The end of a stored name that only tells one baseline from another.
+BASELINE_SUFFIX = re.compile(r", (beside|against) .*")
+NOT_MEASURED = "not measured"
 
 
-def read(path: Path) -> list[Row]:
-    with path.open(newline="", encoding="utf-8") as file:
-        return list(csv.DictReader(file))
+def parse(block: str) -> list[Figure]:
+    """Reads a table of the template, whose lines are `LABEL | PROGRAM | STORED NAME`, with an optional `| THREADS`."""
+    return [Figure(*line.split(" | ")) for line in block.splitlines()]
 
 
-def store(new: list[Row]) -> None:
-    """Replaces the stored rows of every program that occurs in `new`."""
-    programs = {row["program"] for row in new}
-    rows = [row for row in read(RESULTS) if row["program"] not in programs] + new
-    with RESULTS.open("w", newline="", encoding="utf-8") as file:
-        writer = csv.DictWriter(file, list(new[0]), lineterminator="\n")
-        writer.writeheader()
-        writer.writerows(sorted(rows, key=itemgetter("program")))
+def name_of(row: Row) -> str:
+    return BASELINE_SUFFIX.sub("", row["benchmark"])
 
 
-def grouped(rows: Iterable[Row], *columns: str) -> dict[tuple[str, ...], list[Row]]:
-    groups: dict[tuple[str, ...], list[Row]] = {}
-    for row in rows:
-        groups.setdefault(tuple(row[column] for column in columns), []).append(row)
-    return groups
+def samples_of(rows: list[Row], wanted: Figure) -> list[Row]:
+    """Returns a figure's rows for all its baselines."""
+    matches = [row for row in rows if row["program"] == wanted.program and name_of(row) == wanted.name]
+    return [row for row in matches if row["threads"] == (wanted.threads or matches[0]["threads"])]
 
 
-def markdown(header: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
-    return "\n".join("|" + "|".join(cells) + "|" for cells in [header, ["---"] * len(header), *lines])
+def processor(row: Row) -> str:
+    return re.sub(r"^\d+ CPUs \(|\), .*|\(R\)| Processor @", "", row["hardware"])
 
 
-def quantity(value: float, unit: str) -> str:
-    number = f"{value:,.0f}" if abs(value) >= 100 else f"{value:.4g}" if value < 0 else f"{value:.3g}"
-    return number + (unit[-2:] if unit in ("/s", "1/s") else f" {'µs' if unit == 'us' else unit}".rstrip())
+def by_run(samples: list[Row]) -> Iterator[tuple[list[Row], str]]:
+    """Yields the rows of each run, and what tells it from the others. Figures of different runs must not share a line."""
+    runs = grouped(samples, "hardware", "compiler", "commit").values()
+    for run in runs:
+        yield run, f"{processor(run[0])}, {run[0]['compiler']}" if len(runs) > 1 else ""
 
 
-def median(samples: list[Row], column: str) -> float:
-    return statistics.median(float(row[column]) for row in samples)
+def own(run: list[Row]) -> list[Row]:
+    """Returns covey's samples, which a run repeats for each baseline."""
+    return [row for row in run if row["peer_name"] == run[0]["peer_name"]]
 
 
-def figure(samples: list[Row], column: str) -> str:
-    return quantity(median(samples, column), samples[0]["unit"])
+def baselines(run: list[Row]) -> list[list[Row]]:
+    """Returns the samples of each baseline, the best first."""
+    each = grouped(filter(results.has_baseline, run), "peer_name").values()
+    return sorted(each, key=lambda samples: median(samples, "peer"), reverse=results.higher_is_better(run[0]))
 
 
-def has_baseline(row: Row) -> bool:
-    return float(row["peer"]) != 0
+def rivals(run: list[Row]) -> list[list[Row]]:
+    return [samples for samples in baselines(run) if samples[0]["peer_name"] in comparisons.RIVALS]
 
 
-def setup(row: Row) -> tuple[str, str]:
-    """Returns the processes and transport of a comparison, and the baseline's name. Both are empty without a baseline."""
-    if not has_baseline(row):
-        return "", ""
-    found = comparisons.setup_of(row["program"], row["benchmark"], row["peer_name"])
-    return (found.text, found.shown_as or found.baseline) if found else ("Setup not described", row["peer_name"])
+def named(samples: list[Row]) -> str:
+    return f"{results.setup(samples[0])[1]}: {figure(samples, 'peer')}"
 
 
-def undescribed(rows: list[Row]) -> Iterator[str]:
-    """Yields a message for each comparison whose processes and transport are unknown."""
-    for program, name, baseline in grouped(filter(has_baseline, rows), "program", "benchmark", "peer_name"):
-        if comparisons.setup_of(program, name, baseline) is None:
-            yield f'{program}: "{name}" against {baseline} has no setup; add it to SETUPS in bench/comparisons.py'
+def with_ratios(compared: list[list[Row]]) -> str:
+    return joined(*(named(samples) + (f" ({ratio})" if (ratio := results.ratio(samples)) else "") for samples in compared))
 
 
-def runs(samples: list[Row]) -> int:
-    """Returns a lower bound of the runs behind a figure. Simulations are deterministic, so their seeds do not count."""
-    total = 0
-    for row in samples:
-        given = re.search(r"--(?:repeat|rounds|seeds) (\d+)", row.get("command", ""))
-        default = 1 if row["program"] in MEASURE_ONCE else MIN_RUNS
-        total += int(given[1]) if given and not row["program"].endswith("_sim") else default
-    return total
-
-
-def few_runs(samples: list[Row]) -> str:
-    count = runs(samples)
-    return "" if count >= MIN_RUNS else "1 run" if count == 1 else f"{count} runs"
-
-
-def differences(row: Row) -> list[str]:
-    return comparisons.differences_of(row["program"], row["benchmark"]) if has_baseline(row) else []
-
-
-def joined(*parts: str) -> str:
-    return "; ".join(filter(None, parts))
-
-
-def ratio(samples: list[Row]) -> str:
-    """Formats covey's figure divided by the baseline's. Negative figures have no ratio."""
-    return f"{median(samples, 'covey') / median(samples, 'peer'):.2f}x" if median(samples, "peer") > 0 else ""
-
-
-def outcome(samples: list[Row]) -> str:
-    """Formats the ratio, and marks a loss. Rates should be high, and all other figures low."""
-    ours, theirs = median(samples, "covey"), median(samples, "peer")
-    is_worse = ours < theirs if samples[0]["unit"].endswith("/s") else ours > theirs
-    return ", ".join(filter(None, [ratio(samples), "worse" if is_worse else ""])) or "no worse"
-
-
-def cell(samples: list[Row]) -> str:
-    text = figure(samples, "covey")
-    if samples[0]["goal"].endswith(" x") and samples[0]["unit"] != "x" and not has_baseline(samples[0]):
-        return f"{text} (baseline not measured)"
-    missed = sum(row["met"] == "NO" for row in samples)
-    return f"**{text}**" if 2 * missed >= len(samples) else text
-
-
-def goal(row: Row) -> str:
-    return re.sub(r" x$", "x", row["goal"]).replace("<= ", "≤").replace(">= ", "≥").partition(" ")[0] or "none"
-
-
-def shown_name(row: Row) -> str:
-    name = row["benchmark"]
-    for pattern, replacement in SHORTER.items():
-        name = re.sub(pattern, replacement, name)
-    return name
-
-
-def table(rows: list[Row]) -> str:
-    """Formats one program's figures, with a table for each baseline and setup, and missed goals in bold."""
-    shown = [r for r in rows if (r["goal"] or has_baseline(r) or ALSO_SHOWN.search(r["benchmark"])) and r["benchmark"] != NEVER_SHOWN]
-    shown = [r for r in shown if r["goal"] or r["program"] not in ONLY_GOALS]
-    threads_vary = any(len(grouped(same, "threads")) > 1 for same in grouped(shown, "benchmark").values())
-    compilers_vary = len(grouped(shown, "compiler")) > 1
-
-    # The samples of each line, by column.
-    lines: dict[tuple[tuple[str, str], str, str], dict[str, list[Row]]] = {}
-    for row in shown:
-        name = shown_name(row)
-        column = None if has_baseline(row) else COLUMN.search(name)
-        label = joined(name[: column.start()] if column else name, *differences(row), row["compiler"] if compilers_vary else "")
-        line = lines.setdefault((setup(row), label, row["threads"] if threads_vary else ""), {})
-        line.setdefault(column[1].replace("us", "µs") if column else "covey", []).append(row)
-
-    # If no figure has a baseline and all have equally few runs, the headers say so instead of every line.
-    run_counts = {few_runs(samples) for columns in lines.values() for samples in columns.values()}
-    common_runs = run_counts.pop() if len(run_counts) == 1 and not any(map(has_baseline, shown)) else ""
-
-    tables: dict[tuple[str, ...], list[list[str]]] = {}
-    for ((text, baseline), label, threads), columns in lines.items():
-        first = next(iter(columns.values()))
-        header = [text or joined("Figure", common_runs), *(["Threads"] if threads else []), *columns, *([baseline, "Ratio"] if text else []), "Goal"]
-        own_runs = "" if common_runs else few_runs(min(columns.values(), key=runs))
-        cells = [joined(label, own_runs), *([threads] if threads else []), *map(cell, columns.values())]
-        cells += [figure(first, "peer"), ratio(first) or outcome(first)] if text else []
-        cells.append(", ".join(dict.fromkeys(goal(samples[0]) for samples in columns.values())))
-        tables.setdefault(tuple(header), []).append(cells)
-    return "\n\n".join(markdown(header, body) for header, body in tables.items())
-
-
-def provenance(rows: list[Row]) -> str:
-    paragraphs = []
-    for (hardware, compiler), on_machine in grouped(rows, "hardware", "compiler").items():
-        commits = [
-            ", ".join(program for (program,) in grouped(same, "program")) + f": `{commit}`. {note}".rstrip()
-            for (commit, note), same in grouped(on_machine, "commit", "note").items()
-        ]
-        paragraphs.append(f"{hardware}, {compiler}:\n\n" + "\n".join(f"- {line}" for line in commits))
-    return "\n\n".join(paragraphs)
-
-
-def section(rows: list[Row], program: str, plots: list[str]) -> str:
-    own = [row for row in rows if row["program"] == program]
-    if not own:
-        return "Not measured."
-    commands = ", ".join(f"`{command}`" for (command,) in grouped(own, "command"))
-    images = [f"![Plot of the {program} results](../../bench/plots/{program}_{plot}.svg)" for plot in plots]
-    return "\n\n".join([f"{commands}:", table(own), *images])
-
-
-def samples_of(rows: list[Row], program: str, name: str) -> list[Row]:
-    """Returns the samples of a figure's first thread count and compiler."""
-    matches = [row for row in rows if (row["program"], row["benchmark"]) == (program, name)]
-    return next(iter(grouped(matches, "threads", "compiler").values()), [])
-
-
-def rival_figure(samples: list[Row]) -> str:
-    return f"{setup(samples[0])[1]}: {figure(samples, 'peer')}"
-
-
-def headlines(rows: list[Row]) -> Iterator[tuple[comparisons.Headline, list[Row], str]]:
-    """Yields each measured headline with its samples and conditions."""
-    for headline in comparisons.HEADLINES:
-        if samples := samples_of(rows, headline.program, headline.figure):
-            yield headline, samples, joined(setup(samples[0])[0], *differences(samples[0]), few_runs(samples))
-
-
-def summary(rows: list[Row], for_readme: bool = False) -> str:
+def table(rows: list[Row], figures: list[Figure]) -> str:
+    """Formats the figures without empty columns, followed by the commands that measured them."""
     lines = []
-    for headline, samples, conditions in headlines(rows):
-        if for_readme and not (headline.in_readme and has_baseline(samples[0])):
-            continue
-        rival = [rival_figure(samples), outcome(samples)] if has_baseline(samples[0]) else ["none", " "]
-        if other := samples_of(rows, headline.program, headline.beside):
-            rival[0] += f" ({rival_figure(other)})"
-        lines.append([headline.label, figure(samples, "covey"), *rival, conditions or " "])
-    return markdown(["Benchmark", "covey", "Best rival measured", "Ratio", "Setup"], lines)
+    shown: list[Row] = []
+    for wanted in figures:
+        samples = samples_of(rows, wanted)
+        shown += samples
+        if not samples:
+            lines.append([wanted.label, NOT_MEASURED, "", ""])
+        for run, host in by_run(samples):
+            others = [each for each in baselines(run) if each not in rivals(run)]
+            label = joined(wanted.label, host, results.few_runs(own(run)))
+            lines.append([label, figure(own(run), "covey"), with_ratios(rivals(run)), with_ratios(others)])
+    header = ["Figure", "covey", "Rival", "Baseline"]
+    used = [i for i in range(len(header)) if any(line[i] for line in lines)]
+    text = markdown([header[i] for i in used], ([line[i] or " " for i in used] for line in lines))
+    commands = ", ".join(f"`{command}`" for (command,) in grouped(shown, "command"))
+    return f"{text}\n\nFrom {commands}." if commands else text
+
+
+def hardware(rows: list[Row]) -> str:
+    hosts = sorted(grouped(rows, "hardware", "compiler").items())
+    lines = ([*host, ", ".join(program for (program,) in grouped(same, "program"))] for host, same in hosts)
+    return markdown(["Host", "Compiler", "Benchmarks"], lines)
+
+
+def page(rows: list[Row]) -> str:
+    """Fills the template. A program that is neither in it nor in ONLY_STORED gets a section with all its figures."""
+    template = (BENCH / "page.md.in").read_text("utf-8")
+    described = {wanted.program for block in TABLE.findall(template) for wanted in parse(block)} | comparisons.ONLY_STORED
+    text = TABLE.sub(lambda block: table(rows, parse(block[1])), template).replace("{{hardware}}", hardware(rows))
+    for (program,), same in grouped(rows, "program").items():
+        if program not in described:
+            figures = [Figure(name, program, name) for name in dict.fromkeys(map(name_of, same))]
+            text += f"\n## {program}\n\n{table(rows, figures)}\n"
+    return text
+
+
+def difference(samples: list[Row]) -> str:
+    """Says how covey compares with a rival, in the same way for times and rates. Negative figures have no factor."""
+    low, high = sorted([median(samples, "covey"), median(samples, "peer")])
+    if low <= 0:
+        return "worse" if results.is_loss(samples) else "no worse"
+    factor = high / low
+    return f"{factor:.{2 if factor < 10 else 0}f}x {'slower' if results.is_loss(samples) else 'faster'}"
+
+
+def headline_cells(run: list[Row], has_limit: bool) -> list[str]:
+    """Returns covey's figure, the best rival's, their difference and the limit."""
+    rival = [NOT_MEASURED, " "]
+    if found := rivals(run):
+        best, *others = found
+        rival = [named(best) + "".join(f" ({named(each)})" for each in others), difference(best)]
+    limits = [named(each) for each in baselines(run) if has_limit and each not in found]
+    return [figure(own(run), "covey"), *rival, joined(*limits) or " "]
+
+
+def headlines(rows: list[Row]) -> str:
+    lines = []
+    for wanted, has_limit in comparisons.HEADLINES:
+        for run, host in by_run(samples_of(rows, wanted)):
+            if compared := baselines(run) if has_limit else rivals(run):
+                row = compared[0][0]
+                setup = joined(results.setup(row)[0], *results.differences(row), host, results.few_runs(own(run)))
+                lines.append([wanted.label, *headline_cells(run, has_limit), setup])
+    return markdown(["Benchmark", "covey", "Best rival (others)", "covey is", "Limit", "Setup"], lines)
 
 
 def generated(rows: list[Row]) -> dict[Path, str]:
-    """Returns the text of each generated file. In the template, {{PROGRAM PLOT...}} stands for a program's results."""
-    template = (BENCH / "page.md.in").read_text("utf-8")
-    template = template.replace("{{summary}}", summary(rows)).replace("{{provenance}}", provenance(rows))
-    placeholder = re.compile(r"\{\{(\w+)([\w ]*)\}\}")
-    described = {match[1] for match in placeholder.finditer(template)}
-    for (program,) in grouped(rows, "program"):
-        if program not in described:
-            template += f"\n## {program}\n\n{section(rows, program, [])}\n"
+    """Returns the text of each generated file."""
     readme = BENCH.parent / "README.md"
-    block = re.compile(r"(?<=<!-- figures -->\n).*?(?=<!-- /figures -->)", re.DOTALL)
     return {
-        BENCH.parent / "docs/reference/benchmarks.md": placeholder.sub(lambda match: section(rows, match[1], match[2].split()), template),
-        readme: block.sub(lambda _: f"\n{summary(rows, for_readme=True)}\n\n", readme.read_text("utf-8")),
+        BENCH.parent / "docs/reference/benchmarks.md": page(rows),
+        readme: README_TABLE.sub(lambda _: f"\n{headlines(rows)}\n\n", readme.read_text("utf-8")),
     }

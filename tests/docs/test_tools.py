@@ -135,37 +135,61 @@ class BenchmarkPage(InTemporaryTree):
         self.write("docs/reference/benchmarks.md", "")
         header = "program,benchmark,threads,unit,covey,covey_min,peer,peer_min,peer_name,goal,met,compiler"
         self.write("rows", "\n".join([header, *(f"{program},{row},cc" for row in rows), ""]))
-        self.write(f"out/bin/bench_{program}", f'#!/bin/sh\nfor csv; do :; done\ncat rows >> "$csv"\nexit {status}\n').chmod(0o755)
+        self.write(f"out/bin/bench_{program}", f'#!/bin/sh\nfor csv; do :; done\ncat rows > "$csv"\nexit {status}\n').chmod(0o755)
         self.script(status, "bench/all.py", "--update", *options, "--only", program, "out")
 
     def update_actor(self, status):
         self.update("actor", ["ask,1,us,7,7,0,0,,<= 0.35 x,yes", "tell,1,M/s,4,4,2,2,CAF,>= 3.00 x,NO"], status)
 
+    def printed(self):
+        return subprocess.check_output([sys.executable, "bench/all.py", "--figures", "bench/results.csv"], cwd=self.root, encoding="utf-8")
+
     def test_a_rerun_replaces_one_program(self):
         self.update_actor(0)
         page = self.read("docs/reference/benchmarks.md")
-        self.assertIn("|ask|7 µs (baseline not measured)|", page)
-        self.assertIn("|1 process each|covey|CAF|Ratio|Goal|\n|---|---|---|---|---|\n|tell|**4 M/s**|2 M/s|2.00x|≥3.00x|", page)
-        self.assertIn("- actor: `", page)
-        self.assertNotIn("an idle actor", page)
+        self.assertIn("|Local call|7 µs| | |", page)
+        self.assertIn("|Local `tell`|4 M/s|CAF: 2 M/s (2.00x)| |", page)
+        self.assertIn("|cc|actor|", page)
+        self.assertIn("|Memory of an idle actor|not measured|", page)
         self.assertIn("bench_call", page)
-        self.assertIn("|Local actor call|7 µs|none|", page)
+        printed = self.printed()
+        self.assertIn("|ask|7 µs (baseline not measured)|", printed)
+        self.assertIn("|1 process each|covey|CAF|Ratio|Goal|\n|---|---|---|---|---|\n|tell|**4 M/s**|2 M/s|2.00x|≥3.00x|", printed)
+        self.assertIn("CAF,>= 3.00 x,NO", self.read("bench/results.csv"))
         self.script(0, "bench/all.py", "--check")
         self.write("docs/reference/benchmarks.md", page.replace("7 µs", "1 µs"))
         self.script(1, "bench/all.py", "--check")
 
     def test_a_headline_shows_a_loss_with_its_rival_setup_and_runs(self):
         self.update("train", ["step with two hidden layers of 2048,2,ms,30,30,20,20,PyTorch DDP,<= 1.00 x,NO"], options=["--short"])
-        page = self.read("docs/reference/benchmarks.md")
-        self.assertIn("|Training step|30 ms|PyTorch DDP: 20 ms|1.50x, worse|2 processes each, TCP; 1 run|", page)
-        self.assertIn("|width 2048; 1 run|**30 ms**|20 ms|1.50x|", page)
-        self.assertIn("|Training step|30 ms|PyTorch DDP: 20 ms|1.50x, worse|2 processes each, TCP; 1 run|", self.read("README.md"))
+        self.assertIn("|Step, width 2048; 1 run|30 ms|PyTorch DDP: 20 ms (1.50x)|", self.read("docs/reference/benchmarks.md"))
+        self.assertIn("|width 2048; 1 run|**30 ms**|20 ms|1.50x|", self.printed())
+        self.assertIn("|Training step|30 ms|PyTorch DDP: 20 ms|1.50x slower| |2 processes each, TCP; 1 run|", self.read("README.md"))
 
     def test_a_negative_baseline_and_one_without_a_goal_are_shown(self):
         self.update("tune", ['"Hartmann-6, best value",1,,-3.1,0,-3.3,0,Optuna,,', "trials in one process,1,trials/s,5,5,10,10,Optuna,,"])
-        page = self.read("docs/reference/benchmarks.md")
-        self.assertIn("|Hartmann-6, best value|-3.1|-3.3|worse|none|", page)
-        self.assertIn("|Trial rate|5 trials/s|Optuna: 10 trials/s|0.50x, worse|", page)
+        self.assertIn("|Hartmann-6, best value|-3.1|-3.3|worse|none|", self.printed())
+        self.assertIn("|-3.1|Optuna: -3.3|worse|", self.read("README.md"))
+        self.assertIn("|5 trials/s|Optuna: 10 trials/s (0.50x)|", self.read("docs/reference/benchmarks.md"))
+
+    def test_a_row_has_the_best_rival_and_the_limit_of_one_run(self):
+        rows = []
+        for name, unit, limit in (("polling x1 p50", "us", 5), ("default x256 rate", "/s", 90)):
+            rows.append(f"{name},1,{unit},10,0,{limit},0,plain echo,,")
+            rows += [f'"{name}, beside {rival}",1,{unit},10,0,{value},0,{rival},,' for rival, value in (("gRPC", 40), ("Cap'n Proto", 20))]
+        self.update("call", rows)
+        self.script(0, "bench/all.py", "--check")
+        self.assertIn("|10 µs|Cap'n Proto: 20 µs (gRPC: 40 µs)|2.00x faster|Asio echo: 5 µs|", self.read("README.md"))
+        self.assertIn("|10/s|gRPC: 40/s (Cap'n Proto: 20/s)|4.00x slower|Asio echo: 90/s|", self.read("README.md"))
+
+        self.write("bench/results.csv", self.read("bench/results.csv").replace("plain echo,,,cc", "plain echo,,,other"))
+        self.script(0, "bench/all.py", "--render")
+        self.assertIn("|2.00x faster| |", self.read("README.md"))
+        self.assertIn("|10 µs|not measured| |Asio echo: 5 µs|", self.read("README.md"))
+
+    def test_a_new_program_gets_a_section(self):
+        self.update("new", ["start,1,ms,3,3,0,0,,,"])
+        self.assertIn("## new\n\n|Figure|covey|\n|---|---|\n|start|3 ms|\n\nFrom `bench_new`.", self.read("docs/reference/benchmarks.md"))
 
     def test_a_comparison_needs_a_setup(self):
         self.update("actor", ["tell,1,M/s,4,4,2,2,Erlang,,"])
@@ -174,6 +198,18 @@ class BenchmarkPage(InTemporaryTree):
     def test_a_failed_run_keeps_the_stored_results(self):
         self.update_actor(1)
         self.assertEqual(self.read("bench/results.csv"), (TOP / "bench/results.csv").read_text("utf-8"))
+
+
+class CommittedPages(unittest.TestCase):
+    def test_the_home_page_opens_like_the_readme(self):
+        opening = (TOP / "README.md").read_text("utf-8").partition("\n## ")[0].replace("](docs/", "](")
+        self.assertEqual((TOP / "docs/README.md").read_text("utf-8")[: len(opening)], opening)
+
+    def test_the_benchmark_page_has_each_figure_once_and_no_goals(self):
+        figures = [line.partition(" | ")[2] for line in (TOP / "bench/page.md.in").read_text("utf-8").splitlines() if " | " in line]
+        self.assertTrue(figures)
+        self.assertCountEqual(figures, set(figures))
+        self.assertNotRegex((TOP / "docs/reference/benchmarks.md").read_text("utf-8"), r"(?i)\bgoals?\b|\bnot met\b")
 
 
 if __name__ == "__main__":
