@@ -72,6 +72,16 @@ def test_a_dry_run_creates_nothing():
     assert not apps() and run(PEERD, "audit").stdout == audit and "vol " not in run(PEERD, "volume", "list").stdout
 
 
+def test_a_script_learns_and_chooses_what_is_sent(capfd):
+    write("app.py", APP)
+    listed = json.loads(run(PEERD, "deploy", "--dry-run", "--json", "app.py").stdout)["sent"]
+    assert ("files.store", "app.py") in {(each["app"], Path(each["name"]).name) for each in listed}
+    write(".env", "WORD='a b'")
+    job = covey.submit("sh", "-c", "echo $WORD", ".env", "app.py", env_file=".env", exclude=[".env"])
+    assert job.wait() == 0 and "a b" in job.logs()
+    assert "sends what the arguments name: app.py;" in capfd.readouterr().err
+
+
 def test_an_interrupted_run_leaves_no_replica_and_a_usable_client(tmp_path):
     text = f"""
         import os, signal, time

@@ -11,7 +11,8 @@ INSTALLS = "it installs software, which takes longer than a fault; see tests/pee
 EXCUSED = {
     **dict.fromkeys(["--help", "--dry-run"], "it starts nothing"),
     **dict.fromkeys(["--key-file", "--certificate", "--private-key", "--authority", "--cluster"], LOGIN),
-    **dict.fromkeys(["--image", "--use-entrypoint", "--conda", "--pip", "--rebuild"], INSTALLS),
+    **dict.fromkeys(["--image", "--use-entrypoint", "--conda", "--pip", "--extra", "--group", "--no-group", "--rebuild"], INSTALLS),
+    "--env-file": "the command turns it into --env; see tests/peerd/bundles",
     "--library": "the programs load no library",
     "--tty": "it needs a terminal, and otherwise takes the path of --interactive",
     "--attach": "it is the socket protocol of the Python package; see tests/python/test_cluster.py",
@@ -37,7 +38,7 @@ class Table:
         self.needs = {name: self._listed(about, "needs") - ALWAYS for name, about in entries}
         if command == "run":
             self.excludes["--ranks"] |= {"--peers", "--isolate"}
-        self.needs |= {"--parallel": {"--array"}, "--public": {"--secret"}, "--keep-prefix": {"--prefix"}}
+        self.needs |= {"--parallel": {"--array"}, "--public": {"--secret"}, "--keep-prefix": {"--prefix"}, "--exclude": {"--working-dir"}}
         is_excused = {name for name in self.all if name in EXCUSED or f"{name} {command}" in EXCUSED}
         self.unknown = sorted(self.all - is_excused - ALWAYS - set(drawn))
         self.options = sorted(self.all & set(drawn) - is_excused - ALWAYS)

@@ -4,7 +4,7 @@
 #include <peerd/bundles/installed_tools.hpp>
 #include <peerd/bundles/job_sources.hpp>
 #include <peerd/bundles/libraries.hpp>
-#include <peerd/bundles/named_files.hpp>
+#include <peerd/bundles/live_files.hpp>
 
 #include <algorithm>
 #include <cerrno>
@@ -36,13 +36,14 @@ public:
     }
 
     bundle collect(const bundle_options& options) {
-        const job_sources sources = choose_job_sources(options);
+        const auto [sources, named] = choose_job_sources(options);
         if (!options.script.source.empty() && options.script.destination.empty())
             m_manifest.libraries.push_back({fs::path(options.script.source).filename(), add_blob(options.script.source), false});
         bundle all;
         if (options.has_image()) all.image = build_image(options);
         if (all.image) add_image(*all.image);
-        add_files(sources, options);
+        add_files(sources, named);
+        warn_of_live_files(m_read);
         add_copies_of_links(sources);
         m_manifest.place = find_among_files(sources, options).value_or(options.installed);
         all.program = all.hash = m_manifest.program;
@@ -85,15 +86,9 @@ private:
         return hash;
     }
 
-    void add_files(const job_sources& sources, const bundle_options& options) {
+    void add_files(const job_sources& sources, const job_sources& named) {
         for (const auto& [name, source] : sources) add_file(m_manifest.files, name, source);
-        named_file_budget budget;
-        for (const std::string& word : options.named) {
-            if (!sources.empty() && !path_in_working_directory(word).empty()) continue;
-            if (const std::string source = source_of_argument(word, options); budget.admits(word, source))
-                add_file(m_manifest.named, word, {source});
-        }
-        budget.report();
+        for (const auto& [word, source] : named) add_file(m_manifest.named, word, source);
         if (!m_packed.empty()) finish_pack();
     }
 
@@ -109,6 +104,7 @@ private:
         if (!file.link.empty()) return;
         file.mode = info.st_mode & (S_ISDIR(info.st_mode) ? 03777U : 0777U);
         if (S_ISDIR(info.st_mode)) return;
+        m_read.insert(source.path);
         file.bytes = static_cast<std::uint64_t>(info.st_size);
         file.is_executable = (info.st_mode & S_IXUSR) != 0;
         if (file.bytes > max_packed_file_bytes) {
@@ -182,6 +178,7 @@ private:
 
     bundle_manifest m_manifest;
     std::map<std::string, bundle::blob> m_blobs;
+    std::set<std::string> m_read;  // the paths of the regular files
     std::string m_pack;
     std::vector<std::pair<std::vector<bundle_manifest::file>*, std::size_t>> m_packed;  // the files in m_pack, by list and index
 };

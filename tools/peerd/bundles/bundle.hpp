@@ -36,10 +36,10 @@ struct bundle_options {
     std::string image;                   ///< as for covey::image::from
     bool no_libraries = false;
     std::string conda;  ///< an environment file
-    std::string pip;    ///< a requirements file, pyproject.toml, uv.lock or script
+    std::string pip;    ///< a requirements file, pyproject.toml, uv.lock or script; then choices like --extra=NAME, each after a NUL
     bool rebuilds = false;
     std::shared_ptr<const layered_image> built;  ///< what those describe, if it has been built already
-    std::vector<std::string> excluded;           ///< from `working_directory`, as lines of .gitignore
+    std::vector<std::string> excluded;           ///< from `working_directory` and `named`, as lines of .gitignore
     /// The script that the command line names.
     struct script_file {
         std::string source;

@@ -3,6 +3,7 @@
 #include <peerd/bundles/libraries.hpp>
 #include <peerd/common/disk_space.hpp>
 
+#include <covey/process/detail/image_inputs.hpp>
 #include <covey/util/tool.hpp>
 
 #include <algorithm>
@@ -24,10 +25,10 @@ images::build_context context_of_user(bool rebuilds, bool needs_entry_point = fa
 }
 
 /// Returns the folder of the file of --pip, relative to the job's working directory.
-std::string folder_of_project(const bundle_options& options) {
+std::string folder_of_project(const std::string& file, const bundle_options& options) {
     namespace fs = std::filesystem;
     const fs::path top = fs::canonical(options.working_directory.empty() ? "." : options.working_directory);
-    const std::string inside = fs::canonical(fs::absolute(options.pip).parent_path()).lexically_relative(top);
+    const std::string inside = fs::canonical(fs::absolute(file).parent_path()).lexically_relative(top);
     return is_contained_path(inside) ? inside : ".";
 }
 
@@ -102,9 +103,17 @@ std::shared_ptr<const layered_image> build_image(const bundle_options& options, 
     covey::image wanted;
     if (!options.image.empty()) wanted = covey::image::from(options.image == "scratch" ? "./scratch" : options.image);
     if (!options.conda.empty()) wanted = wanted.conda({"--file", images::absolute_path(options.conda)});
-    if (!options.pip.empty()) wanted = wanted.pip({"--requirement", images::absolute_path(options.pip)});
+    const std::string list = options.pip.substr(0, options.pip.find('\0'));
+    const bool is_project = !list.empty() && images::is_python_project(list);
+    if (list != options.pip && !is_project) throw std::runtime_error("extras and groups need --pip with a pyproject.toml or uv.lock");
+    if (!list.empty()) {
+        std::vector<std::string> arguments = images::split(options.pip, {"\0", 1});
+        arguments[0] = images::absolute_path(list);
+        arguments.insert(arguments.begin(), "--requirement");
+        wanted = wanted.pip(arguments);
+    }
     layered_image built = images::builder::build(context_of_user(options.rebuilds, needs_entry_point), wanted);
-    if (!options.pip.empty() && images::is_python_project(options.pip)) built.set_variable(project_variable, folder_of_project(options));
+    if (is_project) built.set_variable(project_variable, folder_of_project(list, options));
     return std::make_shared<const layered_image>(std::move(built));
 }
 

@@ -30,6 +30,25 @@ bool is_part_of_installation(const fs::path& file) {
     return images::type_of_target(prefix / "lib") == S_IFDIR || images::type_of_target(prefix / "libexec") == S_IFDIR;
 }
 
+/// A build tree, and the prefix into which a user installs that, also have bin beside lib. `is_name`: it was found in PATH.
+bool is_own_build(const fs::path& file, bool is_name, const std::string& working_directory) {
+    const fs::path real = fs::canonical(file), prefix = real.parent_path().parent_path();
+    const auto has_any = [&prefix](std::initializer_list<const char*> names) {
+        return std::ranges::any_of(names, [&prefix](const char* each) { return images::type_of_target(prefix / each) != 0; });
+    };
+    const auto is_below = [&real](const fs::path& folder) { return real.string().starts_with(folder.string() + "/"); };
+    if (is_system_tool(file) || is_system_tool(real)) return false;
+    if (has_any({"CMakeCache.txt", "../CMakeCache.txt", "build.ninja", "../build.ninja", "config.status"})) return true;
+    if (has_any({"pyvenv.cfg", "conda-meta", "lib/jvm.cfg", "lib/node_modules"}) || prefix.parent_path().filename() == "node_modules")
+        return false;
+    const char* const home = std::getenv("HOME");
+    const bool is_in_project = (is_below(fs::current_path()) && (home == nullptr || fs::current_path() != home)) ||
+                               (!working_directory.empty() && is_below(fs::canonical(working_directory)));
+    const bool is_compiled = images::read_text(real, 4) == "\177ELF";
+    if (is_in_project) return is_compiled || !is_name;
+    return is_compiled && !is_name && !is_below("/usr") && !is_below("/opt") && access(real.parent_path().c_str(), W_OK) == 0;
+}
+
 bool may_run_tool(const std::string& path, bool is_confined) {
     if (!path.starts_with('/') || images::type_of_target(path) != S_IFREG || access(path.c_str(), R_OK | X_OK) != 0) return false;
     const auto is_public = [](fs::path each) {
@@ -71,14 +90,14 @@ bool is_peer_program(const std::string& file) {
     return false;
 }
 
-program_place describe_tool(const std::string& word, const std::string& file) {
+program_place describe_tool(const std::string& word, const std::string& file, const std::string& working_directory) {
     const bool is_name = word.find('/') == std::string::npos;
     if (!is_name && !word.starts_with('/')) return {};
     const std::string path = images::absolute_path(file);
     if (images::type_of_target(path) != S_IFREG) return {};
     const bool is_installed = is_part_of_installation(path);
     if ((!is_name && !is_installed) || is_peer_program(path)) return {};
-    return {path, images::remembered_hash(path), is_installed};
+    return {path, images::remembered_hash(path), is_installed && !is_own_build(path, is_name, working_directory)};
 }
 
 host_tool find_host_tool(const bundle_manifest& manifest, bool is_confined) {

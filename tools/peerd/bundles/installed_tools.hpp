@@ -8,7 +8,7 @@ namespace peerd {
 /// Returns true for a program that is linked with covey. All peers of a job must be one build, so no host's own replaces it.
 bool is_peer_program(const std::string& file);
 /// Describes the program `file`, for which a command line has `word`. The path is empty if the hosts are to run only the copy.
-program_place describe_tool(const std::string& word, const std::string& file);
+program_place describe_tool(const std::string& word, const std::string& file, const std::string& working_directory);
 
 struct host_tool {
     std::string path;      ///< empty: this host has none

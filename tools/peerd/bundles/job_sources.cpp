@@ -1,6 +1,6 @@
 #include <peerd/bundles/job_sources.hpp>
 
-#include <peerd/bundles/ignore_rules.hpp>
+#include <peerd/bundles/git_rules.hpp>
 #include <peerd/bundles/named_files.hpp>
 #include <peerd/launch/process.hpp>
 
@@ -34,14 +34,6 @@ std::string target_in_copy(const fs::path& link, const fs::path& root) {
     return target.is_absolute() ? target : "";
 }
 
-std::string list_of_names(const std::vector<std::string>& names) {
-    constexpr std::size_t max_named = 8;
-    std::string text;
-    for (std::size_t i = 0; i < std::min(names.size(), max_named); ++i) text.append(i == 0 ? "" : ", ").append(names[i]);
-    if (names.size() > max_named) text += " and " + std::to_string(names.size() - max_named) + " more";
-    return covey::util::printable(text);
-}
-
 class source_chooser {
 public:
     /// `copied`: the links that become copies of their targets.
@@ -69,9 +61,13 @@ public:
         return found;
     }
 
-    job_sources finish(const bundle_options& options) {
-        if (!options.script.destination.empty()) add_if_missing(options.script.destination, options.script.source);
-        if (!m_sources.empty() || !options.working_directory.empty()) add_arguments(options);
+    chosen_sources finish(const bundle_options& options) {
+        const bundle_options::script_file& script = options.script;
+        if (!script.destination.empty() && add_if_missing(script.destination, script.source) && !options.working_directory.empty() &&
+            git_ignores(script.source, options))
+            std::fprintf(stderr, "peerd: warning: git ignores the script %s, but it is sent\n",
+                         list_of_names({script.destination}).c_str());
+        add_arguments(options);
         for (const auto& [name, why] : m_refused) {
             if (!m_sources.contains(name)) throw std::runtime_error(why);
         }
@@ -81,10 +77,13 @@ public:
         report_links();
         for (const exclusion& each : m_excluded) {
             if (each.has_matched) continue;
+            if (options.working_directory.empty() && !options.files.empty())
+                throw std::runtime_error("--exclude " + shell_line({each.text}) + " does not apply to --files; use --working-dir");
             std::fprintf(stderr, "peerd: warning: --exclude %s matches nothing%s\n", shell_line({each.text}).c_str(),
                          each.text.starts_with('!') ? "; to add a file of a folder that is left out, use --files" : "");
         }
-        return std::move(m_sources);
+        report_arguments();
+        return {std::move(m_sources), std::move(m_named)};
     }
 
 private:
@@ -108,24 +107,85 @@ private:
         return resolved.empty() || resolved.starts_with('/') || m_sources.contains(resolved) || has_entries_below(m_sources, resolved);
     }
 
-    void add_if_missing(const std::string& name, const std::string& source) {
+    bool add_if_missing(const std::string& name, const std::string& source) {
         const std::optional<std::string> place = resolve_destination(m_sources, name);
-        if (place && !leads_somewhere(*place)) m_sources.emplace(*place, job_source{source});
+        return place && !leads_somewhere(*place) && m_sources.emplace(*place, job_source{source}).second;
+    }
+
+    static fs::path project_of(const bundle_options& options) {
+        return fs::canonical(options.working_directory.empty() ? "." : options.working_directory);
+    }
+
+    /// Returns the absolute path of a file, and that of its target if it is a link.
+    static std::set<fs::path> real_paths_of(const fs::path& file) {
+        return {fs::canonical(fs::absolute(file).parent_path()) / file.filename(), fs::canonical(file)};
+    }
+
+    static bool git_ignores(const std::string& source, const bundle_options& options) try {
+        const fs::path project = project_of(options);
+        return std::ranges::any_of(real_paths_of(source), [&project](const fs::path& each) { return is_ignored_by_git(each, project); });
+    } catch (const std::runtime_error& e) {
+        std::fprintf(stderr, "peerd: warning: git may ignore %s: %s\n", list_of_names({source}).c_str(), e.what());
+        return false;
+    }
+
+    /// Returns nothing if no --exclude decides.
+    std::optional<bool> excludes(const std::string& name, bool is_folder) {
+        std::optional<bool> is_excluded;
+        for (exclusion& each : m_excluded) {
+            const std::optional<bool> verdict = each.rules.is_ignored(name, is_folder);
+            if (verdict) is_excluded = verdict;
+            each.has_matched = each.has_matched || verdict.has_value();
+        }
+        return is_excluded;
+    }
+
+    /// The same for a file and the folders around it, both as the argument spells it and as the project has it.
+    std::optional<bool> excludes_argument(const std::string& word, const std::string& source, const bundle_options& options) {
+        std::set<fs::path> spellings{fs::path(word).lexically_normal()};
+        for (const fs::path& each : real_paths_of(source)) spellings.insert(each.lexically_relative(project_of(options)));
+        std::optional<bool> result;
+        for (const fs::path& whole : spellings) {
+            fs::path at;
+            for (const fs::path& name : whole) {
+                at /= name;
+                if (name == ".." || (at.is_absolute() && at != whole)) continue;
+                if (const std::optional<bool> verdict = excludes(at.relative_path(), at != whole)) result = verdict;
+                if (result.value_or(false)) return true;
+            }
+        }
+        return result;
     }
 
     /// They outrank .gitignore, but not --exclude.
     void add_arguments(const bundle_options& options) {
-        const std::set<std::string>& excluded = m_left_out["--exclude"];
-        named_file_budget budget;
+        const bool has_files = !m_sources.empty() || !options.working_directory.empty() || !options.files.empty();
+        named_file_budget among_files, apart;
         for (const std::string& word : options.named) {
-            const std::string name = path_in_working_directory(word);
-            const std::optional<std::string> place = resolve_destination(m_sources, name);
-            fs::path around = name;
-            while (!around.empty() && !excluded.contains(around)) around = around.parent_path();
-            if (!place || leads_somewhere(*place) || !around.empty()) continue;
-            if (const std::string source = source_of_argument(word, options); budget.admits(word, source)) add_if_missing(name, source);
+            const std::string name = has_files ? path_in_working_directory(word) : "", source = source_of_argument(word, options);
+            if (!name.empty() && leads_somewhere(resolve_destination(m_sources, name).value_or(""))) continue;
+            const std::optional<bool> is_excluded = excludes_argument(word, source, options);
+            if (is_excluded.value_or(false) || !(name.empty() ? apart : among_files).admits(word, source)) continue;
+            if (name.empty()) {
+                m_named.emplace(word, job_source{source});
+            } else {
+                add_if_missing(name, source);
+            }
+            m_arguments.push_back(path_in_working_directory(word).empty() ? word + " (its copy's path may replace the argument)" : word);
+            if (!is_excluded && git_ignores(source, options)) m_ignored.push_back(word);
         }
-        budget.report();
+        among_files.report();
+        apart.report();
+    }
+
+    void report_arguments() const {
+        constexpr std::size_t max_named = 50;
+        if (m_arguments.empty()) return;
+        std::fprintf(stderr, "peerd: sends what the arguments name: %s; changes to the copies do not come back\n",
+                     list_of_names(m_arguments, max_named).c_str());
+        if (m_ignored.empty()) return;
+        std::fprintf(stderr, "peerd: warning: the arguments send what git ignores: %s; --exclude NAME before the program keeps one back\n",
+                     list_of_names(m_ignored, max_named).c_str());
     }
 
     void add_working_directory(const std::string& directory) {
@@ -222,29 +282,11 @@ private:
         m_rules.pop_back();
     }
 
-    static ignore_rules read_rules(const fs::path& file) {
-        constexpr std::size_t max_bytes = 1 << 20;
-        std::error_code unreadable;
-        const std::string text = fs::is_regular_file(file, unreadable) ? covey::detail::images::read_text(file, max_bytes + 1) : "";
-        if (text.size() > max_bytes) throw std::runtime_error("cannot use " + file.string() + ": it is larger than 1 MiB");
-        if (text.find('\0') != std::string::npos)
-            throw std::runtime_error("cannot use " + file.string() + ": it has NUL bytes, as UTF-16 does; save it as UTF-8");
-        ignore_rules rules;
-        rules.add_lines(text);
-        return rules;
-    }
-
     /// Returns null for what is kept.
     const char* why_left_out(const fs::path& source, const std::string& name, bool is_folder) {
         const bool is_repository = source.filename() == ".git";
         if (!m_is_in_working_directory) return is_repository ? in_named_folder : nullptr;
-        std::optional<bool> is_excluded;
-        for (exclusion& each : m_excluded) {
-            const std::optional<bool> verdict = each.rules.is_ignored(name, is_folder);
-            if (verdict) is_excluded = verdict;
-            each.has_matched = each.has_matched || verdict.has_value();
-        }
-        if (is_excluded) return *is_excluded ? "--exclude" : nullptr;
+        if (const std::optional<bool> is_excluded = excludes(name, is_folder)) return *is_excluded ? "--exclude" : nullptr;
         if (is_repository) return "version control";
         if (("/" + name).find("/.git/") != std::string::npos) return nullptr;
         std::error_code unreadable;
@@ -316,6 +358,8 @@ private:
     std::map<std::string, std::string> m_refused;
     std::set<std::string> m_taken;                            // cannot be replaced
     std::map<std::string, std::set<std::string>> m_left_out;  // by cause
+    job_sources m_named;
+    std::vector<std::string> m_arguments, m_ignored;  // for the report
     std::vector<exclusion> m_excluded;
     std::vector<folder_rules> m_rules;  // of the open folders, outermost first
     bool m_is_in_working_directory = false;
@@ -323,7 +367,7 @@ private:
 
 }  // namespace
 
-job_sources choose_job_sources(const bundle_options& options) {
+chosen_sources choose_job_sources(const bundle_options& options) {
     source_chooser first(options, {});
     std::set<std::string> copied = first.find_links_to_copy();
     return copied.empty() ? first.finish(options) : source_chooser(options, std::move(copied)).finish(options);

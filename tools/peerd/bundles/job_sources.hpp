@@ -14,9 +14,13 @@ struct job_source {
 /// By destination.
 using job_sources = std::map<std::string, job_source>;
 
-/// Returns the files, folders and links. If there are any, they include `options.named`. Says on standard error what is left out. Blocks.
-/// Throws std::runtime_error.
-job_sources choose_job_sources(const bundle_options& options);
+struct chosen_sources {
+    job_sources files;  ///< with folders and links
+    job_sources named;  ///< those of `options.named` that are sent apart from the files, by argument
+};
+
+/// Says on standard error what is left out, and what the arguments add. Blocks. Throws std::runtime_error.
+chosen_sources choose_job_sources(const bundle_options& options);
 
 /// Follows the links in a destination, which need not exist. The result is empty for the top, and absolute after an absolute link. Returns
 /// nothing for a cycle and for a path above the top.

@@ -65,6 +65,13 @@ std::string path_in_working_directory(const std::string& word) {
     return ("/" + word + "/").find("/../") == std::string::npos && is_contained_path(path) ? path : "";
 }
 
+std::string list_of_names(const std::vector<std::string>& names, std::size_t max_named) {
+    std::string text;
+    for (std::size_t i = 0; i < std::min(names.size(), max_named); ++i) text.append(i == 0 ? "" : ", ").append(names[i]);
+    if (names.size() > max_named) text += " and " + std::to_string(names.size() - max_named) + " more";
+    return covey::util::printable(text);
+}
+
 bool named_file_budget::admits(const std::string& word, const std::string& source) {
     const std::uint64_t bytes = fs::file_size(source);
     const bool fits = m_bytes + bytes <= max_mib << 20;

@@ -15,6 +15,8 @@ bool is_utf8_name(const std::string& name);
 std::string source_of_argument(const std::string& word, const bundle_options& options);
 /// Returns the word as a destination among the job's files, or an empty text if it is absolute or has "..".
 std::string path_in_working_directory(const std::string& word);
+/// Returns the first `max_named` for a message.
+std::string list_of_names(const std::vector<std::string>& names, std::size_t max_named = 8);
 
 /// Large files are probably on a shared disk, so they are sent only on request.
 class named_file_budget {

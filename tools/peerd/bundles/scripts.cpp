@@ -128,7 +128,7 @@ private:
     void find_places(const std::string& file) {
         if (!m_options.libraries.empty()) return;
         m_options.executable = file;
-        if (m_options.image.empty()) m_options.installed = describe_tool(m_argv[0], file);
+        if (m_options.image.empty()) m_options.installed = describe_tool(m_argv[0], file, m_options.working_directory);
         if (!has_own_path()) m_options.installed.environment = active_environment();
         const bool is_script = first_line_of_program(file).starts_with("#!");
         if (is_script && !path_in_working_directory(m_argv[0]).empty() && m_argv[0].find('/') != std::string::npos &&

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <ctime>
 #include <map>
 #include <set>
 #include <stdexcept>
@@ -51,6 +52,10 @@ std::vector<const bundle_manifest::file*> entries_outside_links(const std::vecto
     return kept;
 }
 
+std::size_t stamp_of_state(const std::string& name, std::uint64_t bytes, timespec time) {
+    return stamp_of_name(name + "//" + std::to_string(bytes) + "/" + std::to_string(time.tv_sec) + "." + std::to_string(time.tv_nsec));
+}
+
 }  // namespace
 
 descriptor copy_blob_range(const std::string& blob, std::uint64_t offset, std::uint64_t bytes, const fs::path& to, bool is_executable) {
@@ -87,7 +92,11 @@ std::vector<std::size_t> write_files(program_store& store, const std::vector<bun
     std::vector<std::size_t> stamps;
     for (const auto* const each : entries) {
         set_mode_and_time(root + "/" + each->path, *each);
-        if (!each->blob.empty()) stamps.push_back(stamp_of_file(root, each->path));
+        if (each->blob.empty()) continue;
+        stamps.insert(stamps.end(), {stamp_of_file(root, each->path), stamp_of_name(each->path)});
+        // stamp_task_folder moves the time of a file that is this new.
+        if (const std::time_t second = each->modified_ns.value_or(0) / 1'000'000'000; second >= std::time(nullptr))
+            stamps.push_back(stamp_of_state(each->path, each->bytes, {second - 1, 999'999'999}));
     }
     return stamps;
 }
@@ -95,8 +104,10 @@ std::vector<std::size_t> write_files(program_store& store, const std::vector<bun
 std::size_t stamp_of_file(const std::string& root, const std::string& name) {
     struct stat info{};
     lstat((root + "/" + name).c_str(), &info);
-    return std::hash<std::string>()(name + "/" + std::to_string(info.st_mtim.tv_sec) + "." + std::to_string(info.st_mtim.tv_nsec));
+    return stamp_of_state(name, static_cast<std::uint64_t>(info.st_size), info.st_mtim);
 }
+
+std::size_t stamp_of_name(const std::string& name) { return std::hash<std::string>()(name); }
 
 void make_mount_point(const std::string& root, const std::string& path) {
     const std::string failure = "cannot put a volume at " + path + ": ";

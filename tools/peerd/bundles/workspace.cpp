@@ -313,26 +313,43 @@ void workspace::keep(program_store& store, const std::string& path) {
     m_kept.insert(path);
 }
 
-std::string workspace::name_new_files() const {
-    constexpr std::size_t max_named = 5, max_examined = 20'000;
-    if (!m_folder || m_kept.contains(".")) return {};
-    const std::string root = m_folder->path() + "/work/";
-    std::set<std::string> found;
+std::string workspace::name_discarded_files(bool includes_new) const {
+    constexpr std::size_t max_named = 5, max_examined = 250'000;  // more than can be sent
+    if (!m_folder || (m_shipped.empty() && !includes_new)) return {};
+    const auto is_shipped = [this](std::size_t stamp) { return std::binary_search(m_shipped.begin(), m_shipped.end(), stamp); };
+    std::set<std::string> changed, added;
+    const std::string copies = folder_as_seen() + "/named/", root = m_folder->path() + "/work/";
+    for (const named_file& each : m_named) {
+        if (each.copy.starts_with(copies) && !is_shipped(stamp_of_file(m_folder->path() + "/named", each.copy.substr(copies.size()))))
+            changed.insert("the changed copy of " + each.word);
+    }
     std::size_t examined = 0;
     std::error_code failure, unknown;
     for (fs::recursive_directory_iterator at(root, fs::directory_options::skip_permission_denied, failure), end;
-         at != end && ++examined < max_examined; at.increment(failure)) {
+         !m_kept.contains(".") && at != end && ++examined < max_examined; at.increment(failure)) {
         const std::string name = at->path().string().substr(root.size());
         if (m_kept.contains(name) || at->path().filename() == "__pycache__") {
             at.disable_recursion_pending();
-        } else if (fs::is_regular_file(at->symlink_status(unknown))) {
-            if (!std::binary_search(m_shipped.begin(), m_shipped.end(), stamp_of_file(root, name))) found.insert(name);
+        } else if (!at->is_symlink(unknown) && at->is_regular_file(unknown)) {
+            const bool was_sent = is_shipped(stamp_of_name(name));
+            if (was_sent && !is_shipped(stamp_of_file(root, name))) changed.insert(name);
+            if (!was_sent && includes_new) added.insert(name);
         }
     }
-    std::string text;
-    std::size_t named = 0;
-    for (auto each = found.begin(); each != found.end() && named < max_named; ++each) text += (named++ == 0 ? "" : ", ") + *each;
-    return covey::util::printable(text) + (found.size() > named ? " and " + std::to_string(found.size() - named) + " more files" : "");
+    // A program may write beside a file that it was given, as a database does with its log.
+    for (const named_file& each : m_named) {
+        if (!each.copy.starts_with(copies)) continue;
+        const fs::path copy = m_folder->path() + "/named/" + each.copy.substr(copies.size());
+        if (fs::is_symlink(copy.parent_path(), unknown)) continue;
+        for (fs::directory_iterator at(copy.parent_path(), failure), end; at != end && ++examined < max_examined; at.increment(failure)) {
+            const fs::path name = at->path().filename();
+            if (name != copy.filename() && name != "__pycache__") added.insert(fs::path(each.word).replace_filename(name).string());
+        }
+    }
+    std::vector<std::string> found(changed.begin(), changed.end());
+    found.insert(found.end(), added.begin(), added.end());
+    if (found.empty() && examined >= max_examined) return "too many files to examine";
+    return list_of_names(found, max_named) + (found.size() > max_named ? " files" : "");
 }
 
 /// Mounts in an image the host's files that the launcher names in variables.

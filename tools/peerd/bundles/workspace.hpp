@@ -47,8 +47,8 @@ public:
     void keep(program_store& store, const std::string& path);
     /// Returns the folder, once either of those has been called.
     const std::string& path() const { return m_folder.value().path(); }
-    /// Returns a short list of the other files that are new or changed in the working directory, or an empty text. Blocks.
-    std::string name_new_files() const;
+    /// Returns a short list of the other files that were sent and have changed, and then of the new ones, or an empty text. Blocks.
+    std::string name_discarded_files(bool includes_new) const;
 
     /// Returns the warnings for the job's log. Call it after `add_folder` and `keep`.
     std::vector<std::string> warnings() const;

@@ -63,8 +63,7 @@ int run_deploy(const deploy_command& given, const CLI::App& command) {
                                      [&options](const std::string&) { warn_of_unread_input(options.argv); }};
     observer looking(options.job.mesh, "peerd-app");
     if (!given.is_dry_run) return report_deployment(options, client::deploy(looking, options, hooks));
-    client::check(looking, options, hooks);
-    return report_dry_run(options.job.mesh.json);
+    return report_dry_run(client::check(looking, options, hooks), options.job.mesh.json);
 }
 
 int run_app_rollback(const app_options& options) {
@@ -242,6 +241,7 @@ void add_request_options(CLI::App& command, app_options& options) {
               "Environment variable, in which {port} is replaced; NAME alone copies the local value; may be repeated")
         ->allow_extra_args(false)
         ->check(check_by(check_app_variable));
+    add_env_file_option(command, options.job.environment);
     add_secret_option(command, options.build.secrets);
     for (const char* const name : {"--secret", "--token-secret"}) command.get_option(name)->check(check_by(check_app_variable));
     command.get_option("--token-secret")->check(check_by(check_job_variable));

@@ -12,10 +12,11 @@ void add_bundle_options(CLI::App& command, bundle_options& options) {
                     "Directory whose copy, without virtual environments and what .gitignore names, is the job's working directory")
         ->type_name("DIRECTORY")
         ->check(CLI::ExistingDirectory);
-    command.add_option("--exclude", options.excluded, "What to leave out of --working-dir, as a line of .gitignore; may be repeated")
+    command
+        .add_option("--exclude", options.excluded,
+                    "What to leave out of --working-dir and the files that arguments name, as a line of .gitignore; may be repeated")
         ->type_name("PATTERN")
-        ->allow_extra_args(false)
-        ->needs("--working-dir");
+        ->allow_extra_args(false);
     CLI::Option* const library =
         command.add_option("--library", options.libraries, "Library that the program loads with dlopen; may be repeated")
             ->type_name("FILE")
@@ -35,6 +36,19 @@ void add_bundle_options(CLI::App& command, bundle_options& options) {
     command.add_option("--pip", options.pip, "Requirements file, pyproject.toml, uv.lock or script whose packages are installed")
         ->type_name("FILE")
         ->check(CLI::ExistingFile);
+    const auto choose = [&options](const std::string& word) { options.pip += '\0' + word; };
+    const auto add_choice = [&](const std::string& name, const char* help) {
+        const auto choose_all = [choose, start = name + "="](const std::vector<std::string>& values) {
+            for (const std::string& each : values) choose(start + each);
+        };
+        command.add_option_function<std::vector<std::string>>(name, choose_all, help)
+            ->type_name("NAME")
+            ->allow_extra_args(false)
+            ->needs("--pip");
+    };
+    add_choice("--extra", "Optional dependencies of the project to install too; may be repeated");
+    add_choice("--group", "Dependency group of the project to install too; may be repeated");
+    add_choice("--no-group", "Dependency group to leave out, such as dev; may be repeated");
     command.add_flag("--rebuild", options.rebuilds, "Build the image and install the packages again, even if they are cached");
 }
 

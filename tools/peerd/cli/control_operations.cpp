@@ -120,8 +120,7 @@ json events(control_session& session, const json& request) {
 json job_submit(control_session& session, const json& request) {
     const auto job = read_request<client::job_request>(request);
     if (!request.value("dry_run", false)) return result_json(client::submit(session.looking(), job));
-    client::check(session.looking(), job);
-    return nullptr;
+    return {{"sent", sent_json(client::check(session.looking(), job))}};
 }
 
 json job_wait(control_session& session, const json& request) {
@@ -154,6 +153,7 @@ json results_of(const std::vector<client::app_outcome>& outcomes) {
         details.push_back({{"state", fates.at(static_cast<std::size_t>(each.state))}});
         if (each.failure) details.back()["error"] = result_json(*each.failure);
         if (each.result) results.push_back(result_json(*each.result));
+        if (each.sent) results.push_back(json{{"sent", sent_json(*each.sent)}});
         if (!each.result && !first) first = each.failure;
     }
     if (first) throw detailed_failure{*first, details};
@@ -249,8 +249,7 @@ json app_forward(control_session& session, const json& request) {
 json schedule_add(control_session& session, const json& request) {
     const auto schedule = read_request<client::schedule_request>(request);
     if (!request.value("dry_run", false)) return client::store_schedule(session.looking(), schedule).next;
-    client::check(session.looking(), schedule);
-    return nullptr;
+    return {{"sent", sent_json(client::check(session.looking(), schedule))}};
 }
 
 json schedule_list(control_session& session, const json&) { return result_json(client::all_schedules(session.looking())); }

@@ -141,9 +141,10 @@ void add_run(command_line& line) {
         ->type_name("NAME=VALUE")
         ->check(check_by(variable_name))
         ->allow_extra_args(false);
+    add_env_file_option(command, across.environment);
     add_ranks_per_host_option(command, [&across](unsigned count) { across.ranks_per_host = count; })->needs("--address");
     add_bundle_options(command, across.bundle);
-    for (const char* const name : {"--files", "--working-dir"}) command.get_option(name)->needs("--address");
+    for (const char* const name : {"--files", "--working-dir", "--exclude"}) command.get_option(name)->needs("--address");
     add_certificate_options(command, across.mesh);
     const std::size_t own_options = command.get_options().size();
     add_value(command, "--id", "ID", options.queued.spec.id, "The job's id (default: a random one)")->check(check_by(check_job_id));

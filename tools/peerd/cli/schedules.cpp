@@ -44,10 +44,7 @@ void add_policy_option(CLI::App& command, const char* name, Policy& policy, cons
 int run_schedule_add(schedule_options options, const CLI::App& command) {
     options.argv = program_arguments(command);
     observer looking(options.job.mesh, "peerd-schedule");
-    if (options.is_dry_run) {
-        client::check(looking, options);
-        return report_dry_run(false);
-    }
+    if (options.is_dry_run) return report_dry_run(client::check(looking, options), false);
     const client::stored_schedule stored = client::store_schedule(looking, options);
     warn_of_unread_input(options.argv);
     if (stored.has_replaced) std::fprintf(stderr, "peerd: the schedule %s existed, and is replaced\n", options.name.c_str());

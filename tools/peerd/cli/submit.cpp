@@ -66,8 +66,7 @@ int run_submit(submit_command options, const CLI::App& command) {
     options.argv = program_arguments(command);
     if (options.is_dry_run) {
         observer looking(options.job.mesh, "peerd-submit");
-        client::check(looking, options);
-        return report_dry_run(options.job.mesh.json);
+        return report_dry_run(client::check(looking, options), options.job.mesh.json);
     }
     if (options.has_input || options.has_terminal) return run_attached(options.job, options.has_terminal, options.argv);
     const mesh_options& mesh = options.job.mesh;
@@ -212,11 +211,25 @@ void warn_of_unread_input(const std::vector<std::string>& argv) {
 }
 
 void add_dry_run_option(CLI::App& command, bool& is_dry_run) {
-    command.add_flag("--dry-run", is_dry_run, "Check the request and build its image, but change nothing in the cluster");
+    command.add_flag("--dry-run", is_dry_run,
+                     "Check the request, build its image and list what it would send, but change nothing in the cluster");
 }
 
-int report_dry_run(bool json) {
-    std::puts(json ? R"({"dry_run":true})" : "the request is valid; nothing was changed");
+nlohmann::json sent_json(const sent_items& sent) {
+    nlohmann::json all = nlohmann::json::array();
+    for (const sent_item& each : sent) all.push_back({{"kind", each.kind}, {"name", each.name}, {"bytes", each.bytes}});
+    return all;
+}
+
+int report_dry_run(const sent_items& sent, bool json) {
+    if (json) {
+        print_json(nlohmann::json{{"dry_run", true}, {"sent", sent_json(sent)}}, -1);
+        return worked;
+    }
+    std::printf("%-8s %12s  %s\n", "SENDS", "BYTES", "NAME");
+    for (const sent_item& each : sent)
+        std::printf("%-8s %12s  %s\n", each.kind.c_str(), std::to_string(each.bytes).c_str(), printable(each.name).c_str());
+    std::puts("the request is valid; nothing was changed");
     return worked;
 }
 
@@ -285,6 +298,7 @@ void add_submit_options(CLI::App& command, submit_options& options) {
     add_list(command, "--env", options.environment, "Environment variable; NAME alone copies the local value; may be repeated",
              "NAME=VALUE")
         ->check(check_by(check_job_variable));
+    add_env_file_option(command, options.environment);
     add_bundle_options(command, options.bundle);
 }
 

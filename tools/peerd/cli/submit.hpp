@@ -24,6 +24,8 @@ app_options with_given_options(app_options options, const CLI::App& command);
 void add_submit_options(CLI::App& command, submit_options& options);
 /// Adds those of them that need the queue, such as --cpus and --volume.
 void add_queue_options(CLI::App& command, submit_options& options);
+/// Call it after --env has been added, whose list and check it shares.
+void add_env_file_option(CLI::App& command, std::vector<std::string>& environment);
 /// Adds --files, --working-dir, --exclude, --library, --no-libraries, --image, --use-entrypoint, --conda, --pip and --rebuild.
 void add_bundle_options(CLI::App& command, bundle_options& options);
 /// Returns the words after the options. They begin with entry_point_word if that is what the options ask for.
@@ -41,7 +43,8 @@ void refuse_option_of_others(const CLI::App& command);
 std::vector<std::string> program_arguments(const CLI::App& command);
 void add_dry_run_option(CLI::App& command, bool& is_dry_run);
 /// Says that the checks have passed, and returns the exit code.
-int report_dry_run(bool json);
+int report_dry_run(const sent_items& sent, bool json);
+nlohmann::json sent_json(const sent_items& sent);
 /// Warns once, if this command has input that the job does not get.
 void warn_of_unread_input(const std::vector<std::string>& argv);
 

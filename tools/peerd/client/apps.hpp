@@ -31,8 +31,8 @@ struct deploy_hooks {
     std::function<void(const std::string& name)> before_roll{};
 };
 deployment deploy(observer& looking, const app_options& options, const deploy_hooks& hooks);
-/// Throws what `deploy` would before it starts a replica, and changes nothing.
-void check(observer& looking, const app_options& options, const deploy_hooks& hooks);
+/// Throws what `deploy` would before it starts a replica, and changes nothing. Returns what it would send.
+sent_items check(observer& looking, const app_options& options, const deploy_hooks& hooks);
 deployment roll_back(observer& looking, const std::string& name);
 
 /// What has become of one app of several.
@@ -41,6 +41,7 @@ struct app_outcome {
     fate state = fate::unchanged;
     std::optional<deployment> result;
     std::optional<failure_report> failure;  ///< if it is `deployed`, that of undoing it
+    std::optional<sent_items> sent;         ///< after a dry run
 };
 /// Checks all before it changes one, and takes the others back if one does not start. The outcomes are in the same order.
 std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const deploy_hooks& hooks, bool is_dry_run);

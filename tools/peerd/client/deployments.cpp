@@ -209,6 +209,8 @@ public:
         return is_whole;
     }
 
+    sent_items contents() const { return list_draft(m_draft); }
+
     void send() { m_request = request_for(send_draft(m_mesh.looking, m_daemon, m_draft)); }
 
     deployment start(const deploy_hooks& hooks) {
@@ -316,8 +318,10 @@ deployment deploy(observer& looking, const app_options& options, const deploy_ho
     return plan.start(hooks);
 }
 
-void check(observer& looking, const app_options& options, const deploy_hooks& hooks) {
-    if (!deployment_plan(looking, options, hooks).check({})) warn_of_partial_check();
+sent_items check(observer& looking, const app_options& options, const deploy_hooks& hooks) {
+    deployment_plan plan(looking, options, hooks);
+    if (!plan.check({})) warn_of_partial_check();
+    return plan.contents();
 }
 
 deployment roll_back(observer& looking, const std::string& name) {
@@ -336,6 +340,7 @@ std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> 
         build_image_once(all[i], all);
         plans.push_back(std::make_unique<deployment_plan>(looking, all[i], hooks));
         if (!plans[i]->check(promised)) is_check_whole = false;
+        if (is_dry_run) outcomes[i].sent = plans[i]->contents();
     };
     const auto start = [&](std::size_t i) {
         outcomes[i].result = plans[i]->start(hooks);

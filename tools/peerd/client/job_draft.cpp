@@ -19,6 +19,16 @@ namespace peerd {
 
 namespace {
 
+void warn_of_blank_task(std::string_view text) {
+    for (std::size_t number = 1; !text.empty(); ++number) {
+        const std::string_view line = text.substr(0, text.find('\n'));
+        text.remove_prefix(std::min(line.size() + 1, text.size()));
+        if (line.empty() || line == "\r" || line.find_first_not_of(" \t\r") != std::string_view::npos) continue;
+        std::fprintf(stderr, "peerd: warning: line %zu of --each-line has only spaces, and is a task; an empty line is none\n", number);
+        return;
+    }
+}
+
 /// Returns the stored form of the lines, and sets the tasks.
 std::string read_lines_option(const std::string& path, array_settings& array) {
     std::ifstream file;
@@ -30,6 +40,7 @@ std::string read_lines_option(const std::string& path, array_settings& array) {
     try {
         if (in.bad() || (path != "-" && !file.is_open())) throw std::system_error(errno, std::generic_category(), "it cannot be read");
         task_lines lines = encode_task_lines(text);
+        warn_of_blank_task(text);
         array.tasks = lines.tasks.text();
         return std::move(lines.stored);
     } catch (const std::runtime_error& e) {
@@ -113,6 +124,16 @@ job_spec send_draft(observer& looking, covey::peer_id daemon, const job_draft& d
     looking.self().run(send_bundle(daemon, draft.files));
     if (!draft.lines.blobs.empty()) looking.self().run(send_bundle(daemon, draft.lines));
     return spec;
+}
+
+sent_items list_draft(const job_draft& draft) {
+    sent_items all = list_contents(draft.files);
+    for (const bundle::blob& each : draft.lines.blobs) all.push_back({"lines", "--each-line", each.bytes});
+    for (const std::string& each : draft.spec.environment) {
+        const std::size_t sign = each.find('=');
+        all.push_back({"variable", each.substr(0, sign), each.size() - sign - 1});
+    }
+    return all;
 }
 
 job_spec check_draft(observer& looking, const job_draft& draft, const std::set<std::string>& promised) {

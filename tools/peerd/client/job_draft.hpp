@@ -1,7 +1,7 @@
 // Turns the options of a job, schedule or app into what a daemon takes.
 #pragma once
 
-#include <peerd/bundles/bundle.hpp>
+#include <peerd/bundles/contents.hpp>
 #include <peerd/client/requests.hpp>
 
 #include <set>
@@ -39,5 +39,7 @@ job_draft draft_service(observer& looking, covey::peer_id daemon, const submit_o
 job_spec send_draft(observer& looking, covey::peer_id daemon, const job_draft& draft);
 /// Returns the same without an effect, and checks its secrets. `promised`: volumes that will exist by then.
 job_spec check_draft(observer& looking, const job_draft& draft, const std::set<std::string>& promised = {});
+/// Returns all that `send_draft` and the request would send to a daemon that has nothing yet.
+sent_items list_draft(const job_draft& draft);
 
 }  // namespace peerd

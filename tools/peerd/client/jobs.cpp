@@ -64,10 +64,12 @@ submission submit(observer& looking, const job_request& request) {
     return made;
 }
 
-void check(observer& looking, const job_request& request) {
+sent_items check(observer& looking, const job_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
-    const job_spec spec = completed(check_draft(looking, draft_job(looking, daemon, request.job, request.argv)));
+    const job_draft draft = draft_job(looking, daemon, request.job, request.argv);
+    const job_spec spec = completed(check_draft(looking, draft));
     with_fallback([&] { ask_daemon(looking, daemon, records_deadline, check_submission, spec); }, warn_of_partial_check);
+    return list_draft(draft);
 }
 
 job_record require_job(observer& looking, const std::string& id) {

@@ -13,7 +13,7 @@ struct job_request {
 };
 submission submit(observer& looking, const job_request& request);
 /// Throws what `submit` would, and changes nothing.
-void check(observer& looking, const job_request& request);
+sent_items check(observer& looking, const job_request& request);
 
 job_record require_job(observer& looking, const std::string& id);
 /// Returns when the job has ended, or has reached that phase. It outlasts the loss of daemons.

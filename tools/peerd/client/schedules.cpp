@@ -13,14 +13,16 @@ stored_schedule store_schedule(observer& looking, const schedule_request& reques
     return {looking.call(covey::on(daemon), add_schedule, request.name, request.rule, spec), replaces};
 }
 
-void check(observer& looking, const schedule_request& request) {
+sent_items check(observer& looking, const schedule_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
-    const job_spec spec = check_draft(looking, draft_service(looking, daemon, request.job, request.argv));
+    const job_draft draft = draft_service(looking, daemon, request.job, request.argv);
+    const job_spec spec = check_draft(looking, draft);
     with_fallback([&] { looking.call(covey::on(daemon), check_schedule, request.name, request.rule, spec); },
                   [&] {
                       cron_expression(request.rule.cron).next_after(0, time_zone(request.rule.zone));
                       warn_of_partial_check();
                   });
+    return list_draft(draft);
 }
 
 std::vector<schedule_summary> all_schedules(observer& looking) {

@@ -18,7 +18,7 @@ struct stored_schedule {
 };
 stored_schedule store_schedule(observer& looking, const schedule_request& request);
 /// Throws what `store_schedule` would, and changes nothing.
-void check(observer& looking, const schedule_request& request);
+sent_items check(observer& looking, const schedule_request& request);
 
 std::vector<schedule_summary> all_schedules(observer& looking);
 /// Submits its job now, and returns the id.

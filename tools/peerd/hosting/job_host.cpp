@@ -386,7 +386,7 @@ void job_host::name_discarded_files(hosted_job& job, std::uint32_t ended) {
     const auto is_left = [ended](std::uint32_t number) { return number != ended; };
     const bool is_last = job.m_has_main ? ended == 0 : std::ranges::none_of(job.describe().here, is_left);
     const bool is_later_batch = job.id().find('+') != std::string::npos && !job.id().ends_with("+1");
-    const std::string names = is_last && !is_later_batch && !job.id().starts_with("app:") ? job.m_folder->name_new_files() : "";
+    const std::string names = is_last ? job.m_folder->name_discarded_files(!is_later_batch && !job.id().starts_with("app:")) : "";
     if (names.empty()) return;
     job.add({happening::what::error_output, ended, 0,
              std::string(job.m_open_error_lines.contains(ended) ? "\n" : "") + "peerd: warning: the working directory is discarded, with " +

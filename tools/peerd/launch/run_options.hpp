@@ -52,7 +52,7 @@ inline constexpr std::array<run_option, 9> run_options{{
 /// The other options of `peerd run`.
 inline constexpr std::string_view options_for_other_hosts =
     "--address,--env,--files,--working-dir,--exclude,--library,--no-libraries,--image,--use-entrypoint,--conda,--pip,--rebuild,"
-    "--certificate,--private-key,--authority,--cluster,--ranks-per-host,"
+    "--env-file,--extra,--group,--no-group,--certificate,--private-key,--authority,--cluster,--ranks-per-host,"
     "--id,--cpus,--gpus,--memory-mib,--resource,--where,--priority,--time-limit,--secret,--volume,--commit-every,--output";
 
 inline constexpr const char* run_help =

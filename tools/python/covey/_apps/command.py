@@ -59,8 +59,11 @@ def main() -> int:
         print("peerd: interrupted; the rolls that have begun continue", file=sys.stderr)
         return 130
     if given.dry_run:
-        print('{"dry_run":true}' if given.json else "the request is valid; nothing was changed")
-    elif given.json:
+        for each in () if given.json else described:
+            print(f"{each['app']}  {each['kind']:8} {each['bytes']:12}  {each['name']}")
+        print(json.dumps({"dry_run": True, "sent": described}) if given.json else "the request is valid; nothing was changed")
+        return 0
+    if given.json:
         print(json.dumps(described, indent=2))
     for each in () if given.json else described:
         for gateway in each["gateways"]:

@@ -164,7 +164,7 @@ def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition], 
                     os.link(Path(top, RUNTIME), folders[each.path] / RUNTIME)
         shared = _shared_volumes(definitions)
         new = [name for name in sorted(shared.keys() - cluster.volumes()) if "~" not in name] if shared else []  # another owner's exists
-        if new or dry_run:
+        if new and not dry_run:
             _start(cluster, plans, dry_run=True)
         for name in () if dry_run else new:
             with _blaming(shared[name]):
@@ -225,10 +225,11 @@ def running(cluster: Cluster, app: str, definitions: Sequence[Definition]) -> It
 
 
 def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_run: bool = False) -> list[dict[str, Any]]:
-    """Returns peerd's description of each app."""
+    """Returns peerd's description of each app, or for a dry run, of each thing that it would send."""
     with _prepared(cluster, app, definitions, dry_run) as plans:
         if dry_run:
-            return []
+            checked = zip(plans, _start(cluster, plans, dry_run=True), strict=True)
+            return [item | {"app": plan.name} for plan, each in checked for item in each["sent"]]
         old_apps, old_schedules, key = cluster.apps(), cluster.schedules(), cluster.functions_key()
         started = _start(cluster, plans)
         for plan in plans:

@@ -80,6 +80,8 @@ def submit(
     working_dir: str | os.PathLike[str] | None = None,
     restarts: int = 0,
     time_limit: float | None = None,
+    exclude: Sequence[str] = (),
+    env_file: str | os.PathLike[str] | None = None,
 ) -> Job:
     """Submits a job to the login's cluster, as `peerd submit --detach` does.
 
@@ -99,6 +101,8 @@ def submit(
         working_dir: A folder whose copy is its working directory.
         restarts: How often it starts again after a failure.
         time_limit: The seconds after which each start is stopped, with exit code 124.
+        exclude: Lines as in .gitignore, which keep back files of `working_dir` and files that the arguments name.
+        env_file: A .env file with further variables, which `env` outranks.
 
     Raises:
         covey.Error: There is no cluster, the image cannot be built, or the job is refused.
@@ -114,6 +118,8 @@ def submit(
     options: Options = {
         **needs.options(is_app=False),
         "files": needs.files,
+        "exclude": [exclude] if isinstance(exclude, str) else list(exclude),
+        "env-file": None if env_file is None else os.fspath(env_file),
         "max-restarts": check_count("restarts", restarts, 0, 1_000_000),
         "id": None if id is None else Job(id).id,
         "working-dir": None if working_dir is None else os.fspath(working_dir),

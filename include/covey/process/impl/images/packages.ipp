@@ -136,9 +136,14 @@ std::string joined(const words& all) {
 python_project read_project(const build_context& context, const words& arguments, bool may_choose_python) {
     python_project project;
     project.arguments = arguments;
-    if (arguments.size() != 2 || (arguments[0] != "-r" && arguments[0] != "--requirement") || !is_python_project(arguments[1]))
+    if (arguments.size() < 2 || (arguments[0] != "-r" && arguments[0] != "--requirement") || !is_python_project(arguments[1]))
         return project;
+    const auto is_choice = [](const std::string& word) {
+        return word.starts_with("--extra=") || word.starts_with("--group=") || word.starts_with("--no-group=");
+    };
+    if (!std::all_of(arguments.begin() + 2, arguments.end(), is_choice)) return project;
     words command{"python3", "-c", read_project_script, absolute_path(arguments[1])};
+    command.insert(command.end(), arguments.begin() + 2, arguments.end());
     if (may_choose_python) command.emplace_back("choose");
     const std::string failure = "cannot find the packages of " + arguments[1];
     const words fields = split(context.run(command, failure), {"\0", 1});

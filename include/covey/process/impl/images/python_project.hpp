@@ -15,7 +15,7 @@ struct python_project {
     words arguments;                 ///< for pip or uv
 };
 
-/// Prints the fields of python_project for a file. With a second argument, it may choose another Python.
+/// Prints the fields of python_project for a file. Further arguments choose extras and groups, and "choose" allows another Python.
 inline constexpr const char* read_project_script = R"py(import sys
 del sys.path[0]
 import glob, json, os, re, shutil, subprocess
@@ -26,9 +26,12 @@ except ImportError:
         from pip._vendor import tomli as tomllib
     except ImportError:
         sys.exit("reading it needs Python 3.11, or pip")
-file, may_choose = sys.argv[1], len(sys.argv) > 2
+file, may_choose = sys.argv[1], "choose" in sys.argv[2:]
+chosen = sorted(set(sys.argv[2:]) - {"choose"})
 folder, name = os.path.split(file)
 is_script = not name.endswith((".toml", ".lock"))
+if is_script and chosen:
+    sys.exit("a script has no extras or groups")
 
 def read(path, inline=False):
     try:
@@ -38,7 +41,11 @@ def read(path, inline=False):
             blocks = re.findall(r"(?m)^# /// script[ \t]*\n((?:^#(?: .*)?\n)*?)^# ///[ \t]*$", text)
             if len(blocks) != 1:
                 sys.exit(f"it needs one block from '# /// script' to '# ///', and has {len(blocks)}")
-            text = re.sub(r"(?m)^# ?", "", blocks[0])
+            longest = re.search(r"(?m)^# /// script[ \t]*\n((?:^#(?: .*)?\n)*)^# ///[ \t]*$", text)[1]
+            try:
+                return tomllib.loads(re.sub(r"(?m)^# ?", "", longest))
+            except ValueError:  # another block may follow at once
+                text = re.sub(r"(?m)^# ?", "", blocks[0])
         return tomllib.loads(text)
     except UnicodeError:
         sys.exit(f"{path} is not UTF-8; save it as that")
@@ -94,6 +101,30 @@ def describe_code(place, whole):
              "roots": [os.path.relpath(os.path.join(place, each), folder) for each in roots],
              "entries": {**get(whole, "project.entry-points", dict), "console_scripts": get(whole, "project.scripts", dict)}}]
 
+def normal(name):
+    return re.sub(r"[-_.]+", "-", str(name).strip()).lower()
+
+def members(kind, name, seen):
+    """Yields the requirements of an extra or group, with those that it includes."""
+    table = get(whole, "project.optional-dependencies" if kind == "extra" else "dependency-groups", dict)
+    table, name = {normal(key): value for key, value in table.items()}, normal(name)
+    if name not in table:
+        sys.exit(f"it has no {kind} {name}; it has {', '.join(table) or 'none'}")
+    if (kind, name) in seen:
+        return
+    seen.add((kind, name))
+    for each in get(table, name, list):
+        parts = isinstance(each, str) and re.match(r"\s*([\w.-]+)\s*(?:\[(.*?)\])?", each)
+        if isinstance(each, dict) and "include-group" in each:
+            yield from members("group", each["include-group"], seen)
+        elif parts and normal(parts[1]) == normal(project.get("name")):  # pip would look for the project in an index
+            if ";" in each:
+                sys.exit(f"only uv can install {each}; run `uv lock`")
+            for extra in filter(None, (parts[2] or "").split(",")):
+                yield from members("extra", extra, seen)
+        else:
+            yield each
+
 whole = read(file, True) if is_script else read(f"{folder}/pyproject.toml" if name == "uv.lock" else file)
 project = whole if is_script else get(whole, "project", dict)
 top = folder
@@ -107,11 +138,11 @@ needs_uv = is_locked or bool(get(whole, "tool.uv", dict)) or bool(may_choose and
 code, python, exported = [] if is_script else describe_code(folder, whole), "python3", ""
 if needs_uv:
     choice = ["--script", file] if is_script else ["--project", folder]
-    exported = uv("export", "--quiet", *choice, "--no-header", "--no-annotate", "--no-editable", *["--locked"] * is_locked,
+    exported = uv("export", "--quiet", *choice, *chosen, "--no-header", "--no-annotate", "--no-editable", *["--locked"] * is_locked,
                   *["--no-emit-workspace"] * (not is_script))
     if may_choose:
         python = uv("python", "find", *choice).strip()
-    arguments = ["--script", file, "--active"] if is_script else [*choice, "--frozen", "--no-install-workspace"]
+    arguments = ["--script", file, "--active"] if is_script else [*choice, *chosen, "--frozen", "--no-install-workspace"]
     local = [name for name, source in get(whole, "tool.uv.sources", dict).items() if "'path':" in repr(source)]
     if not is_script and os.path.exists(f"{top}/uv.lock"):
         lock = read(f"{top}/uv.lock")
@@ -125,6 +156,10 @@ else:
     if not is_script and (not project or "dependencies" in get(project, "dynamic", list)):
         sys.exit("it does not list its dependencies in [project]; name a requirements file instead")
     arguments = get(project, "dependencies", list)
+    pairs = [(kind, normal(value)) for kind, value in (each[2:].split("=", 1) for each in chosen)]
+    for kind, value in pairs:
+        listed = list(members("extra" if kind == "extra" else "group", value, set()))
+        arguments += listed if kind == "extra" or ("no-group", value) not in pairs else []
     if not all(isinstance(each, str) and re.match(r"\s*\w", each) and "\0" not in each for each in arguments):
         sys.exit("each of its dependencies must be a text that begins with a package's name")
 settings = json.dumps({"python": "" if needs_uv else wanted, "code": code}, sort_keys=True)

@@ -1,0 +1,163 @@
+"""What a command says about the things that it sends: sending.py CASE"""
+
+import json
+import os
+import sqlite3
+import subprocess
+import sys
+from pathlib import Path
+
+from bundles.environments import make_wheel, need, need_pip, refused, start, submit, write
+from bundles.projects import compile_c, run
+from harness import peerd, run_case
+
+SCHEDULE = ["schedule", "add", "--name", "later", "--cron", "0 0 29 2 *"]
+CHECKS = [[*each, "--dry-run"] for each in (["submit"], ["submit", "--array", "1-2"], SCHEDULE, ["deploy", "--name", "web", "--listen", "0"])]
+
+
+def enter():
+    """The daemon's folder has none of the project's relative paths."""
+    start()
+    for name in ("VIRTUAL_ENV", "CONDA_PREFIX", "PYTHONPATH"):
+        os.environ.pop(name, None)
+    write("own/project/.git/HEAD", "")
+    os.chdir("own/project")
+
+
+def sent(*arguments):
+    listed = json.loads(run("submit", "--dry-run", "--json", *arguments)[0])["sent"]
+    return {each["name"]: (each["kind"], each["bytes"]) for each in listed}
+
+
+def notices():
+    enter()
+    write(".gitignore", ".env\nkeys/\n")
+    for name in (".env", "keys/a", "plain", "../beside"):
+        write(name, "text\n")
+    Path("alias").symlink_to(".env")
+    for command in (*CHECKS, ["submit"], ["run", "--address", os.environ["COVEY_ADDRESS"], "--ranks", "1"]):
+        errors = run(*command, "true", "--exclude=.env", "plain", "../beside")[1]
+        assert "name: ../beside (its copy's path may replace the argument), .env, plain;" in errors, (command, errors)
+        assert "what git ignores: .env;" in errors, (command, errors)
+    for options in ([], ["--working-dir", ".", "--exclude", "alias"]):
+        for word, pattern in ((".env", ".env"), (os.path.abspath(".env"), "/.env"), ("../project/keys/a", "/keys/"), ("keys/a", "keys/a")):
+            assert f"what git ignores: {word};" in run(*CHECKS[0], *options, "true", word)[1]
+            assert word in sent(*options, "true", word) and word not in sent(*options, "--exclude", pattern, "true", word)
+    assert "what git ignores: alias;" in run(*CHECKS[0], "true", "alias")[1]
+    assert "warning" not in run("submit", "--exclude", ".env", "test", "!", "-e", ".env")[1]
+    assert "warning" not in run("submit", "--exclude", "!.env", "test", "-e", ".env")[1]
+    assert "does not apply to --files" in refused("--files", "keys", "--exclude", "a", "true")
+
+
+def live_files():
+    enter()
+    ways = (["true", "app.db"], ["--files", "app.db", "true"], ["--working-dir", ".", "true"])
+    database = sqlite3.connect("app.db", isolation_level=None)
+    database.executescript("pragma journal_mode=wal; create table t(i)")
+    for way in ways:
+        errors = run(*CHECKS[0], *way)[1]
+        assert "a process has app.db" in errors and "has changes in app.db-wal" in errors, errors
+    database.executescript("pragma journal_mode=persist; insert into t values(1)")
+    database.close()
+    with Path("app.db").open("rb"):
+        assert all("warning" not in run(*CHECKS[0], *way)[1] for way in ways)
+
+
+def changes():
+    enter()
+    for name in ("../scores", "zebra"):
+        write(name, "old\n")
+    for options in ([], ["--working-dir", "."], ["--output", "."], ["--ranks", "1"]):
+        assert "the changed copy of ../scores" in run("submit", *options, "sh", "-c", 'echo new > "$0"', "../scores")[1]
+        assert "discarded" not in run("submit", *options, "cat", "../scores")[1]
+    assert "with ../scores.new;" in run("submit", "sh", "-c", 'echo > "$0.new"', "../scores")[1]
+    job = ["submit", "--working-dir", "."]
+    assert "with zebra, a," in run(*job, "sh", "-c", "touch -r zebra a b c d e f; echo >> zebra; touch -r a zebra")[1]
+    errors = run(*job, "--array", "1-6", "--parallel", "1", "sh", "-c", "[ {task} != 6 ] || echo >> zebra")[1]
+    assert errors.count("discarded, with zebra;") == 1, errors
+
+
+def own_builds():
+    need("cc")
+    enter()
+    write("../tree/CMakeCache.txt", "")
+    for prefix, is_by_name in (("build", False), ("build", True), ("../install", False), ("../tree", True)):
+        write(f"{prefix}/lib/empty", "")
+        program = Path(prefix, "bin/train").resolve()
+        compile_c(program, 'int puts(const char*); int main() { puts("submitted"); }')
+        run(*SCHEDULE, "train" if is_by_name else program, PATH=f"{program.parent}:{os.environ['PATH']}")
+        compile_c(program, 'int puts(const char*); int main() { puts("later"); }')
+        assert run("schedule", "run", "later")[0] == "submitted\n", prefix
+
+
+def dry_runs():
+    enter()
+    write("data/a", "123")
+    write("../job.sh", ":\n")
+    Path("link").symlink_to("data")
+    job = ["--working-dir", ".", "--env", "WORD=private", "sh", "../job.sh"]
+    expected = {"data": ("folder", 0), "data/a": ("file", 3), "link": ("link", 0), "job.sh": ("script", 2), "WORD": ("variable", 7)}
+    found = sent(*job)
+    assert expected.items() <= found.items() and "link/a" not in found, found
+    for command in CHECKS:
+        output = run(*command, *job)[0]
+        assert all(f"  {name}\n" in output for name in expected) and "private" not in output, output
+    write("lines", "a\n\n \t\n")
+    output, errors = run(*CHECKS[0], "--each-line", "lines", "true")
+    assert "--each-line" in output and "line 3 of --each-line has only spaces" in errors, errors
+
+
+def env_files():
+    enter()
+    forms = {"a b  # why": "a b", "a#b=$c": "a#b=$c", " # none": "", "'${X} \\n\n#'": "${X} \\n\n#", r'"\"\n\$\d" # why': '"\n$\\d',
+             "${V0}/${OWN}": "a b/mine", '"${COVEY_UNSET:-d e}"': "d e"}
+    text = "\ufeff# note\n\nOWN\nA=1\nB=1\n" + "".join(f"export V{i} ={form}\n" for i, form in enumerate(forms))
+    Path("one").write_bytes(text.replace("\n", "\r\n").encode())
+    write("two", "A=2")
+    expected = {f"V{i}={value}" for i, value in enumerate(forms.values())} | {"OWN=mine", "A=2", "B=3"}
+    for command in (["submit"], ["run", "-n", "1"]):
+        output = run(*command, "--env", "B=3", "--env-file", "one", "--env-file", "two", "env", "-0", OWN="mine")[0]
+        assert not expected - set(output.split("\0")), command
+    assert all("  A\n" in run(*command, "--env-file", "two", "true")[0] for command in CHECKS)
+    for text, cause in (("\nA private", "line 2 is not"), ("A='private", "never closed"), ("A='x'private", "after the closing"),
+                        ("A=${COVEY_UNSET}", "not set"), ("A=${", "neither"), ("A\0", "UTF-8"), ("COVEY_JOB_ID=1", "overridden"),
+                        ("A=x\n" + "A=${A}${A}\n" * 40, "1 MiB")):
+        write("bad", text)
+        errors = refused("--env-file", "bad", "true", code=2)
+        assert cause in errors and "private" not in errors, errors
+    assert all("cannot be read" in peerd("submit", "--env-file", each, "true", code=2) for each in ("missing", "."))
+
+
+def check_extras(settings):
+    names = ["fast", "unused", "docs", "tool"]
+    for name in names:
+        make_wheel("wheels", name, "one")
+    write("pyproject.toml", '[project]\nname = "my-app"\nversion = "1"\nrequires-python = ">=3.9"\n'
+          'optional-dependencies = {gpu = ["fast"], big = ["my_app[gpu]"], other = ["unused"]}\n'
+          '[dependency-groups]\ndev = ["tool"]\ninner = ["docs"]\nsite = [{include-group = "inner"}]\n' + settings)
+    job = ["--pip", "pyproject.toml", "python", "-c", f"import importlib.util as u; print(*filter(u.find_spec, {names}))"]
+    assert submit("--extra", "big", "--group", "site", "--no-group", "dev", *job)[0] == "fast docs\n"
+    assert submit("--group", "dev", *job)[0] == "tool\n"
+    assert all("typo" in refused(option, "typo", *job) for option in ("--extra", "--group"))
+
+
+def pip_extras():
+    need_pip()
+    enter()
+    os.environ.update(PIP_NO_INDEX="1", PIP_FIND_LINKS=os.path.abspath("wheels"))
+    check_extras("")
+    write("requirements.txt", "")
+    assert "pyproject.toml or uv.lock" in refused("--pip", "requirements.txt", "--extra", "gpu", "true")
+    write("job.py", '# /// script\n# note = """\n# ///\n# """\n# dependencies = ["tool"]\n# ///\nimport tool\nprint(tool.VALUE)\n')
+    assert submit("--pip", "job.py", "job.py")[0] == "one\n"
+
+
+def uv_extras():
+    need("uv")
+    os.environ.update(UV_OFFLINE="1", UV_PYTHON=sys.executable, UV_PYTHON_DOWNLOADS="never")
+    enter()
+    check_extras(f'[tool.uv]\nno-index = true\nfind-links = ["{os.getcwd()}/wheels"]\n')
+    subprocess.run(["uv", "lock", "--check"], check=True)
+
+
+run_case({each.__name__: each for each in (notices, live_files, changes, own_builds, dry_runs, env_files, pip_extras, uv_extras)}[sys.argv[1]])
