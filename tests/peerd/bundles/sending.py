@@ -35,11 +35,11 @@ def notices():
     for name in (".env", "keys/a", "plain", "../beside"):
         write(name, "text\n")
     Path("alias").symlink_to(".env")
-    for command in (*CHECKS, ["submit"], ["run", "--address", os.environ["COVEY_ADDRESS"], "--ranks", "1"]):
+    for command in [*CHECKS, ["submit"], ["run", "--address", os.environ["COVEY_ADDRESS"], "--ranks", "1"]]:
         errors = run(*command, "true", "--exclude=.env", "plain", "../beside")[1]
         assert "name: ../beside (its copy's path may replace the argument), .env, plain;" in errors, (command, errors)
         assert "what git ignores: .env;" in errors, (command, errors)
-    for options in ([], ["--working-dir", ".", "--exclude", "alias"]):
+    for options in (["--no-libraries"], ["--working-dir", ".", "--exclude", "alias"]):
         for word, pattern in ((".env", ".env"), (os.path.abspath(".env"), "/.env"), ("../project/keys/a", "/keys/"), ("keys/a", "keys/a")):
             assert f"what git ignores: {word};" in run(*CHECKS[0], *options, "true", word)[1]
             assert word in sent(*options, "true", word) and word not in sent(*options, "--exclude", pattern, "true", word)

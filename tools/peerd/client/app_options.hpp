@@ -4,6 +4,7 @@
 #include <peerd/apps/app_host.hpp>
 #include <peerd/client/job_draft.hpp>
 #include <peerd/launch/process.hpp>
+#include <peerd/launch/process_group.hpp>
 
 namespace peerd {
 
