@@ -109,8 +109,9 @@ def dry_runs():
 
 def env_files():
     enter()
-    forms = {"a b  # why": "a b", "a#b=$c": "a#b=$c", " # none": "", "'${X} \\n\n#'": "${X} \\n\n#", r'"\"\n\$\d" # why': '"\n$\\d',
-             "${V0}/${OWN}": "a b/mine", '"${COVEY_UNSET:-d e}"': "d e"}
+    forms = {"a b  # why": "a b", "a#b=\\$c$1$": "a#b=$c$1$", " # none": "", "'${X} \\n\n#'": "${X} \\n\n#", r'"\"\n\$\d" # why': '"\n$\\d',
+             "${V0}/${OWN}": "a b/mine", '"${COVEY_UNSET:-d e}"': "d e", "$OWN.x/$V0-y": "mine.x/a b-y", '"$OWN"': "mine",
+             "'$OWN'": "$OWN", "${COVEY_UNSET:-$OWN/x}": "mine/x"}
     text = "\ufeff# note\n\nOWN\nA=1\nB=1\n" + "".join(f"export V{i} ={form}\n" for i, form in enumerate(forms))
     Path("one").write_bytes(text.replace("\n", "\r\n").encode())
     write("two", "A=2")
@@ -121,11 +122,83 @@ def env_files():
     assert all("  A\n" in run(*command, "--env-file", "two", "true")[0] for command in CHECKS)
     for text, cause in (("\nA private", "line 2 is not"), ("A='private", "never closed"), ("A='x'private", "after the closing"),
                         ("A=${COVEY_UNSET}", "not set"), ("A=${", "neither"), ("A\0", "UTF-8"), ("COVEY_JOB_ID=1", "overridden"),
-                        ("A=x\n" + "A=${A}${A}\n" * 40, "1 MiB")):
+                        ("A=x\n" + "A=${A}${A}\n" * 40, "1 MiB"), ("A=x\n" + "A=$A$A\n" * 40, "1 MiB"), ("A=x$private", "not set"),
+                        ("A=$(private)", "not run")):
         write("bad", text)
         errors = refused("--env-file", "bad", "true", code=2)
         assert cause in errors and "private" not in errors, errors
     assert all("cannot be read" in peerd("submit", "--env-file", each, "true", code=2) for each in ("missing", "."))
+
+
+def warnings(*arguments):
+    return "\n".join(line for line in run(*CHECKS[0], *arguments)[1].splitlines() if "warning" in line)
+
+
+def exclusions():
+    enter()
+    write(".gitignore", "data\nmodules\ndist\n")
+    for name in ("data/a", "data/b.key", "c.key", "modules/x/dist/i.js", "dist/old"):
+        write(name, "")
+    job = ["--working-dir", ".", "--exclude", "*.key"]
+    assert "which sends data/b.key;" in warnings(*job, "--files", "data", "true")
+    assert "data/b.key" in sent(*job, "--files", "data", "true")
+    assert "in/a" in warnings(*job, "--exclude", "/data/a", "--files", "data=in", "true")
+    assert not warnings(*job, "--files", "c.key", "true")
+    job += ["--exclude", "!modules"]
+    assert "add --exclude '!/modules/**'" in warnings(*job, "true")
+    job += ["--exclude", "!/modules/**", "true"]
+    assert not warnings(*job) and {"modules/x/dist/i.js", "dist"} & sent(*job).keys() == {"modules/x/dist/i.js"}
+
+
+def git_settings():
+    need("git")
+    enter()
+    os.environ.update(XDG_CONFIG_HOME=os.path.abspath("settings"), GIT_CONFIG_GLOBAL=os.path.abspath("config"), GIT_CONFIG_NOSYSTEM="1")
+    write("config", "[user]\nname = a\nemail = a@example.com\n")
+    subprocess.run("git init -q a && cd a && git commit -qm x --allow-empty && git worktree add -q ../b", shell=True, check=True)
+    write("settings/git/ignore", "global\nkept\n")
+    write("a/.git/info/exclude", "local\n")
+    write("b/.gitignore", "!kept\n")
+    for name in ("global", "local", "kept", "other"):
+        write("b/" + name, "")
+    job = ["--working-dir", "b", "true"]
+    assert "ignore: global, local;" in warnings(*job) and {"global", "local"} <= sent(*job).keys()
+    assert "ignore: b/global, b/local;" in warnings("--working-dir", ".", "true")
+    assert "ignores: b/global, b/local;" in warnings("true", "b/global", "b/local", "b/kept")
+    assert not warnings("--exclude", "global", "--exclude", "!local", *job)
+    write("chosen", "other\n")
+    write("config", f"[core]\nexcludesFile = {os.path.abspath('chosen')}\n")
+    assert "ignore: local, other;" in warnings(*job)
+
+
+def paths():
+    enter()
+    for name in ("r.sh", "app/r.sh"):
+        write(name, f"#!/bin/sh\necho {name}\n", 0o755)
+    job, whole = ["--working-dir", "app"], os.path.abspath("app/r.sh")
+    for words in (["cat", whole], ["true", "--in=" + whole], ["sh", "-c", f"cat {whole};"], ["--env", "A=/bin:" + whole, "true"],
+                  ["cat", "app/r.sh"], ["cat", "../app/r.sh"]):
+        assert "app/r.sh (write r.sh)" in warnings(*job, *words), words
+    assert "(write .)" in warnings(*job, "ls", os.path.abspath("app"))
+    assert "(write app/r.sh)" in warnings("--files", "app", "cat", whole)
+    for words in (["sh", whole], ["sh", "app/r.sh"], ["sh", "./r.sh"], ["app/r.sh"], ["--ranks", "1", "./r.sh"]):
+        output, errors = run("submit", *job, *words)
+        assert "app/r.sh" in output and "warning" not in errors, (words, output, errors)
+    output, errors = run("submit", *job, "./r.sh")
+    assert output == "r.sh\n" and "for that one, write app/r.sh" in errors, errors
+    across = ["run", "--address", os.environ["COVEY_ADDRESS"], "-n", "1"]
+    for options, warns in ((["app/r.sh=r.sh"], True), ([whole], True), (["r.sh", *job], True), (["app"], False)):
+        assert ("only to the other hosts" in run(*across, "--files", *options, "true")[1]) == warns, options
+
+
+def task_files():
+    enter()
+    write("in/1.txt", "")
+    write("lines", "in/1.txt\r\n\r\nother\r\n")
+    for words in (["--each-line", "lines", "cat"], ["--each-line", "lines", "true", "--in={line}"], ["--array", "1-2", "cat", "in/{task}.txt"]):
+        assert "need their own in/1.txt, which" in warnings(*words), words
+        assert "in/1.txt" in warnings("--working-dir", ".", "--exclude", "in", *words)
+        assert not warnings("--files", "in", *words)
 
 
 def check_extras(settings):
@@ -160,4 +233,5 @@ def uv_extras():
     subprocess.run(["uv", "lock", "--check"], check=True)
 
 
-run_case({each.__name__: each for each in (notices, live_files, changes, own_builds, dry_runs, env_files, pip_extras, uv_extras)}[sys.argv[1]])
+CASES = (notices, live_files, changes, own_builds, dry_runs, env_files, exclusions, git_settings, paths, task_files, pip_extras, uv_extras)
+run_case({each.__name__: each for each in CASES}[sys.argv[1]])

@@ -4,6 +4,7 @@
 #include <cstdlib>
 #include <optional>
 #include <stdexcept>
+#include <utility>
 
 namespace peerd {
 
@@ -73,7 +74,7 @@ private:
         for (std::string value;;) {
             const std::string gap = take_all(blanks);
             if (m_rest.empty() || m_rest[0] == '\n' || (!gap.empty() && m_rest[0] == '#')) return value;
-            value.append(gap).append(take("${") ? take_reference() : take_first(1));
+            value.append(gap).append(take_piece());
         }
     }
 
@@ -86,24 +87,51 @@ private:
             if (!is_literal && m_rest.size() > 1 && m_rest[0] == '\\' && escapes.find(m_rest[1]) != std::string_view::npos) {
                 value += meanings[escapes.find(take_first(2)[1])];
             } else {
-                value += !is_literal && take("${") ? take_reference() : take_first(1);
+                value += is_literal ? take_first(1) : take_piece();
             }
         }
         return value;
+    }
+
+    /// Takes one character or one reference, and returns its value.
+    std::string take_piece() {
+        constexpr std::string_view word_letters = name_letters.substr(0, name_letters.find('.'));
+        if (take("\\$")) return "$";
+        if (take("${")) return take_reference();
+        if (take("$(")) fail("has a $(command), which is not run; single quotes keep it as text");
+        if (!take("$")) return take_first(1);
+        const std::string name = take_all(word_letters);
+        if (name.empty() || (name[0] >= '0' && name[0] <= '9')) return "$" + name;
+        const std::optional<std::string> value = value_of(name);
+        // The name may be a part of a password.
+        if (!value) fail("uses a $NAME that is not set; single quotes keep it as text");
+        return counted(*value);
     }
 
     std::string take_reference() {
         const std::string name = take_all(name_letters);
         std::optional<std::string> value = value_of(name);
         if (take(":-")) {
-            std::string fallback = take_first(m_rest.find_first_of("{}\n"));
-            if (!value || value->empty()) value = std::move(fallback);
+            const std::string fallback = take_first(m_rest.find_first_of("{}\n"));
+            if (!value || value->empty()) value = expanded(fallback);
         }
         if (name.empty() || !take("}")) fail("has a ${ that is neither ${NAME} nor ${NAME:-default}; single quotes keep it as text");
         if (!value) fail("uses ${" + name + "}, which is not set; single quotes keep it as text");
-        m_expanded_bytes += value->size();
+        return counted(*value);
+    }
+
+    std::string expanded(std::string_view text) {
+        const std::string_view after = std::exchange(m_rest, text);
+        std::string value;
+        while (!m_rest.empty()) value += take_piece();
+        m_rest = after;
+        return value;
+    }
+
+    std::string counted(std::string value) {
+        m_expanded_bytes += value.size();
         if (m_expanded_bytes > max_total_bytes) fail("makes the values larger than 1 MiB");
-        return *value;
+        return value;
     }
 
     std::string_view m_rest;

@@ -34,6 +34,30 @@ std::string target_in_copy(const fs::path& link, const fs::path& root) {
     return target.is_absolute() ? target : "";
 }
 
+/// Both paths may have "=" in them.
+std::size_t end_of_source(const std::string& option) {
+    if (fs::exists(option)) return std::string::npos;
+    for (std::size_t at = option.size(); at-- > 0;) {
+        if (option[at] == '=' && fs::exists(option.substr(0, at))) return at;
+    }
+    return option.rfind('=');
+}
+
+/// Returns the source and the destination of a --files.
+std::pair<fs::path, std::string> parse_files_option(const std::string& option) {
+    const std::size_t split = end_of_source(option);
+    const fs::path source = option.substr(0, split);
+    if (!fs::exists(source)) throw std::runtime_error("--files " + source.string() + ": no such file or directory");
+    std::string name = fs::path(option.substr(split + 1)).lexically_normal();
+    if (name.ends_with('/') && !fs::is_directory(source)) name += source.filename();
+    if (name.size() > 1 && name.back() == '/') name.pop_back();
+    if (split == std::string::npos && name != "." && !is_contained_path(name)) name = fs::path(name).filename();
+    if (name != "." && !is_contained_path(name))
+        throw std::runtime_error("--files " + option + ": the destination leaves the job's folder; use SOURCE=RELATIVE/PATH");
+    if (name == ".") name = fs::is_directory(source) ? "" : source.filename();
+    return {source, name};
+}
+
 class source_chooser {
 public:
     /// `copied`: the links that become copies of their targets.
@@ -82,6 +106,7 @@ public:
             std::fprintf(stderr, "peerd: warning: --exclude %s matches nothing%s\n", shell_line({each.text}).c_str(),
                          each.text.starts_with('!') ? "; to add a file of a folder that is left out, use --files" : "");
         }
+        report_unapplied_rules();
         report_arguments();
         return {std::move(m_sources), std::move(m_named)};
     }
@@ -97,6 +122,7 @@ private:
         std::string above;
         std::size_t skipped;
         ignore_rules rules;
+        bool only_warns = false;  ///< jobs may rely on getting what these name
     };
 
     static constexpr std::size_t max_files = 100'000;
@@ -121,9 +147,10 @@ private:
         return {fs::canonical(fs::absolute(file).parent_path()) / file.filename(), fs::canonical(file)};
     }
 
-    static bool git_ignores(const std::string& source, const bundle_options& options) try {
+    bool git_ignores(const std::string& source, const bundle_options& options) try {
         const fs::path project = project_of(options);
-        return std::ranges::any_of(real_paths_of(source), [&project](const fs::path& each) { return is_ignored_by_git(each, project); });
+        return std::ranges::any_of(real_paths_of(source),
+                                   [&](const fs::path& each) { return is_ignored_by_git(each, project, m_personal); });
     } catch (const std::runtime_error& e) {
         std::fprintf(stderr, "peerd: warning: git may ignore %s: %s\n", list_of_names({source}).c_str(), e.what());
         return false;
@@ -207,6 +234,7 @@ private:
             top = top.parent_path();
         }
         std::vector<folder_rules> found;
+        found.push_back({"", 0, m_personal.of(top), true});
         found.push_back({"", 0, read_rules(top / ".git/info/exclude")});
         for (const fs::path& name : directory.lexically_relative(top)) {
             if (name == ".") break;
@@ -214,7 +242,9 @@ private:
             top /= name;
             bool is_ignored = false;
             for (folder_rules& each : found) {
-                is_ignored = each.rules.is_ignored(each.above += name.string(), true).value_or(is_ignored);
+                const std::optional<bool> verdict = each.rules.is_ignored(each.above += name.string(), true);
+                if (!each.only_warns) is_ignored = verdict.value_or(is_ignored);
+                if (each.only_warns && verdict.value_or(false)) each.rules = {};
                 each.above += '/';
             }
             if (is_ignored) return;
@@ -222,26 +252,9 @@ private:
         m_rules = std::move(found);
     }
 
-    /// Both paths may have "=" in them.
-    static std::size_t end_of_source(const std::string& option) {
-        if (fs::exists(option)) return std::string::npos;
-        for (std::size_t at = option.size(); at-- > 0;) {
-            if (option[at] == '=' && fs::exists(option.substr(0, at))) return at;
-        }
-        return option.rfind('=');
-    }
-
     void add_named_files(const std::string& option) {
-        const std::size_t split = end_of_source(option);
-        const fs::path source = option.substr(0, split);
-        if (!fs::exists(source)) throw std::runtime_error("--files " + source.string() + ": no such file or directory");
-        std::string name = fs::path(option.substr(split + 1)).lexically_normal();
-        if (name.ends_with('/') && !fs::is_directory(source)) name += source.filename();
-        if (name.size() > 1 && name.back() == '/') name.pop_back();
-        if (split == std::string::npos && name != "." && !is_contained_path(name)) name = fs::path(name).filename();
-        if (name != "." && !is_contained_path(name))
-            throw std::runtime_error("--files " + option + ": the destination leaves the job's folder; use SOURCE=RELATIVE/PATH");
-        if (name == ".") name = fs::is_directory(source) ? "" : source.filename();
+        const auto [source, name] = parse_files_option(option);
+        m_ignored_personally.erase(name);
         add_tree(source, name, fs::canonical(source), 0);
     }
 
@@ -276,34 +289,83 @@ private:
     }
 
     void add_entries(const fs::path& folder, const std::string& prefix, const fs::path& root, int depth, bool is_copy) {
+        const std::size_t outer_rules = m_rules.size();
+        if (std::error_code unreadable; m_is_in_working_directory && depth != 0 && fs::exists(folder / ".git", unreadable))
+            m_rules.push_back({"", prefix.size(), m_personal.of(fs::canonical(folder)), true});
         m_rules.push_back({"", prefix.size(), m_is_in_working_directory ? read_rules(folder / ".gitignore") : ignore_rules()});
         for (const std::string& each : covey::detail::images::names_in(folder))
             add_tree(folder / each, prefix + each, root, depth + 1, is_copy);
-        m_rules.pop_back();
+        while (m_rules.size() > outer_rules) m_rules.pop_back();
     }
 
     /// Returns null for what is kept.
     const char* why_left_out(const fs::path& source, const std::string& name, bool is_folder) {
         const bool is_repository = source.filename() == ".git";
+        if (!m_is_in_working_directory && !is_repository) note_if_excluded(source, name, is_folder);
         if (!m_is_in_working_directory) return is_repository ? in_named_folder : nullptr;
-        if (const std::optional<bool> is_excluded = excludes(name, is_folder)) return *is_excluded ? "--exclude" : nullptr;
+        if (const std::optional<bool> is_excluded = excludes(name, is_folder)) {
+            if (!*is_excluded && is_folder) m_kept.insert(name);
+            return *is_excluded ? "--exclude" : nullptr;
+        }
         if (is_repository) return "version control";
         if (("/" + name).find("/.git/") != std::string::npos) return nullptr;
         std::error_code unreadable;
         if (is_folder && (fs::exists(source / "pyvenv.cfg", unreadable) || fs::exists(source / "conda-meta", unreadable)))
             return "virtual environment";
         for (auto each = m_rules.rbegin(); each != m_rules.rend(); ++each) {
-            if (const std::optional<bool> is_ignored = each->rules.is_ignored(each->above + name.substr(each->skipped), is_folder))
-                return *is_ignored ? ".gitignore" : nullptr;
+            const std::optional<bool> is_ignored = each->rules.is_ignored(each->above + name.substr(each->skipped), is_folder);
+            if (!is_ignored) continue;
+            if (!each->only_warns) return *is_ignored ? ".gitignore" : nullptr;
+            if (*is_ignored) m_ignored_personally.insert(name);
         }
         return nullptr;
     }
 
-    /// It is an error unless --files puts something else there.
-    void refuse(const fs::path& source, const std::string& name, std::string why) {
+    /// For an entry of a folder of --files, which outranks --exclude.
+    void note_if_excluded(const fs::path& source, const std::string& name, bool is_folder) {
+        bool is_excluded = false;
+        for (const exclusion& each : m_excluded) {
+            is_excluded = each.rules.is_ignored(source.lexically_normal().relative_path().string(), is_folder).value_or(is_excluded);
+            is_excluded = each.rules.is_ignored(name, is_folder).value_or(is_excluded);
+        }
+        if (is_excluded) m_excluded_but_sent.push_back(name);
+    }
+
+    void report_unapplied_rules() {
+        if (!m_excluded_but_sent.empty()) {
+            std::fprintf(stderr,
+                         "peerd: warning: --exclude does not apply to --files, which sends %s; name only the files that the job needs\n",
+                         list_of_names(m_excluded_but_sent).c_str());
+        }
+        const auto is_sent = [this](const std::string& each) { return m_sources.contains(each); };
+        std::vector<std::string> ignored;
+        std::ranges::copy_if(m_ignored_personally, std::back_inserter(ignored), is_sent);
+        if (!ignored.empty()) {
+            std::fprintf(stderr,
+                         "peerd: warning: --working-dir sends what your own settings of git ignore: %s; --exclude NAME keeps one back\n",
+                         list_of_names(ignored).c_str());
+        }
+        for (const std::string& name : m_left_out[".gitignore"]) {
+            std::size_t end = name.find('/');
+            while (end != std::string::npos && !m_kept.contains(name.substr(0, end))) end = name.find('/', end + 1);
+            if (end == std::string::npos || is_sent(name)) continue;
+            std::fprintf(stderr,
+                         "peerd: warning: .gitignore still applies inside a folder that --exclude keeps, as to %s; to send all of it, add "
+                         "--exclude %s\n",
+                         list_of_names({name}).c_str(), shell_line({"!" + pattern_for(name.substr(0, end)) + "/**"}).c_str());
+            return;
+        }
+    }
+
+    static std::string pattern_for(const std::string& name) {
         std::string pattern = "/";
         for (const char each : name) pattern.append(std::string_view("*?[\\ ").find(each) != std::string::npos ? "\\" : "").push_back(each);
-        if (m_is_in_working_directory) why += ", or leave it out with --exclude " + shell_line({pattern});
+        return pattern;
+    }
+
+    /// It is an error unless --files puts something else there.
+    void refuse(const fs::path& source, const std::string& name, std::string why) {
+        if (m_is_in_working_directory) why += ", or leave it out with --exclude " + shell_line({pattern_for(name)});
         m_refused.emplace(name, "cannot ship " + source.string() + ": " + why);
     }
 
@@ -359,7 +421,9 @@ private:
     std::set<std::string> m_taken;                            // cannot be replaced
     std::map<std::string, std::set<std::string>> m_left_out;  // by cause
     job_sources m_named;
-    std::vector<std::string> m_arguments, m_ignored;  // for the report
+    std::vector<std::string> m_arguments, m_ignored, m_excluded_but_sent;  // for the report, as are the next two
+    std::set<std::string> m_ignored_personally, m_kept;
+    personal_rules m_personal;
     std::vector<exclusion> m_excluded;
     std::vector<folder_rules> m_rules;  // of the open folders, outermost first
     bool m_is_in_working_directory = false;
@@ -371,6 +435,24 @@ chosen_sources choose_job_sources(const bundle_options& options) {
     source_chooser first(options, {});
     std::set<std::string> copied = first.find_links_to_copy();
     return copied.empty() ? first.finish(options) : source_chooser(options, std::move(copied)).finish(options);
+}
+
+void warn_of_remote_only_files(const bundle_options& options) {
+    const fs::path folder = options.working_directory.empty() ? "." : options.working_directory;
+    std::vector<std::string> found;
+    for (const std::string& each : options.files) {
+        try {
+            const auto [source, name] = parse_files_option(each);
+            if (std::error_code missing; !fs::equivalent(source, folder / name, missing)) found.push_back(each);
+        } catch (const std::runtime_error&) {
+            continue;  // choose_job_sources refuses it
+        }
+    }
+    if (found.empty()) return;
+    std::fprintf(stderr,
+                 "peerd: warning: --files %s applies only to the other hosts, because the processes here use your folder as it is; with "
+                 "`peerd submit` all get it\n",
+                 list_of_names(found).c_str());
 }
 
 std::optional<std::string> resolve_destination(const job_sources& sources, std::string path) {

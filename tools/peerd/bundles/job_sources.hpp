@@ -21,6 +21,8 @@ struct chosen_sources {
 
 /// Says on standard error what is left out, and what the arguments add. Blocks. Throws std::runtime_error.
 chosen_sources choose_job_sources(const bundle_options& options);
+/// Warns of each --files that a process which uses the originals does not find at its destination. Blocks.
+void warn_of_remote_only_files(const bundle_options& options);
 
 /// Follows the links in a destination, which need not exist. The result is empty for the top, and absolute after an absolute link. Returns
 /// nothing for a cycle and for a path above the top.

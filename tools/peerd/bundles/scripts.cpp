@@ -4,6 +4,7 @@
 #include <peerd/bundles/installed_tools.hpp>
 #include <peerd/bundles/local_program.hpp>
 #include <peerd/bundles/named_files.hpp>
+#include <peerd/bundles/path_warnings.hpp>
 #include <peerd/bundles/starter.hpp>
 #include <peerd/launch/ranks.hpp>
 
@@ -108,8 +109,12 @@ public:
         if (is_interpreter) use_interpreter();
         if (!file.empty() && m_command.empty()) find_places(file);
         if (!file.empty() && !is_interpreter && (name != m_argv[0] || !m_options.has_image())) use_executable(file);
-        if (m_command.empty()) return collect_program(file.empty() || name == m_argv[0] ? m_argv[0] : file, m_options);
-        return collect_starter_bundle(m_starter.finish(m_command, m_job.environment), m_options);
+        const bool is_script_of_ranks = m_job.has_ranks && m_command == starter_script::chosen_script;  // ship_script prefers the inner one
+        if (!file.empty() && !is_script_of_ranks) warn_of_outer_program(m_argv[0], m_options);
+        bundle sent = m_command.empty() ? collect_program(file.empty() || name == m_argv[0] ? m_argv[0] : file, m_options)
+                                        : collect_starter_bundle(m_starter.finish(m_command, m_job.environment), m_options);
+        warn_of_original_paths(m_argv, m_options, m_job, sent);
+        return sent;
     }
 
 private:

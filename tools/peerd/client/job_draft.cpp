@@ -1,6 +1,8 @@
 #include <peerd/client/job_draft.hpp>
 
 #include <peerd/bundles/local_program.hpp>
+#include <peerd/bundles/named_files.hpp>
+#include <peerd/bundles/path_warnings.hpp>
 #include <peerd/bundles/scripts.hpp>
 #include <peerd/client/secrets.hpp>
 #include <peerd/client/volume_client.hpp>
@@ -11,6 +13,7 @@
 #include <peerd/jobs/task_set.hpp>
 #include <peerd/launch/job_monitor.hpp>
 
+#include <algorithm>
 #include <cstdio>
 #include <fstream>
 #include <iostream>
@@ -29,8 +32,42 @@ void warn_of_blank_task(std::string_view text) {
     }
 }
 
-/// Returns the stored form of the lines, and sets the tasks.
-std::string read_lines_option(const std::string& path, array_settings& array) {
+constexpr std::size_t max_examined_tasks = 1000;
+
+std::vector<std::string> first_task_lines(std::string_view text) {
+    if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);
+    std::vector<std::string> lines;
+    while (!text.empty() && lines.size() < max_examined_tasks) {
+        const std::string_view line = text.substr(0, text.find_first_of("\r\n"));
+        text.remove_prefix(std::min(line.size() + 1, text.size()));
+        if (!line.empty()) lines.emplace_back(line);
+    }
+    return lines;
+}
+
+/// Returns the program, followed by the arguments that differ among the first tasks.
+std::vector<std::string> arguments_of_first_tasks(const job_spec& spec, const std::vector<std::string>& lines) {
+    constexpr std::size_t mark_bytes = std::string_view("{task}").size(), max_path_bytes = 4096;
+    const std::vector<std::uint32_t> tasks = task_set::parse(spec.settings.array.tasks.value_or("")).take(max_examined_tasks).numbers();
+    std::vector<std::string> all{spec.argv[0]};
+    const auto has_line = [](const std::string& each) { return each.find("{line}") != std::string::npos; };
+    if (std::ranges::none_of(spec.argv, has_line)) all.insert(all.end(), lines.begin(), lines.end());
+    for (const std::string& argument : spec.argv) {
+        if (!has_line(argument) && argument.find("{task}") == std::string::npos) continue;
+        for (std::size_t i = 0; i < tasks.size(); ++i) {
+            std::string& word = all.emplace_back();
+            for (std::string_view rest = argument; !rest.empty() && word.size() < max_path_bytes;) {
+                const bool is_task = rest.starts_with("{task}"), is_line = i < lines.size() && rest.starts_with("{line}");
+                word += is_task ? std::to_string(tasks[i]) : is_line ? lines[i] : std::string(1, rest[0]);
+                rest.remove_prefix(is_task || is_line ? mark_bytes : 1);
+            }
+        }
+    }
+    return all;
+}
+
+/// Returns the stored form of the lines, and sets the tasks and `first_lines`.
+std::string read_lines_option(const std::string& path, array_settings& array, std::vector<std::string>& first_lines) {
     std::ifstream file;
     if (path != "-") file.open(path, std::ios::binary);
     std::istream& in = path == "-" ? std::cin : file;
@@ -41,6 +78,7 @@ std::string read_lines_option(const std::string& path, array_settings& array) {
         if (in.bad() || (path != "-" && !file.is_open())) throw std::system_error(errno, std::generic_category(), "it cannot be read");
         task_lines lines = encode_task_lines(text);
         warn_of_blank_task(text);
+        first_lines = first_task_lines(text);
         array.tasks = lines.tasks.text();
         return std::move(lines.stored);
     } catch (const std::runtime_error& e) {
@@ -75,8 +113,9 @@ job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_optio
         require_rank_support(looking, daemon, spec.settings.ranks_per_host.has_value());
     }
     bundle lines;
+    std::vector<std::string> first_lines;
     if (!options.lines_file.empty()) {
-        const std::string stored = read_lines_option(options.lines_file, spec.settings.array);
+        const std::string stored = read_lines_option(options.lines_file, spec.settings.array, first_lines);
         hasher hash;
         hash.add(stored);
         spec.settings.array.lines = lines.hash = lines.program = hash.finish();
@@ -105,6 +144,8 @@ job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_optio
     for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
     for (const auto& each : spec.settings.outputs) outline.outputs.push_back(each.first);
     bundle files = collect_command_line(spec.argv, options.bundle, outline);
+    if (is_array(spec))
+        warn_of_task_files(find_named_files(arguments_of_first_tasks(spec, first_lines), 0, options.bundle, outline), files);
     spec.program = files.hash;
     spec.blobs = files.parts();
     if (!lines.blobs.empty()) spec.blobs.push_back(lines.hash);
