@@ -201,6 +201,63 @@ def task_files():
         assert not warnings("--files", "in", *words)
 
 
+def neighbours():
+    enter()
+    write("data/a", "beside\n")
+    write("r.sh", '#!/bin/sh\ncat "${0%/*}/data/a"\n')
+    write("r.py", f"#!{sys.executable}\nimport sys\nprint(open(sys.path[0] + '/data/a').read(), end='')\n")
+    library = next(word for word in Path("/proc/self/maps").read_text().split() if "/libm." in word or "/libm-" in word)
+    for script in ("./r.sh", os.path.abspath("r.py")):
+        os.chmod(script, 0o755)
+        for options in (["--files", "data"], ["--working-dir", ".", "--library", library]):
+            assert run("submit", *options, script)[0] == "beside\n"
+    for options in (["--files", "data=."], ["--files", "data", "--exclude", "r.sh"]):
+        assert "r.sh" not in sent(*options, "./r.sh")
+
+
+def omissions():
+    enter()
+    write("data/1/a", "")
+    for words in (["true", "data"], ["true", "--in=./data/"], ["--array", "1-2", "true", "data/{task}"]):
+        assert "are not sent: data/" in warnings(*words), words
+    for options in (["--files", "data/1/a"], ["--working-dir", "."], ["--output", "data"]):
+        assert "not sent" not in warnings(*options, "true", "data"), options
+    assert not warnings("true", os.path.abspath("data"))
+    assert "--env UNSET copies nothing" in warnings("--env", "UNSET", "true")
+    write("defaults", "UNSET=1\n")
+    assert not warnings("--env", "UNSET", "--env-file", "defaults", "--env", "PATH", "true")
+
+
+def editable():
+    enter()
+    venv = Path("../venv").resolve()
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", venv], check=True)
+    write("src/own.py", "")
+    write(next(venv.glob("lib/*/site-packages")) / "own.pth", os.path.abspath("src"))
+    os.environ.update(VIRTUAL_ENV=str(venv), PATH=f"{venv}/bin:{os.environ['PATH']}")
+    for words in (["sh", "-c", "python3"], ["env", "python3"], ["--env", "PATH", "python3"]):
+        assert "'PYTHONPATH=src'" in warnings("--working-dir", ".", *words), words
+        assert not warnings("--working-dir", ".", "--env", "PYTHONPATH=./src/", *words)
+    assert "'PYTHONPATH=src:other'" in warnings("--working-dir", ".", "--env", "PYTHONPATH=other", "python3")
+
+
+def replacements():
+    enter()
+    write("notes", "")
+    write("page", "")
+    files = ["--working-dir", ".", "--exclude", "./notes"]
+    options = [*files, "--env", "A=private", "--cpus", "1", "--overlap", "queue", "--output", "out"]
+    for _ in range(2):
+        assert "drops" not in run(*SCHEDULE, *options, "true")[1]
+    server = [sys.executable, "-m", "http.server", "-b", "127.0.0.1", "{port}"]
+    run("deploy", "--name", "web", "--listen", "0", *files, *server)
+    for command in (SCHEDULE, ["deploy", "--name", "web", "--keep-options"]):
+        assert "sends notes, which the previous" in run(*command, "--dry-run", *files[:2], *server)[1]
+        assert "kept back" not in run(*command, "--dry-run", *files[:3], "n*", *server)[1]
+    errors = run(*SCHEDULE, "true")[1]
+    assert "drops --overlap, --cpus, --files or --working-dir, --env A, --output out;" in errors, errors
+
+
 def check_extras(settings):
     names = ["fast", "unused", "docs", "tool"]
     for name in names:
@@ -219,6 +276,10 @@ def pip_extras():
     enter()
     os.environ.update(PIP_NO_INDEX="1", PIP_FIND_LINKS=os.path.abspath("wheels"))
     check_extras("")
+    project = ["--group", "dev", "--pip", "pyproject.toml", "python", "-V"]
+    assert not warnings(*project)
+    write("poetry.lock", "")
+    assert "poetry.lock is not used" in warnings(*project)
     write("requirements.txt", "")
     assert "pyproject.toml or uv.lock" in refused("--pip", "requirements.txt", "--extra", "gpu", "true")
     write("job.py", '# /// script\n# note = """\n# ///\n# """\n# dependencies = ["tool"]\n# ///\nimport tool\nprint(tool.VALUE)\n')
@@ -233,5 +294,6 @@ def uv_extras():
     subprocess.run(["uv", "lock", "--check"], check=True)
 
 
-CASES = (notices, live_files, changes, own_builds, dry_runs, env_files, exclusions, git_settings, paths, task_files, pip_extras, uv_extras)
+CASES = (notices, live_files, changes, own_builds, dry_runs, env_files, exclusions, git_settings, paths, task_files,
+         neighbours, omissions, editable, replacements, pip_extras, uv_extras)
 run_case({each.__name__: each for each in CASES}[sys.argv[1]])

@@ -2,6 +2,7 @@
 
 #include <peerd/apps/gateway_features.hpp>
 #include <peerd/apps/replica_ports.hpp>
+#include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/workspace.hpp>
 
 #include <covey/sched/blocking.hpp>
@@ -403,12 +404,12 @@ std::set<std::string> replica_host::warnings(const std::string& app) const {
 std::vector<std::string> replica_host::contents_of(const app_build& build) const {
     const std::optional<std::string> path = m_programs.peek(build.program);
     const std::optional<bundle_manifest> manifest = path ? read_manifest(*path) : std::nullopt;
-    if (!manifest) return {};
+    if (!path || !manifest) return {};
     const auto is_extra = [&build](const bundle_manifest::file& file) {
         const auto names_it = [&file](const std::string& word) { return word.ends_with(file.path); };
         return !file.blob.empty() && std::ranges::none_of(build.argv, names_it);
     };
-    std::vector<std::string> contents;
+    std::vector<std::string> contents = read_exclusions(*path);
     if (std::ranges::any_of(manifest->files, is_extra)) contents.emplace_back(build_has_files);
     if (!manifest->layers.empty()) contents.emplace_back(build_has_image);
     return contents;

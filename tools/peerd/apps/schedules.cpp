@@ -1,7 +1,9 @@
 #include <peerd/apps/schedules.hpp>
 
+#include <peerd/apps/schedule_options.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/bundles/exclusions.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/shares.hpp>
@@ -9,6 +11,7 @@
 #include <peerd/records/record_changes.hpp>
 
 #include <covey/call/expose.hpp>
+#include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/util/hex.hpp>
 
@@ -128,6 +131,22 @@ covey::task<void> run_schedules(job_service& service) {
     }
 }
 
+covey::task<std::vector<std::string>> tell_schedule_options(covey::context& ctx, std::string name) {
+    const std::string key = schedule_key(require_submitter(ctx).own(name));
+    auto& service = state_service<job_service>();
+    const record stored = co_await service.records().get(key);
+    if (stored.version == 0) co_return std::vector<std::string>();
+    const auto read = [&] {
+        const schedule_record schedule = decode_schedule(stored.value);
+        const job_spec spec = decode_job(schedule.job).spec;
+        const std::optional<std::string> path = service.files().store().peek(spec.program);
+        std::vector<std::string> all = options_of_schedule(schedule.rule, spec, path ? read_manifest(*path) : std::nullopt);
+        if (path) std::ranges::move(read_exclusions(*path), std::back_inserter(all));
+        return all;
+    };
+    co_return co_await covey::blocking(read);
+}
+
 covey::task<void> check_schedule(covey::context& ctx, std::string name, schedule_rule rule, job_spec spec) {
     const caller who = require_submitter(ctx);
     co_await adopt_schedule(who, name, rule, spec);
@@ -216,6 +235,7 @@ covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx) {
 
 }  // namespace peerd
 
+template struct covey::expose<peerd::tell_schedule_options>;
 template struct covey::expose<peerd::add_schedule>;
 template struct covey::expose<peerd::check_schedule>;
 template struct covey::expose<peerd::run_schedule>;

@@ -1,5 +1,6 @@
 #include <peerd/bundles/bundle.hpp>
 
+#include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/image.hpp>
 #include <peerd/bundles/installed_tools.hpp>
 #include <peerd/bundles/job_sources.hpp>
@@ -50,7 +51,7 @@ public:
         all.has_files = !m_manifest.files.empty() || !m_manifest.layers.empty();
         all.version = m_manifest.version();
         if (all.has_files || !m_manifest.libraries.empty() || !m_manifest.named.empty() || !m_manifest.place.path.empty()) {
-            const std::string encoded = m_manifest.encode();
+            const std::string encoded = with_exclusions(m_manifest.encode(), options.excluded);
             bundle_manifest::decode(encoded);  // the daemons would refuse it for the same reasons
             all.hash = add_data(encoded);
         }

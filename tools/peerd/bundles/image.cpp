@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstdio>
 #include <filesystem>
 #include <fstream>
 #include <stdexcept>
@@ -30,6 +31,19 @@ std::string folder_of_project(const std::string& file, const bundle_options& opt
     const fs::path top = fs::canonical(options.working_directory.empty() ? "." : options.working_directory);
     const std::string inside = fs::canonical(fs::absolute(file).parent_path()).lexically_relative(top);
     return is_contained_path(inside) ? inside : ".";
+}
+
+/// Neither pip nor uv reads these for a pyproject.toml.
+void warn_of_unused_locks(const std::filesystem::path& project) {
+    const auto has = [&project](const char* name) { return std::filesystem::exists(project.parent_path() / name); };
+    if (project.extension() != ".toml" || has("uv.lock")) return;
+    for (const char* const lock : {"poetry.lock", "pdm.lock", "Pipfile.lock", "pixi.lock", "pylock.toml", "requirements.lock"}) {
+        if (!has(lock)) continue;
+        std::fprintf(stderr,
+                     "peerd: warning: %s is not used, so the job may get other versions; give --pip a requirements file with the locked "
+                     "ones, as from `poetry export` or `pip freeze --exclude-editable`\n",
+                     lock);
+    }
 }
 
 /// A program inherits the signals that its wrapper ignores, and an image may have nothing that resets them. So the host's env does that,
@@ -106,6 +120,7 @@ std::shared_ptr<const layered_image> build_image(const bundle_options& options, 
     const std::string list = options.pip.substr(0, options.pip.find('\0'));
     const bool is_project = !list.empty() && images::is_python_project(list);
     if (list != options.pip && !is_project) throw std::runtime_error("extras and groups need --pip with a pyproject.toml or uv.lock");
+    if (is_project) warn_of_unused_locks(list);
     if (!list.empty()) {
         std::vector<std::string> arguments = images::split(options.pip, {"\0", 1});
         arguments[0] = images::absolute_path(list);

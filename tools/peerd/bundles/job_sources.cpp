@@ -1,5 +1,6 @@
 #include <peerd/bundles/job_sources.hpp>
 
+#include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/git_rules.hpp>
 #include <peerd/bundles/named_files.hpp>
 #include <peerd/launch/process.hpp>
@@ -63,10 +64,8 @@ public:
     /// `copied`: the links that become copies of their targets.
     source_chooser(const bundle_options& options, std::set<std::string> copied) : m_copied(std::move(copied)) {
         for (const std::string& each : options.excluded) {
-            // A shell completes paths with "./", which no pattern of git matches.
-            const std::size_t start = each.starts_with('!') ? 1 : 0;
             m_excluded.push_back({each, {}, false});
-            m_excluded.back().rules.add_lines(each.compare(start, 2, "./") == 0 ? std::string(each).erase(start, 1) : each);
+            m_excluded.back().rules.add_lines(rule_of_exclusion(each));
         }
         if (!options.working_directory.empty()) add_working_directory(options.working_directory);
         for (const std::string& each : options.files) add_named_files(each);

@@ -8,6 +8,7 @@
 
 #include <covey/util/tool.hpp>
 
+#include <algorithm>
 #include <cstdio>
 #include <filesystem>
 
@@ -84,6 +85,9 @@ std::vector<std::string> job_environment(const std::vector<std::string>& given) 
             all.push_back(each + "=" + value);
         } else if (each.find('=') != std::string::npos) {
             all.push_back(each);
+        } else if (std::ranges::none_of(given, [&each](const std::string& other) { return other.starts_with(each + "="); })) {
+            std::fprintf(stderr, "peerd: warning: --env %s copies nothing, because it is not set here; export it, or give a value\n",
+                         each.c_str());
         }
     }
     return all;

@@ -78,6 +78,35 @@ void warn_of_original_paths(const std::vector<std::string>& argv, const bundle_o
         list_of_names(found).c_str());
 }
 
+void warn_of_unsent_folders(const std::vector<std::string>& argv, const bundle_options& options, const job_outline& job,
+                            const bundle& sent) {
+    std::set<std::string> folders;
+    for (std::size_t i = 1; i < argv.size(); ++i) {
+        for (const std::string& word : {argv[i], argv[i].substr(argv[i].find('=') + 1)}) {
+            const std::string source = source_of_argument(word, options);
+            std::error_code unreadable;
+            if (word.empty() || word.starts_with('/') || !fs::is_directory(source, unreadable) || fs::is_empty(source, unreadable))
+                continue;
+            const std::string path = (fs::path(word) / "").lexically_normal();
+            if (source != word && !path.starts_with("..")) continue;  // --working-dir reports what it leaves out
+            if (path != "." || (!sent.has_files && job.volumes.empty())) folders.insert(path);
+        }
+    }
+    if (folders.empty()) return;
+    const auto provide = [&folders](const std::string& name, bool has_contents) {
+        const std::string path = name + "/";
+        std::erase_if(folders, [&](const std::string& each) { return path.starts_with(each) || (has_contents && each.starts_with(path)); });
+    };
+    for (const std::string& each : job.volumes) provide(each, true);
+    for (const std::string& each : job.outputs) provide(each, true);
+    for (const sent_item& each : list_contents(sent)) provide(each.name, each.kind == "link");
+    if (folders.empty()) return;
+    std::fprintf(stderr,
+                 "peerd: warning: folders that the arguments name are not sent: %s; use --files or --working-dir, --output for results, or "
+                 "an absolute path on a shared disk\n",
+                 list_of_names(std::vector<std::string>(folders.begin(), folders.end())).c_str());
+}
+
 void warn_of_outer_program(const std::string& word, const bundle_options& options) {
     if (word.find('/') == std::string::npos || path_in_working_directory(word).empty()) return;
     const fs::path inner = source_of_argument(word, options);

@@ -114,6 +114,8 @@ public:
         bundle sent = m_command.empty() ? collect_program(file.empty() || name == m_argv[0] ? m_argv[0] : file, m_options)
                                         : collect_starter_bundle(m_starter.finish(m_command, m_job.environment), m_options);
         warn_of_original_paths(m_argv, m_options, m_job, sent);
+        warn_of_original_modules();
+        warn_of_unsent_folders(m_argv, m_options, m_job, sent);
         return sent;
     }
 
@@ -131,14 +133,29 @@ private:
 
     /// One rule for every language: the program runs among the job's files or the host's, if those have it.
     void find_places(const std::string& file) {
-        if (!m_options.libraries.empty()) return;
-        m_options.executable = file;
-        if (m_options.image.empty()) m_options.installed = describe_tool(m_argv[0], file, m_options.working_directory);
-        if (!has_own_path()) m_options.installed.environment = active_environment();
         const bool is_script = first_line_of_program(file).starts_with("#!");
+        if (!m_options.libraries.empty() && !is_script) return;
+        m_options.executable = file;
+        if (m_options.image.empty() && m_options.libraries.empty())
+            m_options.installed = describe_tool(m_argv[0], file, m_options.working_directory);
+        if (!has_own_path()) m_options.installed.environment = active_environment();
+        if (is_script && m_options.installed.path.empty()) send_beside_files(file);
         if (is_script && !path_in_working_directory(m_argv[0]).empty() && m_argv[0].find('/') != std::string::npos &&
             !path_within(m_options.working_directory, file).empty() && fs::equivalent(file, source_of_argument(m_argv[0], m_options)))
             m_options.named.push_back(m_argv[0]);  // .gitignore may name it
+    }
+
+    /// If --files sends neighbours of the script, `./r.py` is among them as in `python r.py`.
+    void send_beside_files(const std::string& script) {
+        if (!m_options.working_directory.empty() || m_argv[0].find('/') == std::string::npos) return;
+        const auto keeps_path = [](const std::string& each) {
+            std::error_code missing;
+            return !path_within(".", each).empty() || (fs::is_directory(each, missing) && is_contained_path(fs::relative(each).string()));
+        };
+        const std::string name = path_in_working_directory(script.starts_with('/') ? path_within(".", script) : script);
+        const auto holds_it = [&name](const std::string& folder) { return folder == "." || name.starts_with(folder + "/"); };
+        if (name.empty() || std::ranges::any_of(m_job.volumes, holds_it) || std::ranges::any_of(m_job.outputs, holds_it)) return;
+        if (std::ranges::any_of(m_options.files, keeps_path)) m_options.named.push_back(name);
     }
 
     void use_interpreter() {
@@ -183,12 +200,30 @@ private:
             m_starter.name_virtual_environment(active);
         m_starter.choose_interpreter(candidates, name);
         if (python.empty()) return;
+        m_python = python;
         m_starter.compare_python(python);
         const char* const modules = std::getenv("PYTHONPATH");
         if (value_in(m_job.environment, "PYTHONPATH")) return;
         if (modules != nullptr && *modules != '\0')
             std::fputs("peerd: warning: the job does not get your PYTHONPATH; pass it with --env PYTHONPATH\n", stderr);
-        if (!m_options.working_directory.empty()) warn_of_editable_install(python, m_options.working_directory);
+    }
+
+    /// Returns the Python of this machine that the job runs, or finds in its PATH, or an empty text.
+    std::string python_of_job() const {
+        if (!m_python.empty()) return m_python;
+        const bool gets_environment = !m_command.empty() || !m_options.installed.path.empty();
+        if (!gets_environment || fs::path(m_argv[0]).filename() == "uv") return "";  // uv installs the job's copy
+        std::istringstream folders(std::string(value_in(m_job.environment, "PATH").value_or(active_environment())));
+        for (std::string each; std::getline(folders, each, ':');) {
+            if (std::error_code unreadable; each.starts_with('/') && fs::exists(each + "/python3", unreadable)) return each + "/python3";
+        }
+        return "";
+    }
+
+    void warn_of_original_modules() const {
+        if (m_options.working_directory.empty() || m_options.has_image()) return;
+        const std::string python = python_of_job(), modules(value_in(m_job.environment, "PYTHONPATH").value_or(""));
+        if (!python.empty()) warn_of_editable_install(python, m_options.working_directory, modules);
     }
 
     /// As in `./wrapper python train.py`.
@@ -244,6 +279,7 @@ private:
     bundle_options m_options;
     const job_outline& m_job;
     starter_script m_starter;
+    std::string m_python;   // of this machine, if the command or its #! line names one
     std::string m_command;  // empty: there is no starter
 };
 

@@ -36,7 +36,7 @@ bool has_shell_name(const std::string& assignment) {
 
 }  // namespace
 
-void warn_of_editable_install(const std::string& python, const std::string& folder) try {
+void warn_of_editable_install(const std::string& python, const std::string& folder, const std::string& modules) try {
     // An editable install adds to sys.path, or has an import hook with a MAPPING.
     constexpr const char* find_folders =
         "import os, sys\n"
@@ -45,9 +45,11 @@ void warn_of_editable_install(const std::string& python, const std::string& fold
         "found = {os.path.relpath(os.path.realpath(p), os.path.realpath(sys.argv[1])) for p in found\n"
         "         if not p.startswith((sys.prefix + '/lib', sys.base_prefix + '/lib')) and not p.endswith('-packages') and "
         "os.path.isdir(p)}\n"
-        "print(':'.join(sorted(p for p in found if not p.startswith('..'))), end='')";
+        "given = [p for p in sys.argv[2].split(':') if p]\n"
+        "found = sorted(p for p in found - set(map(os.path.normpath, given)) if not p.startswith('..'))\n"
+        "print(':'.join(found and found + given), end='')";
     const std::string found =
-        covey::util::tool({python, "-c", find_folders, folder}, {.variables = {"PYTHONPATH"}, .timeout = std::chrono::seconds(30)})
+        covey::util::tool({python, "-c", find_folders, folder, modules}, {.variables = {"PYTHONPATH"}, .timeout = std::chrono::seconds(30)})
             .finish(python);
     if (found.empty()) return;
     std::fprintf(stderr, "peerd: warning: an editable install makes the job import from your folder instead of its copy; add --env %s\n",

@@ -13,8 +13,9 @@ inline constexpr const char* quiet_starter_variable = "COVEY_TASK_QUIET";
 /// The daemon tells a starter in this variable where the host or the job's files have its script.
 inline constexpr const char* script_place_variable = "COVEY_SCRIPT_PLACE";
 
-/// Warns if that Python imports packages from the folder itself, which a job then prefers to its copy of the folder. Blocks.
-void warn_of_editable_install(const std::string& python, const std::string& folder);
+/// Warns if that Python imports packages from the folder itself, which a job then prefers to its copy of the folder.
+/// `modules` is the job's PYTHONPATH. Blocks.
+void warn_of_editable_install(const std::string& python, const std::string& folder, const std::string& modules);
 
 /// Each step adds lines, in the order of the calls.
 class starter_script {

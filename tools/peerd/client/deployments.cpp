@@ -1,6 +1,7 @@
 // Deploys apps, one or several together.
 #include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/apps/replica_host.hpp>
+#include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/image.hpp>
 #include <peerd/client/apps.hpp>
 #include <peerd/client/running_volumes.hpp>
@@ -163,11 +164,12 @@ void take_previous_options(app_options& options, const deploy_hooks& hooks, cons
 }
 
 /// Files and packages belong to a build, so --keep-options cannot keep them.
-void warn_of_dropped_contents(app_directory& mesh, covey::peer_id daemon, const app_options& options) {
+void warn_of_dropped_contents(app_directory& mesh, covey::peer_id daemon, const app_options& options, const bundle& sent) {
     const bundle_options& given = options.job.bundle;
     const std::vector<std::string> before =
         with_fallback([&] { return ask_daemon(mesh.looking, daemon, records_deadline, tell_app_contents, options.name); },
                       [] { return std::vector<std::string>(); });
+    warn_of_dropped_exclusions(before, given, sent);
     for (const std::string& each : before) {
         const char* const dropped = each == build_has_files && given.files.empty() && given.working_directory.empty()
                                         ? "--files or --working-dir"
@@ -193,11 +195,11 @@ public:
             m_daemon = m_mesh.require_gateway(m_gateways.empty() ? m_mesh.app(name).gateways : m_gateways);
         m_previous = previous_version(m_mesh, m_daemon, m_options);
         if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
-        if (m_previous) warn_of_dropped_contents(m_mesh, m_daemon, m_options);
         if (!m_previous && m_options.keeps_options)
             std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());
         if (m_options.keeps_options) check_deploy_options(m_options);
         m_draft = draft_service(looking, m_daemon, m_options.job, m_options.argv);
+        if (m_previous) warn_of_dropped_contents(m_mesh, m_daemon, m_options, m_draft.files);
     }
 
     /// Returns false if the daemon is too old for its part.

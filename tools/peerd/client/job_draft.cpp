@@ -144,8 +144,11 @@ job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_optio
     for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
     for (const auto& each : spec.settings.outputs) outline.outputs.push_back(each.first);
     bundle files = collect_command_line(spec.argv, options.bundle, outline);
-    if (is_array(spec))
-        warn_of_task_files(find_named_files(arguments_of_first_tasks(spec, first_lines), 0, options.bundle, outline), files);
+    if (is_array(spec)) {
+        const std::vector<std::string> words = arguments_of_first_tasks(spec, first_lines);
+        warn_of_task_files(find_named_files(words, 0, options.bundle, outline), files);
+        warn_of_unsent_folders(words, options.bundle, outline, files);
+    }
     spec.program = files.hash;
     spec.blobs = files.parts();
     if (!lines.blobs.empty()) spec.blobs.push_back(lines.hash);

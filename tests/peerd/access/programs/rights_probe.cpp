@@ -5,6 +5,7 @@
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/app_host.hpp>
 #include <peerd/apps/app_logs.hpp>
+#include <peerd/apps/schedule_options.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/attach/channel.hpp>
@@ -158,6 +159,7 @@ struct probe {
         use("peerd::check_app_request", check_app_request, app_request{mine, {}, {}, {}});
         use("peerd::control_volumes", control_volumes, volume_order{volume_action::commit, mine});
         use("peerd::submit_job", submit_job, spec, true);
+        use("peerd::tell_schedule_options", tell_schedule_options, mine);
         use("peerd::add_schedule", add_schedule, mine, schedule_rule(), spec);
         use("peerd::run_schedule", run_schedule, mine, std::string(), true);
         use("peerd::roll_app", roll_app, app_request{mine, {}, {}, {}});

@@ -56,6 +56,7 @@ covey::command command_of(sandbox_request& request) {
         const std::size_t equals = each.find('=');
         const char* const value = equals != std::string::npos ? each.c_str() + equals + 1 : std::getenv(each.c_str());
         if (value != nullptr) made = made.variable(each.substr(0, equals), value);
+        if (value == nullptr) std::fprintf(stderr, "peerd: warning: --env %s copies nothing, because it is not set here\n", each.c_str());
     }
     return made;
 }
