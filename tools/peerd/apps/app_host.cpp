@@ -416,10 +416,15 @@ covey::task<std::optional<app_version>> tell_app_version(covey::context& ctx, st
 }
 
 covey::task<std::vector<std::string>> tell_app_contents(covey::context& ctx, std::string name) {
+    const std::string stored = require_submitter(ctx).own(name);
     const std::optional<app_version> version = co_await tell_app_version(ctx, std::move(name));
     if (!version) co_return std::vector<std::string>();
     const replica_host& replicas = state_service<app_service>().replicas();
-    const auto read = [&] { return replicas.contents_of(version->build); };
+    const auto read = [&] {
+        std::vector<std::string> contents = replicas.contents_of(version->build);
+        for (const std::string& each : replicas.written_files(stored)) contents.push_back(std::string(replica_has_written) + each);
+        return contents;
+    };
     co_return co_await covey::blocking(read);
 }
 
@@ -428,6 +433,7 @@ std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::strin
     const std::string stored = require_submitter(ctx).own(name);
     app_service& apps = state_service<app_service>();
     std::set<std::string> all = apps.replicas().warnings(stored);
+    for (const std::string& each : apps.prefix_warnings(stored)) all.insert(each);
     if (apps.lacks_token(stored)) all.insert(missing_token_warning);
     if (apps.has_short_token(stored))
         all.insert("the token is short, and could be guessed; use at least 16 random characters, as from `openssl rand -hex 24`");

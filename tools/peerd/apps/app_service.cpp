@@ -2,6 +2,8 @@
 
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/relay/forced_stops.hpp>
+#include <peerd/relay/prefix_checks.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -244,6 +246,17 @@ app_details app_service::details(const std::string& name) const {
     return all;
 }
 
+std::vector<std::string> app_service::prefix_warnings(const std::string& name) const {
+    const std::lock_guard lock(m_mutex);
+    const auto address_of = [this](const app_entry& entry) {
+        const gateway_address* const here = entry.current ? entry.current->gateway_on(m_records.id()) : nullptr;
+        return here != nullptr ? here->listen : std::string();
+    };
+    const std::string own = address_of(entry_of(name));
+    const auto shares_port = [&](const auto& other) { return other.first != name && address_of(other.second) == own; };
+    return relaying::prefix_warnings(name, std::ranges::any_of(m_catalog, shares_port));
+}
+
 // ---- Control
 
 void app_service::control_local(const std::string& name, app& each, time now) {
@@ -354,6 +367,10 @@ void app_service::adopt(app_catalog apps, const record_map& records, std::option
     credentials.refresh(served_versions(apps), std::move(sealed), m_secrets);
     const forwarded_addresses forwarded = m_setup.forward(functions_served_elsewhere(apps, m_records.id()));
     std::unique_lock lock(m_mutex);
+    for (const auto& [name, entry] : apps) {
+        const std::optional<app_definition>& before = entry_of(name).current;
+        if (before && entry.current && before->version_id != entry.current->version_id) relaying::forget_prefix_warnings(name);
+    }
     m_catalog = std::move(apps);
     m_credentials = std::move(credentials);
     if (!std::exchange(m_read_at, steady_ms())) m_setup.changed.set();
@@ -482,6 +499,7 @@ std::size_t app_service::close(time limit) {
         const time elapsed = steady_ms() - began;
         const std::size_t busy = busy_apps(elapsed < successor_wait).size();
         if (busy == 0 || elapsed >= limit) {
+            note_forced_stop_of_all();
             m_replicas.retire([](const replica_report&) { return true; });
             m_access_files.flush();
             return busy;

@@ -58,6 +58,8 @@ public:
         const auto found = m_apps.find(name);
         return found != m_apps.end() && found->second.gateway.lacks_token();
     }
+    /// Returns how the responses that this gateway has seen do not fit the app's --prefix.
+    std::vector<std::string> prefix_warnings(const std::string& name) const;
     const access_files& access_logs() const noexcept { return m_access_files; }
 
     /// Has the scheduled replicas replaced on other daemons.

@@ -31,8 +31,8 @@ bool is_at_loopback(const inet_diag_msg& socket) noexcept {
     return words[2] == 0 ? ntohl(words[3]) == 1 : ntohl(words[2]) == 0xFFFF && ntohl(words[3]) >> 24 == IN_LOOPBACKNET;
 }
 
-/// Adds the inodes of the port's TCP sockets that are not at a loopback address. That of a connection is 0 until it is accepted.
-void add_exposed_sockets(std::vector<std::uint32_t>& inodes, std::uint8_t family, std::uint16_t port, std::uint32_t states) {
+/// Adds the inodes of the port's TCP sockets. That of a connection is 0 until it is accepted.
+void add_sockets(std::vector<std::uint32_t>& inodes, std::uint8_t family, std::uint16_t port, std::uint32_t states, bool with_loopback) {
     const descriptor kernel(socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG));
     struct {
         nlmsghdr head;
@@ -57,7 +57,7 @@ void add_exposed_sockets(std::vector<std::uint32_t>& inodes, std::uint8_t family
                 return;
             }
             const auto& found = *reinterpret_cast<const inet_diag_msg*>(at + sizeof head);
-            if (found.id.idiag_sport == htons(port) && !is_at_loopback(found)) inodes.push_back(found.idiag_inode);
+            if (found.id.idiag_sport == htons(port) && (with_loopback || !is_at_loopback(found))) inodes.push_back(found.idiag_inode);
             at += NLMSG_ALIGN(head.nlmsg_len);
         }
     }
@@ -65,8 +65,8 @@ void add_exposed_sockets(std::vector<std::uint32_t>& inodes, std::uint8_t family
 
 std::vector<std::uint32_t> exposed_sockets(std::uint16_t port, std::uint32_t states) {
     std::vector<std::uint32_t> inodes;
-    add_exposed_sockets(inodes, AF_INET, port, states);
-    add_exposed_sockets(inodes, AF_INET6, port, states);
+    add_sockets(inodes, AF_INET, port, states, false);
+    add_sockets(inodes, AF_INET6, port, states, false);
     return inodes;
 }
 
@@ -149,6 +149,15 @@ bool end_intruders(std::uint16_t port) {
 }
 
 }  // namespace
+
+bool may_have_listener(std::uint16_t port) try {
+    std::vector<std::uint32_t> inodes;
+    add_sockets(inodes, AF_INET, port, 1U << TCP_LISTEN, true);
+    if (inodes.empty()) add_sockets(inodes, AF_INET6, port, 1U << TCP_LISTEN, true);
+    return !inodes.empty();
+} catch (const std::system_error&) {
+    return true;
+}
 
 std::string port_guard::check(std::uint16_t port) try {
     const std::lock_guard lock(m_mutex);

@@ -11,6 +11,9 @@
 
 namespace peerd {
 
+/// Returns false if the kernel says that no TCP socket listens at the port. Unlike a connection, the program does not notice this.
+bool may_have_listener(std::uint16_t port);
+
 /// Thread-safe. It changes only the sockets of this process's descendants.
 class port_guard {
 public:

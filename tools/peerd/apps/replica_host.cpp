@@ -4,6 +4,7 @@
 #include <peerd/apps/replica_ports.hpp>
 #include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/workspace.hpp>
+#include <peerd/relay/forced_stops.hpp>
 
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
@@ -164,8 +165,10 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
         const std::lock_guard lock(m_mutex);
         each->health.check().token = token;
         port = each->health.check().port;
+        each->folder = launch.folder;
     }
     if (launch.has_main) m_tasks.spawn(keep_checking(each));
+    if (launch.has_main) m_tasks.spawn(watch_listener(each, port));
     if (launch.has_main && each->guard) m_tasks.spawn(keep_guarding(each, port));
 }
 
@@ -217,6 +220,27 @@ covey::task<void> replica_host::keep_checking(std::shared_ptr<replica> each) {
         health_result found = co_await m_relay.probe(check);
         if (each->guard && found.has_connected) co_await guard_port(each, check.port);
         if (!note_check(*each, std::move(found))) co_return;
+    }
+}
+
+/// A server may die while the script that has started it lives on.
+covey::task<void> replica_host::watch_listener(std::shared_ptr<replica> each, std::uint16_t port) {
+    health_check connection;
+    connection.port = port;
+    for (bool was_ready = false;;) {
+        co_await covey::schedule_after(1s);
+        bool listens = !was_ready || may_have_listener(port);
+        if (!listens) {
+            const health_result found = co_await m_relay.probe(connection);  // a firewall rule may forward the port
+            listens = found.has_connected;
+        }
+        const std::lock_guard lock(m_mutex);
+        if (each->report.state >= replica_state::stopping || each->health.is_asked_for()) co_return;
+        was_ready = each->report.was_ready;
+        const bool is_closed = !listens && m_relay.users(each->report.address()) == 0;
+        if (each->closed_since && !each->health.period()) enter(*each, is_closed ? replica_state::unhealthy : replica_state::ready);
+        if (!is_closed) each->closed_since.reset();
+        if (is_closed && !each->closed_since) each->closed_since = steady_ms();
     }
 }
 
@@ -286,6 +310,9 @@ std::string replica_host::check_deadline(replica& each, time now) {
                "apply, nor the gateway's other options; let it speak HTTP in clear";
     }
     if (each.report.was_ready) {
+        if (each.closed_since && now - *each.closed_since >= each.ready_limit)
+            return "the program stopped listening, and did not listen again within --ready-limit";
+        if (!health.period()) return {};
         // A program that works may be unable to answer: during a request, or in work that has outlasted one.
         const bool may_be_silent = !health.is_asked_for() && each.report.state == replica_state::unhealthy;
         if (!may_be_silent || !is_suspended(each.report.pid)) each.seen_running = now;
@@ -365,6 +392,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         cause = "this replica was stopped with requests in progress; see peerd deploy --drain-timeout";
     }
     each.is_ending = true;
+    if (is_running) note_forced_stop(each.health.check().port);
     m_runner.end_replica(report.id, report.token, cause.empty() ? "this replica was stopped" : cause);
 }
 
@@ -396,6 +424,8 @@ std::set<std::string> replica_host::warnings(const std::string& app) const {
     for (const auto& [key, each] : m_replicas) {
         if (app_of_replica(key.first) != app || each->report.state >= replica_state::stopping) continue;
         if (!each->exposure.empty()) all.insert(each->exposure);
+        if (each->closed_since && each->report.state == replica_state::unhealthy)
+            all.insert("a replica has stopped listening, and is replaced unless it listens again within --ready-limit");
         if (!each->doubt.empty()) all.insert("build " + std::to_string(each->report.build) + " may not work; at its start, " + each->doubt);
     }
     return all;
@@ -413,6 +443,25 @@ std::vector<std::string> replica_host::contents_of(const app_build& build) const
     if (std::ranges::any_of(manifest->files, is_extra)) contents.emplace_back(build_has_files);
     if (!manifest->layers.empty()) contents.emplace_back(build_has_image);
     return contents;
+}
+
+std::set<std::string> replica_host::written_files(const std::string& app) const {
+    std::set<std::shared_ptr<const workspace>> folders;
+    std::unique_lock lock(m_mutex);
+    for (const auto& [key, folder] : m_workspaces) {
+        if (key.first == app) folders.insert(folder);
+    }
+    for (const auto& [key, each] : m_replicas) {
+        if (app_of_replica(key.first) == app && each->report.was_ready && each->report.state < replica_state::stopping)
+            folders.insert(each->folder.lock());
+    }
+    lock.unlock();
+    std::set<std::string> lists;
+    for (const auto& each : folders) {
+        if (each != nullptr) lists.insert(each->name_new_files());
+    }
+    lists.erase("");
+    return lists;
 }
 
 void replica_host::start_local(job_spec spec) {

@@ -15,6 +15,7 @@ namespace peerd {
 /// What a build has beside its program. @{
 inline constexpr const char* build_has_files = "files";
 inline constexpr const char* build_has_image = "image";
+inline constexpr std::string_view replica_has_written = "written:";  ///< followed by an entry of `written_files`
 /// @}
 inline constexpr const char* stopped_by_app = "its app";
 inline constexpr const char* stopped_for_room = "its app, to make room";  ///< it does not wait for idle sessions
@@ -47,6 +48,8 @@ public:
     void retire(const std::function<bool(const replica_report&)>& is_chosen);
     /// See tell_app_contents. Blocks.
     std::vector<std::string> contents_of(const app_build& build) const;
+    /// Returns a short list for each of the app's working directories that has new files outside volumes. Blocks.
+    std::set<std::string> written_files(const std::string& app) const;
     /// The workspace of a local version outlasts its processes, so that a start after idleness costs only the exec.
     void keep_workspaces(const std::set<std::pair<std::string, std::uint64_t>>& versions);
 
@@ -73,6 +76,8 @@ private:
         std::unique_ptr<port_guard> guard;  // unless its app is open to all
         std::string exposure;               // what that last said
         std::string doubt;                  // about its start
+        std::optional<time> closed_since;   // while it neither listens nor has requests
+        std::weak_ptr<const workspace> folder;
     };
 
     std::shared_ptr<replica> replica_for(const job_spec& spec, std::uint64_t token, bool has_main);
@@ -85,6 +90,7 @@ private:
     covey::task<void> keep_guarding(std::shared_ptr<replica> each, std::uint16_t port);
     void enter(replica& each, replica_state state);
     covey::task<void> keep_checking(std::shared_ptr<replica> each);
+    covey::task<void> watch_listener(std::shared_ptr<replica> each, std::uint16_t port);
     bool note_check(replica& each, health_result found);
 
     job_runner& m_runner;

@@ -4,6 +4,7 @@
 #include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/image.hpp>
 #include <peerd/client/apps.hpp>
+#include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/secrets.hpp>
 #include <peerd/client/volume_client.hpp>
@@ -195,6 +196,7 @@ public:
             m_daemon = m_mesh.require_gateway(m_gateways.empty() ? m_mesh.app(name).gateways : m_gateways);
         m_previous = previous_version(m_mesh, m_daemon, m_options);
         if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
+        if (m_previous) warn_of_written_files(m_mesh, m_daemon, name);
         if (!m_previous && m_options.keeps_options)
             std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());
         if (m_options.keeps_options) check_deploy_options(m_options);
@@ -328,7 +330,11 @@ sent_items check(observer& looking, const app_options& options, const deploy_hoo
 
 deployment roll_back(observer& looking, const std::string& name) {
     app_directory mesh(looking);
-    return roll(mesh, mesh.require_gateway(mesh.app(name).gateways), {name, {}, {}, {}});
+    const covey::peer_id gateway = mesh.require_gateway(mesh.app(name).gateways);
+    warn_of_written_files(mesh, gateway, name);
+    deployment done = roll(mesh, gateway, {name, {}, {}, {}});
+    warn_of_exchanged_options(done.now.app);
+    return done;
 }
 
 std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> all, const deploy_hooks& hooks, bool is_dry_run) {

@@ -1,6 +1,7 @@
 #include <peerd/relay/exchange.hpp>
 
 #include <peerd/relay/http_head.hpp>
+#include <peerd/relay/prefix_checks.hpp>
 
 #include <algorithm>
 #include <charconv>
@@ -66,6 +67,7 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
         m_is_repeatable = m_facts.is_idempotent || (key.reads_body() && (m_is_completion || is_post_to(head, "/embeddings")));
         m_can_retry = m_is_repeatable;
         if (!m_admitted.prefix.empty()) m_host = header_value(head, "host", ",");
+        m_repeats_prefix = !m_admitted.prefix.empty() && has_prefix(target_of(m_replay), m_admitted.prefix);
         client.consume(head.size());
     }
     // The prompt of a chunked body is not awaited, because that may be a stream.
@@ -342,6 +344,7 @@ void exchange::begin_response(std::string_view head, const message_head& respons
     } else {
         m_held += head;
     }
+    check_prefix(head);
     if (m_extras) m_extras->edit_response(m_held);
     m_held_head = m_held.size();
     m_deadline = now() + max_hold_time;
@@ -351,6 +354,16 @@ void exchange::begin_response(std::string_view head, const message_head& respons
     m_response->on_trailer = [this](std::string_view name, std::string_view value) {
         if (name == "grpc-status") m_grpc_status = grpc_status_in(trimmed(value));
     };
+}
+
+void exchange::check_prefix(std::string_view response_head) {
+    const route_options& options = m_router.options();
+    if (options.access.keeps_prefix) check_cookie_paths(options.app, m_held, options.access.prefix, false);
+    if (m_admitted.prefix.empty()) return;
+    check_cookie_paths(options.app, m_held, m_admitted.prefix, true);
+    const std::string location = header_value(response_head, "location", ",");
+    if (const std::size_t path = start_of_own_path(location, m_host); path != std::string::npos)
+        check_redirection(options.app, location.substr(path), m_admitted.prefix, m_repeats_prefix);
 }
 
 void exchange::measure_tokens(std::string_view response_head) {

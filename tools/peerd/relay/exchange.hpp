@@ -43,6 +43,7 @@ private:
     bool forward_response();
     bool read_response_head();
     void begin_response(std::string_view head, const message_head& response);
+    void check_prefix(std::string_view response_head);
     void measure_tokens(std::string_view response_head);
     void deliver_response();
     bool check_end();
@@ -97,6 +98,7 @@ private:
     bool m_is_http2 = false;         // the request
     bool m_is_tls = false;
     bool m_is_stream = false;  // m_connection is one of HTTP/2
+    bool m_repeats_prefix = false;
     bool m_asks_to_close = false;
     bool m_is_connected = false;
     bool m_is_new = false;  // the replica counts the connection as one without a response

@@ -23,7 +23,8 @@ bool is_hop_field(const field_cursor& field, std::string_view connection) noexce
     return has_member(connection, field.name) && !field.is_any_of({"content-length", "transfer-encoding", "host"});
 }
 
-/// Returns where the path begins in a `Location` at that host, or npos.
+}  // namespace
+
 std::size_t start_of_own_path(std::string_view location, std::string_view host) noexcept {
     if (location.starts_with('/')) return location.starts_with("//") ? location.npos : 0;
     for (const std::string_view scheme : {"http://", "https://"}) {
@@ -34,12 +35,9 @@ std::size_t start_of_own_path(std::string_view location, std::string_view host) 
     return location.npos;
 }
 
-/// Takes a path, which may have a query or a fragment.
 bool has_prefix(std::string_view target, std::string_view prefix) noexcept {
     return target.starts_with(prefix) && (target.size() == prefix.size() || target.find_first_of("/?#", prefix.size()) == prefix.size());
 }
-
-}  // namespace
 
 protocol protocol_of(std::string_view input) {
     constexpr std::string_view http2_preface = "PRI * HTTP/2.0\r\n";

@@ -35,6 +35,11 @@ std::string_view target_of(std::string_view request_head) noexcept;
 /// Returns the joined values of all headers of that name.
 std::string header_value(std::string_view head, std::string_view name, std::string_view separator);
 
+/// Returns where the path begins in a `Location` at that host, or npos.
+std::size_t start_of_own_path(std::string_view location, std::string_view host) noexcept;
+/// Takes a path, which may have a query or a fragment.
+bool has_prefix(std::string_view target, std::string_view prefix) noexcept;
+
 /// Returns the decoded value of a query's parameter.
 std::string query_value(std::string_view query, std::string_view name);
 

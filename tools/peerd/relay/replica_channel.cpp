@@ -1,5 +1,6 @@
 #include <peerd/relay/replica_channel.hpp>
 
+#include <peerd/relay/forced_stops.hpp>
 #include <peerd/relay/sockets.hpp>
 
 #include <covey/util/backoff.hpp>
@@ -18,7 +19,8 @@ replica_channel::replica_channel(activity& owner, std::uint16_t port, std::share
       m_port(port),
       m_target(std::move(replica)),
       m_queue(&m_target->waiting),
-      m_entry(m_queue->insert(m_queue->end(), &owner)) {}
+      m_entry(m_queue->insert(m_queue->end(), &owner)),
+      m_forced_stops(forced_stops(port)) {}
 
 bool replica_channel::is_established() {
     if (!m_entry) return true;
@@ -34,6 +36,13 @@ bool replica_channel::is_established() {
     }
     has_failed() ? owner.wake() : owner.wake_by(m_next_attempt);
     return false;
+}
+
+/// Other protocols mark their own end, and a reset could discard that mark.
+void replica_channel::on_received(std::string_view bytes) {
+    m_is_upgraded = m_is_upgraded || bytes.starts_with("HTTP/1.1 101 ");
+    if (bytes.empty() && forced_stops(m_port) != m_forced_stops && !m_is_upgraded && !m_target->facts.is_opaque()) return fail();
+    channel::on_received(bytes);
 }
 
 void replica_channel::leave_queue() noexcept {

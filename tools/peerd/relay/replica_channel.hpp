@@ -26,12 +26,15 @@ public:
     const replica_facts* facts() const noexcept override { return &m_target->facts; }
 
 private:
+    void on_received(std::string_view bytes) override;
     void leave_queue() noexcept;
 
     std::uint16_t m_port;
     std::shared_ptr<target> m_target;
     queue* m_queue;
     std::optional<queue::iterator> m_entry;
+    unsigned m_forced_stops;  // of its port, when it was made
+    bool m_is_upgraded = false;
     unsigned m_attempts = 0;
     clock::time_point m_next_attempt;
 };

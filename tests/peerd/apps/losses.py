@@ -1,0 +1,146 @@
+"""What an app loses reaches its owner or its client: losses.py CASE"""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import urllib.parse
+from pathlib import Path
+
+from deployments import attempt
+from gateways import GUARDED, running, start_daemon, status_of
+from harness import cleanup, peerd, run_case, skip, until
+from replicas import start
+
+
+def said(*arguments):
+    result = attempt(*arguments)
+    assert result.returncode == 0, result
+    return result.stderr
+
+
+def deploy(*options, name="web", script='exec "$@"'):
+    shutil.copy(Path(__file__).with_name("losses_app.py"), "app.py")
+    return said("deploy", "--name", name, *options, "--files", "app.py", "--", "/bin/sh", "-c", script, "sh", sys.executable, "app.py")
+
+
+def curl(*arguments):
+    return [shutil.which("curl") or skip("it needs curl"), "-sfN", "-m", "200", "--noproxy", "*", *arguments]
+
+
+def get(url, *options):
+    return subprocess.check_output(curl(url, *options), text=True).strip()
+
+
+def protocols(url):
+    if subprocess.run(curl(url, "--http2-prior-knowledge"), capture_output=True, check=False).returncode == 0:
+        return ["--http1.1", "--http2-prior-knowledge"]
+    print("HTTP/2 is left out, because curl or peerd lacks it")
+    return ["--http1.1"]
+
+
+def warnings(name="web"):
+    return "\n".join(status_of(name)["warnings"])
+
+
+def rollback():
+    start_daemon()
+    deploy(*GUARDED, "--public", "/*", "--env", "A=private")
+    deploy(*GUARDED, "--access-log")
+    peerd("app", "scale", "web", "--min", "2", "--max", "4")
+    first, second = "--public /*, --env A\n", "--min 2, --max 4, --access-log\n"
+    for restored, dropped in ((first, second), (second, first)):
+        text = said("app", "rollback", "web")
+        assert "restores " + restored in text and "drops " + dropped in text and "private" not in text, text
+    deploy("--keep-options")
+    assert "warning" not in said("app", "rollback", "web")
+
+
+def files():
+    start("ab")
+    deploy("--on", "a")
+    url = status_of("web")["url"]
+    assert "has written" not in deploy()
+    get(url + "/write/one")
+    assert "has written one," in said("app", "rollback", "web")
+    get(url + "/write/two")
+    assert "has written" not in said("app", "scale", "web", "--min", "1")
+    assert "has written two," in said("app", "scale", "web", "--max", "2")
+    deploy("--where", "name=b", "--min", "1", "--volume", "state=data")
+    get(url + "/write/data/kept")
+    get(url + "/write/three")
+    assert "has written three, which" in deploy("--keep-options")
+
+
+def listener():
+    start_daemon()
+    wrapper = '"$@"; sleep 600'
+    deploy("--min", "1", "--ready-limit", "20", name="local", script=wrapper)
+    deploy("--min", "1", "--max", "2", "--ready-limit", "20", name="scheduled", script=wrapper)
+    deploy("--min", "1", "--ready-limit", "600", script=f'"$@"; until [ -e "{Path.cwd()}/again" ]; do sleep 1; done; exec "$@"')
+    kept = running("web", 1)
+    urls = {name: status_of(name)["url"] for name in ("local", "scheduled", "web")}
+    for url in urls.values():
+        os.kill(int(get(url)), signal.SIGKILL)
+    until(warnings, lambda text: "has stopped listening" in text)
+    assert status_of("web")["state"] == "unhealthy"
+    Path("again").touch()
+    assert {int(get(urls.pop("web")))} == kept
+    for name, url in urls.items():
+        assert get(url).isdigit()
+        until(lambda name=name: peerd("app", "logs", name), lambda log: "stopped listening" in log)
+
+
+def cut():
+    start("ab")
+    deploy("--on", "a", "--drain-timeout", "1")
+    url = status_of("web")["url"]
+    for change in (lambda: deploy("--keep-options", "--where", "name=b"), lambda: peerd("app", "rollback", "web")):
+        clients = [subprocess.Popen(curl(url + "/unfinished", each), stdout=subprocess.PIPE) for each in protocols(url)]
+        for client in clients:
+            cleanup.callback(client.kill)
+            assert client.stdout and client.stdout.readline()
+        change()
+        for client in clients:
+            assert client.wait(250) in (18, 56, 92), client  # partial, or a reset of the connection or the stream
+        assert get(url).isdigit()
+
+
+def cookies():
+    start_daemon()
+    deploy("--prefix", "/web")
+    url = status_of("web")["url"]
+
+    def set_cookie(text, *options, at=url):
+        return get(at + "/?" + urllib.parse.urlencode({"Set-Cookie": text}), "-i", *options).lower().count("set-cookie:")
+
+    for protocol in protocols(url + "/"):
+        jar = [protocol, "-b", "jar", "-c", "jar"]
+        assert set_cookie("a=1; Path=/unused; path=/auth; HttpOnly", *jar) == 2
+        assert (get(url + "/auth/cookies", *jar), get(url + "/cookies", *jar)) == ("a=1", "None")
+        set_cookie("a=; Path=/auth; Max-Age=0", *jar)
+        assert get(url + "/auth/cookies", "-b", "jar") == "None"
+    for text in ("path=/auth", "a=1; Path=/web", "a=1; Path=/web/auth", "a=1; Path=", "session=private; Path=/"):
+        assert set_cookie(text) == 1
+    assert not warnings()
+    deploy("--prefix", "/other", "--keep-prefix", "--listen", urllib.parse.urlsplit(url).netloc, name="other")
+    assert "cookie session for" in warnings() and not warnings("other")
+    set_cookie("id=1; Path=/", at=status_of("other")["url"])
+    assert "cookie id for" in warnings("other")
+
+
+def redirections():
+    start_daemon()
+    for doubtful in ("/docs?Location=/docs/", "/a?Location=/a/"):
+        deploy("--prefix", "/docs")
+        url = status_of("web")["url"]
+        get(url + "/a?Location=/docs/a/")
+        get(url + "/docs?Location=/docs/docs/")
+        assert not warnings()
+        get(url + doubtful)
+        assert "wrong page" in warnings()
+
+
+if __name__ == "__main__":
+    run_case({case.__name__: case for case in (rollback, files, listener, cut, cookies, redirections)}[sys.argv[1]])

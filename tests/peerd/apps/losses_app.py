@@ -1,0 +1,26 @@
+"""The app of losses.py. It answers with its pid and no length, and returns the query's parameters as headers."""
+
+import http.server
+import os
+import socketserver
+import time
+import urllib.parse
+from pathlib import Path
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        path, _, query = self.path.partition("?")
+        if path.startswith("/write/"):
+            Path(path.removeprefix("/write/")).write_text("text")
+        self.send_response(404 if path.startswith("/v2") else 200)
+        for name, value in urllib.parse.parse_qsl(query):
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(f"{self.headers['Cookie'] if path.endswith('/cookies') else os.getpid()}\n".encode())
+        if path == "/unfinished":
+            time.sleep(600)
+
+
+socketserver.ThreadingTCPServer.allow_reuse_address = True
+socketserver.ThreadingTCPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()

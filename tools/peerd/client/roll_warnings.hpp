@@ -1,0 +1,13 @@
+// Says on standard error what an app loses in a deployment, a rollback or a change of its limits.
+#pragma once
+
+#include <peerd/client/app_directory.hpp>
+
+namespace peerd::client {
+
+/// Names the files that the app's replicas have written outside volumes. Call it before they are replaced.
+void warn_of_written_files(app_directory& mesh, covey::peer_id gateway, const std::string& name);
+/// Names the settings that differ between the two builds of an app that has been rolled back.
+void warn_of_exchanged_options(const app_definition& app);
+
+}  // namespace peerd::client
