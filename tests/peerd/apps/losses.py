@@ -9,7 +9,7 @@ import urllib.parse
 from pathlib import Path
 
 from deployments import attempt
-from gateways import GUARDED, running, start_daemon, status_of
+from gateways import GUARDED, certify, running, start_daemon, status_of
 from harness import cleanup, peerd, run_case, skip, until
 from replicas import start
 
@@ -142,5 +142,72 @@ def redirections():
         assert "wrong page" in warnings()
 
 
+def returned(url, location, *options):
+    """Returns what the client gets for a Location, in which the app replaces {VARIABLE}."""
+    head = get(url + "/?" + urllib.parse.urlencode({"Location": location}), "-ki", "-H", "Status: 302", *options)
+    return next(line.partition(" ")[2] for line in head.splitlines() if line.lower().startswith("location:"))
+
+
+def addresses():
+    start("ab")
+    deploy("--on", "a", "--prefix", "/p", *certify("web"))
+    deploy("--on", "a", "--where", "name=b", name="far")
+    for name in ("web", "far"):
+        url = status_of(name)["url"]
+        for own in ("127.0.0.1:{PORT}", "localhost:{PORT}", urllib.parse.urlsplit(url).netloc):
+            for options in (["--get"], ["--http1.1", "-d", "a"], ["-d", "a" * 30000]):
+                assert returned(url, f"http://{own}/docs/?a", *options) == url + "/docs/?a"
+        for other in ("http://localhost:9/callback", "https://127.0.0.1:9/"):
+            assert returned(url, other) == other
+        assert not warnings(name)
+        assert returned(url, "http://127.0.0.1/") == "http://127.0.0.1/"
+        assert "without the gateway's port" in warnings(name)
+
+
+def variables():
+    start_daemon()
+    peerd("secret", "set", "X", stdin="hidden")
+    both = ["--env", "X=plain", "--secret", "X"]
+    for options, value in ((both, "hidden"), (both[:2], "plain"), (both[2:], "hidden")):
+        assert ("--env X has no effect" in deploy("--keep-options", *options)) == (options == both)
+        assert returned(status_of("web")["url"], "{X}") == value
+    assert "--env X has no effect" in said("submit", *both, "--", "/bin/sh", "-c", 'test "$X" = hidden')
+    deploy(*GUARDED)
+    assert "has no effect" in deploy("--keep-options", "--env", "COVEY_HTTP_TOKEN=plain")
+
+
+def background():
+    start_daemon()
+    for options, may_stop in ((["--min", "1"], False), (["--idle", "1"], True)):
+        deploy(*options)
+        assert not warnings()
+        get(status_of("web")["url"], "-H", "Status: 202")
+        assert ("202 Accepted" in warnings()) == may_stop
+    until(lambda: peerd("app", "logs", "web"), lambda log: "ends any background work" in log)
+
+
+def late_options():
+    start_daemon()
+    for command, option in ((["deploy", "--name", "web"], "--token-secret"), (["submit"], "--gpus")):
+        for words in ([option, "1"], [option + "=1"]):
+            assert option + " follows the program" in said(*command, "--dry-run", "/bin/true", *words)
+        assert "follows" not in said(*command, "--dry-run", "--", "/bin/true", option, "1")
+        assert "follows" not in said(*command, "--dry-run", "/bin/true", "--host", "a", "--own", "--dry-run")
+
+
+def model_pages():
+    start_daemon()
+    page = "http://localhost:3000"
+    deploy("--model", "private", name="other")
+    url = status_of("other")["url"]
+    deploy("--model", "shared", "--cors-origin", page, "--listen", urllib.parse.urlsplit(url).netloc)
+    for path in ("/v1/models", "/v1/models/shared", "/v1/models/private", "/chat?model=none"):
+        text = get(url + path, "-i", "--no-fail", "-H", "Origin: " + page)
+        assert "Allow-Origin: " + page in text and "private" not in text, text
+        assert "Allow-Origin" not in get(url + path, "-i", "--no-fail", "-H", "Origin: http://localhost:9")
+    assert "private" in get(url + "/v1/models")
+
+
 if __name__ == "__main__":
-    run_case({case.__name__: case for case in (rollback, files, listener, cut, cookies, redirections)}[sys.argv[1]])
+    cases = (rollback, files, listener, cut, cookies, redirections, addresses, variables, background, late_options, model_pages)
+    run_case({case.__name__: case for case in cases}[sys.argv[1]])

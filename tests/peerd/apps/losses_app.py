@@ -13,13 +13,17 @@ class Handler(http.server.BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         if path.startswith("/write/"):
             Path(path.removeprefix("/write/")).write_text("text")
-        self.send_response(404 if path.startswith("/v2") else 200)
+        self.send_response(404 if path.startswith("/v2") else int(self.headers.get("Status", 200)))
         for name, value in urllib.parse.parse_qsl(query):
-            self.send_header(name, value)
+            self.send_header(name, value.format_map(os.environ))
         self.end_headers()
         self.wfile.write(f"{self.headers['Cookie'] if path.endswith('/cookies') else os.getpid()}\n".encode())
         if path == "/unfinished":
             time.sleep(600)
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.do_GET()
 
 
 socketserver.ThreadingTCPServer.allow_reuse_address = True

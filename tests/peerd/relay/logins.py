@@ -74,7 +74,7 @@ def challenge():
     relay("app", "web", f"token={TOKEN}")
     for headers, is_browser in (("User-Agent: git/2.39\r\n", False), ("Accept: text/html, */*\r\n", False), (basic("wrong"), False),
                                 ("User-Agent: Mozilla/5.0 (KHTML, like Gecko)\r\n", True), (fetched("none", "navigate", "document"), True)):
-        assert re.findall(r"WWW-Authenticate: (\w+)", own_head(relay, headers=headers)) == (["Bearer"] if is_browser else ["Bearer", "Basic"])
+        assert re.findall(r"WWW-Authenticate: (\w+)", own_head(relay, headers=headers)) == (["Bearer"] if is_browser else ["Basic", "Bearer"])
 
 
 def logout():

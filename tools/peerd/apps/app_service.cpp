@@ -4,6 +4,7 @@
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/relay/forced_stops.hpp>
 #include <peerd/relay/prefix_checks.hpp>
+#include <peerd/relay/response_checks.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -254,7 +255,13 @@ std::vector<std::string> app_service::prefix_warnings(const std::string& name) c
     };
     const std::string own = address_of(entry_of(name));
     const auto shares_port = [&](const auto& other) { return other.first != name && address_of(other.second) == own; };
-    return relaying::prefix_warnings(name, std::ranges::any_of(m_catalog, shares_port));
+    std::vector<std::string> all = relaying::prefix_warnings(name, std::ranges::any_of(m_catalog, shares_port));
+    const app_entry& own_entry = entry_of(name);
+    if (!own_entry.current) return all;
+    const app_version& version = own_entry.current->versions.front();
+    const bool scales_down = version.options.min < version.options.max && (version.options.max > 1 || version.build.idle_s != 0);
+    for (const std::string& each : relaying::response_warnings(name, scales_down)) all.push_back(each);
+    return all;
 }
 
 // ---- Control
@@ -369,7 +376,10 @@ void app_service::adopt(app_catalog apps, const record_map& records, std::option
     std::unique_lock lock(m_mutex);
     for (const auto& [name, entry] : apps) {
         const std::optional<app_definition>& before = entry_of(name).current;
-        if (before && entry.current && before->version_id != entry.current->version_id) relaying::forget_prefix_warnings(name);
+        if (before && entry.current && before->version_id != entry.current->version_id) {
+            relaying::forget_prefix_warnings(name);
+            relaying::forget_response_warnings(name);
+        }
     }
     m_catalog = std::move(apps);
     m_credentials = std::move(credentials);

@@ -391,6 +391,8 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         if (now - each.deadline < limit || is_leaving) return;
         cause = "this replica was stopped with requests in progress; see peerd deploy --drain-timeout";
     }
+    if (cause.empty() && is_surplus)
+        cause = "this replica was stopped for lack of requests, which ends any background work; see peerd deploy --min and --idle";
     each.is_ending = true;
     if (is_running) note_forced_stop(each.health.check().port);
     m_runner.end_replica(report.id, report.token, cause.empty() ? "this replica was stopped" : cause);

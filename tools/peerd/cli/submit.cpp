@@ -6,6 +6,7 @@
 #include <peerd/attach/terminal_client.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/json_results.hpp>
+#include <peerd/cli/late_options.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/rank_spread.hpp>
 #include <peerd/jobs/job_arrays.hpp>
@@ -189,7 +190,10 @@ std::vector<std::string> program_arguments(const CLI::App& command) {
     std::vector<std::string> argv = words_of_program(command);
     if (!argv.empty() && argv[0] == "--") argv.erase(argv.begin());
     const bool has_program = !argv.empty() && !argv[0].empty();
-    if (has_program && argv[0][0] != '-') return argv;
+    if (has_program && argv[0][0] != '-') {
+        warn_of_late_options(command);
+        return argv;
+    }
     throw_misuse((has_program ? "unknown option " + argv[0] : "no program to run") +
                  "; the program and its arguments follow the options (see --help)");
 }

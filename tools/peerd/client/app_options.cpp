@@ -1,6 +1,7 @@
 #include <peerd/client/app_options.hpp>
 
 #include <peerd/bundles/local_program.hpp>
+#include <peerd/client/hidden_variables.hpp>
 
 #include <algorithm>
 
@@ -97,6 +98,7 @@ void carry_secrets(setting_carrier& carry, app_options& options, const app_versi
     std::vector<std::string> others = previous.build.secrets;
     const std::string token = previous.secret_of_token();
     std::erase(others, token);
+    if (carry.keeps) std::erase_if(others, [&options](const std::string& each) { return sets_variable_of(options.job.environment, each); });
     const bool has_token = own || !find_token_secret(options.build.secrets).empty();
     carry.list("--secret", options.build.secrets, others, secret_variable);
     if (token.empty() || has_token || !carry.take((before.token_secret ? "--token-secret " : "--secret ") + token)) return;
@@ -105,10 +107,12 @@ void carry_secrets(setting_carrier& carry, app_options& options, const app_versi
 }
 
 /// Some variables are copied from the command's own without being named.
-void carry_variables(setting_carrier& carry, std::vector<std::string>& now, std::vector<std::string> before) {
+void carry_variables(setting_carrier& carry, app_options& options, std::vector<std::string> before) {
+    for (const std::string& secret : options.build.secrets)
+        std::erase_if(before, [&](const std::string& each) { return carry.keeps && name_before_sign(each) == secret_variable(secret); });
     for (const std::string& copied : job_environment({}))
         std::erase_if(before, [&copied](const std::string& each) { return variable_name(each) == variable_name(copied); });
-    carry.list("--env", now, before, name_before_sign);
+    carry.list("--env", options.job.environment, before, name_before_sign);
 }
 
 void carry_volumes(setting_carrier& carry, job_settings& now, const job_settings& before) {
@@ -151,7 +155,7 @@ std::vector<std::string> carry_over(app_options& options, const app_version& pre
     carry.value("--drain-timeout", now.replica.drain_timeout_s, before.replica.drain_timeout_s);
     carry.value("--stop-grace", now.stop_grace_s, before.stop_grace_s);
     if (carry.keeps && !now.replica.health_timeout_s) now.replica.health_timeout_s = before.replica.health_timeout_s;
-    carry_variables(carry, options.job.environment, previous.build.environment);
+    carry_variables(carry, options, previous.build.environment);
     if (before.replica.shares_gateway_gpus) carry_gateway_gpus(carry, options, gateways);
     return std::move(carry.dropped);
 }

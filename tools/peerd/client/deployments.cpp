@@ -4,6 +4,7 @@
 #include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/image.hpp>
 #include <peerd/client/apps.hpp>
+#include <peerd/client/hidden_variables.hpp>
 #include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/secrets.hpp>
@@ -135,6 +136,7 @@ void check_deploy_options(const app_options& options) {
             std::fprintf(stderr, "peerd: warning: --public %s has no effect, because the kept prefix is part of every path\n",
                          printable(each).c_str());
     }
+    warn_of_hidden_variables(options.job.environment, options.build.secrets);
     const auto sets_token = [](const std::string& each) { return variable_name(each) == token_secret; };
     if (std::ranges::any_of(options.job.environment, sets_token) && !has_token)
         std::fputs("peerd: warning: the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env\n", stderr);

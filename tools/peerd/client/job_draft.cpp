@@ -4,6 +4,7 @@
 #include <peerd/bundles/named_files.hpp>
 #include <peerd/bundles/path_warnings.hpp>
 #include <peerd/bundles/scripts.hpp>
+#include <peerd/client/hidden_variables.hpp>
 #include <peerd/client/secrets.hpp>
 #include <peerd/client/volume_client.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
@@ -152,6 +153,7 @@ job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_optio
     spec.program = files.hash;
     spec.blobs = files.parts();
     if (!lines.blobs.empty()) spec.blobs.push_back(lines.hash);
+    warn_of_hidden_variables(options.environment, spec.settings.secrets);
     return {std::move(spec), std::move(files), std::move(lines), options.keeps_volume_versions};
 }
 

@@ -101,7 +101,8 @@ void add_basic_challenge(std::string& response, std::string_view head) {
     // Every browser names that engine. Other clients, such as PowerShell, begin with "Mozilla" too.
     const bool is_browser = header_value(head, "user-agent", ",").find("Gecko") != std::string::npos ||
                             !header_value(head, "sec-fetch-site", ",").empty() || is_login(head);
-    if (!is_browser) insert_fields(response, "WWW-Authenticate: Basic realm=\"covey\"\r\n");
+    // Registry clients follow the first challenge, and for Bearer they need the address of a token server.
+    if (!is_browser) response.insert(response.find(crlf) + crlf.size(), "WWW-Authenticate: Basic realm=\"covey\"\r\n");
 }
 
 std::string logout_response(std::string_view head, std::string_view app, const access_rules& rules) {

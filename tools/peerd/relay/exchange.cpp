@@ -2,6 +2,7 @@
 
 #include <peerd/relay/http_head.hpp>
 #include <peerd/relay/prefix_checks.hpp>
+#include <peerd/relay/response_checks.hpp>
 
 #include <algorithm>
 #include <charconv>
@@ -318,6 +319,8 @@ bool exchange::read_response_head() {
     if (response.status / 100 == 1) {
         send_to_client(head);
         m_response = message_reader::for_response(m_facts.is_head);
+    } else if (needs_response_check(response.status)) {
+        begin_response(checked_head(head), response);
     } else {
         begin_response(head, response);
     }
@@ -354,6 +357,17 @@ void exchange::begin_response(std::string_view head, const message_head& respons
     m_response->on_trailer = [this](std::string_view name, std::string_view value) {
         if (name == "grpc-status") m_grpc_status = grpc_status_in(trimmed(value));
     };
+}
+
+std::string exchange::checked_head(std::string_view response_head) const {
+    const route_options& options = m_router.options();
+    const auto* const hop = dynamic_cast<const hop_channel*>(m_connection.get());
+    const answered_request asked{.app = options.app,
+                                 .head = m_sent_head.empty() ? m_replay : m_sent_head,
+                                 .kept_prefix = options.access.keeps_prefix ? std::string_view(options.access.prefix) : std::string_view(),
+                                 .replica_port = hop != nullptr ? hop->replica_port() : m_ticket.replica()->local_port(),
+                                 .is_tls = m_is_tls};
+    return checked_response_head(response_head, asked);
 }
 
 void exchange::check_prefix(std::string_view response_head) {
@@ -440,6 +454,13 @@ void exchange::account_for_replay() noexcept {
 void exchange::forbid_retry() noexcept {
     m_can_retry = m_is_repeatable = false;
     m_router.counts().replay_bytes -= std::exchange(m_accounted, 0);
+    if (m_status == 0 && m_sent_head.empty()) {
+        m_sent_head.swap(m_replay);
+        if (m_sent_head.size() > small_replay_bytes) {
+            m_sent_head.resize(std::min(m_sent_head.size(), m_sent_head.find("\r\n\r\n")));
+            m_sent_head.shrink_to_fit();
+        }
+    }
     covey::http::detail::release(m_replay);
     m_sent = 0;
 }

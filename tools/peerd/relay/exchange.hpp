@@ -43,6 +43,7 @@ private:
     bool forward_response();
     bool read_response_head();
     void begin_response(std::string_view head, const message_head& response);
+    std::string checked_head(std::string_view response_head) const;
     void check_prefix(std::string_view response_head);
     void measure_tokens(std::string_view response_head);
     void deliver_response();
@@ -76,6 +77,7 @@ private:
     std::string m_host;                        // only of a request with a prefix
     message_head m_facts;                      // of the request
     std::string m_replay;                      // the request so far, until it has been sent and cannot be retried
+    std::string m_sent_head;                   // begins with the request's head once m_replay no longer does
     std::string m_held;                        // response bytes that the client has not been sent
     std::size_t m_sent = 0;                    // of m_replay, on this connection
     std::size_t m_accounted = 0;               // in the router's replay_bytes

@@ -1,5 +1,7 @@
 #include <peerd/relay/hop_channel.hpp>
 
+#include <charconv>
+
 namespace peerd::relaying {
 
 namespace {
@@ -90,6 +92,7 @@ void hop_channel::on_frame(hop_frame kind, std::string_view payload) {
         case hop_frame::withdrawn: m_is_withdrawn = true; break;
         case hop_frame::heartbeat: m_has_heartbeat = true; break;
         case hop_frame::session: m_sessions.emplace_back(payload); break;
+        case hop_frame::port: std::from_chars(payload.data(), payload.data() + payload.size(), m_replica_port); break;
     }
 }
 

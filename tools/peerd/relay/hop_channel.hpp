@@ -23,6 +23,7 @@ enum class hop_frame : std::uint8_t {
     withdrawn = 5,  ///< close this connection after the request in progress
     heartbeat = 6,  ///< the accepting daemon returns it
     session = 7,    ///< from the dialling daemon: a key, a session_event and a replica's id. Each is answered in order, with its result
+    port = 8,       ///< before `opened`: the port at which the replica listens, in decimal
 };
 
 using hop_keys = std::shared_ptr<const covey::net::tls_context>;
@@ -38,7 +39,12 @@ public:
     bool is_authenticated() const noexcept { return m_tls.status() == covey::net::tls_session::state::open; }
     /// Frames wait for the handshake.
     void send_frame(hop_frame kind, std::string_view payload = {});
-    void send_opened(const replica_facts& facts) { send_frame(hop_frame::opened, static_cast<char>(facts.protocol) + facts.token); }
+    void send_opened(const replica_facts& facts, std::uint16_t port) {
+        add_frame(hop_frame::port, std::to_string(port));
+        send_frame(hop_frame::opened, static_cast<char>(facts.protocol) + facts.token);
+    }
+    /// Returns 0 if the other daemon has not told it.
+    std::uint16_t replica_port() const noexcept { return m_replica_port; }
     /// Returns the id from the `open` frame, or an empty string.
     const std::string& wanted_replica() const noexcept { return m_wanted_replica; }
     /// Returns true if a heartbeat has arrived since the last call.
@@ -65,6 +71,7 @@ private:
     std::vector<std::string> m_sessions;
     std::optional<replica_facts> m_facts;
     std::size_t m_handshake_bytes = 0;
+    std::uint16_t m_replica_port = 0;
     bool m_is_opened = false;
     bool m_is_withdrawn = false;
     bool m_has_heartbeat = false;

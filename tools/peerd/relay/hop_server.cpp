@@ -83,7 +83,7 @@ private:
         m_replica->transfer();
         if (m_replica->has_failed()) return finish();
         m_is_opened = m_replica->is_established();
-        if (m_is_opened) m_hop.send_opened(*m_replica->facts());
+        if (m_is_opened) m_hop.send_opened(*m_replica->facts(), m_offer->port());
     }
 
     bool relay() {

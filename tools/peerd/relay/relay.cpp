@@ -3,6 +3,7 @@
 #include <peerd/relay/health_probe.hpp>
 #include <peerd/relay/hop_server.hpp>
 #include <peerd/relay/prefix_checks.hpp>
+#include <peerd/relay/response_checks.hpp>
 #include <peerd/relay/shared_port.hpp>
 #include <peerd/relay/token_meter.hpp>
 
@@ -44,6 +45,7 @@ bool relay_reads_http2() noexcept {
 
 void remove_app_metrics(const std::string& app) {
     relaying::forget_prefix_warnings(app);
+    relaying::forget_response_warnings(app);
     relaying::token_metrics::remove(app);
     relaying::request_metrics::remove(app);
 }

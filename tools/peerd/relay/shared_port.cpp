@@ -100,6 +100,20 @@ struct shared_port::request {
         return result;
     }
     admission decide(router& app) const { return decide(app, app.options().access.prefix); }
+
+    /// Completes a response that the gateway gives for several apps. A page may read it if one of them allows that.
+    admission with_cors(admission own, const std::vector<router*>& apps) const {
+        if (head.empty()) return own;
+        std::optional<std::string> allowed;
+        for (router* const each : apps) {
+            const access_rules& rules = each->options().access;
+            if (!rules.origins.empty() && allowed.value_or("").empty()) allowed = allowed_origin(head, rules);
+        }
+        if (allowed) set_cors_fields(own.response, *allowed);
+        return own;
+    }
+
+    bool is_from_page_of(const router& app) const { return !allowed_origin(head, app.options().access).empty(); }
 };
 
 shared_port::shared_port(reactor& loop, const std::string& address, connection_limit& limit)
@@ -198,7 +212,7 @@ admission shared_port::choose_by_model(const request& asked, std::optional<std::
     const std::string_view own_path = asked.path.substr(m_candidates[0]->options().access.prefix.size());
     if (is_within(own_path, models_path) && (asked.head.starts_with("GET ") || asked.facts.is_head)) {
         const std::string_view name = own_path.substr(std::min(own_path.size(), models_path.size() + 1));
-        return list_models(asked, covey::util::percent_decoded(name).value_or("%"));
+        return asked.with_cors(list_models(asked, covey::util::percent_decoded(name).value_or("%")), m_candidates);
     }
     if (!model && asked.facts.has_body && !asked.facts.is_grpc) return {.needs_model = true};
     const std::string wanted = model.value_or("").empty() ? query_value(asked.query, "model") : std::string(model.value_or(""));
@@ -209,14 +223,18 @@ admission shared_port::choose_by_model(const request& asked, std::optional<std::
         if (models.empty()) fallback = each;
     }
     if (fallback != nullptr) return asked.decide(*fallback);
-    return asked.refuse(404, wanted.empty() ? "the request names no model, or is compressed; /v1/models lists the models" : no_such_model);
+    constexpr std::string_view no_model = "the request names no model, or is compressed; /v1/models lists the models";
+    return asked.with_cors(asked.refuse(404, wanted.empty() ? no_model : no_such_model), m_candidates);
 }
 
 /// It starts no replica. `wanted`: one model, or empty for the list.
 admission shared_port::list_models(const request& asked, std::string_view wanted) const {
     std::string entries;
+    // A page that can read the list because of one app must not learn the models of the others.
+    const bool is_shared = !header_value(asked.head, "origin", ",").empty() &&
+                           std::ranges::any_of(m_candidates, [&asked](const router* each) { return asked.is_from_page_of(*each); });
     for (router* const each : m_candidates) {
-        if (asked.check(*each).app == nullptr) continue;
+        if (asked.check(*each).app == nullptr || (is_shared && !asked.is_from_page_of(*each))) continue;
         for (const std::string& name : each->options().access.models) {
             if (!wanted.empty() && name != wanted) continue;
             entries += concat({entries.empty() ? "" : ",", R"({"id":")", name, R"(","object":"model","created":0,"owned_by":")",

@@ -133,7 +133,7 @@ bool upstream::should_free_thread() {
 void upstream::step() {
     const bool was_usable = is_usable();
     if (m_offer && m_offer->port() != m_port) {
-        m_port = m_offer->port();
+        m_previous_port = std::exchange(m_port, m_offer->port());
         m_is_ejected = m_port == 0;
         m_trial.reset();
         close_idle();

@@ -20,6 +20,8 @@ public:
 
     const std::string& id() const noexcept { return m_id; }
     const std::string& hop() const noexcept { return m_hop.address; }
+    /// Returns 0 for a replica on another machine.
+    std::uint16_t local_port() const noexcept { return m_port != 0 ? m_port : m_previous_port; }
     /// With a malformed secret, the replica cannot be reached.
     void set_secret(const std::string& secret);
 
@@ -106,6 +108,7 @@ private:
     // Of a replica on this machine.
     std::optional<offer_table::subscription> m_offer;
     std::uint16_t m_port = 0;
+    std::uint16_t m_previous_port = 0;  // a withdrawn replica still answers its requests
 
     // Of one on another machine.
     hop_address m_hop;

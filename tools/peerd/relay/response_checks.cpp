@@ -1,0 +1,105 @@
+#include <peerd/relay/response_checks.hpp>
+
+#include <peerd/relay/http_head.hpp>
+
+#include <map>
+#include <mutex>
+
+namespace peerd::relaying {
+
+namespace {
+
+struct response_findings {
+    bool has_accepted_work = false;
+    bool leaves_gateway = false;
+};
+
+struct response_findings_table {
+    std::mutex mutex;  // guards the rest
+    std::map<std::string, response_findings> by_app;
+};
+
+response_findings_table& all_response_findings() {
+    static response_findings_table table;
+    return table;
+}
+
+void note_finding(std::string_view app, bool response_findings::* finding) {
+    const std::lock_guard lock(all_response_findings().mutex);
+    all_response_findings().by_app[std::string(app)].*finding = true;
+}
+
+std::pair<std::string_view, std::string_view> name_and_port(std::string_view authority) {
+    const std::size_t colon = authority.rfind(':');
+    if (colon == std::string_view::npos || authority.ends_with(']')) return {authority, {}};
+    return {authority.substr(0, colon), authority.substr(colon + 1)};
+}
+
+/// Returns an empty string if the URL stays.
+std::string corrected_url(std::string_view url, const answered_request& request) {
+    const bool is_clear = url.starts_with("http://");
+    const std::string host = header_value(request.head, "host", ",");
+    if (host.empty() || !(is_clear || url.starts_with("https://") || url.starts_with("//"))) return {};
+    url.remove_prefix(url.find("//") + 2);
+    const std::string_view authority = url.substr(0, url.find_first_of("/?#")), path = url.substr(authority.size());
+    const auto [name, port] = name_and_port(authority);
+    const auto [own_name, own_port] = name_and_port(host);
+    const bool is_own_name = equal_ignoring_case(name, own_name);
+    const bool is_own_address = is_own_name && port == own_port;
+    const bool is_here = is_own_name || name == "localhost" || name == "127.0.0.1" || name == "0.0.0.0" || name == "[::1]";
+    const bool is_replica = is_here && request.replica_port != 0 && port == std::to_string(request.replica_port);
+    const bool loses_tls = is_clear && request.is_tls;
+    // Without a port, "http" means port 80, where another server may listen.
+    if (is_replica || (loses_tls && is_own_address && !port.empty() && has_prefix(path, request.kept_prefix))) {
+        const bool is_secure = header_value(request.head, "x-forwarded-proto", ",") == "https";
+        return concat({is_secure ? "https://" : "http://", host, path});
+    }
+    const bool has_doubtful_port = port != own_port && (port.empty() || request.replica_port == 0);
+    if (is_own_name && is_clear && (loses_tls || has_doubtful_port)) note_finding(request.app, &response_findings::leaves_gateway);
+    return {};
+}
+
+}  // namespace
+
+std::string checked_response_head(std::string_view head, const answered_request& request) {
+    // A replica is kept for the calls that were spawned through these paths.
+    if (target_of(head) == "202" && !target_of(request.head).starts_with("/covey/"))
+        note_finding(request.app, &response_findings::has_accepted_work);
+    field_cursor field(head);
+    std::string out = concat({field.line, crlf});
+    while (field.next()) {
+        const std::string url = field.is_any_of({"location"}) ? corrected_url(field.value, request) : std::string();
+        if (url.empty()) {
+            out.append(field.line).append(crlf);
+        } else {
+            append_field(out, field.name, url);
+        }
+    }
+    out += crlf;
+    return out;
+}
+
+std::vector<std::string> response_warnings(const std::string& app, bool scales_down) {
+    const std::lock_guard lock(all_response_findings().mutex);
+    const auto entry = all_response_findings().by_app.find(app);
+    if (entry == all_response_findings().by_app.end()) return {};
+    std::vector<std::string> all;
+    if (scales_down && entry->second.has_accepted_work) {
+        all.emplace_back(
+            "the program has answered 202 Accepted, but a replica without requests is stopped even if it still works; "
+            "if it works in the background, make --min equal to --max");
+    }
+    if (entry->second.leaves_gateway) {
+        all.emplace_back(
+            "the program redirects to its own host name without the gateway's port or https; unless it means another server, "
+            "make its redirections relative (nginx: absolute_redirect off)");
+    }
+    return all;
+}
+
+void forget_response_warnings(const std::string& app) {
+    const std::lock_guard lock(all_response_findings().mutex);
+    all_response_findings().by_app.erase(app);
+}
+
+}  // namespace peerd::relaying

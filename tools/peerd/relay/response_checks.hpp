@@ -1,0 +1,27 @@
+// Corrects or reports the responses of a program that does not know of its gateway. The findings are kept by app. Thread-safe.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+namespace peerd::relaying {
+
+struct answered_request {
+    std::string_view app;
+    std::string_view head;           ///< as the program got it
+    std::string_view kept_prefix;    ///< paths outside it may be those of other apps
+    std::uint16_t replica_port = 0;  ///< 0: unknown
+    bool is_tls = false;
+};
+
+inline bool needs_response_check(int status) noexcept { return status == 201 || status == 202 || (status / 100 == 3 && status != 304); }
+/// Returns the response's head, with the gateway's address in place of one at which clients cannot reach the program.
+std::string checked_response_head(std::string_view head, const answered_request& request);
+
+/// `scales_down`: replicas without requests are stopped.
+std::vector<std::string> response_warnings(const std::string& app, bool scales_down);
+void forget_response_warnings(const std::string& app);
+
+}  // namespace peerd::relaying
