@@ -137,9 +137,10 @@ json job_stop(control_session& session, const json& request) {
     return client::stop(session.looking(), name_in(request, check_job_id)).machines;
 }
 
+template <volume_action Then>
 json job_commit(control_session& session, const json& request) {
     const job_record job = client::require_job(session.looking(), name_in(request, check_job_id));
-    return outcome_json(client::running_volumes(session.looking(), job).commit());
+    return outcome_json(client::running_volumes(session.looking(), job).commit(Then));
 }
 
 // ---- Apps
@@ -314,7 +315,8 @@ constexpr auto table = std::to_array<operation>({
     {"job.wait", " name state timeout ", job_wait},
     {"job.logs", " name ", job_logs},
     {"job.stop", " name ", job_stop},
-    {"job.commit", " name ", job_commit},
+    {"job.commit", " name ", job_commit<volume_action::inspect>},
+    {"job.reload", " name ", job_commit<volume_action::update>},
     {"app.deploy", " apps dry_run temporary ", app_deploy},
     {"app.list", "", app_list},
     {"app.wait", " name state timeout ", app_wait},
@@ -323,6 +325,7 @@ constexpr auto table = std::to_array<operation>({
     {"app.commit", " name max_age ", app_commit<volume_action::inspect>},
     {"app.refresh", " name max_age ", app_commit<volume_action::refresh>},
     {"app.reload", " name max_age ", app_commit<volume_action::reload>},
+    {"app.update", " name max_age ", app_commit<volume_action::update>},
     {"app.forward", " name ", app_forward},
     {"schedule.add", " options command dry_run ", schedule_add},
     {"schedule.list", "", schedule_list},

@@ -103,6 +103,10 @@ volume_answer running_volumes::ask(const covey::member& daemon, volume_action ac
     return with_fallback([&] { return ask_daemon(m_looking, daemon.id(), timeout, control_volumes, order); },
                          [&] {
                              if (action == volume_action::inspect) return inspect_old_daemon(m_looking, daemon, order);
+                             if (action == volume_action::update)
+                                 throw_failure(failure_code::too_old,
+                                               "daemon " + printable(daemon.name()) + " is too old to reload in place",
+                                               "upgrade its peerd");
                              return action == volume_action::commit ? await_periodic_commit(daemon) : stop_replicas(daemon);
                          });
 }
@@ -156,6 +160,8 @@ void running_volumes::order_all(volume_action action) {
         if (failure.empty()) failure = answer.failure;
         for (const auto& [volume, version] : answer.versions) m_outcome.versions[volume] = std::max(m_outcome.versions[volume], version);
     }
+    if (!failure.empty() && action == volume_action::update)
+        throw_failure(failure_code::conflict, failure, "reload again once that is resolved, or restart the program");
     if (!failure.empty()) throw_failure(failure_code::commit_failed, failure, "commit again once that is resolved");
 }
 

@@ -26,6 +26,7 @@ public:
 
     /// Returns when the volumes have all that was written so far, or throws failure_code::commit_failed. For an app, `then` can be
     /// `refresh` or `reload`. The first becomes the second if requests are in progress, so that their writes count.
+    /// `update` is for jobs too. It throws failure_code::conflict if a process writes a file that would change.
     commit_outcome commit(volume_action then = volume_action::inspect);
     /// Waits for the processes that are ending. `has_ended`: others should not exist, and count as unconfirmed.
     data_losses await_last_commits(double timeout_s, bool has_ended);

@@ -316,8 +316,18 @@ void folder_tracker::accept() {
 }
 
 bool folder_tracker::is_written(const inode_finder& find_mapped) {
+    return !open_root() || has_changes() || !written_paths(find_mapped, true).empty();
+}
+
+void folder_tracker::adopt(const std::string& path, std::optional<volumes::file_stamp> stamp) {
+    m_taken.erase(path);
+    m_gone.erase(path);
+    m_known.erase(path);
+    if (stamp) m_known.emplace(path, *stamp);
+}
+
+std::set<std::string> folder_tracker::written_paths(const inode_finder& find_mapped, bool counts_folders) {
     const covey::util::descriptor root = open_root();
-    if (!root || has_changes()) return true;
     const volumes::folder_listing listed = list(root.get());
     const std::set<std::int64_t> mapped = find_mapped();
     const auto is_touched = [&](const auto& each) {
@@ -327,8 +337,14 @@ bool folder_tracker::is_written(const inode_finder& find_mapped) {
         const covey::util::descriptor file = open_listed(root.get(), each.first);
         return !file || mapped.contains(each.second.stamp[3]) || write_access_to(file.get()) == write_access::open;
     };
-    return std::ranges::any_of(listed.files, is_touched) ||
-           std::ranges::any_of(m_known, [&listed](const auto& each) { return listed.lacks(each.first); });
+    std::set<std::string> found;
+    for (const auto& each : listed.files) {
+        if ((counts_folders || each.second.entry.kind != entry_kind::folder) && is_touched(each)) found.insert(each.first);
+    }
+    for (const auto& each : m_known) {
+        if (listed.lacks(each.first)) found.insert(each.first);
+    }
+    return found;
 }
 
 folder_tracker::changes folder_tracker::final_changes() {

@@ -66,6 +66,10 @@ public:
 
     /// Returns true if anything has changed since the last `accept`, or is open for writing.
     bool is_written(const inode_finder& find_mapped);
+    /// Returns the paths of which that is true.
+    std::set<std::string> written_paths(const inode_finder& find_mapped, bool counts_folders);
+    /// Takes a path as committed with that stamp, or as absent.
+    void adopt(const std::string& path, std::optional<volumes::file_stamp> stamp);
     /// For a folder that nobody writes any more.
     changes final_changes();
     /// Gives a new folder all files of such a one, by hard links where it can. `layer`: the folder with the files of the layer.

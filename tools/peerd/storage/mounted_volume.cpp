@@ -62,11 +62,12 @@ covey::task<void> mounted_volume::fetch_version(tree_cache* cache, std::string o
     m_top_mode = m_store.latest().top_mode();
     if (!m_how.folder.empty()) files = select_folder(files);
     m_tree.reset();
-    if (files.empty()) co_return;
+    if (!files.empty()) m_tree = co_await get_tree(cache, std::move(files));
+}
+
+covey::task<std::shared_ptr<const cached_tree>> mounted_volume::get_tree(tree_cache* cache, volumes::file_set files) {
     const std::string prefix = m_how.path.starts_with('/') || m_how.is_read_only ? "" : m_how.path;
-    covey::task<std::shared_ptr<const cached_tree>> getting =
-        cache->get(&m_store, m_folder.empty() ? m_how.name : m_how.name + "/" + m_folder, std::move(files), prefix, &m_fetching);
-    m_tree = co_await std::move(getting);
+    return cache->get(&m_store, m_folder.empty() ? m_how.name : m_how.name + "/" + m_folder, std::move(files), prefix, &m_fetching);
 }
 
 volumes::file_set mounted_volume::select_folder(const volumes::file_set& files) {

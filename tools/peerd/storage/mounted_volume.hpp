@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/storage/folder_tracker.hpp>
+#include <peerd/storage/folder_update.hpp>
 #include <peerd/storage/tree_cache.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
@@ -61,6 +62,23 @@ public:
     using veto = std::function<std::string(const std::vector<std::string>&)>;
     void set_veto(veto find_objection) { m_veto = std::move(find_objection); }
 
+    // In volume_reload.cpp.
+    /// Where the daemon can change the files that the program sees.
+    struct inlet {
+        int top = -1;  ///< negative: nowhere
+        std::string path;
+        bool is_write_protected = false;
+    };
+    void set_inlet(inlet where) { m_inlet = std::move(where); }
+    /// Returns the files as they were last fetched or committed, by their paths in the folder.
+    volumes::file_set base_files() const;
+    /// The steps that bring the folder to the store's version. The first returns null if no file differs. The second throws if the
+    /// program writes a file that would change. The last two block. @{
+    covey::task<std::unique_ptr<folder_update>> prepare_reload(tree_cache* cache);
+    void check_reload(const folder_update& update, const folder_tracker::inode_finder& find_mapped);
+    void finish_reload(folder_update* update);
+    /// @}
+
 private:
     struct staged_changes {
         folder_tracker::changes found;
@@ -69,6 +87,7 @@ private:
     };
 
     covey::task<void> fetch_version(tree_cache* cache, std::string owner);
+    covey::task<std::shared_ptr<const cached_tree>> get_tree(tree_cache* cache, volumes::file_set files);
     volumes::file_set select_folder(const volumes::file_set& files);
     /// These take a path in the volume. @{
     std::string local_path_of(const std::string& path) const;
@@ -98,6 +117,7 @@ private:
     volumes::file_changes m_committed;
     std::set<std::string> m_doubted;  // paths of a commit that has failed, but may have arrived
     std::optional<folder_tracker> m_tracker;
+    inlet m_inlet;
     std::string m_temporary_path;
     bool m_has_replaced_files = false, m_is_fenced = false;
     veto m_veto;

@@ -49,26 +49,37 @@ covey::task<void> job_volumes::share::serve_commit(std::shared_ptr<share> self, 
         for (int i = 0; i < max_waits && self->roots().is_changing && !self->is_ending(); ++i)
             co_await covey::schedule_after(std::chrono::milliseconds(20));
         std::string failure;
-        if (!self->is_ending() && (self->m_leads || !self->m_commits_jointly)) failure = co_await self->commit_once();
-        if (self->is_ending()) {
+        if (!self->is_ending() && order->reloads) {
+            co_await self->reload_in_place();
+        } else if (!self->is_ending() && (self->m_leads || !self->m_commits_jointly)) {
+            failure = co_await self->commit_once();
+        }
+        if (self->is_ending() && !order->reloads) {
             co_await self->m_result->is_done.wait();
             failure = self->m_result->failure;
         }
         const auto alone = co_await self->m_committing.lock();
         for (mounted_volume& each : self->m_volumes) {
-            if (each.tracker() != nullptr) order->versions[each.how().name] = each.store().version();
+            if (order->reloads ? !each.how().version : each.tracker() != nullptr) order->versions[each.how().name] = each.store().version();
         }
         order->failure = failure;
     } catch (const std::exception& e) {
-        order->failure = std::string("cannot commit the volumes: ") + e.what();
+        if (!order->reloads || !self->is_ending())
+            order->failure = std::string(order->reloads ? "cannot reload the volumes: " : "cannot commit the volumes: ") + e.what();
     }
     order->is_done.set();
 }
 
 /// The commit is a task of the daemon, so that a client which leaves does not interrupt it.
-covey::task<void> job_volumes::share::commit_now(volume_answer* answer) {
+covey::task<void> job_volumes::share::commit_now(volume_answer* answer, bool reloads) {
+    // One that is starting may have fetched an earlier version. Only the caller holds one whose start has failed.
+    for (int waits = 0; reloads && !m_has_started && weak_from_this().use_count() > 1; ++waits) {
+        if (waits == 3000) throw_failure(failure_code::conflict, "cannot reload the volumes: the program has not started", "try again");
+        co_await covey::schedule_after(std::chrono::milliseconds(20));
+    }
     if (!m_has_started) co_return;
     const auto order = std::make_shared<ordered_commit>();
+    order->reloads = reloads;
     m_tasks.spawn(serve_commit(shared_from_this(), order));
     co_await order->is_done.wait();
     if (answer->failure.empty()) answer->failure = order->failure;
@@ -103,7 +114,8 @@ covey::task<volume_answer> job_volumes::control(volume_order order) {
     std::vector<std::shared_ptr<share>> chosen = shares(), retired;
     std::erase_if(chosen, [&order](const auto& each) { return each->is_done() || !is_subject_of(order, each->state().job); });
     for (const auto& each : chosen) {
-        if (order.action == volume_action::commit) co_await each->commit_now(&answer);
+        if (order.action == volume_action::commit) co_await each->commit_now(&answer, false);
+        if (order.action == volume_action::update) co_await each->commit_now(&answer, true);
         bool must_end = order.action == volume_action::reload;
         if (order.action == volume_action::refresh) must_end = co_await each->differs_from_volumes();
         if (must_end) retired.emplace_back(each)->retire();
@@ -121,8 +133,8 @@ covey::task<volume_answer> job_volumes::control(volume_order order) {
 covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order) {
     const caller who = require_submitter(ctx);
     order.name = who.own(order.name);
-    if (order.action > volume_action::reload) throw_failure(failure_code::too_old, "the daemon lacks this operation", "upgrade its peerd");
-    if (order.action > volume_action::commit && !order.is_app)
+    if (order.action > volume_action::update) throw_failure(failure_code::too_old, "the daemon lacks this operation", "upgrade its peerd");
+    if (order.action > volume_action::commit && order.action != volume_action::update && !order.is_app)
         throw_failure(failure_code::bad_argument, "a job gets its volumes when it starts", "stop it, and use `peerd rerun`");
     if (order.action == volume_action::reload) {  // also those without volumes
         state_service<app_service>().replicas().retire(

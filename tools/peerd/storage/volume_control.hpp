@@ -16,6 +16,7 @@ enum class volume_action : std::uint8_t {
     commit,   ///< while the processes go on
     refresh,  ///< restarts the replicas that lack a version, or have files open for writing
     reload,   ///< restarts all replicas. Each finishes its requests and commits first
+    update,   ///< brings the latest versions into the folders of the running processes
 };
 
 /// Sent in calls, as is the next.

@@ -32,7 +32,7 @@ public:
     void retire();
 
     // In volume_control.cpp.
-    covey::task<void> commit_now(volume_answer* answer);
+    covey::task<void> commit_now(volume_answer* answer, bool reloads);
     covey::task<void> await_last_commit(volume_answer* answer);
     /// Returns true if a new start could see other files than this one.
     covey::task<bool> differs_from_volumes();
@@ -86,9 +86,13 @@ private:
     std::string find_objection(mounted_volume& volume, const std::vector<std::string>& conflicts);
     covey::task<void> retire_if_outdated();
 
+    // In volume_reload.cpp.
+    covey::task<void> reload_in_place();
+
     // In volume_control.cpp.
     struct ordered_commit {
         covey::event is_done;
+        bool reloads = false;  // in place of the commit
         std::string failure;
         std::map<std::string, std::uint64_t> versions;
     };

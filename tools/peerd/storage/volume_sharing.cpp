@@ -24,15 +24,22 @@ bool may_share(const mounted_volume& volume, mount_privilege how) {
     return is_large_tree(*tree) && std::ranges::none_of(tree->files, is_folder);
 }
 
+/// A read-only volume that follows the latest version shows this folder of the workspace, which a reload can change.
+std::string inlet_for(std::ptrdiff_t number) { return "reloaded-" + std::to_string(number); }
+
 /// All relative volumes are one overlay on the working directory, so that files can be renamed between them and that.
 shared_mounts plan_sharing(const std::list<mounted_volume>& all, const std::vector<std::string>& folders, const std::string& top,
-                           mount_privilege how) {
+                           mount_privilege how, bool has_inlets) {
     shared_mounts mounts;
     auto folder = folders.begin();
     for (const mounted_volume& each : all) {
         const std::string& own = *folder++;
         if (!may_share(each, how)) continue;
-        if (each.how().is_read_only) {
+        if (each.how().is_read_only && !each.how().version && has_inlets) {
+            const std::string& inlet = mounts.read_only[own] = top + "/" + inlet_for(folder - folders.begin());
+            std::filesystem::create_directory(inlet);
+            if (each.tree() != nullptr) mounts.overlays[inlet].push_back(each.tree()->folder);
+        } else if (each.how().is_read_only) {
             mounts.read_only[own] = each.tree() != nullptr ? each.tree()->folder : own;
         } else {
             mounts.overlays[each.how().path.starts_with('/') ? own : top + "/work"].push_back(each.tree()->layer);
@@ -48,7 +55,7 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
     const std::string& top = in->path();
     placed_volumes placed;
     mount_privilege how = mount_privilege::root;
-    bool is_refused = false;
+    bool is_refused = false, has_inlets = false;
     const std::function<void()> mount = [&] {
         placed.top = volumes::open_folder(top);
         // An overlay shows the owners that its layers have when it is mounted.
@@ -58,10 +65,15 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
             if (each.tree() != nullptr) launching::give_folder(each.tree()->layer, other_user);
         }
         for (const mount_privilege each : {mount_privilege::root, mount_privilege::user}) {
-            const shared_mounts mounts = plan_sharing(*all, folders, top, how = each);
-            if (mounts.overlays.empty() && mounts.read_only.empty()) return;
-            placed.mounts = make_mount_namespace(top, mounts, how);
-            if (placed.mounts) return;
+            std::map<std::string, std::string> tried;
+            for (const bool wants_inlets : {true, false}) {
+                const shared_mounts mounts = plan_sharing(*all, folders, top, how = each, has_inlets = wants_inlets);
+                if (mounts.overlays.empty() && mounts.read_only.empty()) return;
+                if (std::exchange(tried, mounts.read_only) == mounts.read_only && !wants_inlets) break;
+                for (const auto& shown : mounts.read_only) launching::give_folder(shown.second, other_user);
+                placed.mounts = make_mount_namespace(top, mounts, how);
+                if (placed.mounts) return;
+            }
         }
         is_refused = true;
     };
@@ -82,6 +94,11 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
                     "; with :ro after its path, a job that only reads it may need no copy");
             }
             const bool is_temporary = !each.how().path.starts_with('/') && !in->has_fixed_path();
+            if (!is_shared || !each.how().is_read_only) {
+                each.set_inlet({placed.top_as_seen(), folder.substr(top.size() + 1), each.how().is_read_only});
+            } else if (has_inlets) {
+                each.set_inlet({placed.top_as_seen(), inlet_for(next - folders.begin())});
+            }
             if (each.how().is_read_only) return;
             each.track({placed.top_as_seen(), folder.substr(top.size() + 1), is_shared ? top : ""},
                        is_temporary ? std::filesystem::canonical(folder).string() : "");

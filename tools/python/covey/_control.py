@@ -148,7 +148,10 @@ class Client:
         self._ask("job.stop", name=id)
 
     def commit(
-        self, op: Literal["job.commit", "app.commit", "app.refresh", "app.reload"], name: str, max_age: float | None = None
+        self,
+        op: Literal["job.commit", "job.reload", "app.commit", "app.update", "app.refresh", "app.reload"],
+        name: str,
+        max_age: float | None = None,
     ) -> Commit:
         """Returns when its volumes have what it has written. `max_age`: an app's losses of so many earlier seconds are included."""
         done = self._ask(op, name=name, max_age=max_age)
