@@ -1,4 +1,5 @@
 // Reads each request of `peerd control`, and calls the client with it.
+#include <peerd/access/function_service.hpp>
 #include <peerd/cli/control.hpp>
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/submit.hpp>
@@ -245,6 +246,23 @@ json app_forward(control_session& session, const json& request) {
     return address;
 }
 
+/// Returns the answers of all daemons, or else the first that is not null. One that is silent or too old gives none.
+json function_ask(control_session& session, const json& request) {
+    const std::string name = name_in(request, check_record_name), text = text_in(request.at("request"));
+    json answers = json::array();
+    for (const covey::member& daemon : state_daemons(session.looking())) {
+        if (daemon.state() != covey::member_state::alive) continue;
+        try {
+            json answer = json::parse(ask_daemon(session.looking(), daemon.id(), std::chrono::seconds(5), ask_about_function, name, text));
+            if (!answer.is_null()) answers.push_back(std::move(answer));
+        } catch (const covey::error&) {
+            // The caller turns to a replica.
+        }
+        if (!answers.empty() && !request.value("all", false)) break;
+    }
+    return answers;
+}
+
 // ---- Schedules and secrets
 
 json schedule_add(control_session& session, const json& request) {
@@ -327,6 +345,7 @@ constexpr auto table = std::to_array<operation>({
     {"app.reload", " name max_age ", app_commit<volume_action::reload>},
     {"app.update", " name max_age ", app_commit<volume_action::update>},
     {"app.forward", " name ", app_forward},
+    {"function.ask", " name request all ", function_ask},
     {"schedule.add", " options command dry_run ", schedule_add},
     {"schedule.list", "", schedule_list},
     {"schedule.remove", " name ", schedule_remove},

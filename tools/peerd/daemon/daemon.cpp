@@ -1,5 +1,6 @@
 #include <peerd/daemon/daemon.hpp>
 
+#include <peerd/access/function_service.hpp>
 #include <peerd/access/job_logins.hpp>
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/app_service.hpp>
@@ -11,6 +12,7 @@
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/daemon/gpu_model.hpp>
 #include <peerd/daemon/membership_log.hpp>
 #include <peerd/daemon/restore.hpp>
 #include <peerd/daemon/sharing_services.hpp>
@@ -184,6 +186,7 @@ public:
         mesh_options own_mesh = m_options.mesh;
         own_mesh.address = address;
         m_logins.emplace(std::move(own_mesh), m_records, tasks);
+        provide(self.services(), m_functions.emplace(m_volumes, m_storage, m_records, addresses_file, tasks));
         provide(self.services(), static_cast<capacity_lender&>(runner));
         provide(self.services(), m_records, m_files, m_secrets, m_leader, m_jobs, m_storage, m_volumes, agent, *m_apps);
 
@@ -230,6 +233,7 @@ private:
         co_await m_apps->add_variables(spec, order, launch);
         co_await m_secrets.add_to_job(spec, launch);
         co_await m_sharing.add_user_folders(spec, *m_apps, launch);
+        m_functions->add_to_replica(spec, launch);
         m_logins->add_to_job(spec, launch);
         if (spec.settings.volumes.empty() && spec.settings.outputs.empty()) co_await warn_of_storage_fault(launch);
         co_await m_volumes.mount(spec, order, launch, *m_tasks);
@@ -275,6 +279,7 @@ private:
     std::optional<app_forwarder> m_forwarder;
     std::optional<app_service> m_apps;
     std::optional<job_logins> m_logins;
+    std::optional<function_service> m_functions;
 };
 
 covey::peer_config config_of(const up_options& options) {
@@ -283,6 +288,7 @@ covey::peer_config config_of(const up_options& options) {
     set_trust(config, options.mesh);
     config.role = covey::member_role::serve;
     config.rdma_device = "none";  // a daemon holds no objects
+    if (const std::string model = options.gpus != 0 ? find_gpu_model() : ""; !model.empty()) config.add_label("gpu_model=" + model);
     for (const std::string& label : options.labels) config.add_label(label);
     for (const std::string& resource : options.resources) config.add_resource(resource);
     config.gpus = static_cast<std::uint16_t>(options.gpus);

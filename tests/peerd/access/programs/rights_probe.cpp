@@ -2,6 +2,7 @@
 //
 //   rights_probe ADDRESS LOGIN_FOLDER names NAME...   without arguments, which shows whether the caller may call it at all
 //   rights_probe ADDRESS LOGIN_FOLDER things PREFIX   with the names PREFIXmine, of a job, app, schedule, secret and volume
+#include <peerd/access/function_service.hpp>
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/app_host.hpp>
 #include <peerd/apps/app_logs.hpp>
@@ -158,6 +159,7 @@ struct probe {
         use("peerd::check_schedule", check_schedule, mine, schedule_rule(), spec);
         use("peerd::check_app_request", check_app_request, app_request{mine, {}, {}, {}});
         use("peerd::control_volumes", control_volumes, volume_order{volume_action::commit, mine});
+        use("peerd::ask_about_function", ask_about_function, mine, std::string(R"({"verb":"notes"})"));
         use("peerd::submit_job", submit_job, spec, true);
         use("peerd::tell_schedule_options", tell_schedule_options, mine);
         use("peerd::add_schedule", add_schedule, mine, schedule_rule(), spec);
