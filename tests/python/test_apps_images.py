@@ -13,7 +13,7 @@ from pathlib import Path
 import covey
 import pytest
 from app_support import apps, cluster, daemon, deploy, home, make_wheel, request, s3_storage  # noqa: F401
-from support import PEERD, run, script, until, write
+from support import PEERD, PYTHON_FOR_CPP, run, script, until, write
 
 
 @pytest.fixture(autouse=True)
@@ -106,6 +106,71 @@ def test_a_function_in_an_image_with_a_base(root):
         print(covey.Volume("models").list())
     """
     assert script(text).stdout == "False False\n['file']\n"
+
+
+def test_system_packages_and_variables_of_an_apps_image(root, monkeypatch, tmp_path):
+    """The base is only in buildah's own storage, and a script stands in for its apt-get."""
+    if not shutil.which("buildah") or os.geteuid() != 0:
+        pytest.skip("it needs buildah and root")
+    write("storage.conf", f'[storage]\ndriver = "vfs"\ngraphroot = "{tmp_path}/graph"\nrunroot = "{tmp_path}/r"\n')
+    monkeypatch.setenv("CONTAINERS_STORAGE_CONF", str(tmp_path / "storage.conf"))
+    for name in ("apt-get", "rm"):
+        os.chmod(write(f"{root}/bin/{name}", f'#!/bin/sh\necho "$@" >> /{name}.log\n'), 0o755)
+    write("context/Containerfile", "FROM scratch\nCOPY root /\n")
+    os.rename(root, "context/root")
+    run("buildah", "build", "-t", "localhost/covey-base", "context")
+    text = """
+        import os, covey
+        image = covey.Image("localhost/covey-base").apt_install("git", "ffmpeg=7:*").env({"A": "image", "B": "image"})
+        app = covey.App("system", image=image)
+
+        @app.function(env={"B": "own"})
+        def look():
+            return open("/apt-get.log").read().split()[-2:], os.environ["A"], os.environ["B"]
+
+        with app.run():
+            assert look.call() == (["git", "ffmpeg=7:*"], "image", "own")
+    """
+    script(text)
+
+
+def test_pydantic_models_responses_and_a_wsgi_app():
+    text = """
+        from __future__ import annotations
+        import contextlib, typing
+        import covey
+        app = covey.App("models", image=covey.Image().pip_install("pydantic>=2", "starlette", "uvicorn"))
+
+        with contextlib.suppress(ImportError):
+            import pydantic, starlette.exceptions, starlette.responses
+
+            class Order(pydantic.BaseModel):
+                amount: int
+
+                @pydantic.field_validator("amount")
+                def check(cls, amount):
+                    return int("hidden") if amount == 13 else amount
+
+        @app.function(listen=0)
+        def take(order: Order, count: typing.Annotated[int, pydantic.Field(gt=0)] = 1):
+            if order.amount == 0:
+                raise starlette.exceptions.HTTPException(404, "nothing")
+            return order if count == 1 else starlette.responses.JSONResponse(count, 201)
+
+        @app.function(listen=0, wsgi=True)
+        def site():
+            return lambda environ, start: start("200 OK", []) or [b"7"]
+
+        with app.run():
+            from app_support import request
+            assert request(take.url, {"order": {"amount": 2}}) == request(take.url, {"amount": 2}) == (200, {"amount": 2})
+            assert request(take.url + "?count=3", {"amount": 2}) == (201, 3)
+            assert request(take.url + "?count=0", {"amount": 2})[0] == request(take.url, {"amount": "many"})[0] == 400
+            assert request(take.url, {"amount": 0}) == (404, {"error": "nothing"})
+            assert "hidden" not in request(take.url, {"amount": 13})[1]["error"]
+            assert request(site.url) == (200, 7)
+    """
+    assert "cannot convert" not in script(text, **PYTHON_FOR_CPP).stderr
 
 
 def test_a_sandbox_lasts_on_a_worker(root):

@@ -59,7 +59,7 @@ from ._waiting import wait
 
 if TYPE_CHECKING:
     from . import durable
-    from ._apps import App, Function, Image, Job, Secret, SpawnedCall, Volume, batched, lookup, method, submit
+    from ._apps import App, Function, Image, Job, Secret, SpawnedCall, Volume, batched, lookup, method, on_exit, submit
     from ._sandbox import Sandbox
 else:
 
@@ -141,6 +141,7 @@ __all__ = [
     "kill",
     "lookup",
     "method",
+    "on_exit",
     "put",
     "remote",
     "shutdown",

@@ -2,6 +2,7 @@
 
 import contextlib
 import copy
+import json
 import os
 import sys
 import tempfile
@@ -177,6 +178,10 @@ class Client:
     def remove_apps(self, names: Sequence[str], max_age: float = 0) -> list[list[Loss]]:
         """Returns the losses of each, after its last commits."""
         return [_losses_in(each) for each in self._ask("app.remove", True, names=list(names), max_age=max_age)]
+
+    def ask_about_function(self, name: str, request: Mapping[str, str], asks_all: bool = False) -> list[Any]:
+        """Returns the first answer of a daemon, or all. tools/python/README.md lists the requests."""
+        return list(self._ask("function.ask", name=name, request=json.dumps(request), all=asks_all))
 
     def forward(self, app: str) -> str:
         """Returns an address on this machine that leads to the app. Use it in a scope."""

@@ -2,40 +2,14 @@
 
 import collections
 import concurrent.futures
-import sys
-import time
 from collections.abc import Callable, Iterable, Sized
 from typing import Any
 
+from ._bar import REDRAW_S, Bar
 from ._cancelling import cancel
 from ._future import SKIP_COUNT, Future, skip_ahead
 
 _MAX_IN_FLIGHT = 4096
-_REDRAW_S = 0.1
-_LOG_LINE_S = 10.0
-_WIDTH = 30
-
-
-class _Bar:
-    """Redraws one line of standard error in a terminal or notebook, and otherwise adds one now and then."""
-
-    def __init__(self, label: str, total: int | None) -> None:
-        self._label, self._total = label, total
-        self._is_live = sys.stderr.isatty() or "ipykernel" in sys.modules
-        self._start = time.monotonic()
-        self._due = self._start + (0 if self._is_live else _LOG_LINE_S)
-
-    def is_due(self) -> bool:
-        return time.monotonic() >= self._due
-
-    def draw(self, done: int, is_last: bool = False) -> None:
-        now = time.monotonic()
-        self._due = now + (_REDRAW_S if self._is_live else _LOG_LINE_S)
-        count = str(done)
-        if self._total:
-            count = f"[{'#' * (_WIDTH * min(done, self._total) // self._total):<{_WIDTH}}] {done}/{self._total}"
-        line = f"{self._label} {count} in {now - self._start:.1f} s"
-        print("\r" + line if self._is_live else line, end="\n" if is_last or not self._is_live else "", file=sys.stderr, flush=True)
 
 
 def map_in_order(submit: Callable[[tuple[Any, ...]], Future[Any]], iterables: tuple[Iterable[Any], ...], label: str | None) -> list[Any]:
@@ -44,7 +18,7 @@ def map_in_order(submit: Callable[[tuple[Any, ...]], Future[Any]], iterables: tu
     With a label it shows a bar.
     """
     sizes = [len(each) for each in iterables if isinstance(each, Sized)]
-    bar = None if label is None else _Bar(label, min(sizes) if len(sizes) == len(iterables) else None)
+    bar = None if label is None else Bar(label, min(sizes) if len(sizes) == len(iterables) else None)
     results: list[Any] = []
     window: collections.deque[Future[Any]] = collections.deque()
 
@@ -54,7 +28,7 @@ def map_in_order(submit: Callable[[tuple[Any, ...]], Future[Any]], iterables: tu
             if bar.is_due():
                 bar.draw(len(results) + sum(each.done() for each in window))
             try:
-                window[0].exception(_REDRAW_S)
+                window[0].exception(REDRAW_S)
                 break
             except concurrent.futures.TimeoutError:
                 continue

@@ -58,7 +58,7 @@ async def cancel_other_tasks(owner: str, warn: Callable[[str], None]) -> None:
     tasks, names = asyncio.all_tasks() - {asyncio.current_task()}, set()
     for each in tasks:
         frame = getattr(each.get_coro(), "cr_frame", None)
-        if frame is None or frame.f_globals.get("__name__") not in ("covey._interpreter", "covey._apps.workers"):
+        if frame is None or frame.f_globals.get("__name__") not in ("covey._interpreter", "covey._apps.execution"):
             names.add(getattr(each.get_coro(), "__qualname__", "a coroutine"))
         each.cancel()
     if names:

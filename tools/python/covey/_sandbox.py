@@ -66,7 +66,8 @@ class Sandbox:
             raise Error("a task or actor cannot make a sandbox; make it in the script", "bad_argument")
         needs = Options(dict(zip(_NEEDS, (cores, memory_mib, resources, where), strict=True)), _NEEDS, "a sandbox", "the sandbox")
         bounds = check_seconds("timeout", timeout), check_count("disk_mib", disk_mib, 1, 1 << 30)
-        base = os.path.abspath(image._base) if os.path.exists(image._base) else image._base
+        base, self._variables = image._source(), image._variables
+        base = os.path.abspath(base) if os.path.exists(base) else base
         packages = [word for each in image._requirements for word in (shlex.split(each) if each.startswith("-") else [each])]
         self._session = _session.kept()
         self._box = _native.Sandbox(self._session.native)
@@ -97,7 +98,8 @@ class Sandbox:
             raise TypeError(f"run takes a program and its arguments as separate strings, not {command!r}")
         if timeout is not None:
             check_seconds("timeout", timeout)
-        head, _, streams = self._wait(self._box.run(command, check_mapping("env", env, (str,)), input, timeout or 0)).partition(b"\n")
+        variables = self._variables | check_mapping("env", env, (str,))
+        head, _, streams = self._wait(self._box.run(command, variables, input, timeout or 0)).partition(b"\n")
         code, reason, size = map(int, head.split())
         if reason == _TIMED_OUT:
             raise subprocess.TimeoutExpired(list(command), timeout or 0, streams[:size], streams[size:])
@@ -106,9 +108,9 @@ class Sandbox:
             raise ResourceError(f"{command[0]} was ended, because {cause}", "overloaded")
         return subprocess.CompletedProcess(list(command), code, streams[:size], streams[size:])
 
-    def write(self, path: str, data: bytes, *, executable: bool = False) -> None:
-        """Creates or replaces a file, and creates its folders."""
-        self._wait(self._box.write(path, data, executable))
+    def write(self, path: str, data: bytes | str, *, executable: bool = False) -> None:
+        """Creates or replaces a file, and creates its folders. A text is written as UTF-8."""
+        self._wait(self._box.write(path, data.encode() if isinstance(data, str) else data, executable))
 
     def read(self, path: str) -> bytes:
         """Returns the contents of a file of up to 64 MiB."""

@@ -1,19 +1,21 @@
 """Durable steps, dictionaries and queues, which are those of covey::durable with pickles as values. Replicas of apps get this file."""
 
+import contextlib
 import contextvars
 import dataclasses
 import functools
 import os
 import sys
 import threading
-from collections.abc import Callable, ItemsView, Iterator, MutableMapping, ValuesView
+from collections.abc import Awaitable, Callable, ItemsView, Iterator, MutableMapping, ValuesView
 from types import TracebackType
 from typing import Generic, ParamSpec, TypeVar
 
-from ._apps.app import replica_prefixes
+from ._apps import app_state
+from ._apps.app_state import replica_prefixes, running_apps
 from ._apps.digest import digest_of, name_of
-from ._apps.options import check_count
-from ._apps.sidecar import Field, sidecar, values_of
+from ._apps.options import check_count, check_name
+from ._apps.sidecar import Field, Operation, sidecar, values_of
 from ._apps.values import dump_stored, load_stored
 from ._exceptions import Error, ResourceError, SuspendedError
 
@@ -54,7 +56,24 @@ def _owner_here() -> str:
     """Describes whose collections those without a location are."""
     if replica_prefixes:
         return f"the app {next(iter(replica_prefixes))}"
-    return f"the job {os.environ['COVEY_JOB_ID']}" if "COVEY_JOB_ID" in os.environ else ""
+    if "COVEY_JOB_ID" in os.environ:
+        return f"the job {os.environ['COVEY_JOB_ID']}"
+    return f"the app {next(iter(running_apps))}" if running_apps else ""
+
+
+@contextlib.contextmanager
+def _keyed(key: bytes) -> Iterator[None]:
+    outer = _key.set(key.decode(errors="surrogateescape"))
+    try:
+        yield
+    finally:
+        _key.reset(outer)
+
+
+def _recorded(step: str, value: object) -> bytes:
+    result = dump_stored(value, f"the result of the step {step!r}")
+    load_stored(result)  # or every later run would fail here
+    return result
 
 
 def step_key() -> str:
@@ -77,13 +96,20 @@ class Workflow:
 
     Args:
         location: A directory or "s3://bucket/prefix". By default it is the journal of this submitted job.
+        name: In a function of an app, instead of a location: one of the app's journals, such as that of one order.
 
     Examples:
         >>> with covey.durable.Workflow() as workflow:  # doctest: +SKIP
         ...     parts = workflow.step("list", list_parts, "input")
     """
 
-    def __init__(self, location: str | os.PathLike[str] | None = None) -> None:
+    def __init__(self, location: str | os.PathLike[str] | None = None, *, name: str | None = None) -> None:
+        if name is not None:
+            if location is not None or not replica_prefixes:
+                raise ValueError("a workflow has a name only in a function of an app, and then no location")
+            location = f"{app_state.location()}/workflows/{check_name(name, 'a workflow')}"
+        elif location is None and replica_prefixes:
+            raise Error('a function has many calls, so its workflow needs a name, as in Workflow(name=f"order-{number}")', "bad_argument")
         self._sidecar = sidecar()
         (self._handle,) = self._sidecar.request("workflow.open", _place(location))
         self._is_closed = False
@@ -112,27 +138,45 @@ class Workflow:
 
         An exception is not recorded, so the step may be tried again. The function's name and the arguments must be those of the record.
         """
-        given: object = function
-        bound = (given.args, given.keywords) if isinstance(given, functools.partial) else None
-        try:
-            digest = digest_of((args, kwargs, bound))
-        except (TypeError, RecursionError) as error:
-            raise TypeError(f"the arguments of the step {name!r} cannot be compared with those of a later run: {error}") from None
-        operation = self._sidecar.start("workflow.step", self._handle, _text("a step's name", name), name_of(function), digest)
+        operation = self._start(name, function, args, kwargs)
         if (message := operation.next())[0] == b"ask":
-            outer = _key.set(message[2].decode(errors="surrogateescape"))
             try:
-                result = dump_stored(function(*args, **kwargs), f"the result of the step {name!r}")
-                load_stored(result)  # or every later run would fail here
+                with _keyed(message[2]):
+                    result = _recorded(name, function(*args, **kwargs))
             except BaseException:
                 operation.cancel()
                 raise
-            finally:
-                _key.reset(outer)
             self._sidecar.send(message[1], "answer", result)
             message = operation.next()
         value: R = load_stored(values_of(message)[0])
         return value
+
+    async def step_async(self, name: str, function: Callable[P, Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """The same for a coroutine function, which runs in the calling task."""
+        import asyncio
+
+        operation = self._start(name, function, args, kwargs)
+        try:
+            if (message := await asyncio.to_thread(operation.next))[0] == b"ask":
+                with _keyed(message[2]):
+                    self._sidecar.send(message[1], "answer", _recorded(name, await function(*args, **kwargs)))
+                message = await asyncio.to_thread(operation.next)
+        except Exception:
+            operation.cancel()
+            raise
+        except BaseException:
+            self._sidecar.send(operation.id, "cancel")  # a thread may still be reading its messages
+            raise
+        value: R = load_stored(values_of(message)[0])
+        return value
+
+    def _start(self, name: str, function: object, args: object, kwargs: object) -> Operation:
+        bound = (function.args, function.keywords) if isinstance(function, functools.partial) else None
+        try:
+            digest = digest_of((args, kwargs, bound))
+        except (TypeError, RecursionError) as error:
+            raise TypeError(f"the arguments of the step {name!r} cannot be compared with those of a later run: {error}") from None
+        return self._sidecar.start("workflow.step", self._handle, _text("a step's name", name), name_of(function), digest)
 
     def sleep(self, name: str, seconds: float) -> None:
         """Waits until this long after the first run got here, by the system clock."""
@@ -147,21 +191,13 @@ class _Collection:
         self._kind, self._location, self._options = kind, _place(location), options
         self._owner = "" if self._location else _owner_here()
 
-    def _where(self) -> str:
+    def _request(self, verb: str, *arguments: Field, timeout: float | None = None) -> list[bytes]:
         if self._owner and self._owner != _owner_here():
             raise Error(f"{self.name} belongs to {self._owner}; give it a location to use it elsewhere", "bad_argument")
-        if self._location or not replica_prefixes:
-            return self._location
-        storage = os.environ.get("COVEY_JOB_STORAGE", "")
-        if not storage or storage.startswith("/dev/null/"):
-            raise Error("no durable location: start all daemons with the same `--storage`, or give a location", "bad_argument")
-        return f"{storage.rstrip('/')}/apps/{next(iter(replica_prefixes))}/durable"
-
-    def _request(self, verb: str, *arguments: Field, timeout: float | None = None) -> list[bytes]:
-        own, place = sidecar(), (self._where(), self.name, *self._options)
-        if (key := (self._kind, *place)) not in own.handles:
-            (own.handles[key],) = own.request(f"{self._kind}.open", *place)
-        return own.request(f"{self._kind}.{verb}", own.handles[key], *arguments, timeout=timeout)
+        if not self._location and running_apps and "COVEY_JOB_ID" not in os.environ:
+            return app_state.request_of_replica(self._kind, (self.name, *self._options), verb, arguments, timeout)
+        where = self._location or (app_state.location() if replica_prefixes else "")
+        return app_state.request_here(self._kind, (where, self.name, *self._options), verb, arguments, timeout)
 
     def __len__(self) -> int:
         return int(self._request("size")[0])

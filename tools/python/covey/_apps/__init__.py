@@ -3,7 +3,8 @@
 from .app import App
 from .function import Function, SpawnedCall, batched, lookup, method
 from .image import Image
+from .instances import on_exit
 from .jobs import Job, submit
 from .storage import Secret, Volume
 
-__all__ = ["App", "Function", "Image", "Job", "Secret", "SpawnedCall", "Volume", "batched", "lookup", "method", "submit"]
+__all__ = ["App", "Function", "Image", "Job", "Secret", "SpawnedCall", "Volume", "batched", "lookup", "method", "on_exit", "submit"]

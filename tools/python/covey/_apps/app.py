@@ -2,24 +2,31 @@
 
 import contextlib
 import dataclasses
-import inspect
+import datetime
 import os
 import sys
+import types
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ParamSpec, Protocol, TypeVar, overload
 
 from .._exceptions import Error
+from .app_state import replica_prefixes
 from .cluster import shared_cluster
+from .digest import digest_of
 from .function import Function, Method, check_callable
 from .image import Image
+from .instances import needs_arguments
 from .loading import end_if_loading, main_name
-from .options import Needs, Serving, check_name
+from .notices import warn_once
+from .options import POLICY_OPTIONS, Needs, Policy, Serving, check_name
 from .own_daemon import any_cluster
 from .routes import Route, route_to, token_in
 from .storage import Secret, Volume
+from .work import Handler
 
 if TYPE_CHECKING:
+    from .deployment import Run
     from .function import AsyncFunction
 
 P = ParamSpec("P")
@@ -28,8 +35,7 @@ T = TypeVar("T")
 
 _MAX_NAMES = 56  # peerd's 64, without a dot and the suffix of a run
 
-# In a replica: its app's name with the prefix under which that was deployed, and all that its files define.
-replica_prefixes: dict[str, str] = {}
+# In a replica: all that its files define.
 replica_definitions: dict[tuple[str, str], "Definition"] = {}
 
 
@@ -38,9 +44,13 @@ class Definition:
 
     is_python = True
 
-    def __init__(self, app: "App", name: str, value: Any, place: str, needs: Needs, serving: Serving) -> None:
-        self.app, self.name, self.value, self.place, self.needs, self.serving = app, name, value, place, needs, serving
-        self.retries = serving.retries
+    def __init__(self, app: "App", name: str, decorated: Any, place: str, given: Mapping[str, Any]) -> None:
+        self._batching = decorated if isinstance(decorated, Method) and decorated.max_size else None
+        value: Any = self._batching.function if self._batching else decorated
+        self.app, self.name, self.value, self.place, self._given = app, name, value, place, given
+        self.deployed_name = name  # another for a variant
+        self.needs, self.serving, self.policy = _read_options(given)
+        self.retries = self.policy.retries
         self.is_class = isinstance(value, type)
         self.methods: dict[str, Method[..., Any, Any]] = {}
         if self.is_class:
@@ -50,8 +60,34 @@ class Definition:
         module = sys.modules[value.__module__]
         self.module = main_name() if value.__module__ == "__main__" else value.__module__
         self.path = Path(os.path.abspath(module.__file__ or ""))
-        # The calls that keep one replica busy.
-        self.slots = serving.concurrency * max([1, *(each.max_size for each in self.methods.values())])
+
+    @property
+    def slots(self) -> int:
+        """The calls that keep one replica busy."""
+        return self.serving.concurrency * max([1, *(each.max_size for each in (self._batching, *self.methods.values()) if each)])
+
+    def handlers(self) -> list[Handler]:
+        if self.is_class:
+            return [
+                Handler(name, types.MethodType(each.function, self), each.max_size, each.max_wait) for name, each in self.methods.items()
+            ]
+        if self._batching:
+            return [Handler(self.name, self.value, self._batching.max_size, self._batching.max_wait)]
+        return [Handler(self.name, self.value)]
+
+    def web_doubts(self, is_final: bool) -> Iterator[str]:
+        for each in self.handlers() if self.serving.listen is not None and not self.serving.asgi else ():
+            yield from each.parameters.doubts(is_final)
+
+    def variant(self, options: Mapping[str, Any]) -> "Definition":
+        """Returns it with other replicas, which a run starts at their first call."""
+        given: dict[str, Any] = {**self._given, "min_replicas": 0, "max_replicas": self.serving.replicas}
+        given |= {"gpu_model": None} if options.get("gpus") == 0 else {}
+        result = Definition(self.app, self.name, self._batching or self.value, self.place, _merged(given, options))
+        needs, serving = result.needs, result.serving
+        suffix = digest_of([self.name, needs.counts, needs.pairs, needs.secrets, serving.replicas, serving.concurrency]).hex()[:10]
+        result.deployed_name = f"{self.name[: max(_MAX_NAMES - len(self.app.name) - 11, 0)]}-{suffix}"
+        return result
 
     def _check(self) -> None:
         if not self.is_class:
@@ -64,19 +100,23 @@ class Definition:
             raise TypeError("replicas import it, so it must be defined in a file; a notebook can import that file")
         if "." in self.value.__qualname__ or self.value.__name__ == "<lambda>":
             raise TypeError("replicas import it, so it must be defined at the top level of its file")
-        if self.is_class or self.serving.asgi or self.serving.schedule is not None:
-            try:
-                inspect.signature(self.value).bind()
-            except TypeError as error:
-                raise TypeError(f"its replicas or its schedule call it without arguments, but it is {error}") from None
+        has_no_caller = self.serving.asgi or self.serving.schedule is not None or (self.is_class and self.serving.listen is not None)
+        if has_no_caller and (lack := needs_arguments(self.value)):
+            raise TypeError(f"its replicas or its schedule call it without arguments, but it is {lack}")
+        if self.serving.asgi and (self.policy.timeout or self.policy.retry_on):
+            raise TypeError("timeout and retry_on do not apply to the requests of an ASGI or WSGI app")
         if len(self.app.name + self.name) > _MAX_NAMES:
             raise ValueError(f"its name and its app's have more than {_MAX_NAMES} characters together")
 
     def route(self) -> Route:
-        prefix = self.app._prefix or (replica_prefixes.get(self.app.name, self.app.name) if replica_prefixes else None)
+        if (run := self.app._run) is not None:
+            return run.route_of(self)
+        prefix = replica_prefixes.get(self.app.name, self.app.name) if replica_prefixes else None
         if prefix is None:
             advice = f"call it inside `with app.run():`, or find the deployed one with covey.lookup({self.app.name!r}, ...)"
             raise Error(f"{self.name} is not running; {advice}", "shut_down")
+        if self.deployed_name != self.name:
+            raise Error(f"only the script of `app.run()` can give {self.name} other replicas; define a second function", "bad_argument")
         return route_to(f"{prefix}.{self.name}")
 
     def token(self) -> str:
@@ -105,6 +145,10 @@ class App:
 
     Args:
         name: Letters, digits, '_' and '-'. The function `f` is deployed as the app `NAME.f` of peerd.
+        image: The environment of the functions that name none.
+        volumes: Volumes for all its functions, in addition to their own.
+        secrets: The same for secrets.
+        env: The same for variables.
 
     Examples:
         >>> app = covey.App("numbers")
@@ -116,12 +160,22 @@ class App:
         [0, 1, 4, 9]
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(
+        self,
+        name: str,
+        *,
+        image: Image | None = None,
+        volumes: Mapping[str, str | Volume] | None = None,
+        secrets: Sequence[str | Secret] = (),
+        env: Mapping[str, str] | None = None,
+    ) -> None:
         self.name = check_name(name, "an app")
         if name.startswith("_"):
             raise ValueError(f"the name of an app begins with a letter or digit, unlike {name!r}")
         self._definitions: dict[str, Definition] = {}
-        self._prefix: str | None = None
+        self._run: Run | None = None
+        self._defaults = _DEFAULTS | {"image": image, "volumes": volumes, "secrets": secrets, "env": env}
+        Needs(self._defaults)
 
     def __repr__(self) -> str:
         return f"covey.App({self.name!r})"
@@ -158,13 +212,20 @@ class App:
         token_secret: str | None = None,
         allow_unauthenticated: bool = False,
         asgi: bool = False,
-        schedule: str | None = None,
+        schedule: str | float | datetime.timedelta | None = None,
         zone: str | None = None,
+        wsgi: bool = False,
+        gpu_model: str | None = None,
+        timeout: float | None = None,
+        retry_on: type[BaseException] | tuple[type[BaseException], ...] = (),
+        retry_delay: float = 1,
+        max_instances: int = 4,
     ) -> _Decorator: ...
     def function(self, value: Any = None, /, **options: Any) -> Any:
         """Adds a function or class at the top level of a file to the app. `cls` is the same decorator.
 
-        Each replica of a class makes one instance, without arguments, and serves its methods with `covey.method` or `covey.batched`.
+        A class serves its methods with `covey.method` or `covey.batched`. Each replica makes an instance without arguments at its start, if
+        the class allows that, and others for `Function.bind`.
 
         Args:
             name: Its name in the app, by default its own.
@@ -183,13 +244,19 @@ class App:
             concurrency: The calls or batches that one replica runs at a time.
             idle_timeout: The seconds without calls after which its last replica stops.
             start_timeout: The seconds that a replica may take to import its file and make its instance.
-            retries: How often a call is repeated if its replica is lost.
+            retries: How often a call is repeated if its replica is lost, and how often after an exception of `retry_on`.
             listen: Makes it a web endpoint at this port or "IP:PORT". 0 is any free port.
             token_secret: The secret with the token that all its callers need once it is deployed.
             allow_unauthenticated: Lets it listen beyond loopback without a token.
             asgi: The function returns an ASGI app, which uvicorn serves. Its image must have uvicorn.
-            schedule: A cron expression, by which a job calls the deployed function.
+            schedule: A cron expression or a period in seconds, by which a job calls the deployed function.
             zone: The time zone of the schedule, by default UTC.
+            wsgi: As `asgi`, for a WSGI app such as Flask's.
+            gpu_model: A model such as "A100" or "L4", which is the label `gpu_model` of daemons. `gpus` is then at least 1.
+            timeout: The seconds that each attempt may run, without its time in the queue. It then raises `covey.TimedOutError`.
+            retry_on: The exceptions after which a call is repeated.
+            retry_delay: The seconds before the first such repetition. They double each time, up to 60.
+            max_instances: The instances of a class that a replica keeps. It closes the least recently used one first.
 
         Raises:
             TypeError, ValueError: An option or the function does not fit. The message begins with the file and line.
@@ -199,20 +266,26 @@ class App:
         with _located(place):
             if unknown := set(options) - set(_DEFAULTS):
                 raise TypeError(f"there is no option {min(unknown)!r}; the options are {', '.join(_DEFAULTS)}")
-            given = _DEFAULTS | options
-            needs, serving = Needs(given), Serving(**{each.name: given[each.name] for each in dataclasses.fields(Serving)})
+            given = _merged(self._defaults, options)
+            _read_options(given)
 
         def decorate(value: Any) -> Any:
-            name = given["name"] if given["name"] is not None else getattr(value, "__name__", "it")
+            name = (
+                given["name"]
+                if given["name"] is not None
+                else getattr(value.function if isinstance(value, Method) else value, "__name__", "it")
+            )
             with _located(f"{place}: {name}"):
-                definition = Definition(self, name, value, place, needs, serving)
+                definition = Definition(self, name, value, place, given)
                 if check_name(name, "a function") in self._definitions:
                     raise ValueError(f"the app has this name already, from {self._definitions[name].place}")
             self._definitions[name] = definition
             if replica_prefixes:
                 replica_definitions[self.name, name] = definition
+            elif not definition.needs.image._requirements and not definition.needs.image._base:  # an image may have pydantic
+                warn_once(f"{place}: {name} {each}" for each in definition.web_doubts(is_final=False))
             if not definition.is_class:
-                return Function(name, definition, value)
+                return Function(name, definition, definition.value)
             value._covey_target = definition
             return value
 
@@ -221,26 +294,31 @@ class App:
     cls = function
 
     @contextlib.contextmanager
-    def run(self) -> Iterator[None]:
+    def run(self, *, isolated: bool = False) -> Iterator[None]:
         """Runs the functions for the time of a `with` block, on the login's cluster, or on this machine if there is none.
 
         They have names of their own, so a deployment of the app is not affected. They end with the block, or with this process.
 
+        Args:
+            isolated: Its queues, dictionaries and workflows of `covey.durable` start empty, and end with it. Otherwise they are those of
+                all runs and of the deployment.
+
         Raises:
             covey.DeploymentError: A secret is missing, an image cannot be built, or a function does not start.
             covey.CommitError: At the end of the block, a volume lacks files that a function has written.
+            covey.Error: At the end of the block, an exit hook has failed.
         """
         end_if_loading()
         from .deployment import running
 
-        if self._prefix is not None:
+        if self._run is not None:
             raise Error(f"the app {self.name} is running already")
-        with running(any_cluster(f"run the app {self.name}"), self.name, list(self._definitions.values())) as prefix:
-            self._prefix = prefix
+        with running(any_cluster(f"run the app {self.name}"), self.name, list(self._definitions.values()), bool(isolated)) as run:
+            self._run = run
             try:
                 yield
             finally:
-                self._prefix = None
+                self._run = None
 
     def deploy(self) -> None:
         """Keeps the functions under their names on the login's cluster, as `peerd deploy FILE.py` does.
@@ -256,14 +334,31 @@ class App:
 
 _DEFAULTS: dict[str, Any] = {
     **dict.fromkeys(("name", "image", "resources", "where", "volumes", "env", "max_replicas")),
-    **dict.fromkeys(("listen", "token_secret", "schedule", "zone")),
+    **dict.fromkeys(("listen", "token_secret", "schedule", "zone", "gpu_model", "timeout")),
     **dict.fromkeys(("cpus", "gpus", "memory_mib", "min_replicas", "retries"), 0),
-    **dict.fromkeys(("secrets", "files"), ()),
-    **dict.fromkeys(("allow_unauthenticated", "asgi"), False),
+    **dict.fromkeys(("secrets", "files", "retry_on"), ()),
+    **dict.fromkeys(("allow_unauthenticated", "asgi", "wsgi"), False),
     "concurrency": 1,
     "idle_timeout": 60,
     "start_timeout": 600,
+    "retry_delay": 1,
+    "max_instances": 4,
 }
+
+
+def _merged(inherited: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
+    """Volumes, secrets and variables add up, and other options replace."""
+    given = {**inherited, **own}
+    Needs(given)
+    given["image"] = given["image"] or inherited["image"]
+    given["secrets"] = list({each if isinstance(each, str) else each.name: None for each in (*inherited["secrets"], *given["secrets"])})
+    return given | {name: {**(inherited[name] or {}), **(given[name] or {})} for name in ("volumes", "env")}
+
+
+def _read_options(given: Mapping[str, Any]) -> tuple[Needs, Serving, Policy]:
+    policy = Policy(**{name: given[name] for name in POLICY_OPTIONS})
+    policy.check_retries()
+    return Needs(given), Serving(**{each.name: given[each.name] for each in dataclasses.fields(Serving)}), policy
 
 
 @contextlib.contextmanager

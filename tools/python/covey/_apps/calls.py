@@ -1,15 +1,26 @@
 """Turns a replica's requests into work, and its results into outcomes."""
 
+import dataclasses
 import functools
+import itertools
 import json
-import os
 import sys
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from .._control_errors import CommitError
+from .._exceptions import Error, TimedOutError
+from . import host
+from .conversion import convert
 from .loading import describe
-from .values import MAX_BYTES, convert, dump_exception, dump_json, dump_pickle, load_pickle
-from .workers import Handler, Work
+from .options import Policy
+from .public_errors import Unfit, http_status_of, public_text
+from .values import MAX_BYTES, dump_exception, dump_json, dump_pickle, load_pickle
+from .work import Handler, Outcome, Work
+from .workers import Workers
+
+_POLL_S = 0.05
 
 
 class Refusal(Exception):
@@ -28,9 +39,9 @@ def outcome_of(status: int, value: Any, **more: str) -> dict[str, Any]:
 class Calls:
     """The functions of one replica, by name."""
 
-    def __init__(self, handlers: Sequence[Handler]) -> None:
+    def __init__(self, handlers: Sequence[Handler], workers: Workers, policy: Policy) -> None:
         self.handlers = {each.name: each for each in handlers}
-        self._folder = os.getcwd()
+        self._workers, self._policy, self._folder = workers, policy, host.this.folder
 
     def find(self, name: object) -> Handler:
         """A method's name may have that of its class before it."""
@@ -46,13 +57,22 @@ class Calls:
             if not isinstance(call.get("arguments"), list):
                 raise Refusal(400, '"arguments" must be a list')
             return self.prepare_json(handler, call["arguments"], {}, convert, 422)
-        work = Work(handler, (), {}, self._pickled)
+        work = Work(handler, (), {}, functools.partial(self._pickled, handler.name), self._policy)
         try:
-            args, kwargs = load_pickle(call["pickle"], call["main"])
+            args, kwargs, *more = load_pickle(call["pickle"], call["main"])
+            overrides, parameters = more or ({}, None)
             work.args, work.kwargs = handler.parameters.bind(args, kwargs, None)
+            if overrides:
+                work.policy = dataclasses.replace(self._policy, **overrides)
+            if "retry_on" in overrides:
+                work.policy.check_retries()
+            if self._workers.instances is not None:
+                work.instance = self._workers.instances.choose(*(parameters or ((), {})))
+            elif parameters is not None:
+                raise TypeError(f"bind gives the parameters of a class, and {handler.name} is a function")
         except Exception as error:  # noqa: BLE001
-            work.outcome = self._pickled(None, error)
-            work.ended.set()
+            work.outcome = work.encode(None, error)
+            work.end()
         return work
 
     def prepare_json(
@@ -61,29 +81,87 @@ class Calls:
         """Raises Refusal with `status` if the arguments do not fit."""
         try:
             bound = handler.parameters.bind(args, kwargs, read)
-        except (TypeError, ValueError, RecursionError) as error:
-            raise Refusal(status, f"{handler.name}: {error}") from None
-        return Work(handler, *bound, functools.partial(self._plain, handler.name))
+        except Exception as error:  # noqa: BLE001
+            if not isinstance(error, Unfit) or error.__cause__ is not None:
+                self._log(handler.name, error)
+            is_unfit = isinstance(error, TypeError | ValueError | RecursionError)
+            raise Refusal(
+                status if is_unfit else 500, f"{handler.name}: {public_text(error) if is_unfit else 'see `peerd app logs`'}"
+            ) from None
+        return Work(handler, *bound, functools.partial(self._plain, handler.name), self._policy)
 
-    def _pickled(self, value: Any, error: BaseException | None) -> dict[str, Any]:
+    def run(self, prepare: Callable[[], Work], poll: Callable[[Work, bool], None], send: Callable[[list[Any]], None] | None = None) -> Work:
+        """Returns the last attempt of a call once that has ended.
+
+        Args:
+            prepare: Makes each attempt, because the function may change its arguments.
+            poll: Is called while it waits, with whether this is the first attempt. An exception cancels the call.
+            send: Gets what arrives in the channel of an attempt. Such a call is not repeated.
+        """
+        last = None
+        for attempt in itertools.count():
+            work = prepare()
+            if work.ended.is_set():
+                break
+            self._workers.add(work)
+            try:
+                while work.items is not None and send is not None and (some := work.items.take(_POLL_S)) is not None:
+                    send(some) if some else poll(work, attempt == 0)
+                while not work.ended.wait(_POLL_S):
+                    poll(work, attempt == 0)
+            except BaseException:
+                self._workers.cancel(work)
+                raise
+            if last is not None and work.is_refused and not self._workers.is_stopping:
+                return last  # the next replica would begin to count anew, and a call that spoils each would never end
+            if not work.may_repeat or attempt >= work.policy.retries or (work.items is not None and work.items.has_had_items):
+                break
+            last, due = work, time.monotonic() + work.policy.delay_after(attempt)
+            while (left := due - time.monotonic()) > 0:
+                time.sleep(min(left, _POLL_S))
+                poll(work, False)
+        return work
+
+    def commit(self, work: Work) -> None:
+        """Makes its outcome a failure unless the volumes get its files."""
+        try:
+            host.commit_for_outcome()
+        except CommitError as error:
+            if work.outcome is not None and work.outcome["status"] == 200:
+                work.outcome = work.encode(None, error)
+
+    def _log(self, name: str, error: BaseException) -> None:
+        print(f"{name} failed:\n{describe(error, self._folder)}", file=sys.stderr, flush=True)
+
+    def _pickled(self, name: str, value: Any, error: BaseException | None) -> Outcome:
         if error is None:
             try:
                 return outcome_of(200, None, pickle=dump_pickle(value, "a result"))
             except Exception as failure:  # noqa: BLE001
                 error = failure
         text = describe(error, self._folder)[-100_000:]
+        host.log(f"{name} failed:\n{text}")
+        if not isinstance(error, Exception):  # it would end the caller, perhaps with the exit code 0
+            error = Error(
+                f"{name} has called sys.exit({error.code!r})" if isinstance(error, SystemExit) else f"{name} has raised {error!r}"
+            )
         return outcome_of(500, text.rpartition("\n")[2], pickle=dump_exception(error), traceback=text)
 
-    def _plain(self, name: str, value: Any, error: BaseException | None) -> dict[str, Any]:
+    def _plain(self, name: str, value: Any, error: BaseException | None) -> Outcome:
         """As in C++, the text of an unexpected exception goes only to the log."""
-        if isinstance(error, ValueError):
-            return outcome_of(400, str(error))
         if error is None:
             try:
                 if len(text := dump_json(value)) > MAX_BYTES:
                     raise ValueError("a result must not exceed 64 MiB; pass large data through a volume")
                 return outcome_of(200, json.loads(text))
             except Exception as failure:  # noqa: BLE001
-                error = failure
-        print(f"{name} failed:\n{describe(error, self._folder)}", file=sys.stderr, flush=True)
+                self._log(name, failure)
+        else:
+            self._log(name, error)
+        if isinstance(error, ValueError):
+            return outcome_of(400, public_text(error))
+        if isinstance(error, TimedOutError):
+            return outcome_of(504, f"{name} has timed out")
+        if (status := http_status_of(error)) and status >= 400:
+            return outcome_of(status, str(vars(error)["detail"]))
         return outcome_of(500, f"{name} failed; see `peerd app logs`")

@@ -7,11 +7,13 @@ import os
 import sys
 from pathlib import Path
 
+from .._control import warn
 from .._exceptions import Error
 from .app import App
 from .cluster import MESH_VARIABLES, shared_cluster
 from .deployment import deploy
 from .loading import describe, load_module
+from .sources import hidden_neighbours
 
 
 def _load_app(file: str) -> App:
@@ -23,6 +25,10 @@ def _load_app(file: str) -> App:
         root, names = root.parent, [root.name, *names]
     sys.path.insert(0, str(root))
     sys.argv = [file]
+    if root != path.parent:
+        sys.path.append(str(path.parent))  # as a script, it can import its neighbours
+        for name in hidden_neighbours(path):
+            warn(f"{file} is deployed as part of a package, so `import {name}` does not find the {name}.py beside it; rename that")
     try:
         with contextlib.redirect_stdout(sys.stderr):
             module = load_module(".".join(names), path)

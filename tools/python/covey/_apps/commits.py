@@ -1,11 +1,12 @@
 """Commits the volumes of a function, and tells the script what was lost."""
 
+import contextlib
 import time
 from collections.abc import Iterable
 from typing import Literal
 
 from .._control import Client, Loss, warn
-from .._control_errors import NotFoundError, error_for
+from .._control_errors import NotFoundError, UpgradeRequiredError, error_for
 from .._exceptions import CodeMismatchError
 from .routes import Route
 from .values import dump_json, sign
@@ -34,7 +35,17 @@ def report_losses(losses: Iterable[tuple[Route, Loss]], may_raise: bool = True) 
         raise error_for("commit_failed", cause, "see `peerd volume kept`", cause)
 
 
-def commit(client: Client, route: Route, op: Literal["app.refresh", "app.reload"], token: str) -> None:
+def commit_after_map(route: Route, token: str) -> None:
+    """Several replicas may have written, so a map succeeds only with its files. Without the login, nobody can be asked."""
+    if route.has_lost_replica:
+        route.has_lost_replica = False
+        warn(f"app {route.name} has lost a replica, so its volumes may lack the files of calls that had returned; spawn commits each call")
+    if route.has_cluster():
+        with contextlib.suppress(UpgradeRequiredError):
+            commit(route.cluster("commit"), route, "app.commit", token)
+
+
+def commit(client: Client, route: Route, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"], token: str) -> None:
     try:
         done = client.commit(op, route.name, time.monotonic() - route.began + _EARLIER_S)
     except NotFoundError as error:  # as a call does

@@ -7,6 +7,7 @@ import json
 import os
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -16,14 +17,18 @@ from .._control import Client, NotDeployed, Options, Program, warn
 from .._control_errors import Failure, error_for
 from .._exceptions import DeploymentError, Error
 from .._peerd import find_peerd
+from .app_state import running_apps
 from .cluster import Cluster
 from .commits import order, report_losses
-from .options import TOKEN_SECRET
+from .notices import show_notes, warn_once
+from .options import STOP_GRACE_S, TOKEN_SECRET
 from .own_daemon import count_gpus
 from .routes import Route, routes
+from .settings import Settings
 from .sidecar import find_sidecar
-from .sources import RUNTIME, copy_modules, root_of, write_runtime
+from .sources import RUNTIME, copy_modules, root_of, uses_durable, write_runtime
 from .storage import KEY_SECRET
+from .stored_calls import report_unfetched
 
 if TYPE_CHECKING:
     from .app import Definition
@@ -44,10 +49,32 @@ class _Plan:
     """The requests for one definition. `folder` gets its code."""
 
     def __init__(self, definition: Definition, prefix: str, folder: Path) -> None:
-        self.definition, self.name = definition, f"{prefix}.{definition.name}"
+        self.definition, self.name = definition, f"{prefix}.{definition.deployed_name}"
         self._prefix, self._folder = prefix, folder
         self._is_run = prefix != definition.app.name
         self.has_schedule = definition.serving.schedule is not None and not self._is_run
+        self.settings = Settings(definition.value, str(root_of(definition.module, definition.path)))
+        self.key = ""
+        self.is_isolated = self.shadows_deployment = False
+
+    def _start_facts(self) -> dict[str, Any]:
+        """Returns what a replica cannot learn by importing the file."""
+        needs, serving, policy = self.definition.needs, self.definition.serving, self.definition.policy
+        return {
+            "name": self.name,
+            "place": self.definition.place,
+            "serving": {
+                name: getattr(serving, name) for name in ("min_replicas", "max_replicas", "concurrency", "max_instances", "listen")
+            },
+            "policy": {name: getattr(policy, name) for name in ("timeout", "retries", "retry_delay")},
+            "settings": self.settings.digests(self.key),
+            "variables": [*needs.pairs["env"], *(each.rpartition("~")[2] for each in needs.secrets)],
+            "volumes": [each.partition("/")[0].partition("@")[0] for each in needs.volumes.values()],
+            "writes_volumes": bool(needs.written_volumes()),
+            "uses_durable": uses_durable(self._folder),
+            "is_isolated": self.is_isolated,
+            "shadows_deployment": self.shadows_deployment,
+        }
 
     def _files(self) -> Iterator[str]:
         yield f"{self._folder}=."
@@ -63,7 +90,7 @@ class _Plan:
         options = needs.options(is_app=True)
         options |= {"on": "all", "min": 0 if self._is_run else serving.min_replicas, "max": serving.replicas}
         options |= {"concurrency": definition.slots, "idle": serving.idle_timeout, "ready-limit": serving.start_timeout}
-        options |= {"secret": [*needs.secrets, KEY_SECRET], "drain-timeout": None if serving.asgi else _DRAIN_S}
+        options |= {"secret": [*needs.secrets, KEY_SECRET], "drain-timeout": None if serving.asgi else _DRAIN_S, "stop-grace": STOP_GRACE_S}
         with _blaming(definition):
             options["files"] = list(self._files())
         if serving.listen is not None and not serving.asgi and serving.replicas > 1:
@@ -73,7 +100,7 @@ class _Plan:
             options["token-secret"] = serving.token_secret
         mode, file = "run" if self._is_run else "serve", definition.path.relative_to(root_of(definition.module, definition.path))
         words = [mode, definition.module, str(file), definition.app.name, definition.name, self._prefix, needs.counts["gpus"]]
-        return self._python_with(options, needs.pairs["env"], words)
+        return self._python_with(options, needs.pairs["env"], [*words, self._start_facts()])
 
     def schedule(self) -> Program:
         """The job only calls the function. It has the image and the labels because they lead to a Python."""
@@ -81,8 +108,9 @@ class _Plan:
         token = serving.token_secret or next((each for each in needs.secrets if each.rpartition("~")[2] == TOKEN_SECRET), "")
         options = needs.image._options() | {"cron": serving.schedule, "zone": serving.zone or None, "where": needs.options(False)["where"]}
         options |= {"secret": [KEY_SECRET, *filter(None, [token])], "files": f"{self._folder / RUNTIME}={RUNTIME}"}
+        options["overlap"] = "queue" if serving.period else None  # a job's last call may reach into the next minute
         peerd_folder = os.path.dirname(find_peerd() or "")
-        return self._python_with(options, {}, ["call", self.name, definition.name, serving.retries, token, peerd_folder])
+        return self._python_with(options, {}, ["call", self.name, definition.name, definition.retries, token, peerd_folder, serving.period])
 
     def _python_with(self, options: Options, env: dict[str, str], words: Sequence[object]) -> Program:
         env = env if self.definition.needs.image._options() else env | {"COVEY_SIDECAR_PYTHON": sys.executable}
@@ -193,35 +221,85 @@ def _start(client: Client, plans: Sequence[_Plan], **how: bool) -> list[dict[str
     raise error_for(failures[0]["code"], failures[0]["cause"], failures[0]["remedy"], "\n".join(lines), DeploymentError)
 
 
-@contextlib.contextmanager
-def running(cluster: Cluster, app: str, definitions: Sequence[Definition]) -> Iterator[str]:
-    """Deploys the definitions under a new prefix, which it yields, and removes them afterwards."""
-    prefix, pid, began = f"{app}-{os.urandom(3).hex()}", os.getpid(), time.monotonic()
-    own: list[Route] = []
+class Run:
+    """The temporary apps of one `app.run()`, which end with the scope of `client`. Thread-safe."""
 
-    def end(failure: type[BaseException] | None, error: BaseException | None, _: object) -> None:
-        if os.getpid() != pid:
+    def __init__(self, cluster: Cluster, client: Cluster, app: str, is_isolated: bool) -> None:
+        self._cluster, self._client, self._app, self._is_isolated = cluster, client, app, is_isolated
+        self._prefix, self._pid, self._began = f"{app}-{os.urandom(3).hex()}", os.getpid(), time.monotonic()
+        self._mutex = threading.Lock()  # guards the client
+        self._started: dict[str, tuple[_Plan, Route]] = {}
+        self._failures: list[str] = []
+
+    def start(self, definitions: Sequence[Definition]) -> None:
+        cluster, client = self._cluster, self._client
+        with _prepared(client, self._prefix, definitions) as plans:
+            key = client.functions_key()
+            is_deployed = not cluster.is_own and any(each.startswith(f"{self._app}.") for each in client.apps())
+            for plan in plans:
+                plan.key, plan.is_isolated, plan.shadows_deployment = key, self._is_isolated, is_deployed
+            started = _start(client, plans, temporary=True)
+        for plan, about in zip(plans, started, strict=True):
+            route = routes[plan.name] = Route(plan.name, cluster, about["url"] if cluster.is_own else client.forward(plan.name), key)
+            route.unfetched = set()
+            plan.expire_trial(route)
+            self._started[plan.definition.deployed_name] = plan, route
+        self._failures += show_notes(client, self._prefix)
+
+    def route_of(self, definition: Definition) -> Route:
+        if definition.deployed_name not in self._started:
+            with self._mutex:
+                if definition.deployed_name not in self._started:
+                    self.start([definition])
+        plan, route = self._started[definition.deployed_name]
+        if changes := plan.settings.changes():
+            warn_once(f"{definition.place}: {definition.name} {each}" for each in changes)
+        return route
+
+    def route_for_state(self) -> tuple[Route, str]:
+        """Returns the route and token of the function that is cheapest to start."""
+        able = [(plan.definition, route) for plan, route in list(self._started.values()) if not plan.definition.serving.asgi]
+        if not able:
+            raise Error("the script reaches an app's state through a function that is no ASGI app; add one", "bad_argument")
+        definition, route = min(able, key=lambda each: (each[0].needs.counts["gpus"], each[0].is_class))
+        return route, definition.token()
+
+    def end(self, failure: type[BaseException] | None, error: BaseException | None, _: object) -> None:
+        if os.getpid() != self._pid or not self._started:
             return
-        for route in own:
+        has_succeeded = failure is None or (isinstance(error, SystemExit) and not error.code)
+        own = [route for _, route in self._started.values()]
+        for plan, route in self._started.values():
+            if has_succeeded:
+                report_unfetched(route, plan.definition.token())
             routes.pop(route.name, route).close()
         try:
-            losses = client.remove_apps([each.name for each in own], time.monotonic() - began)
+            with self._mutex:
+                losses = self._client.remove_apps([each.name for each in own], time.monotonic() - self._began)
+                self._failures += show_notes(self._client, self._prefix)
+                if self._is_isolated:
+                    self._client.ask_about_function(self._prefix, {"verb": "end_run"}, asks_all=True)
         except Error as obstacle:
-            return warn(f"the apps {prefix}.* may remain, and their volumes may lack files; use `peerd app remove`. {obstacle}")
-        has_succeeded = failure is None or (isinstance(error, SystemExit) and not error.code)
+            return warn(f"the apps {self._prefix}.* may remain, and their volumes may lack files; use `peerd app remove`. {obstacle}")
+        if not has_succeeded or any(losses):
+            warn_once(self._failures)
         report_losses([(route, each) for route, some in zip(own, losses, strict=True) for each in some], has_succeeded)
+        if has_succeeded and self._failures:
+            raise Error("\n".join(self._failures))
 
+
+@contextlib.contextmanager
+def running(cluster: Cluster, app: str, definitions: Sequence[Definition], is_isolated: bool) -> Iterator[Run]:
+    """Deploys the definitions under a new prefix, and removes them afterwards."""
     with contextlib.ExitStack() as stack:
-        with _prepared(cluster, prefix, definitions) as plans:
-            client = stack.enter_context(cluster.scope())
-            key = client.functions_key()
-            started = _start(client, plans, temporary=True)
-        stack.push(end)
-        for plan, about in zip(plans, started, strict=True):
-            routes[plan.name] = Route(plan.name, cluster, about["url"] if cluster.is_own else client.forward(plan.name), key)
-            own.append(routes[plan.name])
-            plan.expire_trial(own[-1])
-        yield prefix
+        client = stack.enter_context(cluster.scope())
+        assert isinstance(client, Cluster)
+        run = Run(cluster, client, app, is_isolated)
+        stack.push(run.end)
+        run.start(definitions)
+        running_apps[app] = run.route_for_state
+        stack.callback(lambda: running_apps.pop(app, None))
+        yield run
 
 
 def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_run: bool = False) -> list[dict[str, Any]]:
@@ -231,7 +309,11 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_ru
             checked = zip(plans, _start(cluster, plans, dry_run=True), strict=True)
             return [item | {"app": plan.name} for plan, each in checked for item in each["sent"]]
         old_apps, old_schedules, key = cluster.apps(), cluster.schedules(), cluster.functions_key()
+        for plan in plans:
+            plan.key = key
+        failures = show_notes(cluster, app, shows_warnings=False)  # those are about the old builds
         started = _start(cluster, plans)
+        warn_once(failures + show_notes(cluster, app))
         for plan in plans:
             with contextlib.closing(Route(plan.name, cluster, key=key)) as route:
                 plan.expire_trial(route)

@@ -12,6 +12,8 @@ def name_of(function: Any) -> str:
     while isinstance(function, functools.partial):
         function = function.func
     owner = getattr(getattr(function, "__self__", None), "_name", None)  # of a covey.Function
+    if isinstance(owner, str) and (parameters := getattr(function.__self__, "_parameters", None)) and type(parameters) is tuple:
+        owner += f" {digest_of(parameters).hex()}"
     return f"{getattr(function, '__qualname__', type(function).__qualname__)} {owner if isinstance(owner, str) else ''}"
 
 

@@ -1,22 +1,29 @@
 """The caller's view of functions, methods and spawned calls."""
 
+import contextlib
+import copy
 import functools
 import inspect
+import json
 import os
 import re
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable, Mapping
 from concurrent.futures import CancelledError, Future
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, Protocol, TypeVar, overload
 
-from .._exceptions import CodeMismatchError, CppError, Error, WorkerLostError
+from .._control_errors import error_for
+from .._exceptions import CodeMismatchError, CppError, Error, TimedOutError, WorkerLostError
 from .._running import unpickle_exception
-from .cluster import shared_cluster
-from .commits import commit
+from . import host, mapping, stored_calls
+from .channel import Channel
+from .cluster import is_replica, shared_cluster
+from .commits import commit, commit_after_map
 from .loading import main_name
-from .options import check_count
-from .routes import Route, Stopper, can_ask_daemons, listed_apps, route_to, token_in
+from .notices import warn_once
+from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
+from .routes import Route, Stopper, can_ask_daemons, listed_apps, print_output, route_to, token_in
 from .values import dump_json, dump_pickle, is_same_secret, load_pickle, sign
 
 P = ParamSpec("P")
@@ -26,6 +33,7 @@ L = TypeVar("L")
 
 CANCELLED = 499
 _MAX_IN_FLIGHT = 240  # `peerd forward` carries 256 connections
+_MAX_UNFETCHED = 100_000
 _NAME = r"[A-Za-z0-9_][A-Za-z0-9._-]*"
 
 
@@ -39,6 +47,7 @@ class Target(Protocol):
     def token(self) -> str: ...
     def capacity(self) -> int: ...
     def web_path(self, name: str) -> str: ...
+    def variant(self, options: Mapping[str, Any]) -> "Target": ...
 
 
 def _token_of(given: str | None) -> str:
@@ -55,6 +64,10 @@ def _value_of(route: Route, outcome: Any, token: str) -> Any:
         key = route.key()
         if not (is_same_secret(outcome.get("signature"), sign(key, "outcome", outcome["pickle"])) if key else token):
             raise Error(f"app {route.name}: the result is a pickle, which needs the owner's login or the app's token", "auth_failed")
+        if "warnings" in outcome:
+            warn_once(outcome["warnings"])
+        if "writes" in outcome:
+            route.writes_volumes = True
         if status == 200:
             try:
                 return load_pickle(outcome["pickle"])
@@ -66,13 +79,15 @@ def _value_of(route: Route, outcome: Any, token: str) -> Any:
         return value
     if status == CANCELLED:
         raise CancelledError(value)
+    if status == 504 and outcome.get("language") == "python":
+        raise TimedOutError(f"app {route.name}: {value}", "timed_out")
     if status == 502:
         raise WorkerLostError(f"app {route.name}: {value}", "link_lost")
     raise (Error if outcome.get("language") == "python" else CppError)(f"app {route.name}: {value}")
 
 
 class SpawnedCall(Generic[R]):
-    """A stored call, which runs at least once and has one outcome. Its result is kept for seven days.
+    """A stored call, which runs at least once and has one outcome, once its files are committed. That is kept for seven days.
 
     Args:
         id: The attribute `id` of what `Function.spawn` has returned, in any program.
@@ -83,32 +98,50 @@ class SpawnedCall(Generic[R]):
         if not isinstance(id, str) or not re.fullmatch(_NAME + "/[0-9a-f]{40}", id):
             raise ValueError(f"this is not the id of a spawned call: {id!r}")
         self.id, self._token = id, _token_of(token)
-        self._app, _, handle = id.partition("/")
-        self._path = f"/calls/{handle}"
+        self._app, _, self._handle = id.partition("/")
+        self._path = f"/calls/{self._handle}"
 
     def __repr__(self) -> str:
         return f"covey.SpawnedCall({self.id!r})"
 
     def done(self) -> bool:
         """Returns whether it has an outcome. Raises `covey.ObjectLostError` if it is unknown or has expired."""
-        return route_to(self._app).request("GET", self._path + "/done", self._token) is True
+        route = route_to(self._app)
+        known = stored_calls.ask_daemon(route, verb="done", handle=self._handle)
+        return bool(known and known["done"]) or self._ask_if_done(route, stored_calls.PATIENCE_S if known else None)
+
+    def _ask_if_done(self, route: Route, limit: float | None) -> bool:
+        """The request also starts a replica for a call that waits."""
+        return stored_calls.ask_replica(route, limit, "GET", self._path + "/done", self._token) is True
 
     def result(self, timeout: float | None = None) -> R:
         """Waits for its result, or raises its exception. Raises TimeoutError after `timeout` seconds, and the call goes on."""
-        began, pause = time.monotonic(), 0.01
-        while not self.done():  # a request that waited in the replica would count as load, and start another
-            left = float("inf") if timeout is None else began + timeout - time.monotonic()
-            if left <= 0:
+        route, pause = route_to(self._app), 0.01
+        give_up = time.monotonic() + (float("inf") if timeout is None else timeout)
+        is_known, outcome = stored_calls.find_outcome(route, self._handle)
+        while outcome is None:  # a request that waited in the replica would count as load, and start another
+            has_limit = is_known and timeout is not None  # otherwise it may have ended long ago
+            if self._ask_if_done(route, max(give_up - time.monotonic(), stored_calls.PATIENCE_S) if has_limit else None):
+                outcome = route.request("GET", self._path, self._token)
+                break
+            if (left := give_up - time.monotonic()) <= 0:
                 raise TimeoutError(f"the call {self.id} has not ended within {timeout} s")
             time.sleep(min(pause, left))
             pause = min(1.5 * pause, 1)
-        route = route_to(self._app)
-        value: R = _value_of(route, route.request("GET", self._path, self._token), self._token)
+        if route.unfetched is not None and self._handle in route.unfetched:
+            route.unfetched.discard(self._handle)
+            for line in outcome.get("output", "").splitlines():
+                print_output(*json.loads(line))
+        value: R = _value_of(route, outcome, self._token)
         return value
 
     def cancel(self) -> None:
         """Cancels it unless it has ended. `result` then raises `concurrent.futures.CancelledError`."""
-        route_to(self._app).request("DELETE", self._path, self._token)
+        route = route_to(self._app)
+        if not stored_calls.ask_daemon(route, verb="cancel", handle=self._handle):
+            route.request("DELETE", self._path, self._token)
+        if route.unfetched is not None:
+            route.unfetched.discard(self._handle)
 
 
 class Function(Generic[P, R]):
@@ -122,6 +155,8 @@ class Function(Generic[P, R]):
         if local is not None:
             functools.update_wrapper(self, local, updated=())
         self._name, self._target, self._local = name, target, local
+        self._overrides: dict[str, Any] = {}
+        self._parameters: tuple[tuple[Any, ...], dict[str, Any]] | None = None
 
     def __repr__(self) -> str:
         return f"<covey.Function {self._name}>"
@@ -132,33 +167,61 @@ class Function(Generic[P, R]):
         value: R = self._local(*args, **kwargs)
         return value
 
-    def _encode(self, route: Route, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+    def options(self, **options: Any) -> "Function[P, R]":
+        """Returns the same function with other options for its calls.
+
+        Args:
+            options: `timeout`, `retries`, `retry_on` and `retry_delay`, as for `App.function`. In the script of `app.run()`, also `cpus`,
+                `gpus`, `gpu_model`, `memory_mib`, `resources`, `where`, `env`, `secrets`, `max_replicas` and `concurrency`. Each
+                combination of those has replicas of its own, from its first call on.
+        """
+        if unknown := options.keys() - {*POLICY_OPTIONS, *REPLICA_OPTIONS}:
+            raise TypeError(f"a call cannot override {min(unknown)!r}, only {', '.join(POLICY_OPTIONS + REPLICA_OPTIONS)}")
+        result = copy.copy(self)
+        result._overrides = self._overrides | {name: each for name, each in options.items() if name in POLICY_OPTIONS}
+        Policy(**result._overrides)
+        if others := {name: each for name, each in options.items() if name in REPLICA_OPTIONS}:
+            result._target = self._target.variant(others)
+        return result
+
+    def bind(self, /, *args: Any, **kwargs: Any) -> "Function[P, R]":
+        """For a method: returns that of the instance with these arguments, which each replica makes at their first use."""
+        result = copy.copy(self)
+        result._parameters, result._local = copy.deepcopy((args, kwargs)), None
+        return result
+
+    def _encode(self, route: Route, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         key = route.key() if self._target.is_python else None
         if key or (self._target.is_python and self._target.token()):
-            text, main = dump_pickle((args, kwargs), f"the arguments of {self._name}"), main_name()
+            more = (self._overrides, self._parameters) if self._overrides or self._parameters else ()
+            text, main = dump_pickle((args, kwargs, *more), f"the arguments of {self._name}"), main_name()
             signature = sign(key, "call", route.name, self._name, main, text) if key else None
-            return dump_json({"function": self._name, "main": main, "pickle": text, "signature": signature})
+            return {"function": self._name, "main": main, "pickle": text, "signature": signature}
         if kwargs:
             raise TypeError(f"{self._name} is called with JSON, so it takes no keyword arguments")
-        return dump_json({"function": self._name, "arguments": args})
+        if self._parameters or self._overrides.keys() - {"retries"}:
+            raise TypeError(f"{self._name} is called with JSON, so it takes no parameters, and no option but retries")
+        return {"function": self._name, "arguments": args}
 
-    def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any], stopper: Stopper | None) -> R:
-        route = self._target.route()
-        body, retries, token = self._encode(route, args, kwargs), self._target.retries, self._target.token()
+    def _send(self, route: Route, token: str, body: bytes, stopper: Stopper | None, items: Channel | None = None) -> Any:
+        retries = self._overrides.get("retries", self._target.retries)
         while True:
             try:
-                outcome = route.request("POST", "/call", token, body, stopper)
+                return route.request("POST", "/call" if items is None else "/stream", token, body, stopper)
             except WorkerLostError:
-                if retries == 0:
+                route.has_lost_replica = True
+                if retries == 0 or (items is not None and items.has_had_items):
                     raise
                 retries -= 1
                 route.request("GET", "/hold?load=false", token, None, stopper)  # waits for a gateway and a replica
-            else:
-                value: R = _value_of(route, outcome, token)
-                return value
+
+    def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any], stopper: Stopper | None) -> R:
+        route, token = self._target.route(), self._target.token()
+        value: R = _value_of(route, self._send(route, token, dump_json(self._encode(route, args, kwargs)), stopper), token)
+        return value
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
-        """Runs it in a replica, and returns its result. Ctrl-C cancels the call."""
+        """Runs it in a replica, and returns its result, which for a generator is a list. Ctrl-C cancels the call."""
         return self._call(args, kwargs, None)
 
     async def call_async(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -183,67 +246,181 @@ class Function(Generic[P, R]):
         finally:
             stopper.stop()
 
-    def map(self, iterable: Iterable[Any], /, *iterables: Iterable[Any]) -> list[R]:
-        """Calls it for each item on as many replicas as it may have, and returns the results in order.
+    def _source(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> mapping.Source:
+        route, token = self._target.route(), self._target.token()
+        body = dump_json(self._encode(route, args, kwargs))
 
-        Several iterables give several arguments, and must have the same length. The first failure cancels the other calls, and is raised.
-        """
-        slots = threading.Semaphore(min(2 * self._target.capacity(), _MAX_IN_FLIGHT))
-        stopper = Stopper()
-        results: list[Any] = []
-        failures: list[BaseException] = []
-        running: set[threading.Thread] = set()
+        def fill(items: Channel, stopper: Stopper) -> None:
+            stopper.on_item = lambda item: items.put(_value_of(route, item, token), len(item["pickle"]))
+            rest = _value_of(route, self._send(route, token, body, stopper, items), token)
+            if type(rest) is not list or rest:
+                raise TypeError(f"{self._name} is no generator; use its method call")
 
-        def run(index: int, args: tuple[Any, ...]) -> None:
+        return fill
+
+    def stream(self, /, *args: P.args, **kwargs: P.kwargs) -> Generator[Any, None, None]:
+        """Runs a generator in a replica, and yields its items as they come. It starts at the first `next`, and `close` cancels it."""
+        return mapping.stream(self._source(args, kwargs))
+
+    def stream_async(self, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[Any, None]:
+        """The same for `async for`."""
+        return mapping.stream_async(self._source(args, kwargs))
+
+    def _mapper(self, kwargs: Mapping[str, Any] | None, ordered: bool, returns_exceptions: bool, progress: bool) -> mapping.Mapper:
+        token, common = self._target.token(), dict(kwargs or {})
+
+        def prepare(args: tuple[Any, ...]) -> Callable[[Stopper], mapping.Ended]:
+            route = self._target.route()
             try:
-                results[index] = self._call(args, {}, stopper)
-            except BaseException as error:  # noqa: BLE001
-                failures.append(error)
-                stopper.stop()
-            finally:
-                running.discard(threading.current_thread())
-                slots.release()
+                return functools.partial(call, route, dump_json(self._encode(route, args, common)))
+            except Exception as error:  # noqa: BLE001
+                refused = mapping.Ended(None, error, is_fatal=isinstance(error, Error))
+                return lambda _: refused
 
-        try:
-            for index, args in enumerate(zip(iterable, *iterables, strict=True)):
-                slots.acquire()
-                if failures:
-                    break
-                results.append(None)
-                running.add(thread := threading.Thread(target=run, args=(index, args), daemon=True))
-                thread.start()
-            for thread in list(running):
-                thread.join()
-        finally:
-            stopper.stop()
-        if failures:
-            raise failures[0]
+        def call(route: Route, body: bytes, stopper: Stopper) -> mapping.Ended:
+            size = None
+            try:
+                outcome = self._send(route, token, body, stopper)
+                size = len(outcome.get("pickle") or str(outcome)) if isinstance(outcome, dict) else None
+                return mapping.Ended(_value_of(route, outcome, token), None, size or 0)
+            except Exception as error:  # noqa: BLE001
+                is_fatal = size is None and getattr(error, "code", "") not in ("link_lost", "build_mismatch", "message_too_large")
+                return mapping.Ended(None, error.with_traceback(None), size or 0, is_fatal)  # its frames have the arguments
+
+        return mapping.Mapper(self._name, prepare, min(2 * self._target.capacity(), _MAX_IN_FLIGHT), ordered, returns_exceptions, progress)
+
+    def _finish_map(self) -> None:
+        if (route := self._target.route()).writes_volumes:
+            commit_after_map(route, self._target.token())
+
+    @overload
+    def map(  # type: ignore[misc]
+        self,
+        iterable: Iterable[Any],
+        /,
+        *iterables: Iterable[Any],
+        kwargs: Mapping[str, Any] | None = None,
+        return_exceptions: Literal[False] = False,
+        progress: bool = False,
+    ) -> list[R]: ...
+    @overload
+    def map(
+        self,
+        iterable: Iterable[Any],
+        /,
+        *iterables: Iterable[Any],
+        kwargs: Mapping[str, Any] | None = None,
+        return_exceptions: bool,
+        progress: bool = False,
+    ) -> list[R | Exception]: ...
+    def map(
+        self,
+        iterable: Iterable[Any],
+        /,
+        *iterables: Iterable[Any],
+        kwargs: Mapping[str, Any] | None = None,
+        return_exceptions: bool = False,
+        progress: bool = False,
+    ) -> list[Any]:
+        """Calls it for each item on as many replicas as it may have, commits their volumes, and returns the results in order.
+
+        The first failure cancels the other calls, and is raised. It has a note that names its input, whose position is its `map_index`.
+
+        Args:
+            iterable: The first argument of each call.
+            iterables: Further arguments. All must have the same length.
+            kwargs: Keyword arguments for all calls.
+            return_exceptions: An exception, a timeout or the loss of its replica becomes the result of that input.
+            progress: Shows a bar on standard error.
+        """
+        mapper = self._mapper(kwargs, False, return_exceptions, progress)
+        results: list[Any] = []
+        with contextlib.closing(mapper.run((iterable, *iterables))) as calls:
+            for index, ended in calls:
+                results += [None] * (index + 1 - len(results))
+                results[index] = mapper.value_of(ended)
+        if results:
+            self._finish_map()
         return results
+
+    def imap(
+        self,
+        iterable: Iterable[Any],
+        /,
+        *iterables: Iterable[Any],
+        kwargs: Mapping[str, Any] | None = None,
+        ordered: bool = True,
+        return_exceptions: bool = False,
+        progress: bool = False,
+    ) -> Generator[R, None, None]:
+        """As `map`, but it reads the inputs and yields the results as it goes, in bounded memory. Nothing runs until it is iterated.
+
+        Without `ordered`, results come as they are completed. `close` cancels the calls in flight.
+        """
+        mapper = self._mapper(kwargs, ordered, return_exceptions, progress)
+        with contextlib.closing(mapper.run((iterable, *iterables))) as calls:
+            for _, ended in calls:
+                yield mapper.value_of(ended)
+        self._finish_map()
+
+    async def imap_async(
+        self,
+        iterable: Iterable[Any] | AsyncIterable[Any],
+        /,
+        *iterables: Iterable[Any] | AsyncIterable[Any],
+        kwargs: Mapping[str, Any] | None = None,
+        ordered: bool = True,
+        return_exceptions: bool = False,
+        progress: bool = False,
+    ) -> AsyncGenerator[R, None]:
+        """The same for `async for`. The inputs may be async too."""
+        import asyncio
+
+        mapper = await asyncio.to_thread(self._mapper, kwargs, ordered, return_exceptions, progress)
+        async with contextlib.aclosing(mapper.run_async((iterable, *iterables))) as calls:
+            async for ended in calls:
+                yield mapper.value_of(ended)
+        await asyncio.to_thread(self._finish_map)
 
     def spawn(self, /, *args: P.args, **kwargs: P.kwargs) -> SpawnedCall[R]:
         """Stores a call and returns. It outlives this process, and runs again if its replica is lost, up to four times in all."""
         route, token = self._target.route(), self._target.token()
-        handle = route.request("PUT", f"/spawn/{os.urandom(16).hex()}", token, self._encode(route, args, kwargs))
+        call = self._encode(route, args, kwargs)
+        handle = stored_calls.spawn(route, token, call, dump_json(call))
+        if route.unfetched is not None and len(route.unfetched) < _MAX_UNFETCHED:
+            route.unfetched.add(handle)
         return SpawnedCall(f"{route.name}/{handle}", token=token)
 
-    def commit(self) -> None:
+    def commit(self, *, restart: bool = True) -> None:
         """Returns when its volumes have all that its calls have written, or raises `covey.CommitError`. Warns of replaced files.
 
-        A replica goes on, unless it runs calls, has a file open for writing, or lacks what others have committed. Then it ends as in
-        `reload`. It needs the login, so another function cannot use it.
+        Inside the function itself, it is `Volume.commit`. Another function cannot use it.
+
+        Args:
+            restart: A replica ends as in `reload` if it runs calls, has a file open for writing, or lacks what others have committed.
+                Otherwise all go on, and what they have not yet flushed is left for a later commit.
         """
-        self._commit("commit")
+        self._commit("commit", "app.refresh" if restart else "app.commit")
 
-    def reload(self) -> None:
-        """Commits, and makes later calls see the latest version of its volumes. For that, its replicas finish their calls and end."""
-        self._commit("reload")
+    def reload(self, *, restart: bool = True) -> None:
+        """Commits, and makes later calls see the latest version of its volumes. Inside the function itself, it is `Volume.reload`.
 
-    def _commit(self, verb: str) -> None:
+        Args:
+            restart: Its replicas finish their calls and end, so that a class loads its files again. Otherwise the files change in place.
+        """
+        self._commit("reload", "app.reload" if restart else "app.update")
+
+    def _commit(self, verb: str, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"]) -> None:
         if not self._target.is_python:
             raise TypeError(f"{verb} is for Python's functions, and {self._name} is not one")
         route = self._target.route()
-        cluster = route.cluster(f"{verb} the volumes of {self._name}")
-        commit(cluster, route, "app.reload" if verb == "reload" else "app.refresh", self._target.token())
+        if not is_replica():
+            commit(route.cluster(f"{verb} the volumes of {self._name}"), route, op, self._target.token())
+        elif route.name in (os.environ["COVEY_APP"], host.this.function):
+            host.order_volumes(verb)
+        else:
+            cause = f"cannot {verb} the volumes of {self._name}: the replica of a function has no login"
+            raise error_for("auth_failed", cause, f"call the volume's {verb}() inside {self._name}")
 
     @property
     def url(self) -> str:
@@ -286,8 +463,6 @@ class Method(Generic[P, R, L]):
 def check_callable(function: object) -> None:
     if not inspect.isfunction(function):
         raise TypeError(f"only what `def` or `class` defines can be part of an app, not {function!r}")
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise TypeError(f"{function.__name__} is a generator, which an app cannot run; return a list, or stream from an ASGI app")
 
 
 @overload
@@ -320,12 +495,17 @@ class _Batcher(Protocol):
     ) -> "Method[[T], R, Callable[[list[T]], Coroutine[Any, Any, list[R]]]]": ...
     @overload
     def __call__(self, function: Callable[[Any, list[T]], list[R]], /) -> "Method[[T], R, Callable[[list[T]], list[R]]]": ...
+    @overload
+    def __call__(self, function: Callable[[list[T]], Coroutine[Any, Any, list[R]]], /) -> Callable[[T], Coroutine[Any, Any, R]]: ...
+    @overload
+    def __call__(self, function: Callable[[list[T]], list[R]], /) -> Callable[[T], R]: ...
 
 
 def batched(*, max_size: int = 32, max_wait: float = 0.01) -> _Batcher:
     """Like `covey.method`, for a method that takes a list of items and returns a list of their results. Each caller passes one item.
 
-    If a batch raises an exception, each of its items runs again alone, so that one bad item fails no other.
+    If a batch raises an exception, each of its items runs again alone, so that one bad item fails no other. Below `@app.function`,
+    it batches a plain function.
 
     Args:
         max_size: The largest batch.
@@ -346,8 +526,10 @@ def batched(*, max_size: int = 32, max_wait: float = 0.01) -> _Batcher:
     def decorate(function: Callable[..., Any]) -> Any:
         result: Method[..., Any, Any] = Method(function, max_size, max_wait)
         kinds = [each.kind for each in inspect.signature(function).parameters.values()]
-        if len(kinds) != 2 or kinds[1] > inspect.Parameter.POSITIONAL_OR_KEYWORD:
-            raise TypeError(f"{function.__name__} must take self and one list, because it is batched")
+        if len(kinds) != 2 and (len(kinds) != 1 or "." in function.__qualname__) or kinds[-1] > inspect.Parameter.POSITIONAL_OR_KEYWORD:
+            raise TypeError(f"{function.__name__} must take self and one list, or as a function only the list, because it is batched")
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"{function.__name__} is a generator, but must return a list, because it is batched")
         return result
 
     return decorate
@@ -364,6 +546,9 @@ class _Deployed:
 
     def route(self) -> Route:
         return route_to(self._app)
+
+    def variant(self, options: Mapping[str, Any]) -> Target:
+        raise TypeError(f"the {min(options)} of a deployed function cannot be overridden; deploy a second function with that option")
 
     def capacity(self) -> int:
         return int(self.route().request("GET", "/about", self._token)["capacity"]) if self.is_python else 8

@@ -1,6 +1,7 @@
 """Checks the options of functions and jobs, and turns them into those of peerd."""
 
 import dataclasses
+import datetime
 import math
 import os
 import re
@@ -9,9 +10,12 @@ from typing import Any
 
 from .._control import Options
 from .image import Image
+from .periods import cron_for
 from .storage import Secret, Volume
 
 TOKEN_SECRET = "COVEY_HTTP_TOKEN"
+STOP_GRACE_S = 30
+_MAX_RETRY_DELAY_S = 60
 _YEAR_S = 31_536_000
 
 
@@ -69,8 +73,11 @@ class Needs:
         self.pairs = {
             "resource": check_mapping("resources", given["resources"], (int,)),
             "where": check_mapping("where", given["where"], (str,)),
-            "env": check_mapping("env", given["env"], (str,)),
+            "env": self.image._variables | check_mapping("env", given["env"], (str,)),
         }
+        if (model := given.get("gpu_model")) is not None:
+            self.pairs["where"]["gpu_model"] = check_name(model, "a model of GPU").upper()
+            self.counts["gpus"] = self.counts["gpus"] or 1
 
     def latest_volumes(self) -> set[str]:
         """Returns the names of the volumes that it mounts without a fixed version."""
@@ -92,6 +99,38 @@ class Needs:
 
 
 @dataclasses.dataclass
+class Policy:
+    """The options that apply to each call. Raises TypeError or ValueError."""
+
+    timeout: float | None = None
+    retries: int = 0
+    retry_on: tuple[type[BaseException], ...] = ()
+    retry_delay: float = 1
+
+    def __post_init__(self) -> None:
+        check_count("retries", self.retries, 0, 1000)
+        if self.timeout is not None:
+            check_seconds("timeout", self.timeout)
+        if self.retry_delay != 0:
+            check_seconds("retry_delay", self.retry_delay, _MAX_RETRY_DELAY_S)
+        given: Any = self.retry_on
+        self.retry_on = tuple(given) if isinstance(given, tuple | list) else (given,)
+        if not all(isinstance(each, type) and issubclass(each, BaseException) for each in self.retry_on):
+            raise TypeError(f"retry_on must be an exception class or a tuple of them, not {given!r}")
+
+    def check_retries(self) -> None:
+        if self.retry_on and not self.retries:
+            raise ValueError("retry_on needs retries")
+
+    def delay_after(self, attempt: int) -> float:
+        return min(self.retry_delay * (1 << min(attempt, 30)), _MAX_RETRY_DELAY_S)
+
+
+POLICY_OPTIONS = tuple(each.name for each in dataclasses.fields(Policy))
+REPLICA_OPTIONS = ("cpus", "gpus", "gpu_model", "memory_mib", "resources", "where", "env", "secrets", "max_replicas", "concurrency")
+
+
+@dataclasses.dataclass
 class Serving:
     """The other options of `App.function`. Raises TypeError or ValueError."""
 
@@ -100,11 +139,12 @@ class Serving:
     concurrency: int
     idle_timeout: float
     start_timeout: float
-    retries: int
+    max_instances: int
     listen: int | str | None
     token_secret: str | None
     allow_unauthenticated: bool
     asgi: bool
+    wsgi: bool
     schedule: str | None
     zone: str | None
 
@@ -112,7 +152,14 @@ class Serving:
         minimum = max(check_count("min_replicas", self.min_replicas, 0, 256), 1)
         self.replicas = minimum if self.max_replicas is None else check_count("max_replicas", self.max_replicas, minimum, 256)
         check_count("concurrency", self.concurrency, 1, 1000)
-        check_count("retries", self.retries, 0, 1000)
+        check_count("max_instances", self.max_instances, 1, 1000)
+        schedule: object = self.schedule
+        self.period = 0
+        if isinstance(schedule, int | float | datetime.timedelta) and not isinstance(schedule, bool):
+            self.schedule, self.period = cron_for(schedule)
+        if self.wsgi and self.listen is None:
+            raise ValueError("wsgi needs listen, where 0 is any free port")
+        self.asgi = self.asgi or self.wsgi  # uvicorn serves both
         self.idle_timeout = check_seconds("idle_timeout", self.idle_timeout)
         self.start_timeout = check_seconds("start_timeout", self.start_timeout, 3600)
         if isinstance(self.listen, bool) or not isinstance(self.listen, int | str | None):

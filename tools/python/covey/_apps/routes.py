@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from .._exceptions import CodeMismatchError, Error, ObjectLostError, ResourceError, TimedOutError, WorkerLostError
@@ -68,6 +68,8 @@ class Stopper:
 
     def __init__(self) -> None:
         self.stopped = threading.Event()
+        self.obstacle = ""  # the latest reason why no replica could start
+        self.on_item: Callable[[Any], None] | None = None  # gets the items of a generator
         self._sockets: set[socket.socket] = set()
 
     def stop(self) -> None:
@@ -103,6 +105,9 @@ class Route:
     def __init__(self, name: str, cluster: Cluster | None = None, address: str | None = None, key: str | None = None) -> None:
         self.name, self.began = name, time.monotonic()
         self.reported_losses: set[str] = set()
+        self.is_waking = False  # a daemon has stored its latest spawned call
+        self.unfetched: set[str] | None = None  # in a run, the handles of spawned calls whose end the script has not seen
+        self.has_lost_replica = self.writes_volumes = False
         self._cluster, self._address = cluster, address
         self._key, self._has_key = key, key is not None
         self._mutex = threading.Lock()
@@ -117,6 +122,9 @@ class Route:
                 self._key = os.environ.get(KEY_SECRET) or (Cluster().functions_key() if can_ask_daemons() else None)
                 self._has_key = True
         return self._key
+
+    def has_cluster(self) -> bool:
+        return self._cluster is not None or can_ask_daemons()
 
     def cluster(self, action: str) -> Cluster:
         return self._cluster or shared_cluster(action)
@@ -190,7 +198,7 @@ class Route:
                 with contextlib.suppress(BrokenPipeError, ConnectionResetError):  # a refusal may precede the end of the body
                     link.request(verb, f"/covey/{self.name}{path}", body, headers)
                 response = link.getresponse()
-                data = _print_output(response) if response.headers["Content-Type"] == "application/x-ndjson" else response.read()
+                data = _read_lines(response, stopper) if response.headers["Content-Type"] == "application/x-ndjson" else response.read()
         except BaseException:
             link.close()
             raise
@@ -220,6 +228,7 @@ class Route:
                         return self._parse(data)
                     cause = _cause_of(status, data)
             stopper.check()
+            stopper.obstacle = cause if status == 503 and not is_overload else ""
             now = time.monotonic()
             if is_overload and now - began > 0.5:
                 failing_since = None  # it has waited in a queue, and goes on waiting
@@ -260,16 +269,23 @@ def _cause_of(status: int, data: bytes) -> str:
     return f"{text} (status {status})" + (f"; give the app's token to covey.lookup, or set {TOKEN_SECRET}" if status == 401 else "")
 
 
-def _print_output(response: http.client.HTTPResponse) -> bytes:
-    """Prints the lines that carry a replica's output, and returns the last one, which has the outcome."""
+def print_output(number: int, text: str) -> None:
+    print(text, end="", file=sys.stdout if number == 1 else sys.stderr, flush=True)
+
+
+def _read_lines(response: http.client.HTTPResponse, stopper: Stopper) -> bytes:
+    """Passes on the lines that carry a replica's output or a generator's items, and returns the last one, which has the outcome."""
     for line in response:
         if not line.endswith(b"\n"):
             break
         if not line.startswith(b"["):
             response.read()
             return line
-        number, text = json.loads(line)
-        print(text, end="", file=sys.stdout if number == 1 else sys.stderr, flush=True)
+        number, content = json.loads(line)
+        if number != 0:
+            print_output(number, content)
+        elif stopper.on_item is not None:
+            stopper.on_item(content)
     raise http.client.IncompleteRead(b"")
 
 

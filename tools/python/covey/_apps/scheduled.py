@@ -6,6 +6,8 @@ import time
 
 from .._exceptions import Error, WorkerLostError
 from .cluster import Cluster
+from .notices import warn_once
+from .periods import MINUTE_S
 from .routes import can_ask_daemons, listed_apps, route_to, token_in
 from .values import dump_json, dump_pickle, sign
 
@@ -38,6 +40,7 @@ def _call(app: str, name: str, retries: int, token: str) -> int:
             retries -= 1
             route.request("GET", "/hold?load=false", token)
             continue
+        warn_once(outcome.get("warnings", ()))
         if "exit_code" in outcome:
             return int(outcome["exit_code"])
         if outcome["status"] != 200:
@@ -45,12 +48,20 @@ def _call(app: str, name: str, retries: int, token: str) -> int:
         return int(outcome["status"] != 200)
 
 
-def run(app: str, name: str, retries: int, token_secret: str, peerd_folder: str) -> int:
-    """Returns the job's exit code. `peerd_folder` is where the deployer had peerd, which this host may lack."""
+def run(app: str, name: str, retries: int, token_secret: str, peerd_folder: str, period: int) -> int:
+    """Returns the job's exit code. `peerd_folder` is where the deployer had peerd, which this host may lack.
+
+    With a period, it also calls at each multiple of that in the rest of this minute, unless the call before is still running.
+    """
     os.environ["PATH"] = f"{os.environ.get('PATH', os.defpath)}:{peerd_folder}"
     try:
         _check_deployed(app)
-        return _call(app, name, retries, token_in(token_secret))
+        end = (time.time() // MINUTE_S + 1) * MINUTE_S
+        code = _call(app, name, retries, token_in(token_secret))
+        while period and end - MINUTE_S < (due := (time.time() // period + 1) * period) < end:
+            time.sleep(max(due - time.time(), 0))
+            code = _call(app, name, retries, token_in(token_secret)) or code
+        return code
     except Error as error:
         print(f"covey: {error}", file=sys.stderr)
         return 1

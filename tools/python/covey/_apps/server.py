@@ -2,32 +2,35 @@
 
 import array
 import contextlib
+import copy
 import dataclasses
 import http.server
 import json
 import os
 import re
 import select
-import signal
 import socket
 import socketserver
 import struct
 import time
-import urllib.parse
+from collections.abc import Callable
 from typing import Any
 
+from . import app_state, host
 from .calls import Calls, Refusal
+from .channel import Channel
 from .output import Output
 from .routes import is_readable, token_in
 from .spawned import SpawnedCalls
 from .storage import KEY_SECRET
-from .values import MAX_BODY_BYTES, convert, from_query, is_same_secret, sign
-from .workers import Work, Workers
+from .values import MAX_BODY_BYTES, dump_pickle, is_same_secret, sign
+from .web import Head, prepare_web
+from .work import Work
+from .workers import Workers
 
 _POLL_S = 0.05
 _HOLD_S = 1
 _DRAIN_S = 3600
-_EXIT_S = 3
 _SO_ATTACH_FILTER = 26
 _DROP_SYN = ((0x30, 0, 0, 13), (0x45, 0, 1, 2), (0x06, 0, 0, 0), (0x06, 0, 0, 0xFFFFFFFF))  # classic BPF, on the flags of a TCP header
 
@@ -46,6 +49,7 @@ class Service:
     has_siblings: bool
     is_run: bool
     follows_volumes: bool  # each firing of its schedule needs their latest version
+    retries: bool  # it repeats calls after exceptions
     began: float = dataclasses.field(default_factory=time.time)
     key: str = dataclasses.field(default_factory=lambda: os.environ[KEY_SECRET])
     token: str = dataclasses.field(default_factory=token_in)
@@ -69,7 +73,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
         reason = self.responses[status][0] if status in self.responses else "Refused"
         head = f"HTTP/1.1 {status} {reason}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
         head += "Connection: close\r\n\r\n" if self.close_connection else "\r\n"
-        self.wfile.write(head.encode() + body)
+        self.wfile.write(head.encode() + (b"" if self.command == "HEAD" else body))
 
     def _has_left(self) -> bool:
         try:
@@ -77,14 +81,29 @@ class _Request(http.server.BaseHTTPRequestHandler):
         except OSError:
             return True
 
+    def _read_body(self) -> bytes:
+        too_large = "the request must not exceed 64 MiB; pass large data through a volume"
+        if "Transfer-Encoding" not in self.headers:
+            length = self.headers.get("Content-Length", "0")
+            if not (length.isascii() and length.isdigit()) or len(length) > 18 or int(length) > MAX_BODY_BYTES:
+                raise Refusal(413, too_large)
+            return self.rfile.read(int(length))
+        if self.headers["Transfer-Encoding"].lower() != "chunked" or "Content-Length" in self.headers:
+            raise Refusal(411, "the request needs either a Content-Length or chunks")
+        body = bytearray()
+        while head := re.fullmatch(rb"([0-9a-fA-F]{1,16})(;[^\r\n]*)?\r\n", self.rfile.readline(1000)):
+            if len(body) + (size := int(head[1], 16)) > MAX_BODY_BYTES:
+                raise Refusal(413, too_large)
+            body += self.rfile.read(size)
+            if self.rfile.read(2) != b"\r\n":
+                break
+            if size == 0:
+                return bytes(body)
+        raise Refusal(400, "the chunks of the body are malformed, or have trailers")
+
     def _read_json(self) -> Any:
-        if "Transfer-Encoding" in self.headers:
-            raise Refusal(411, "the request needs a Content-Length")
-        length = self.headers.get("Content-Length", "0")
-        if not (length.isascii() and length.isdigit()) or len(length) > 18 or int(length) > MAX_BODY_BYTES:
-            raise Refusal(413, "the request must not exceed 64 MiB; pass large data through a volume")
         try:
-            return json.loads(self.rfile.read(int(length)) or b"{}", parse_constant=_refuse_constant)
+            return json.loads(self._read_body() or b"{}", parse_constant=_refuse_constant)
         except (ValueError, RecursionError) as error:
             raise Refusal(400, f"the body is not JSON: {error}") from None
 
@@ -100,9 +119,11 @@ class _Request(http.server.BaseHTTPRequestHandler):
             else:
                 self._answer_web(path, query, body)
         except Refusal as refusal:
+            if refusal.status not in (423, 429) and "X-Forwarded-For" in self.headers:  # the others are part of normal operation
+                host.log(f"{self.command} {path!r:.200} was refused with status {refusal.status}: {str(refusal)!r:.1000}")
             self._send(refusal.status, {"error": str(refusal)})
 
-    do_GET = do_POST = do_PUT = do_DELETE = _answer
+    do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = _answer
 
     def _answer_caller(self, parts: list[str], query: str, body: Any) -> None:
         service = self.server.service
@@ -112,7 +133,16 @@ class _Request(http.server.BaseHTTPRequestHandler):
             case "POST", ["call"] if fired := re.fullmatch("fired=([0-9]{1,18})", query):
                 self._run_firing(body, int(fired[1]))
             case (("POST" | "PUT"), ["call"]):
-                self._run_call(service.calls.prepare(self._admitted(body)), service.is_run and "pickle" in body)
+                call = self._admitted(body)
+                is_pickled = "pickle" in call
+                self._run_call(lambda: service.calls.prepare(call if is_pickled else copy.deepcopy(call)), service.is_run and is_pickled)
+            case "POST", ["stream"]:
+                self._run_stream(self._admitted(body))
+            case "POST", ["state"]:
+                text = str(body.get("request")) if isinstance(body, dict) else ""
+                if not text or not is_same_secret(body.get("signature"), sign(service.key, "state", service.app, text)):
+                    raise Refusal(403, "only the owner may use the app's queues and dictionaries")
+                self._send(200, app_state.answer_script(service.key, json.loads(text)))
             case "PUT", [("expire" | "retire") as verb]:
                 if not isinstance(body, dict) or not is_same_secret(body.get("signature"), sign(service.key, verb, service.app)):
                     raise Refusal(403, "only the owner may end a replica")
@@ -175,22 +205,37 @@ class _Request(http.server.BaseHTTPRequestHandler):
             raise Refusal(403, "only the owner's schedule gets the output of a call")
         if service.follows_volumes and service.workers.has_had_work and 1000 * service.began < fired_ms:
             self.server.retire()
-        work = service.calls.prepare(self._admitted(body))
-        encode = work.encode
+        call = self._admitted(body)
 
-        def without_result(_: Any, error: BaseException | None) -> dict[str, Any]:
-            if isinstance(error, SystemExit) and isinstance(error.code, int | None):
-                return encode(None, None) | {"exit_code": int(error.code or 0)}
-            return encode(None, error)
+        def prepare() -> Work:
+            work = service.calls.prepare(call)
+            encode = work.encode
 
-        work.encode = without_result
+            def without_result(_: Any, error: BaseException | None) -> dict[str, Any]:
+                if isinstance(error, SystemExit) and isinstance(error.code, int | None):
+                    return encode(None, None) | {"exit_code": int(error.code or 0)}
+                return encode(None, error)
+
+            work.encode = without_result
+            return work
+
         if service.output is not None:
             service.output.take()  # that of earlier calls
-        self._run_call(work, True)
+        self._run_call(prepare, True, commits=True)
 
-    def _run_call(self, work: Work, sends_output: bool) -> None:
-        """The replica's output precedes the outcome, as lines of JSON."""
+    def _run_stream(self, call: dict[str, Any]) -> None:
         service = self.server.service
+        if "pickle" not in call:
+            raise Refusal(403, "a stream has pickles, which need the owner's login or the app's token")
+
+        def encode_item(item: Any) -> bytes:
+            return json.dumps([0, self._signed({"status": 200, "pickle": dump_pickle(item, "an item")})]).encode() + b"\n"
+
+        self._run_call(lambda: dataclasses.replace(service.calls.prepare(call), items=Channel(), encode_item=encode_item), service.is_run)
+
+    def _run_call(self, prepare: Callable[[], Work], sends_output: bool, commits: bool = False) -> None:
+        """The replica's output and a generator's items precede the outcome, as lines of JSON."""
+        service, began = self.server.service, time.monotonic()
         output = service.output if sends_output else None
         is_streaming = False
 
@@ -200,22 +245,26 @@ class _Request(http.server.BaseHTTPRequestHandler):
             is_streaming = True
             self.wfile.write(b"%b%x\r\n%b\r\n%b" % (head, len(data), data, end))
 
-        if not work.ended.is_set():
-            service.workers.add(work)
-        try:
-            while not work.ended.wait(_POLL_S):
-                if self._has_left():
-                    raise ConnectionAbortedError
-                # The gateway may have a free replica by now. Waiting here first lets the call count as load.
-                is_late = time.monotonic() - work.arrived > _HOLD_S + work.handler.max_wait
-                if is_late and service.has_siblings and service.workers.withdraw(work):
-                    raise Refusal(429, "the replica is busy; repeat the call")
-                if output is not None and work.is_started and (text := output.take()):
-                    send_chunk(text)
-        except OSError:
-            service.workers.cancel(work)
-            raise
+        def poll(work: Work, is_first: bool) -> None:
+            if self._has_left():
+                raise ConnectionAbortedError
+            # The gateway may have a free replica by now. Waiting here first lets the call count as load.
+            is_late = time.monotonic() - work.arrived > _HOLD_S + work.handler.max_wait
+            if is_first and is_late and service.has_siblings and service.workers.withdraw(work):
+                raise Refusal(429, "the replica is busy; repeat the call")
+            if output is not None and work.is_started and (text := output.take()):
+                send_chunk(text)
+
+        work = service.calls.run(prepare, poll, lambda items: send_chunk(b"".join([output.take() if output else b"", *items])))
+        if is_streaming and work.outcome is None:
+            raise ConnectionAbortedError
+        if commits and work.outcome is not None:
+            service.calls.commit(work)
         outcome = self._signed(_outcome_of(work))
+        if "pickle" in outcome and (warnings := host.warnings_since(began)):
+            outcome["warnings"] = warnings
+        if "pickle" in outcome and host.this.writes_volumes:
+            outcome["writes"] = True
         text = output.take() if output is not None and not self._has_left() else b""
         if is_streaming or text:
             send_chunk(text + json.dumps(outcome).encode() + b"\n", b"0\r\n\r\n")
@@ -228,24 +277,40 @@ class _Request(http.server.BaseHTTPRequestHandler):
         if name is None:
             raise Refusal(404, f"there is no such route; the app has: {' '.join(service.paths.values()) or 'none for the web'}")
         handler = service.calls.find(name)
-        if self.command != "POST" and (self.command != "GET" or handler.max_size):
+        if self.command != "POST" and (self.command not in ("GET", "HEAD") or handler.max_size):
             raise Refusal(405, "use POST" if handler.max_size else "use GET or POST")
-        if handler.max_size:
-            work = service.calls.prepare_json(handler, [body], {}, convert, 400)
-        elif isinstance(body, dict):
-            given = {key: (from_query, texts) for key, texts in urllib.parse.parse_qs(query, keep_blank_values=True).items()}
-            if twice := given.keys() & body.keys():
-                raise Refusal(400, f"{min(twice)} is given in both the query and the body")
-            given |= {key: (convert, value) for key, value in body.items()}
-            work = service.calls.prepare_json(handler, [], given, lambda pair, hint, where: pair[0](pair[1], hint, where), 400)
-        else:
-            raise Refusal(400, "the body must be a JSON object with the arguments by name")
-        service.workers.add(work)
-        while not work.ended.wait(_POLL_S):
-            if self._has_left() and service.workers.withdraw(work):
+        has_head = has_chunks = False
+
+        def prepare() -> Work:
+            return prepare_web(service.calls, handler, query, copy.deepcopy(body) if service.retries else body, self.command == "POST")
+
+        def poll(work: Work, _: bool) -> None:
+            if self._has_left() and (has_head or service.workers.withdraw(work)):
                 raise ConnectionAbortedError
-        outcome = _outcome_of(work)
-        self._send(outcome["status"], outcome["value"] if outcome["status"] == 200 else {"error": outcome["value"]})
+
+        def send(parts: list[Any]) -> None:
+            nonlocal has_head, has_chunks
+            for each in parts:
+                if isinstance(each, Head):
+                    has_head, has_chunks = True, self.command != "HEAD" and each.status not in (204, 304)
+                    self.close_connection |= not has_chunks
+                    framing = b"Transfer-Encoding: chunked" if has_chunks else b"Connection: close"
+                    reason = self.responses.get(each.status, ("Other",))[0].encode()
+                    self.wfile.write(b"HTTP/1.1 %d %b\r\n%b%b\r\n\r\n" % (each.status, reason, each.lines, framing))
+                elif not has_chunks:
+                    raise ConnectionAbortedError
+                elif each:
+                    self.wfile.write(b"%x\r\n%b\r\n" % (len(each), each))
+
+        outcome = _outcome_of(service.calls.run(prepare, poll, send))
+        if not has_head and outcome["status"] == 200 and "is_stream" in outcome:
+            send([Head(200, b"")])
+        if not has_head:
+            self._send(outcome["status"], outcome["value"] if outcome["status"] == 200 else {"error": outcome["value"]})
+        elif outcome["status"] != 200:
+            raise ConnectionAbortedError  # so that the client sees that the body is incomplete
+        elif has_chunks:
+            self.wfile.write(b"0\r\n\r\n")
 
 
 def _outcome_of(work: Work) -> dict[str, Any]:
@@ -285,9 +350,7 @@ class Server(socketserver.ThreadingTCPServer):
         give_up = time.monotonic() + _DRAIN_S
         while (self._has_spawned_calls() or self._open) and time.monotonic() < give_up:
             time.sleep(_POLL_S)
-        os.kill(os.getpid(), signal.SIGTERM)
-        time.sleep(_EXIT_S)
-        os._exit(0)
+        self.service.workers.stop()
 
     def _stop_listening(self) -> None:
         """Closing would reset the connections in the backlog, and lose their calls. So it first lets no more in, and accepts those."""

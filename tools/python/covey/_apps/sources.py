@@ -5,6 +5,7 @@ import importlib.machinery
 import importlib.util
 import marshal
 import os
+import re
 import shutil
 import sys
 import zipfile
@@ -15,7 +16,7 @@ from .cluster import PACKAGE
 
 RUNTIME = "covey-replica.zip"
 # A replica's image need not have covey, so `_apps` may import only these from the rest of the package.
-_SHARED = ("_devices.py", "_exceptions.py", "_running.py", "_signals.py", "durable.py")
+_SHARED = ("_bar.py", "_devices.py", "_exceptions.py", "_running.py", "_signals.py", "durable.py")
 _CLIENT = ("_control.py", "_control_errors.py", "_control_session.py", "_peerd.py")
 _MAIN = b"""import os, sys
 sys.version_info >= (3, 10) or sys.exit("the image needs Python 3.10 or later")
@@ -67,6 +68,19 @@ def _files_of(root: Path, name: str) -> Iterator[Path]:
     for folder, folders, names in os.walk(root / name) if is_package or name not in sys.stdlib_module_names else ():
         folders[:] = [each for each in folders if not each.startswith(("__pycache__", ".")) and not _is_environment(Path(folder, each))]
         yield from (Path(folder, each) for each in names if each[0] != "." and (is_package or each.endswith(".py")))
+
+
+def hidden_neighbours(path: Path) -> list[str]:
+    """Returns the modules beside a file that it imports as a script, but for which `import` finds others now."""
+    near = [name for name in sorted(set(_imports_of(path))) if name != path.stem and (path.parent / f"{name}.py").is_file()]
+    return [name for name in near if getattr(importlib.util.find_spec(name), "origin", None) != str(path.parent / f"{name}.py")]
+
+
+def uses_durable(folder: Path) -> bool:
+    """Only decides whether a warning comes at the start, and not at the first use."""
+    return any(
+        re.search(rb"covey\.durable|from covey import .*durable", each.read_bytes()) for each in folder.rglob("*.py") if each.is_file()
+    )
 
 
 def copy_modules(module: str, path: Path, target: Path) -> None:

@@ -3,19 +3,24 @@
 A call with JSON is stored as in C++. One with a pickle is stored as a call of "NAME:pickle", whose result is Python's whole outcome.
 """
 
+import copy
 import json
 import os
 import sys
 import threading
+import time
 from typing import Any
 
 from .._exceptions import Error
+from .._running import Interrupted
+from . import host
 from .calls import Calls, Refusal, outcome_of
+from .output import Output
 from .sidecar import sidecar, values_of
 from .workers import Workers
 
 _PICKLE = "pickle"
-_POLL_S = 0.05
+_MAX_OUTPUT_BYTES = 1 << 20
 
 
 def _exact(value: Any) -> str:
@@ -32,7 +37,8 @@ def _exact(value: Any) -> str:
 class SpawnedCalls:
     """Runs up to `slots` calls at a time. Its methods raise Refusal. Thread-safe."""
 
-    def __init__(self, calls: Calls, workers: Workers, slots: int) -> None:
+    def __init__(self, calls: Calls, workers: Workers, slots: int, output: Output | None) -> None:
+        self._output = output
         self._calls, self._workers, self._sidecar = calls, workers, sidecar()
         functions = dict.fromkeys(calls.handlers, "") | {f"{name}:{_PICKLE}": _PICKLE for name in calls.handlers}
         self._running = self._sidecar.start("calls.run", slots, json.dumps(functions))
@@ -95,11 +101,24 @@ class SpawnedCalls:
 
     def _run(self, call: dict[str, Any], dropped: threading.Event) -> dict[str, Any] | None:
         """Returns None if the call was cancelled, or the replica is stopping."""
-        work = self._calls.prepare(call)
-        if not work.ended.is_set():
-            self._workers.add(work)
-        while not work.ended.wait(_POLL_S):
+
+        def poll(*_: object) -> None:
             if dropped.is_set():
-                self._workers.cancel(work)
-                return None
-        return work.outcome
+                raise Interrupted
+
+        began = time.monotonic()
+        try:
+            work = self._calls.run(lambda: self._calls.prepare(copy.deepcopy(call)), poll)
+        except Interrupted:
+            return None
+        if work.outcome is None:
+            return None
+        self._calls.commit(work)
+        outcome = work.outcome | {"warnings": host.warnings_since(began)}
+        if self._output is not None and "pickle" in call:
+            printed = self._output.take()
+            if len(printed) > _MAX_OUTPUT_BYTES:
+                outcome["warnings"].append("the output of a spawned call is left out, because there is too much; see `peerd app logs`")
+            else:
+                outcome["output"] = printed.decode()
+        return outcome

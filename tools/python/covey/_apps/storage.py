@@ -5,7 +5,9 @@ import os
 import tempfile
 from pathlib import Path
 
-from .cluster import Cluster
+from .._control_errors import error_for
+from . import host
+from .cluster import Cluster, is_replica
 from .own_daemon import any_cluster
 
 KEY_SECRET = "COVEY_FUNCTIONS_KEY"
@@ -34,6 +36,27 @@ class Volume:
 
     def _cluster(self) -> Cluster:
         return any_cluster(f"use the volume {self.name}")
+
+    def commit(self) -> None:
+        """Inside a function that mounts it: flushes open files, and returns when the replica's volumes have all that it has written.
+
+        Raises `covey.CommitError`. The function's caller is warned of replaced files.
+        """
+        self._order("commit")
+
+    def reload(self) -> None:
+        """Inside a function that mounts it: commits, and brings the latest version of the replica's volumes into their folders.
+
+        Raises `covey.ConflictError` if a file that would change is open for writing.
+        """
+        self._order("reload")
+
+    def _order(self, verb: str) -> None:
+        name = self.name.partition("/")[0].partition("@")[0]
+        if not is_replica() or (host.this.volumes is not None and name not in host.this.volumes):
+            advice = f"call it in a function that mounts the volume, or use that function's {verb}() in the script"
+            raise error_for("bad_argument", f"cannot {verb} the volume {name}: it is not mounted by a function here", advice)
+        host.order_volumes(verb)
 
     def put(self, source: str | os.PathLike[str], path: str = "") -> None:
         """Stores a local file, or the contents of a folder, in one commit. `path` is its place in the volume, by default the top."""

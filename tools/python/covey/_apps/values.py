@@ -2,17 +2,15 @@
 
 import base64
 import dataclasses
+import datetime
+import enum
 import hashlib
 import hmac
-import inspect
 import io
 import json
 import os
 import pickle
 import sys
-import types
-import typing
-from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from .._devices import load_storage
@@ -94,109 +92,20 @@ def _plain(value: Any) -> Any:
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if hasattr(value, "tolist"):  # arrays and their scalars
         return value.tolist()
+    if isinstance(value, enum.Enum):
+        return value.value
+    if isinstance(value, datetime.date | datetime.time):
+        return value.isoformat()
+    if isinstance(value, datetime.timedelta):
+        return value.total_seconds()
+    if isinstance(value, set | frozenset):
+        return list(value)
+    if isinstance(value, os.PathLike) or type(value).__module__ in ("uuid", "decimal"):
+        return str(value)
+    if hasattr(value, "model_dump"):  # pydantic
+        return value.model_dump(mode="json", by_alias=True)
     raise TypeError(f"{type(value).__name__} has no JSON form")
 
 
 def dump_json(value: object) -> bytes:
     return json.dumps(value, default=_plain, allow_nan=False).encode()
-
-
-def hints_of(target: Any) -> dict[str, Any]:
-    """Leaves out those that name what only type checkers import."""
-    hints: dict[str, Any] = {}
-    module = sys.modules.get(target.__module__)
-    for name, hint in getattr(target, "__annotations__", {}).items():
-        try:
-            hints |= typing.get_type_hints(types.SimpleNamespace(__annotations__={name: hint}), vars(module) if module else {})
-        except (NameError, AttributeError, TypeError):
-            continue
-    return hints
-
-
-def convert(value: Any, hint: Any, where: str) -> Any:
-    """Makes a JSON value fit an annotation, or raises TypeError. Other annotations than these accept any value."""
-    kind, parts = typing.get_origin(hint) or hint, typing.get_args(hint)
-    if kind in (typing.Union, types.UnionType):
-        for each in parts:
-            try:
-                return convert(value, each, where)
-            except TypeError:
-                continue
-    elif kind in (str, int, float, bool, type(None)):
-        if type(value) is kind or (kind is float and type(value) is int and abs(value) <= sys.float_info.max):
-            return float(value) if kind is float else value
-    elif kind in (list, Sequence, tuple):
-        is_fixed = kind is tuple and bool(parts) and parts[-1] is not ...
-        if isinstance(value, list) and (not is_fixed or len(value) == len(parts)):
-            hints = parts if is_fixed else (parts or (Any,))[:1] * len(value)
-            items = [convert(each, part, f"{where}[{index}]") for index, (each, part) in enumerate(zip(value, hints, strict=True))]
-            return tuple(items) if kind is tuple else items
-    elif kind in (dict, Mapping):
-        if isinstance(value, dict):
-            key_hint, item_hint = parts if len(parts) == 2 else (Any, Any)
-            return {from_text(key, key_hint, where): convert(each, item_hint, f"{where}[{key!r}]") for key, each in value.items()}
-    elif isinstance(kind, type) and dataclasses.is_dataclass(kind):
-        if isinstance(value, dict):
-            fields = {name: each for base in reversed(kind.__mro__) for name, each in hints_of(base).items()}
-            return kind(**{name: convert(each, fields.get(name), f"{where}.{name}") for name, each in value.items()})
-    else:
-        return value
-    raise TypeError(f"{where} must be {hint.__name__ if type(hint) is type else hint}, not {json.dumps(value)[:80]}")
-
-
-def from_text(text: str, hint: Any, where: str) -> Any:
-    """Converts a value of a URL's query, or a key of a JSON object: it is text if that fits, and otherwise JSON."""
-    try:
-        return convert(text, hint, where)
-    except TypeError as error:
-        try:
-            return convert(json.loads(text), hint, where)
-        except ValueError:
-            raise error from None
-
-
-def from_query(texts: Sequence[str], hint: Any, where: str) -> Any:
-    """Converts all values of one key of a URL's query. Only a list or tuple takes several."""
-    choices = typing.get_args(hint) if typing.get_origin(hint) in (typing.Union, types.UnionType) else (hint,)
-    listed = next((each for each in choices if (typing.get_origin(each) or each) in (list, Sequence, tuple)), None)
-    if len(texts) == 1:
-        try:
-            return from_text(texts[0], hint, where)
-        except TypeError:
-            if listed is None:
-                raise
-    if listed is None:
-        raise TypeError(f"{where} is given {len(texts)} times, but is no list")
-    is_tuple, parts = (typing.get_origin(listed) or listed) is tuple, typing.get_args(listed)
-    if not is_tuple or not parts or parts[-1] is ...:
-        parts = (parts or (Any,))[:1] * len(texts)
-    if len(parts) != len(texts):
-        raise TypeError(f"{where} must have {len(parts)} values, not {len(texts)}")
-    items = [from_text(each, part, f"{where}[{index}]") for index, (each, part) in enumerate(zip(texts, parts, strict=True))]
-    return tuple(items) if is_tuple else items
-
-
-class Parameters:
-    """Checks the arguments of one function. A batched method takes one item of its list."""
-
-    def __init__(self, function: Callable[..., Any], is_batched: bool) -> None:
-        self._signature = inspect.signature(function)
-        self._hints = hints_of(function)
-        if is_batched:
-            self._hints = {name: (typing.get_args(hint) or (Any,))[0] for name, hint in self._hints.items()}
-
-    def bind(
-        self, args: Sequence[Any], kwargs: Mapping[str, Any], read: Callable[[Any, Any, str], Any] | None
-    ) -> tuple[tuple[Any, ...], dict[str, Any]]:
-        """Raises TypeError. `read` converts each argument by its annotation."""
-        bound = self._signature.bind(*args, **kwargs)
-        for name, value in bound.arguments.items() if read else ():
-            assert read is not None
-            kind, hint = self._signature.parameters[name].kind, self._hints.get(name)
-            if kind is inspect.Parameter.VAR_POSITIONAL:
-                bound.arguments[name] = tuple(read(each, hint, name) for each in value)
-            elif kind is inspect.Parameter.VAR_KEYWORD:
-                bound.arguments[name] = {key: read(each, hint, key) for key, each in value.items()}
-            else:
-                bound.arguments[name] = read(value, hint, name)
-        return bound.args, bound.kwargs

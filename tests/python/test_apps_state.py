@@ -1,0 +1,94 @@
+"""What replicas share with their script and with each other: settings, imports and durable state."""
+
+import json
+import re
+
+import covey
+import pytest
+from app_support import apps, cluster, daemon, deploy, home  # noqa: F401
+from support import PEERD, run, script, write
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
+
+
+def test_settings_that_replicas_lack_are_reported_before_any_call():
+    write("config.py", "import os\nMODEL = os.environ.get('MODEL', 'small')")
+    text = """
+        import argparse, logging, os, pathlib, sys, time
+        import config, covey
+        app = covey.App("settings")
+        options, SAME, LATER = argparse.Namespace(rate=0.1, unused=0), {"a", "b", 3}, {"depth": 1}
+        HERE, GIVEN, log = pathlib.Path(__file__).parent, os.environ.get("GIVEN"), logging.getLogger()
+
+        def helper(default=os.getenv("MODEL")):
+            return config.MODEL, os.environ.get("MODEL"), os.getenv("UNSET")
+
+        @app.function(env={"GIVEN": "meant"})
+        def train():
+            return str((options.rate, helper(), SAME, LATER, HERE, GIVEN, log, __name__))
+
+        if __name__ == "__main__":
+            options.rate = options.unused = 0.5
+            with app.run():
+                print("started", file=sys.stderr)
+                LATER["depth"] = 2
+                train.call()
+    """
+    errors = script(text, MODEL="private").stderr
+    before, after = (sorted(re.findall("(?m)^covey.*:11: train (?:uses|reads) (.*?),", each)) for each in errors.split("started\n"))
+    assert before == ["$MODEL", "config.MODEL", "helper's defaults", "options.rate"] and after == ["LATER"] and "private" not in errors
+
+
+def test_a_file_in_a_package_imports_its_neighbours_and_runs_at_a_period():
+    write("service/__init__.py", "")
+    write("service/pricing.py", "RATE = 7")
+    text = """
+        import covey, pricing
+        app = covey.App("shop")
+
+        @app.function(schedule=7200)
+        def price():
+            return pricing.RATE
+    """
+    deploy(write("service/main.py", text))
+    assert covey.lookup("shop", "price").call() == 7 and "0 */2 * * *" in run(PEERD, "schedule", "list").stdout
+
+
+SHOP = """
+import asyncio, sys
+import covey
+app, orders = covey.App("shop"), covey.durable.Queue("orders")
+
+async def push():
+    orders.push(covey.durable.step_key())
+
+@app.function()
+async def order(name):
+    with covey.durable.Workflow(name=name) as workflow:
+        await workflow.step_async("push", push)
+    return len(orders)
+"""
+
+
+def test_a_run_has_its_own_durable_state_or_says_that_it_shares_it(tmp_path):
+    text = """
+app.deploy()
+assert [covey.lookup("shop", "order").call(each) for each in "aab"] == [1, 1, 2]
+with app.run(isolated=True):
+    orders.push("first")
+    assert order.call("a") == 2 and orders.pop().value == "first"
+print("shared", file=sys.stderr)
+with app.run():
+    assert len(orders) == 2
+"""
+    isolated, shared = script(SHOP + text).stderr.split("shared\n")
+    assert "covey: warning" not in isolated and "this run uses the queues and dictionaries of the deployed app shop" in shared
+    assert not [each for each in tmp_path.glob("state/**/apps/shop-*/run/**/*") if each.is_file()]
+
+
+def test_unshared_storage_is_reported_at_the_deployment_and_a_model_selects_its_daemon():
+    invitation = json.loads(run(PEERD, "invite", "--json", "--machines", "1").stdout)["invitation"]
+    options = ["--name", "two", "--state-dir", "two", "--programs", "programs", "--gpus", "1", "--label", "gpu_model=L4"]
+    with daemon(PEERD, "join", invitation, "--bind", "127.0.0.1:0", *options):
+        errors = deploy(write("app.py", SHOP.replace("function()", "function(gpu_model='l4')"))).stderr
+        assert "each daemon has its own queues" in errors and [each["machine"] for each in apps()["shop.order"]["replicas"]] == ["two"]

@@ -1,0 +1,68 @@
+"""The types, errors and streams of web endpoints. test_apps_images.py has those that need other packages."""
+
+import pytest
+from app_support import cluster, home  # noqa: F401
+from support import PYTHON_FOR_CPP, script
+
+pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
+
+
+def test_an_endpoint_converts_streams_and_hides_the_text_of_libraries():
+    text = """
+        import dataclasses, datetime, decimal, enum, http.client, typing, urllib.request, uuid
+        import covey
+        app = covey.App("typed")
+
+        class Level(enum.Enum):
+            LOW = 1
+
+        class Unknown:
+            pass
+
+        @dataclasses.dataclass
+        class Visit:
+            day: datetime.date
+            levels: set[Level]
+
+        @app.cls(listen=0)
+        class Site:
+            @covey.method
+            def query(self, level: Level, price: decimal.Decimal, id: uuid.UUID | None = None, mode: typing.Literal["a", 2] = "a"):
+                return level is Level.LOW, price * 3, id and id.int, mode
+
+            @covey.method
+            def body(self, visit: Visit, other: list[Unknown] = []):
+                return Visit(visit.day + datetime.timedelta(1), visit.levels)
+
+            @covey.method
+            def fail(self, how: str):
+                if how == "own":
+                    raise ValueError("for the caller")
+                return int("hidden") if how == "builtin" else Level("hidden")
+
+            @covey.method
+            def lines(self, fails: bool = False):
+                yield from ({"a": 1}, 2)
+                assert not fails
+
+        with app.run():
+            import pytest
+            from app_support import apps, request, until
+            query, fetch = Site.query.url, urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+            assert request(f"{query}?level=1&price=0.1&id={uuid.UUID(int=5)}&mode=2") == (200, [True, "0.3", 5, 2])
+            for wrong in ("level=2&price=1", "level=true&price=1", "level=1&price=NaN", "level=1&price=1&id=5", "level=1&price=1&mode=b"):
+                assert request(f"{query}?{wrong}")[0] == 400, wrong
+            visit, later = {"day": "2024-02-28", "levels": [1, 1]}, {"day": "2024-02-29", "levels": [1]}
+            assert request(Site.body.url, {"visit": visit}) == request(Site.body.url, visit) == (200, later)
+            assert request(Site.fail.url + "?how=own") == (400, {"error": "for the caller"})
+            for how in ("builtin", "library"):
+                assert request(f"{Site.fail.url}?how={how}") == (400, {"error": "a value is not valid; see `peerd app logs`"})
+            logged = ("for the caller", "'hidden' is not a valid Level", "level must be one of 1")
+            until(lambda: all(each in covey._control.Client().app_log(*apps()) for each in logged))
+            assert fetch(Site.lines.url).read() == b'{"a": 1}\\n2\\n'
+            pytest.raises((http.client.HTTPException, OSError), lambda: fetch(Site.lines.url + "?fails=true").read())
+            assert fetch(urllib.request.Request(query + "?level=1&price=1", method="HEAD")).status == 200
+            assert fetch(query, iter([b'{"level": 1,', b'"price": 1}'])).read() == b'[true, "3", null, "a"]'
+    """
+    errors = script(text, **PYTHON_FOR_CPP).stderr
+    assert "script.py:17: Site cannot convert other to Unknown" in errors and errors.count("covey: warning") == 1

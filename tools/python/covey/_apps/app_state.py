@@ -1,0 +1,76 @@
+"""Where the queues, dictionaries and workflows of an app are, and how its script reaches them through a replica."""
+
+import base64
+import functools
+import os
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from .._exceptions import Error
+from . import host
+from .routes import Route
+from .sidecar import Field, sidecar, values_of
+from .values import dump_json, sign
+
+_WAIT_S = 1.0
+
+# In a replica: its app's name with the prefix under which that was deployed.
+replica_prefixes: dict[str, str] = {}
+# In a script: the apps that it is running, each with the route and token of one of its functions.
+running_apps: dict[str, Callable[[], tuple[Route, str]]] = {}
+
+
+@functools.cache
+def location() -> str:
+    """For a replica. The first use warns if the state is not the app's alone, or not the same on all daemons."""
+    ((app, prefix),) = replica_prefixes.items()
+    storage = os.environ.get("COVEY_JOB_STORAGE", "").rstrip("/")
+    if not storage or storage.startswith("/dev/null/"):
+        raise Error("no durable location: start all daemons with the same `--storage`, or give a location", "bad_argument")
+    warn_of_sharing(app)
+    return f"{storage}/apps/{prefix}/run" if host.this.is_isolated else f"{storage}/apps/{app}/durable"
+
+
+def warn_of_sharing(app: str) -> None:
+    host.warn_of_unshared_storage(app)
+    if host.this.shadows_deployment and not host.this.is_isolated:
+        host.tell_everyone(f"this run uses the queues and dictionaries of the deployed app {app}; app.run(isolated=True) has its own")
+
+
+def request_here(kind: str, place: Sequence[Field], verb: str, arguments: Sequence[Field], timeout: float | None) -> list[bytes]:
+    """`place` is the location, the name and the options of a collection, which is opened once in each process."""
+    own = sidecar()
+    if (key := (kind, *place)) not in own.handles:
+        (own.handles[key],) = own.request(f"{kind}.open", *place)
+    return own.request(f"{kind}.{verb}", own.handles[key], *arguments, timeout=timeout)
+
+
+def _encoded(fields: Sequence[Field]) -> list[str]:
+    return [base64.b64encode(each if isinstance(each, bytes) else os.fsencode(str(each))).decode() for each in fields]
+
+
+def answer_script(key: str, asked: Any) -> dict[str, Any]:
+    """The caller must have checked who asks."""
+    kind, place, verb, arguments, timeout = asked
+    try:
+        fields = _encoded([b"done", *request_here(kind, [location(), *place], verb, list(map(base64.b64decode, arguments)), timeout)])
+    except Error as error:
+        fields = _encoded([b"failed", error.code, str(error)])
+    return {"fields": fields, "signature": sign(key, "state answer", *fields)}
+
+
+def request_of_replica(kind: str, place: Sequence[Field], verb: str, arguments: Sequence[Field], timeout: float | None) -> list[bytes]:
+    """`place` has no location. A `pop` asks repeatedly, so that no request outlasts the script for long."""
+    if len(running_apps) > 1:
+        raise Error(f"{place[0]!r} could belong to the app {' or '.join(running_apps)}; give it a location", "bad_argument")
+    route, token = next(iter(running_apps.values()))()
+    key, give_up = route.key() or "", time.monotonic() + (float("inf") if timeout is None else timeout)
+    while True:
+        wait = min(max(give_up - time.monotonic(), 0), _WAIT_S) if verb == "pop" else None
+        text = dump_json([kind, place, verb, _encoded(arguments), wait]).decode()
+        answer = route.request("POST", "/state", token, dump_json({"request": text, "signature": sign(key, "state", route.name, text)}))
+        if answer["signature"] != sign(key, "state answer", *answer["fields"]):
+            raise Error(f"app {route.name}: its answer is not signed with the owner's key", "auth_failed")
+        if (found := values_of(list(map(base64.b64decode, answer["fields"])))) or verb != "pop" or time.monotonic() >= give_up:
+            return found

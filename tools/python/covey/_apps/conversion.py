@@ -1,0 +1,245 @@
+"""Makes JSON and the texts of a URL fit a function's annotations. pydantic converts the types that this file does not know."""
+
+import dataclasses
+import datetime
+import enum
+import inspect
+import json
+import sys
+import types
+import typing
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from .public_errors import Unfit, public_text
+from .values import dump_json
+
+_SCALARS = (str, int, float, bool, type(None))
+_UNIONS = (typing.Union, types.UnionType)
+_LISTS = (list, Sequence, Iterable, Collection, tuple, set, frozenset)
+_TIMES = (datetime.datetime, datetime.date, datetime.time)
+_adapters: dict[int, tuple[Any, Any]] = {}  # by the id of an annotation, which each keeps alive
+_fields: dict[type, dict[str, Any]] = {}
+
+
+def hints_of(target: Any) -> dict[str, Any]:
+    """Leaves out those that name what only type checkers import."""
+    hints: dict[str, Any] = {}
+    module = sys.modules.get(target.__module__)
+    for name, hint in getattr(target, "__annotations__", {}).items():
+        try:
+            hints |= typing.get_type_hints(types.SimpleNamespace(__annotations__={name: hint}), vars(module) if module else {}, None, True)
+        except (NameError, AttributeError, TypeError):
+            continue
+    return hints
+
+
+def _fields_of(kind: type) -> dict[str, Any]:
+    if kind not in _fields:
+        _fields[kind] = {name: each for base in reversed(kind.__mro__) for name, each in hints_of(base).items()}
+    return _fields[kind]
+
+
+def _adapter_of(hint: Any) -> Any:
+    """Returns None if this Python has no pydantic 2, or that cannot convert it."""
+    if id(hint) not in _adapters:
+        try:
+            adapter = __import__("pydantic").TypeAdapter(hint)
+        except Exception:  # noqa: BLE001
+            adapter = None
+        _adapters[id(hint)] = hint, adapter
+    return _adapters[id(hint)][1]
+
+
+def _validate(value: Any, adapter: Any, where: str) -> Any:
+    try:
+        return adapter.validate_json(json.dumps(value))
+    except sys.modules["pydantic"].ValidationError as error:
+        problems = []
+        for each in error.errors()[:10]:
+            cause = each.get("ctx", {}).get("error")  # a validator's own exception
+            problems.append(
+                f"{'.'.join([where, *map(str, each['loc'])])}: {public_text(cause) if isinstance(cause, Exception) else each['msg']}"
+            )
+        raise Unfit("; ".join(problems)) from error
+
+
+def _split(hint: Any) -> tuple[Any, tuple[Any, ...]]:
+    while hasattr(hint, "__supertype__"):  # NewType
+        hint = hint.__supertype__
+    return typing.get_origin(hint) or hint, typing.get_args(hint)
+
+
+def _is_any(kind: Any) -> bool:
+    return kind is None or kind is Any or kind is object or isinstance(kind, typing.TypeVar)
+
+
+def _is_class(kind: Any, test: Callable[[Any], bool]) -> bool:
+    return isinstance(kind, type) and test(kind)
+
+
+def _is_parsed(kind: Any) -> bool:
+    """Returns whether `_parse` makes it from one text or number."""
+    if not isinstance(kind, type):
+        return kind is typing.Literal
+    return kind in _TIMES or issubclass(kind, enum.Enum) or kind.__module__.partition(".")[0] in ("uuid", "decimal", "pathlib")
+
+
+def _parse(value: Any, kind: Any, parts: tuple[Any, ...], where: str) -> Any:
+    if kind is typing.Literal or issubclass(kind, enum.Enum):
+        choices = [(each.value if isinstance(each, enum.Enum) else each, each) for each in parts or kind.__members__.values()]
+        for form, each in choices:
+            if form == value and isinstance(form, bool) == isinstance(value, bool):
+                return each
+        raise Unfit(f"{where} must be one of {', '.join(repr(form) for form, _ in choices)}, not {json.dumps(value)[:80]}")
+    try:
+        if kind.__module__ == "decimal":
+            if type(value) in (str, int, float) and (number := kind(str(value))).is_finite():
+                return number
+        elif isinstance(value, str):
+            return kind.fromisoformat(value.replace("Z", "+00:00")) if kind in _TIMES else kind(value)
+    except (ValueError, ArithmeticError):
+        pass
+    raise Unfit(f"{where} must be a {kind.__name__}, not {json.dumps(value)[:80]}")
+
+
+def _unconverted(hint: Any, seen: set[type]) -> Iterator[Any]:
+    """Yields the parts of an annotation for which `convert` passes the value on as it is."""
+    kind, parts = _split(hint)
+    if _is_class(kind, dataclasses.is_dataclass):
+        parts = () if kind in seen else tuple(_fields_of(kind).get(each.name, each.type) for each in dataclasses.fields(kind))
+        seen.add(kind)
+    elif kind is typing.Annotated:
+        parts = () if _adapter_of(hint) else parts[:1]
+    elif kind not in (*_UNIONS, *_LISTS, dict, Mapping):
+        if isinstance(hint, str) or not (_is_any(kind) or kind is ... or kind in _SCALARS or _is_parsed(kind) or _adapter_of(hint)):
+            yield hint
+        return
+    for each in parts:
+        yield from _unconverted(each, seen)
+
+
+def convert(value: Any, hint: Any, where: str) -> Any:
+    """Makes a JSON value fit an annotation, or raises Unfit. A dataclass may raise its own exceptions."""
+    kind, parts = _split(hint)
+    if _is_any(kind):
+        return value
+    if kind in _UNIONS:
+        failures = []
+        for each in parts:
+            try:
+                return convert(value, each, where)
+            except TypeError as error:
+                failures += [error] if each is not type(None) and each not in _SCALARS else []
+        if len(parts) == 2 and type(None) in parts and failures:
+            raise failures[0]
+    elif kind in _SCALARS:
+        if type(value) is kind or (kind is float and type(value) is int and abs(value) <= sys.float_info.max):
+            return float(value) if kind is float else value
+    elif kind in _LISTS:
+        is_fixed = kind is tuple and bool(parts) and parts[-1] is not ...
+        if isinstance(value, list) and (not is_fixed or len(value) == len(parts)):
+            hints = parts if is_fixed else (parts or (Any,))[:1] * len(value)
+            items = [convert(each, part, f"{where}[{index}]") for index, (each, part) in enumerate(zip(value, hints, strict=True))]
+            return kind(items) if kind in (tuple, set, frozenset) else items
+    elif kind in (dict, Mapping):
+        if isinstance(value, dict):
+            key_hint, item_hint = parts if len(parts) == 2 else (Any, Any)
+            return {from_text(key, key_hint, where): convert(each, item_hint, f"{where}[{key!r}]") for key, each in value.items()}
+    elif _is_class(kind, dataclasses.is_dataclass):
+        if isinstance(value, dict):
+            _bound(inspect.signature(kind), (), value, f"{where}: ")
+            return kind(**{name: convert(each, _fields_of(kind).get(name), f"{where}.{name}") for name, each in value.items()})
+    elif _is_parsed(kind):
+        return _parse(value, kind, parts, where)
+    elif adapter := _adapter_of(hint):
+        return _validate(value, adapter, where)
+    else:
+        return convert(value, parts[0], where) if kind is typing.Annotated else value
+    raise Unfit(f"{where} must be {hint.__name__ if type(hint) is type else hint}, not {json.dumps(value)[:80]}")
+
+
+def _bound(signature: inspect.Signature, args: Sequence[Any], kwargs: Mapping[str, Any], where: str = "") -> inspect.BoundArguments:
+    try:
+        return signature.bind(*args, **kwargs)
+    except TypeError as error:
+        raise Unfit(f"{where}{error}") from None
+
+
+def from_text(text: str, hint: Any, where: str) -> Any:
+    """Converts a value of a URL's query, or a key of a JSON object: it is text if that fits, and otherwise JSON."""
+    try:
+        return convert(text, hint, where)
+    except TypeError as error:
+        try:
+            return convert(json.loads(text), hint, where)
+        except ValueError:
+            raise error from None
+
+
+def from_query(texts: Sequence[str], hint: Any, where: str) -> Any:
+    """Converts all values of one key of a URL's query. Only a list, tuple or set takes several."""
+    if typing.get_origin(hint) is typing.Annotated:
+        value = from_query(texts, typing.get_args(hint)[0], where)
+        return _validate(json.loads(dump_json(value)), adapter, where) if (adapter := _adapter_of(hint)) else value
+    choices = typing.get_args(hint) if typing.get_origin(hint) in _UNIONS else (hint,)
+    listed = next((each for each in choices if (typing.get_origin(each) or each) in _LISTS), None)
+    if len(texts) == 1:
+        try:
+            return from_text(texts[0], hint, where)
+        except TypeError:
+            if listed is None:
+                raise
+    if listed is None:
+        raise Unfit(f"{where} is given {len(texts)} times, but is no list")
+    kind, parts = _split(listed)
+    if kind is not tuple or not parts or parts[-1] is ...:
+        parts = (parts or (Any,))[:1] * len(texts)
+    if len(parts) != len(texts):
+        raise Unfit(f"{where} must have {len(parts)} values, not {len(texts)}")
+    items = [from_text(each, part, f"{where}[{index}]") for index, (each, part) in enumerate(zip(texts, parts, strict=True))]
+    return kind(items) if kind in (tuple, set, frozenset) else items
+
+
+def _is_record(kind: type) -> bool:
+    return issubclass(kind, Mapping) or dataclasses.is_dataclass(kind) or hasattr(kind, "model_validate")
+
+
+class Parameters:
+    """Checks the arguments of one function. A batched method takes one item of its list."""
+
+    def __init__(self, function: Callable[..., Any], is_batched: bool) -> None:
+        self._signature = inspect.signature(function)
+        self._hints = hints_of(function)
+        if is_batched:
+            self._hints = {name: (typing.get_args(hint) or (Any,))[0] for name, hint in self._hints.items()}
+        required = [
+            name for name, each in self._signature.parameters.items() if each.default is each.empty and each.kind != each.VAR_KEYWORD
+        ]
+        records = [name for name in required if _is_class(_split(self._hints.get(name))[0], _is_record)]
+        self.of_body = records[0] if len(records) == 1 else None  # the parameter that a request's whole body can be
+
+    def doubts(self, is_final: bool) -> Iterator[str]:
+        """Names the parameters that would not get their type. Only a replica can tell that a name in an annotation stays undefined."""
+        for name, each in self._signature.parameters.items():
+            hint = self._hints.get(name, None if each.annotation is each.empty else str(each.annotation))
+            for part in _unconverted(hint, set()):
+                if is_final or not isinstance(part, str):
+                    shown = getattr(part, "__name__", part)
+                    yield f"cannot convert {name} to {shown}, so it gets plain JSON or text; use a type that pydantic converts"
+
+    def bind(
+        self, args: Sequence[Any], kwargs: Mapping[str, Any], read: Callable[[Any, Any, str], Any] | None
+    ) -> tuple[tuple[Any, ...], dict[str, Any]]:
+        """Raises TypeError. `read` converts each argument by its annotation."""
+        bound = _bound(self._signature, args, kwargs) if read else self._signature.bind(*args, **kwargs)
+        for name, value in bound.arguments.items() if read else ():
+            assert read is not None
+            kind, hint = self._signature.parameters[name].kind, self._hints.get(name)
+            if kind is inspect.Parameter.VAR_POSITIONAL:
+                bound.arguments[name] = tuple(read(each, hint, name) for each in value)
+            elif kind is inspect.Parameter.VAR_KEYWORD:
+                bound.arguments[name] = {key: read(each, hint, key) for key, each in value.items()}
+            else:
+                bound.arguments[name] = read(value, hint, name)
+        return bound.args, bound.kwargs

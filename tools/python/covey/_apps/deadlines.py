@@ -1,0 +1,83 @@
+"""Ends the calls that exceed their timeout."""
+
+import faulthandler
+import signal
+import threading
+import time
+from collections.abc import Callable
+
+from .._exceptions import TimedOutError
+from .execution import Execution
+from .host import this
+
+CLEANUP_S = 10
+_LAST_RESORT_S = CLEANUP_S + 20
+_POLL_S = 0.05
+
+
+class Deadlines:
+    """The caller gets its error at once. `on_stuck` is called if the function then does not end. Thread-safe."""
+
+    def __init__(self, on_stuck: Callable[[Execution], None]) -> None:
+        self._on_stuck = on_stuck
+        self._mutex = threading.Lock()  # guards the rest
+        self._watched: dict[Execution, float] = {}
+        self._armed_for: float | None = None
+        self._has_thread = self._has_timer = False
+
+    def add(self, execution: Execution, timeout: float | None) -> None:
+        if timeout is None and self._armed_for is None:
+            return
+        with self._mutex:
+            if timeout is not None:
+                self._watched[execution] = execution.deadline = time.monotonic() + timeout
+            self._arm()
+            if not self._has_thread:
+                self._has_thread = True
+                threading.Thread(target=self._watch, daemon=True).start()
+            if execution.is_on_main and not self._has_timer:
+                # A regular expression holds the GIL, but runs signal handlers, during which the other threads get it.
+                self._has_timer = True
+                signal.signal(signal.SIGVTALRM, lambda *_: time.sleep(0.001))
+                signal.siginterrupt(signal.SIGVTALRM, False)
+                signal.setitimer(signal.ITIMER_VIRTUAL, 0.25, 0.25)
+
+    def remove(self, execution: Execution) -> None:
+        if execution.deadline is not None:
+            with self._mutex:
+                self._watched.pop(execution, None)
+
+    def close(self) -> None:
+        if self._has_timer:
+            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+
+    def _arm(self) -> None:
+        """Only this watchdog can end native code that never releases the GIL. Setting it is slow, so it may be a second late."""
+        earliest = min(self._watched.values(), default=None)
+        if earliest is None:
+            faulthandler.cancel_dump_traceback_later()
+            self._armed_for = None
+        elif self._armed_for is None or abs(earliest - self._armed_for) > 1:
+            faulthandler.dump_traceback_later(max(earliest - time.monotonic(), 0) + _LAST_RESORT_S, file=this.log, exit=True)
+            self._armed_for = earliest
+
+    def _watch(self) -> None:
+        while True:
+            time.sleep(_POLL_S)
+            with self._mutex:
+                self._arm()
+                if not self._watched:
+                    self._has_thread = False
+                    return
+                now = time.monotonic()
+                late = [(each, now - deadline) for each, deadline in self._watched.items() if deadline <= now]
+            for each, by in late:
+                if each.claim():
+                    each.interrupt()
+                    for work in each.batch:
+                        cause = f"{work.handler.name} has not ended within its timeout of {work.policy.timeout:g} s"
+                        work.settle(None, TimedOutError(cause, "timed_out"))
+                        work.end()
+                elif by > CLEANUP_S:
+                    self.remove(each)
+                    self._on_stuck(each)

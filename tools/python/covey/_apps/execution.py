@@ -1,0 +1,157 @@
+"""Runs a user's function so that another thread can interrupt it once."""
+
+import contextlib
+import inspect
+import signal
+import threading
+from collections.abc import Callable, Coroutine
+from concurrent.futures import wait
+from typing import Any
+
+from .._control import warn
+from .._running import Interrupted, cancel_other_tasks
+from .work import Work
+
+CANCEL_SIGNAL = signal.SIGRTMIN + 5
+_CANCEL_S = 2
+_MAX_ITEMS = 1_000_000
+
+
+class Loop:
+    """The event loop that all coroutines of a replica share. It starts at the first use."""
+
+    def __init__(self) -> None:
+        self._mutex = threading.Lock()
+        self._loop: Any = None
+
+    def finish(self, value: Any) -> Any:
+        """Returns the result of a coroutine, and any other value as it is."""
+        if not inspect.iscoroutine(value):
+            return value
+        import asyncio
+
+        async def guarded() -> tuple[Any, BaseException | None]:
+            try:
+                return await value, None
+            except BaseException as error:  # noqa: BLE001  # SystemExit would end the loop
+                return None, error
+
+        with self._mutex:
+            if self._loop is None:
+                self._loop = asyncio.new_event_loop()
+                threading.Thread(target=self._loop.run_forever, daemon=True).start()
+        result, error = asyncio.run_coroutine_threadsafe(guarded(), self._loop).result()
+        if error is not None:
+            raise error
+        return result
+
+    def cancel_tasks(self) -> None:
+        if self._loop is not None:
+            import asyncio
+
+            wait([asyncio.run_coroutine_threadsafe(cancel_other_tasks("a replica", warn), self._loop)], _CANCEL_S)
+
+
+def _collect(items: list[Any], item: Any) -> None:
+    if len(items) == _MAX_ITEMS:
+        raise ValueError(f"a generator's result has up to {_MAX_ITEMS} items; use its method stream")
+    items.append(item)
+
+
+class Execution:
+    """A call or batch on the thread that has made this object."""
+
+    def __init__(self, batch: list[Work], loop: Loop) -> None:
+        self.batch, self._loop, self._thread = batch, loop, threading.get_ident()
+        self.is_on_main = self._thread == threading.main_thread().ident
+        self.is_interrupted = self.is_stuck = False
+        self.deadline: float | None = None
+        self._mutex = threading.Lock()  # guards the next two
+        self._is_inside = False
+        self._task: Any = None
+        self._claimed = threading.Lock()
+
+    def claim(self) -> bool:
+        """Returns True for only one of its end and its timeout."""
+        return self._claimed.acquire(blocking=False)
+
+    def interrupt(self, spares_thread: bool = False) -> None:
+        """Only the first time has an effect, so that the function can clean up. A thread notices it when it next runs Python."""
+        with self._mutex:
+            if self.is_interrupted or (spares_thread and self._is_inside and not self.is_on_main):
+                return
+            self.is_interrupted = True
+            if self._task is not None:
+                self._task.get_loop().call_soon_threadsafe(self._task.cancel)
+            elif self._is_inside and self.is_on_main:
+                signal.pthread_kill(self._thread, CANCEL_SIGNAL)
+            elif self._is_inside:
+                import ctypes
+
+                ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread), ctypes.py_object(Interrupted))
+
+    def on_signal(self) -> None:
+        if self.is_interrupted and self._is_inside:
+            self._is_inside = False
+            raise Interrupted
+
+    def _call(self, function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+        try:
+            with self._mutex:
+                if self.is_interrupted:
+                    raise Interrupted
+                self._is_inside = True
+            value = function(*args, **kwargs)
+        finally:
+            with self._mutex:
+                self._is_inside = False
+        return self._loop.finish(self._awaited(value)) if inspect.iscoroutine(value) else value
+
+    async def _awaited(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        import asyncio
+
+        with self._mutex:
+            if self.is_interrupted:
+                coroutine.close()
+                raise Interrupted
+            self._task = asyncio.current_task()
+        try:
+            return await coroutine
+        finally:
+            with self._mutex:
+                self._task = None
+
+    def results_of(self, function: Callable[..., Any]) -> list[Any]:
+        work = self.batch[0]
+        if work.handler.max_size:
+            return list(self._call(function, ([each.args[0] for each in self.batch],), {}))
+        value = self._call(function, work.args, work.kwargs)
+        if work.adapt is not None:
+            value = self._call(work.adapt, (value,), {})
+        if inspect.isgenerator(value):
+            value = self._call(self._drain, (work, value), {})
+        elif inspect.isasyncgen(value):
+            value = self._call(self._drain_async, (work, value), {})
+        return [value]
+
+    @staticmethod
+    def _drain(work: Work, generator: Any) -> list[Any]:
+        items: list[Any] = []
+        with contextlib.closing(generator):
+            for item in generator:
+                if work.items is None:
+                    _collect(items, item)
+                else:
+                    work.items.put(data := work.encode_item(item), len(data))
+        return items
+
+    @staticmethod
+    async def _drain_async(work: Work, generator: Any) -> list[Any]:
+        items: list[Any] = []
+        async with contextlib.aclosing(generator):
+            async for item in generator:
+                if work.items is None:
+                    _collect(items, item)
+                else:
+                    await work.items.put_async(data := work.encode_item(item), len(data))
+        return items

@@ -1,0 +1,131 @@
+"""What a replica knows of itself, and its requests to the daemon of its host."""
+
+import collections
+import contextlib
+import dataclasses
+import json
+import os
+import socket
+import threading
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from .._control_errors import CommitError, error_for
+from .._exceptions import Error
+from .open_files import flush_files
+
+_SOCKET = "COVEY_FUNCTIONS_SOCKET"
+_COMMIT_ATTEMPTS = 4
+
+
+@dataclasses.dataclass
+class Replica:
+    log: int = 2  # a descriptor that leads only to the log
+    folder: str = ""  # of the app's own files
+    function: str = ""  # its app of peerd, unless a call has overridden its options
+    volumes: set[str] | None = None
+    writes_volumes: bool = False
+    is_isolated: bool = False  # its run has its own durable state
+    shadows_deployment: bool = False  # it belongs to a run of an app that is also deployed
+    committed_at: float = 0
+
+
+this = Replica()
+_warnings: collections.deque[tuple[float, str]] = collections.deque(maxlen=20)
+_seen_losses: collections.deque[int] = collections.deque(maxlen=1000)
+_committing = threading.Lock()
+
+
+def has_host() -> bool:
+    return _SOCKET in os.environ
+
+
+def ask(request: Mapping[str, str], code: str = "unreachable") -> Any:
+    """Raises an Error with `code` if the daemon fails or does not answer."""
+    if not has_host():
+        raise error_for("too_old", f"this replica's daemon is too old for {request['verb']}", "upgrade its peerd")
+    name, _, secret = os.environ[_SOCKET].partition(" ")
+    try:
+        with socket.socket(socket.AF_UNIX) as link, link.makefile("rb") as reader:
+            link.settimeout(None)
+            link.connect("\0" + name)
+            link.sendall(f"{secret}{json.dumps(request)}\n".encode(), socket.MSG_NOSIGNAL)
+            answer = json.loads(reader.readline())
+    except (OSError, ValueError):
+        answer = {"error": "the daemon does not answer"}
+    if "error" in answer:
+        raise error_for(code, f"cannot {request['verb']}: {answer['error']}", "see `peerd app logs`")
+    return answer["result"]
+
+
+def log(text: str) -> None:
+    with contextlib.suppress(OSError):
+        os.write(this.log, f"{text}\n".encode(errors="replace"))
+
+
+def tell_script(text: str, is_failure: bool = False) -> None:
+    """Logs it, and leaves it with the daemon for the script that runs or deploys the app."""
+    log(f"covey: {text}" if is_failure else f"covey: warning: {text}")
+    try:
+        ask({"verb": "note", "kind": "failure" if is_failure else "warning", "text": text})
+    except Error:
+        _warnings.append((float("inf"), text))
+
+
+def tell_everyone(text: str) -> None:
+    """The same, but only once, and all later outcomes have it too."""
+    if (float("inf"), text) not in list(_warnings):
+        _warnings.append((float("inf"), text))
+        tell_script(text)
+
+
+def warnings_since(began: float) -> list[str]:
+    return [text for at, text in list(_warnings) if at >= began]
+
+
+def warn_of_unshared_storage(app: str) -> None:
+    try:
+        obstacle = ask({"verb": "storage"})
+    except Error:
+        return
+    if obstacle:
+        tell_everyone(f"each daemon has its own queues, dictionaries and workflows of the app {app}: {obstacle}")
+
+
+def order_volumes(verb: str) -> None:
+    """The verb is "commit" or "reload". Raises CommitError or ConflictError, and reports replaced files to the calls in progress."""
+    if verb == "reload":
+        order_volumes("commit")
+    try:
+        flush_files()
+    except OSError as error:
+        raise error_for("commit_failed", f"cannot write an open file: {error}", "free some space") from None
+    done = ask({"verb": verb}, "commit_failed")
+    for loss in done["losses"]:
+        if loss["id"] not in _seen_losses:
+            _seen_losses.append(loss["id"])
+            _warnings.append((time.monotonic(), f"app {os.environ['COVEY_APP']}: {loss['cause']}"))
+    if done["failure"]:
+        raise error_for("commit_failed" if verb == "commit" else "conflict", done["failure"], f"{verb} again once that is resolved")
+
+
+def commit_for_outcome() -> None:
+    """Returns when the volumes have all that was written so far, or raises CommitError. Calls that end together share a commit."""
+    if not this.writes_volumes:
+        return
+    if not has_host():
+        return tell_everyone(f"app {os.environ['COVEY_APP']}: a call counts as done before its files are committed; upgrade peerd")
+    ended = time.monotonic()
+    with _committing:
+        for attempt in range(1, _COMMIT_ATTEMPTS + 1):
+            if this.committed_at >= ended:
+                return
+            try:
+                began = time.monotonic()
+                order_volumes("commit")
+                this.committed_at = began
+            except CommitError:
+                if attempt == _COMMIT_ATTEMPTS:
+                    raise
+                time.sleep(attempt / 2)

@@ -1,0 +1,141 @@
+"""The instances of a replica's class, one for each set of parameters."""
+
+import contextlib
+import dataclasses
+import gc
+import inspect
+import os
+import threading
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple, TypeVar
+
+from .digest import digest_of
+from .host import tell_script
+from .loading import describe
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+def on_exit(function: F) -> F:
+    """Marks a method of a class with `@app.cls`, which runs before its instance is dropped and its volumes get their last commit.
+
+    A replica has 30 seconds to end. If the method fails or takes longer, the end of `app.run()` raises `covey.Error`.
+
+    Args:
+        function: The method, which takes no arguments and may be async.
+
+    Examples:
+        >>> class Store:
+        ...     @covey.on_exit
+        ...     def close(self) -> None:
+        ...         print("saved")
+        >>> Store().close()
+        saved
+    """
+    if not hasattr(function, "__code__"):
+        raise TypeError(f"on_exit marks a plain method, not {function!r}")
+    inspect.signature(function).bind(None)
+    vars(function)["_covey_on_exit"] = True
+    return function
+
+
+def needs_arguments(value: Callable[..., Any]) -> str:
+    """Returns why it cannot be called without any, or an empty text."""
+    try:
+        inspect.signature(value).bind()
+    except TypeError as error:
+        return str(error)
+    return ""
+
+
+class Choice(NamedTuple):
+    """The arguments of a constructor. Equal ones have the same key."""
+
+    key: bytes
+    args: tuple[Any, ...]
+    kwargs: dict[str, Any]
+
+
+DEFAULT = Choice(b"", (), {})
+
+
+@dataclasses.dataclass
+class _Kept:
+    instance: Any
+    users: int = 0
+
+
+class Instances:
+    """Keeps up to `limit`, and more while calls use them. `finish` runs a coroutine. Thread-safe."""
+
+    def __init__(self, kind: type, limit: int, finish: Callable[[Any], Any]) -> None:
+        self._kind, self._limit, self._finish, self._folder = kind, limit, finish, os.getcwd()
+        self._signature = inspect.signature(kind)
+        self._hooks = {name: None for base in kind.__mro__ for name, each in vars(base).items() if self._is_hook(each)}
+        self._mutex = threading.Lock()  # guards the next
+        self._kept: dict[bytes, _Kept] = {}  # the least recently used first
+        self._making = threading.Lock()
+        self._has_default = not needs_arguments(kind)
+        if self._has_default:
+            self._kept[DEFAULT.key] = _Kept(kind())
+
+    @staticmethod
+    def _is_hook(member: object) -> bool:
+        return inspect.isfunction(member) and hasattr(member, "_covey_on_exit")
+
+    def choose(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Choice:
+        """Raises TypeError."""
+        if self._has_default and not args and not kwargs:
+            return DEFAULT
+        try:
+            given = self._signature.bind(*args, **kwargs).arguments
+        except TypeError as error:
+            raise TypeError(f"{self._kind.__name__}: {error}; its parameters are given as in Class.method.bind(...).call(...)") from None
+        own = {name: value for name, value in given.items() if not self._is_default(name, value)}
+        return Choice(digest_of(own), args, kwargs) if own else DEFAULT
+
+    def _is_default(self, name: str, value: object) -> bool:
+        usual = self._signature.parameters[name].default
+        return value is usual or (type(value) is type(usual) and isinstance(value, str | int | float) and value == usual)
+
+    def _find(self, key: bytes) -> _Kept | None:
+        with self._mutex:
+            if kept := self._kept.pop(key, None):
+                self._kept[key] = kept
+                kept.users += 1
+            return kept
+
+    @contextlib.contextmanager
+    def using(self, choice: Choice) -> Iterator[Any]:
+        if (kept := self._find(choice.key)) is None:
+            with self._making:
+                if (kept := self._find(choice.key)) is None:
+                    self._evict()
+                    kept = _Kept(self._kind(*choice.args, **choice.kwargs), 1)
+                    with self._mutex:
+                        self._kept[choice.key] = kept
+        try:
+            yield kept.instance
+        finally:
+            with self._mutex:
+                kept.users -= 1
+
+    def _evict(self) -> None:
+        with self._mutex:
+            idle = [key for key, each in self._kept.items() if not each.users]
+            dropped = [self._kept.pop(key) for key in idle[: max(len(self._kept) + 1 - self._limit, 0)]]
+        for each in dropped:
+            self._close(each)
+
+    def _close(self, kept: _Kept) -> None:
+        for name in self._hooks:
+            try:
+                self._finish(getattr(kept.instance, name)())
+            except BaseException as error:  # noqa: BLE001
+                tell_script(f"the exit hook {self._kind.__name__}.{name} has failed:\n{describe(error, self._folder)[-3500:]}", True)
+        kept.instance = None
+        gc.collect()
+
+    def close(self) -> None:
+        while self._kept:
+            self._close(self._kept.popitem()[1])

@@ -1,0 +1,196 @@
+"""Finds the globals and variables that a function reads, and reports those that differ between the script and a replica.
+
+A replica imports the file anew, without the script's arguments, its variables, or its code behind `if __name__ == "__main__"`.
+"""
+
+import dataclasses
+import dis
+import enum
+import functools
+import hashlib
+import inspect
+import os
+import sys
+import time
+import types
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Any
+
+from .values import sign
+
+_MAX_SETTINGS = 300
+_MAX_PARTS = 20_000
+_MAX_ARRAY_BYTES = 1 << 20
+_REST_PER_LOOK = 50  # so that looking for changes takes 2% of a script's time at most
+_OPAQUE, _ABSENT = "?", object()
+_WITH_TEXT = ("pathlib", "datetime", "decimal", "fractions", "uuid", "re")
+_ADVICE = "pass it as an argument or with bind(), or set it from a variable that the option env or secrets gives"
+
+
+def _reads_of(code: types.CodeType) -> Iterator[tuple[str, ...]]:
+    """Yields each global with the attributes that follow it, and ("$", NAME) for a variable of the environment."""
+    chain: list[str] = []
+    for each in dis.get_instructions(code):
+        if each.opname in ("LOAD_ATTR", "LOAD_METHOD"):
+            chain = [*(chain or [""]), each.argval]
+        elif each.opname not in ("EXTENDED_ARG", "PUSH_NULL"):
+            if each.opname == "LOAD_CONST" and isinstance(each.argval, str) and {"environ", "getenv"} & set(chain):
+                yield "$", each.argval
+            elif chain and chain[0]:
+                yield tuple(chain)
+            chain = [each.argval] if each.opname in ("LOAD_GLOBAL", "LOAD_NAME") else []
+    for inner in code.co_consts:
+        if isinstance(inner, types.CodeType):
+            yield from _reads_of(inner)
+
+
+class Settings:
+    """Those of one function or class, and of what it uses from the modules below `root`."""
+
+    def __init__(self, value: Any, root: str) -> None:
+        self._root = root
+        self._readers: dict[str, Callable[[], Any]] = {}
+        self._home = value.__module__
+        self._unvisited, visited = [value], {}
+        while self._unvisited:
+            if id(each := self._unvisited.pop()) not in visited:
+                visited[id(each)] = each
+                self._visit(each)
+        self._texts = {name: self._text_of(read()) for name, read in self._readers.items()}
+        self._next_look = 0.0
+
+    def _is_own(self, module: object) -> bool:
+        file = vars(sys.modules[module]).get("__file__") if isinstance(module, str) and sys.modules.get(module) else None
+        if not isinstance(file, str) or str(module).partition(".")[0] == "covey":
+            return False
+        path = os.path.abspath(file)
+        return module == self._home or (path.startswith(f"{self._root}/") and "/lib/python3" not in path)
+
+    def _is_record(self, value: object) -> bool:
+        kind = type(value)
+        is_plain = kind.__name__ in ("Namespace", "SimpleNamespace") or dataclasses.is_dataclass(kind)
+        return is_plain or self._is_own(kind.__module__)
+
+    def _visit(self, value: Any) -> None:
+        kind = type(value)
+        if kind is types.FunctionType:
+            self._unvisited.append(vars(value).get("__wrapped__"))
+            if self._is_own(value.__globals__.get("__name__")):
+                self._visit_function(value)
+        elif issubclass(kind, type):
+            if self._is_own(value.__module__):
+                self._unvisited += [*value.__bases__, *vars(value).values()]
+                for name in [each for each in vars(value) if not each.startswith(("__", "_abc_", "_covey_")) and not each.endswith("_")]:
+                    self._add(value.__module__, f"{value.__qualname__}.{name}", functools.partial(vars(value).get, name))
+        elif kind.__module__ in ("builtins", "functools", "covey._apps.function") and kind is not types.ModuleType:
+            self._unvisited += [getattr(value, each, None) for each in ("__wrapped__", "__func__", "func", "fget", "function")]
+        elif kind.__module__.partition(".")[0] in ("fastapi", "starlette"):
+            self._unvisited += [*getattr(value, "routes", ()), getattr(value, "endpoint", None)]
+        else:
+            self._unvisited.append(kind)
+
+    def _visit_function(self, function: Any) -> None:
+        module = function.__globals__["__name__"]
+        if function.__defaults__ or function.__kwdefaults__:
+            self._add(module, f"{function.__qualname__}'s defaults", lambda: (function.__defaults__, function.__kwdefaults__))
+        for chain in _reads_of(function.__code__):
+            if chain[0] == "$":
+                self._add(self._home, f"${chain[1]}", functools.partial(os.environ.__contains__, chain[1]))
+            elif chain[:2] == ("sys", "argv"):
+                self._add(self._home, "sys.argv", lambda: sys.argv[1:])
+            else:
+                self._visit_global(function.__globals__, chain)
+
+    def _visit_global(self, variables: dict[str, Any], chain: tuple[str, ...]) -> None:
+        value, length = variables.get(chain[0], _ABSENT), 1
+        for name in chain[1:]:
+            if type(value).__module__.startswith("covey.") or (
+                isinstance(value, type) and "_covey_target" in vars(value) and len(chain) > 2
+            ):
+                return  # it runs in another replica
+            has_members = self._is_own(value.__name__) if type(value) is types.ModuleType else self._is_record(value)
+            if not has_members or name not in getattr(value, "__dict__", ()):
+                break
+            value, length = vars(value)[name], length + 1
+
+        def read() -> Any:
+            found = variables.get(chain[0])
+            for name in chain[1:length]:
+                found = getattr(found, "__dict__", {}).get(name)
+            return found
+
+        if value is not _ABSENT:
+            self._unvisited.append(value)
+            self._add(variables["__name__"], ".".join(chain[:length]), read)
+
+    def _add(self, module: str, name: str, read: Callable[[], Any]) -> None:
+        value = read()
+        is_own_name = getattr(value, "__name__", None) == name.rpartition(".")[2] if self._is_code(value) else False
+        is_fixed = is_own_name or issubclass(type(value), types.ModuleType) or type(value).__module__.startswith("covey.")
+        if not is_fixed and not name.startswith("__") and len(self._readers) < _MAX_SETTINGS:
+            self._readers[name if module == self._home else f"{module}.{name}"] = read
+
+    @staticmethod
+    def _is_code(value: object) -> bool:
+        return issubclass(type(value), (type, types.FunctionType, types.BuiltinFunctionType))
+
+    def _text_of(self, whole: Any) -> str:
+        """Equal values have the same text in every process."""
+        left = _MAX_PARTS
+
+        def text(value: Any) -> str:
+            nonlocal left
+            if (left := left - 1) < 0:
+                raise OverflowError
+            kind = type(value)
+            if issubclass(kind, enum.Enum):
+                return f"{kind.__name__}.{value.name}"
+            if value is None or kind in (bool, int, float, complex, str, bytes, range) or kind.__module__.partition(".")[0] in _WITH_TEXT:
+                return repr(value)
+            if issubclass(kind, list | tuple):
+                return f"[{','.join(map(text, value))}]"
+            if issubclass(kind, dict | set | frozenset):
+                return f"{{{','.join(sorted(map(text, value.items() if issubclass(kind, dict) else value)))}}}"
+            if kind is functools.partial:
+                return text((value.func, value.args, value.keywords))
+            if self._is_code(value):
+                return str(value.__name__)
+            if kind.__module__ == "numpy" and hasattr(kind, "tobytes") and not value.dtype.hasobject:
+                return f"{value.shape}{hashlib.sha256(value.flat[: _MAX_ARRAY_BYTES // value.itemsize].tobytes()).hexdigest()}"
+            if self._is_record(value):
+                slots = {name: getattr(value, name, None) for name, each in vars(kind).items() if inspect.ismemberdescriptor(each)}
+                return kind.__name__ + text(getattr(value, "__dict__", {}) | slots)
+            return _OPAQUE
+
+        try:
+            return text(whole)
+        except Exception:  # noqa: BLE001  # it is large, has a cycle, or another thread changes it
+            return f"{len(whole)} items" if type(whole) in (list, tuple, dict, set) else _OPAQUE
+
+    def digests(self, key: str) -> dict[str, list[str]]:
+        """They reveal no value. The second is the same for paths that each side derives from its own folder."""
+        texts = {name: each for name, each in self._texts.items() if name[0] != "$" or each == "True"}
+        return {name: [sign(key, "setting", form)[:12] for form in (each, each.replace(self._root, "."))] for name, each in texts.items()}
+
+    def differences(self, key: str, of_script: Mapping[str, list[str]], given: Collection[str]) -> Iterator[str]:
+        """For a replica. A value that equals one of the variables `given` to it is meant to differ."""
+        own = self.digests(key)
+        meant = {_OPAQUE} | {form for name in given if name in os.environ for form in (os.environ[name], repr(os.environ[name]))}
+        for name, digests in of_script.items():
+            if name[0] == "$" and name[1:] not in os.environ:
+                yield f"reads {name}, which the script has and its replicas lack; give it with the option env or secrets"
+            elif name in own and not set(digests) & set(own[name]) and self._texts[name] not in meant:
+                yield f"uses {name}, whose value in its replicas is not the script's, because they import the file anew; {_ADVICE}"
+
+    def changes(self) -> list[str]:
+        """For the script. Returns each change since its replicas were started, once."""
+        if not self._readers or (began := time.monotonic()) < self._next_look:
+            return []
+        before = time.thread_time()
+        changed = [name for name, read in list(self._readers.items()) if self._text_of(read()) != self._texts[name]]
+        for name in changed:
+            self._readers.pop(name, None)
+        self._next_look = began + _REST_PER_LOOK * (time.thread_time() - before)
+        return [
+            f"uses {name}, which the script has changed since the app was started, and its replicas have not; {_ADVICE}" for name in changed
+        ]

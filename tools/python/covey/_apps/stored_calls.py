@@ -1,0 +1,100 @@
+"""Stores and reads spawned calls through a daemon, so that the caller waits for no replica."""
+
+import contextlib
+import json
+import os
+import threading
+import time
+from typing import Any
+
+from .._control import warn
+from .._exceptions import Error
+from . import host
+from .notices import warn_once
+from .routes import Route, Stopper, print_output
+from .values import sign
+
+PATIENCE_S = 1.0  # a running replica answers, and a gateway refuses, within this time
+_REPORT_S = 5
+_MAX_BYTES = 7 << 20
+
+
+def ask_daemon(route: Route, **request: str) -> Any:
+    """Returns None if only a replica can answer."""
+    try:
+        if host.has_host():
+            return host.ask(request | {"app": route.name})
+        if route.has_cluster():
+            return next(iter(route.cluster("find a call").ask_about_function(route.name, request)), None)
+    except Error:
+        pass
+    return None
+
+
+def ask_replica(route: Route, limit: float | None, verb: str, path: str, token: str, body: bytes | None = None) -> Any:
+    """Returns None if none has answered within `limit` seconds."""
+    if limit is None:
+        return route.request(verb, path, token, body)
+    stopper = Stopper()
+    timer = threading.Timer(min(limit, threading.TIMEOUT_MAX), stopper.stop)
+    timer.daemon = True
+    timer.start()
+    try:
+        return route.request(verb, path, token, body, stopper)
+    except Error:
+        if not stopper.stopped.is_set():
+            raise
+        warn_once([f"app {route.name}: its spawned calls wait: {stopper.obstacle}"] if stopper.obstacle else [])
+        return None
+    finally:
+        timer.cancel()
+
+
+def spawn(route: Route, token: str, call: dict[str, Any], body: bytes) -> str:
+    """Returns the call's handle. All ways use one key, so the call is stored once."""
+    key = os.urandom(16).hex()
+    if call.get("signature") and len(body) < _MAX_BYTES:
+        fields = {name: call[name] for name in ("function", "main", "pickle")} | {"key": key, "token": token}
+        if route.is_waking and (handle := ask_daemon(route, verb="spawn_if_waking", **fields)):
+            return str(handle)
+        route.is_waking = False
+        if handle := ask_replica(route, PATIENCE_S, "PUT", f"/spawn/{key}", token, body):
+            return str(handle)
+        if handle := ask_daemon(route, verb="spawn", **fields):
+            route.is_waking = True
+            return str(handle)
+    return str(route.request("PUT", f"/spawn/{key}", token, body))
+
+
+def find_outcome(route: Route, handle: str) -> tuple[bool, Any]:
+    """Returns whether the call is known to be unfinished, and its outcome as a replica would give it, or None."""
+    found = ask_daemon(route, verb="result", handle=handle) or {}
+    if not (stored := found.get("outcome")):
+        return found.get("done") is False, None
+    if stored["result_type"] != "pickle":
+        return False, stored if stored["status"] in (200, 499, 502) else None  # other failures depend on the app's language
+    outcome = json.loads(stored["value"])
+    return False, outcome | {"signature": sign(route.key() or "", "outcome", outcome["pickle"])}
+
+
+def report_unfetched(route: Route, token: str) -> None:
+    """At the end of a run: prints the output of the spawned calls that nobody has waited for, and warns unless they have succeeded."""
+    handles, unfinished, failures = list(route.unfetched or ()), 0, []
+    give_up = time.monotonic() + _REPORT_S
+    while handles and time.monotonic() < give_up:
+        is_pending, outcome = find_outcome(route, handle := handles.pop())
+        if outcome is None and not is_pending:
+            with contextlib.suppress(Error):
+                if ask_replica(route, _REPORT_S, "GET", f"/calls/{handle}/done", token):
+                    outcome = route.request("GET", f"/calls/{handle}", token)
+        if outcome is None:
+            unfinished += 1
+            continue
+        for line in outcome.get("output", "").splitlines():
+            print_output(*json.loads(line))
+        failures += [outcome["value"]] if outcome["status"] != 200 else []
+    if failures:
+        warn(f"app {route.name}: {len(failures)} of its spawned calls have failed, one with {failures[0]}")
+    if unfinished or handles:
+        count = f"up to {unfinished + len(handles)}" if handles else unfinished
+        warn(f"app {route.name}: {count} of its spawned calls end unfinished with this run; wait for their result(), or deploy the app")

@@ -1,0 +1,61 @@
+"""One call in a replica."""
+
+import dataclasses
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+from .channel import Channel
+from .conversion import Parameters
+from .instances import DEFAULT, Choice
+from .options import Policy
+
+Outcome = dict[str, Any]
+
+
+@dataclasses.dataclass(eq=False)
+class Handler:
+    """A function, or a bound method that gives the signature. A `max_size` of 0 means that it takes no batches."""
+
+    name: str
+    function: Callable[..., Any]
+    max_size: int = 0
+    max_wait: float = 0
+
+    def __post_init__(self) -> None:
+        self.parameters = Parameters(self.function, self.max_size > 0)
+
+
+@dataclasses.dataclass(eq=False)
+class Work:
+    """One attempt. `encode` turns its result or exception into `outcome`, before the next call can change what that refers to."""
+
+    handler: Handler
+    args: tuple[Any, ...]
+    kwargs: dict[str, Any]
+    encode: Callable[[Any, BaseException | None], Outcome]
+    policy: Policy
+    instance: Choice = DEFAULT
+    items: Channel | None = None  # without one, a generator's result is a list
+    encode_item: Callable[[Any], bytes] = bytes
+    adapt: Callable[[Any], Any] | None = None  # gets the result first, and may return a coroutine
+    outcome: Outcome | None = None  # stays None if it is interrupted
+    may_repeat: bool = False
+    is_started: bool = False
+    is_cancelled: bool = False
+    is_refused: bool = False  # it has not started, and another replica must run it
+    arrived: float = dataclasses.field(default_factory=time.monotonic)
+    ended: threading.Event = dataclasses.field(default_factory=threading.Event)
+
+    def settle(self, value: Any, error: BaseException | None) -> None:
+        self.may_repeat = isinstance(error, self.policy.retry_on)
+        self.outcome = self.encode(value, error)
+
+    def end(self) -> None:
+        self.ended.set()
+        if self.items is not None:
+            self.items.close()
+
+    def shares_batch_with(self, other: "Work") -> bool:
+        return self.handler is other.handler and self.instance.key == other.instance.key and self.policy.timeout == other.policy.timeout
