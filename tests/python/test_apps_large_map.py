@@ -35,7 +35,7 @@ with app.run():
         for number in range(count):
             if number == count // 3:
                 [about] = apps().values()
-                os.kill(pids[next(each["machine"] for each in about["replicas"] if each["state"] not in ("starting", "stopping", "ended") and each["pid"])], 9)
+                os.kill(pids[next(each["machine"] for each in about["replicas"] if each["state"] == "running")], 9)
             yield number in hanging
 
     for number, result in zip(range(count), work.imap(range(count), inputs(), return_exceptions=True, progress=True), strict=True):

@@ -217,6 +217,7 @@ class Parameters:
             name for name, each in self._signature.parameters.items() if each.default is each.empty and each.kind != each.VAR_KEYWORD
         ]
         records = [name for name in required if _is_class(_split(self._hints.get(name))[0], _is_record)]
+        self.names = set(self._signature.parameters)
         self.of_body = records[0] if len(records) == 1 else None  # the parameter that a request's whole body can be
 
     def doubts(self, is_final: bool) -> Iterator[str]:

@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from .._control import Client, warn
+from .._exceptions import Error
 
 _MAX_SHOWN = 10_000
 _shown: dict[str, object] = {}
@@ -19,6 +20,10 @@ def warn_once(texts: Iterable[str]) -> None:
 
 def show_notes(client: Client, prefix: str, shows_warnings: bool = True) -> list[str]:
     """Prints the warnings that the replicas of an app have left with their daemons, and returns their failures."""
-    notes = [note for some in client.ask_about_function(prefix, {"verb": "notes"}, asks_all=True) for note in some]
+    try:
+        notes = [note for some in client.ask_about_function(prefix, {"verb": "notes"}, asks_all=True) for note in some]
+    except Error as error:
+        warn(f"the warnings of the replicas of {prefix} are only in `peerd app logs`: {error}")
+        return []
     warn_once(each["text"] for each in notes if shows_warnings and not each["is_failure"])
     return [each["text"] for each in notes if each["is_failure"]]

@@ -282,7 +282,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
         has_head = has_chunks = False
 
         def prepare() -> Work:
-            return prepare_web(service.calls, handler, query, copy.deepcopy(body) if service.retries else body, self.command == "POST")
+            return prepare_web(service.calls, handler, query, copy.deepcopy(body) if service.retries else body)
 
         def poll(work: Work, _: bool) -> None:
             if self._has_left() and (has_head or service.workers.withdraw(work)):

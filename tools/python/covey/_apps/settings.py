@@ -3,12 +3,14 @@
 A replica imports the file anew, without the script's arguments, its variables, or its code behind `if __name__ == "__main__"`.
 """
 
+import contextlib
 import dataclasses
 import dis
 import enum
 import functools
 import hashlib
 import inspect
+import itertools
 import os
 import sys
 import time
@@ -55,7 +57,8 @@ class Settings:
         while self._unvisited:
             if id(each := self._unvisited.pop()) not in visited:
                 visited[id(each)] = each
-                self._visit(each)
+                with contextlib.suppress(Exception):  # a proxy may raise at any look
+                    self._visit(each)
         self._texts = {name: self._text_of(read()) for name, read in self._readers.items()}
         self._next_look = 0.0
 
@@ -77,11 +80,14 @@ class Settings:
             self._unvisited.append(vars(value).get("__wrapped__"))
             if self._is_own(value.__globals__.get("__name__")):
                 self._visit_function(value)
+                self._unvisited += [each.cell_contents for each in value.__closure__ or ()]
         elif issubclass(kind, type):
             if self._is_own(value.__module__):
                 self._unvisited += [*value.__bases__, *vars(value).values()]
                 for name in [each for each in vars(value) if not each.startswith(("__", "_abc_", "_covey_")) and not each.endswith("_")]:
                     self._add(value.__module__, f"{value.__qualname__}.{name}", functools.partial(vars(value).get, name))
+        elif kind in (list, tuple, dict):
+            self._unvisited += filter(callable, itertools.islice(value.values() if kind is dict else value, _MAX_SETTINGS))
         elif kind.__module__ in ("builtins", "functools", "covey._apps.function") and kind is not types.ModuleType:
             self._unvisited += [getattr(value, each, None) for each in ("__wrapped__", "__func__", "func", "fget", "function")]
         elif kind.__module__.partition(".")[0] in ("fastapi", "starlette"):
@@ -99,7 +105,8 @@ class Settings:
             elif chain[:2] == ("sys", "argv"):
                 self._add(self._home, "sys.argv", lambda: sys.argv[1:])
             else:
-                self._visit_global(function.__globals__, chain)
+                with contextlib.suppress(Exception):
+                    self._visit_global(function.__globals__, chain)
 
     def _visit_global(self, variables: dict[str, Any], chain: tuple[str, ...]) -> None:
         value, length = variables.get(chain[0], _ABSENT), 1

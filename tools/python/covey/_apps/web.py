@@ -70,14 +70,14 @@ def _allow_streaming(work: Work) -> Work:
     return work
 
 
-def prepare_web(calls: Calls, handler: Handler, query: str, body: Any, has_body: bool) -> Work:
+def prepare_web(calls: Calls, handler: Handler, query: str, body: Any) -> Work:
     """Raises Refusal."""
     if handler.max_size:
         return calls.prepare_json(handler, [body], {}, convert, 400)
     if not isinstance(body, dict):
         raise Refusal(400, "the body must be a JSON object with the arguments by name")
     given: dict[str, Any] = {key: (from_query, texts) for key, texts in urllib.parse.parse_qs(query, keep_blank_values=True).items()}
-    if has_body and (whole := handler.parameters.of_body) and whole not in body and whole not in given:
+    if body and (whole := handler.parameters.of_body) and handler.parameters.names.isdisjoint(body) and whole not in given:
         body = {whole: body}
     if twice := given.keys() & body.keys():
         raise Refusal(400, f"{min(twice)} is given in both the query and the body")
