@@ -65,4 +65,4 @@ def test_an_endpoint_converts_streams_and_hides_the_text_of_libraries():
             assert fetch(query, iter([b'{"level": 1,', b'"price": 1}'])).read() == b'[true, "3", null, "a"]'
     """
     errors = script(text, **PYTHON_FOR_CPP).stderr
-    assert "script.py:17: Site cannot convert other to Unknown" in errors and errors.count("covey: warning") == 1
+    assert "script.py:17: Site cannot convert other to Unknown" in errors and ("\n" + errors).count("\ncovey: warning") == 1
