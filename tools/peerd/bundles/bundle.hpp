@@ -36,7 +36,7 @@ struct bundle_options {
     std::string image;                   ///< as for covey::image::from
     bool no_libraries = false;
     std::string conda;  ///< an environment file
-    std::string pip;    ///< a requirements file, pyproject.toml, uv.lock or script; then choices like --extra=NAME, each after a NUL
+    std::string pip;    ///< a requirements file, pyproject.toml, uv.lock or script
     bool rebuilds = false;
     std::shared_ptr<const layered_image> built;  ///< what those describe, if it has been built already
     std::vector<std::string> excluded;           ///< from `working_directory` and `named`, as lines of .gitignore
@@ -48,6 +48,8 @@ struct bundle_options {
     std::vector<std::string> named;  ///< the arguments that name files of this machine or of `working_directory`
     std::string executable;          ///< the path of the program that the command line names
     program_place installed;         ///< of that; it does not count if the job's files have it
+
+    std::vector<std::string> pip_choices;  ///< for the project in `pip`, such as --extra=NAME
 
     bool has_image() const { return !image.empty() || !conda.empty() || !pip.empty(); }
 };

@@ -117,14 +117,14 @@ std::shared_ptr<const layered_image> build_image(const bundle_options& options, 
     covey::image wanted;
     if (!options.image.empty()) wanted = covey::image::from(options.image == "scratch" ? "./scratch" : options.image);
     if (!options.conda.empty()) wanted = wanted.conda({"--file", images::absolute_path(options.conda)});
-    const std::string list = options.pip.substr(0, options.pip.find('\0'));
+    const std::string& list = options.pip;
     const bool is_project = !list.empty() && images::is_python_project(list);
-    if (list != options.pip && !is_project) throw std::runtime_error("extras and groups need --pip with a pyproject.toml or uv.lock");
+    if (!options.pip_choices.empty() && !is_project)
+        throw std::runtime_error("extras and groups need --pip with a pyproject.toml or uv.lock");
     if (is_project) warn_of_unused_locks(list);
     if (!list.empty()) {
-        std::vector<std::string> arguments = images::split(options.pip, {"\0", 1});
-        arguments[0] = images::absolute_path(list);
-        arguments.insert(arguments.begin(), "--requirement");
+        std::vector<std::string> arguments{"--requirement", images::absolute_path(list)};
+        arguments.insert(arguments.end(), options.pip_choices.begin(), options.pip_choices.end());
         wanted = wanted.pip(arguments);
     }
     layered_image built = images::builder::build(context_of_user(options.rebuilds, needs_entry_point), wanted);

@@ -36,7 +36,7 @@ void add_bundle_options(CLI::App& command, bundle_options& options) {
     command.add_option("--pip", options.pip, "Requirements file, pyproject.toml, uv.lock or script whose packages are installed")
         ->type_name("FILE")
         ->check(CLI::ExistingFile);
-    const auto choose = [&options](const std::string& word) { options.pip += '\0' + word; };
+    const auto choose = [&options](const std::string& word) { options.pip_choices.push_back(word); };
     const auto add_choice = [&](const std::string& name, const char* help) {
         const auto choose_all = [choose, start = name + "="](const std::vector<std::string>& values) {
             for (const std::string& each : values) choose(start + each);

@@ -272,7 +272,9 @@ private:
 void build_image_once(app_options& app, const std::vector<app_options>& all) {
     bundle_options& own = app.job.bundle;
     if (!own.has_image() || app.argv.at(0) == entry_point_word) return;
-    const auto recipe = [](const bundle_options& of) { return std::tie(of.image, of.conda, of.pip, of.working_directory, of.rebuilds); };
+    const auto recipe = [](const bundle_options& of) {
+        return std::tie(of.image, of.conda, of.pip, of.pip_choices, of.working_directory, of.rebuilds);
+    };
     for (const app_options& other : all) {
         if (!own.built && recipe(other.job.bundle) == recipe(own)) own.built = other.job.bundle.built;
     }
