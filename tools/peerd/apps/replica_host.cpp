@@ -460,7 +460,7 @@ std::set<std::string> replica_host::written_files(const std::string& app) const 
     lock.unlock();
     std::set<std::string> lists;
     for (const auto& each : folders) {
-        if (each != nullptr) lists.insert(each->name_new_files());
+        if (each != nullptr) lists.insert(each->name_discarded_files(true));
     }
     lists.erase("");
     return lists;
