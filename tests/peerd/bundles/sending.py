@@ -258,6 +258,57 @@ def replacements():
     assert "drops --overlap, --cpus, --files or --working-dir, --env A, --output out;" in errors, errors
 
 
+def lone_scripts():
+    enter()
+    write("r.sh", '#!/bin/sh\ncd "${0%/*}"\nmkdir -p out\necho once >> out/result\ncat out/result\n')
+    write("quiet.sh", "#!/bin/sh\n")
+    for name in ("r.sh", "quiet.sh"):
+        os.chmod(name, 0o755)
+    for shell in ([], [], ["sh"]):
+        output, errors = run("submit", *shell, "./r.sh")
+        assert output == "once\n" and "discarded, with out/result (beside the program" in errors, (output, errors)
+        assert "warning" not in run("submit", *shell, "./quiet.sh")[1]
+
+
+def indirect_inputs():
+    enter()
+    write("data/a.csv", "1")
+    write("b.csv", "2")
+    for words in (["--env", "A=data/a.csv", "true"], ["--env", "IN_DIR=data", "true"], ["true", "data/*.csv"], ["true", "--in=data/**/a.*"]):
+        assert "variables or patterns name are not sent" in warnings(*words), words
+        for options in (["--files", "data/a.csv"], ["--working-dir", "."], ["--output", "data"]):
+            assert not warnings(*options, *words), (options, words)
+    assert not warnings("--env", "MODE=data", "--env", "PYTHONPATH=.", "true", "*", ".*", "-name", "*.csv", "*.none")
+    for output in ("data", "data/a.csv"):
+        job = ["--output", output, "true", "data/a.csv"]
+        assert "starts without your data/a.csv" in run(*CHECKS[0], *job)[1]
+        assert "starts without" not in run(*CHECKS[0], "--files", "data", *job)[1]
+
+
+def script_links():
+    enter()
+    write("common.sh", 'echo "${0##*/}"\n')
+    Path("prod.sh").symlink_to("common.sh")
+    for word in ("prod.sh", os.path.abspath("prod.sh"), "../project/prod.sh"):
+        output, errors = run("submit", "--working-dir", ".", "sh", word)
+        assert output == "prod.sh\n" and "warning" not in errors, (word, output, errors)
+    Path("../outer.sh").symlink_to("project/common.sh")
+    assert "runs as its target, common.sh" in warnings("--working-dir", ".", "sh", "../outer.sh")
+
+
+def run_variables():
+    enter()
+    write("values", "A=file\nB=file\n")
+    command = ["run", "--address", os.environ["COVEY_ADDRESS"], "-n", "1", "--env", "B=option"]
+    job = ["sh", "-c", 'echo "$A,$B"']
+    output, errors = run(*command, "--env-file", "values", *job)
+    assert output == "file,option\n" and "remote peers" not in errors, (output, errors)
+    output, errors = run(*command, *job)
+    assert output == ",\n" and "sets B only for the remote peers" in errors, (output, errors)
+    output, errors = run(*command, *job, B="own")
+    assert output == ",own\n" and "remote peers" not in errors, (output, errors)
+
+
 def check_extras(settings):
     names = ["fast", "unused", "docs", "tool"]
     for name in names:
@@ -278,6 +329,9 @@ def pip_extras():
     check_extras("")
     project = ["--group", "dev", "--pip", "pyproject.toml", "python", "-V"]
     assert not warnings(*project)
+    for shell in (["bash", "-lc"], ["env", "bash", "-o", "pipefail", "--login", "-c"]):
+        assert "a login shell" in warnings(*project[:4], *shell, "python")
+    assert not warnings(*project[:4], "bash", "-c", "ls", "-l") and not warnings("bash", "-lc", "true")
     write("poetry.lock", "")
     assert "poetry.lock is not used" in warnings(*project)
     write("requirements.txt", "")
@@ -295,5 +349,6 @@ def uv_extras():
 
 
 CASES = (notices, live_files, changes, own_builds, dry_runs, env_files, exclusions, git_settings, paths, task_files,
-         neighbours, omissions, editable, replacements, pip_extras, uv_extras)
+         neighbours, omissions, editable, replacements, lone_scripts, indirect_inputs, script_links, run_variables,
+         pip_extras, uv_extras)
 run_case({each.__name__: each for each in CASES}[sys.argv[1]])

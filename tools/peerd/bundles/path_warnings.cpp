@@ -2,11 +2,16 @@
 
 #include <peerd/bundles/contents.hpp>
 #include <peerd/bundles/named_files.hpp>
+#include <peerd/bundles/unsent_inputs.hpp>
 
 #include <algorithm>
 #include <cstdio>
 #include <filesystem>
+#include <map>
 #include <set>
+#include <sstream>
+
+#include <glob.h>
 
 namespace peerd {
 
@@ -30,6 +35,11 @@ public:
         return m_all.contains(path);
     }
 
+    bool has_below(const fs::path& folder) const {
+        const auto next = m_all.upper_bound(folder);
+        return next != m_all.end() && next->string().starts_with(folder.string() + "/");
+    }
+
 private:
     std::set<fs::path> m_all, m_links;
 };
@@ -48,7 +58,89 @@ void add_absolute_paths(std::string_view text, std::set<std::string>& found) {
     }
 }
 
+/// Returns nothing for a word that is no pattern of files, such as "*" or a regular expression.
+std::vector<std::string> files_matching(const std::string& word) {
+    if (word.find_first_of("*?[") == std::string::npos || word.find_first_of("./") == std::string::npos || word.starts_with(".*"))
+        return {};
+    std::vector<std::string> patterns{word}, found;
+    if (const std::size_t at = word.find("**/"); at != std::string::npos) {
+        for (const char* const levels : {"", "*/*/", "*/*/*/"}) patterns.push_back(std::string(word).replace(at, 3, levels));
+    }
+    for (std::size_t i = 0; i < patterns.size() && found.empty(); ++i) {
+        glob_t matches{};
+        if (glob(patterns[i].c_str(), GLOB_NOSORT, nullptr, &matches) == 0)
+            found.assign(matches.gl_pathv, matches.gl_pathv + matches.gl_pathc);
+        globfree(&matches);
+    }
+    return found;
+}
+
+/// By its text in the command, the relative paths of this machine that each variable or pattern leads to.
+std::map<std::string, std::vector<std::string>> find_indirect_inputs(const std::vector<std::string>& argv, const job_outline& job) {
+    std::map<std::string, std::vector<std::string>> found;
+    for (std::size_t i = 1; i < argv.size(); ++i) {
+        const std::size_t sign = argv[i].find('=');
+        const std::string option = sign == std::string::npos ? argv[i - 1] : argv[i].substr(0, sign), word = argv[i].substr(sign + 1);
+        const bool is_filter = option == "-name" || option == "-iname" || option.ends_with("clude") || option.ends_with("-ignore");
+        if (!is_filter && !word.starts_with('/')) found[word] = files_matching(word);
+    }
+    for (const std::string& each : job.environment) {
+        const std::string name = each.substr(0, each.find('='));
+        const bool is_path = name.ends_with("PATH") || name.ends_with("DIR") || name.ends_with("FILE");
+        std::istringstream parts(each.substr(each.find('=') + 1));
+        for (std::string word; std::getline(parts, word, ':');) {
+            // MODE=test does not name the folder test.
+            if (word.starts_with('/') || word.find_first_not_of("./") == std::string::npos) continue;
+            if (!is_path && word.find_first_of("./") == std::string::npos) continue;
+            std::error_code missing;
+            const bool has_contents = !fs::is_empty(word, missing) && !missing;
+            found[(name + "=").append(word)] = has_contents ? std::vector<std::string>{word} : files_matching(word);
+        }
+    }
+    std::erase_if(found, [](const auto& each) { return each.second.empty(); });
+    return found;
+}
+
+/// They may be inputs, or only the results of an earlier run.
+void report_unsent_outputs(const std::vector<std::string>& argv, const bundle_options& options, job_outline job, const bundle& sent) {
+    if (job.outputs.empty()) return;
+    const std::vector<std::string> others = find_named_files(argv, find_script(argv), options, job);
+    job.outputs.clear();
+    std::vector<std::string> words = find_named_files(argv, find_script(argv), options, job);
+    const sent_paths copies(sent);
+    std::erase_if(words, [&](const std::string& each) {
+        return std::ranges::binary_search(others, each) || copies.contains(fs::path(each).lexically_normal());
+    });
+    if (words.empty()) return;
+    std::fprintf(stderr, "peerd: the job starts without your %s, because outputs are not sent; --files sends one that it reads\n",
+                 list_of_names(words).c_str());
+}
+
 }  // namespace
+
+void report_unsent_inputs(const std::vector<std::string>& argv, const bundle_options& options, const job_outline& job, const bundle& sent) {
+    report_unsent_outputs(argv, options, job, sent);
+    const auto inputs = find_indirect_inputs(argv, job);
+    if (inputs.empty()) return;
+    const sent_paths copies(sent);
+    const auto is_provided = [&](const std::string& word) {
+        const std::string path = (fs::path(word) / "").lexically_normal();
+        if (source_of_argument(word, options) != word && !path.starts_with("..")) return true;  // --working-dir reports what it leaves out
+        const auto overlaps = [&path](const std::string& each) { return path.starts_with(each + "/") || each.starts_with(path); };
+        const fs::path name = fs::path(path).parent_path();
+        return copies.contains(name) || copies.has_below(name) || std::ranges::any_of(job.volumes, overlaps) ||
+               std::ranges::any_of(job.outputs, overlaps);
+    };
+    std::vector<std::string> found;
+    for (const auto& [text, paths] : inputs) {
+        if (std::ranges::none_of(paths, is_provided)) found.push_back(text);
+    }
+    if (found.empty()) return;
+    std::fprintf(stderr,
+                 "peerd: warning: files that variables or patterns name are not sent: %s; use --files or --working-dir, or an absolute "
+                 "path on a shared disk\n",
+                 list_of_names(found).c_str());
+}
 
 void warn_of_original_paths(const std::vector<std::string>& argv, const bundle_options& options, const job_outline& job,
                             const bundle& sent) {

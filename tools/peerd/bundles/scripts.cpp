@@ -6,6 +6,7 @@
 #include <peerd/bundles/named_files.hpp>
 #include <peerd/bundles/path_warnings.hpp>
 #include <peerd/bundles/starter.hpp>
+#include <peerd/bundles/unsent_inputs.hpp>
 #include <peerd/launch/ranks.hpp>
 
 #include <covey/util/tool.hpp>
@@ -14,6 +15,7 @@
 #include <cstdio>
 #include <filesystem>
 #include <sstream>
+#include <utility>
 
 namespace peerd {
 
@@ -76,11 +78,51 @@ bool image_has_file(const bundle_options& options, const std::string& path) {
     return fs::exists(root.path + covey::detail::images::resolve_in(root.path, inside));
 }
 
-/// Returns the path of a file relative to the folder, or an empty text if it is elsewhere.
+/// Returns the path of a file relative to the folder, or an empty text if it is elsewhere. A link beside its target keeps its name.
 std::string path_within(const std::string& folder, const std::string& file) {
     if (folder.empty() || !fs::is_regular_file(file)) return "";
-    const std::string inside = fs::canonical(file).lexically_relative(fs::canonical(folder));
+    const fs::path real = fs::canonical(file), parent = fs::canonical(fs::absolute(file).parent_path());
+    const fs::path named = real.parent_path() == parent ? parent / fs::path(file).filename() : real;
+    const std::string inside = named.lexically_relative(fs::canonical(folder));
     return is_contained_path(inside) ? inside : "";
+}
+
+/// `used` is the path by which the script runs.
+void warn_of_followed_link(const std::string& script, const std::string& used) {
+    if (!fs::is_symlink(script)) return;
+    const bool keeps_name = fs::path(script).filename() == fs::path(used).filename();
+    if (keeps_name && fs::equivalent(fs::canonical(script).parent_path(), fs::absolute(script).parent_path())) return;
+    std::fprintf(stderr, "peerd: warning: the link %s runs as its target, %s; a relative path in --working-dir keeps a link's name\n",
+                 list_of_names({script}).c_str(), list_of_names({used}).c_str());
+}
+
+/// Also finds one after a wrapper such as env.
+bool has_login_shell(const std::vector<std::string>& words) {
+    bool is_option = false, is_value = false;
+    for (const std::string& word : words) {
+        if (std::exchange(is_value, false)) continue;
+        if (is_option && word.starts_with('-')) {
+            if (word.starts_with("--") ? word == "--login" : word.find('l') != std::string::npos) return true;
+            is_value = word.ends_with('o') || word.ends_with('O');
+            is_option = word != "--noprofile";
+        } else {
+            const std::string name = fs::path(word).filename();
+            is_option = name == "sh" || name == "bash" || name == "dash" || name == "ksh" || name == "zsh";
+        }
+    }
+    return false;
+}
+
+void warn_of_login_shell(const std::vector<std::string>& argv, const bundle_options& options) {
+    if (options.pip.empty() && options.conda.empty()) return;
+    std::vector<std::string> first;
+    const std::string line = first_line_of_program(argv[0]);
+    std::istringstream words(line.starts_with("#!") ? line.substr(2) : "");
+    for (std::string word; words >> word;) first.push_back(word);
+    const auto names_packages = [](const std::string& word) { return word.find(launching::packages_path) != std::string::npos; };
+    if ((!has_login_shell(argv) && !has_login_shell(first)) || std::ranges::any_of(argv, names_packages)) return;
+    std::fputs("peerd: warning: a login shell may reset PATH, so that programs run without --pip or --conda; leave out -l or --login\n",
+               stderr);
 }
 
 /// As `docker run` does, this gives the entry point the command line's arguments, or else the image's own.
@@ -116,6 +158,8 @@ public:
         warn_of_original_paths(m_argv, m_options, m_job, sent);
         warn_of_original_modules();
         warn_of_unsent_folders(m_argv, m_options, m_job, sent);
+        report_unsent_inputs(m_argv, m_options, m_job, sent);
+        warn_of_login_shell(m_argv, m_options);
         return sent;
     }
 
@@ -266,6 +310,7 @@ private:
         }
         if (!fs::is_regular_file(script)) return script;
         const std::string inside = path_within(folder, script);
+        if (!inside.empty()) warn_of_followed_link(script, inside);
         if (!inside.empty() || is_contained) {
             m_options.script = {script, !inside.empty() ? inside : given.string()};
             return m_options.script.destination;
@@ -309,6 +354,7 @@ void use_python_of_image(std::vector<std::string>& argv, bundle_options& options
 }
 
 std::string locate_local_script(std::vector<std::string>& argv, const bundle_options& options, bool has_other_hosts) {
+    if (!has_other_hosts) warn_of_login_shell(argv, options);
     const std::size_t at = find_script(argv);
     if (at == 0 || !fs::is_regular_file(argv[at])) return "";
     std::string& script = argv[at];
@@ -321,6 +367,7 @@ std::string locate_local_script(std::vector<std::string>& argv, const bundle_opt
     }
     const bool starts_in_image = options.working_directory.empty() && options.files.empty() && options.built->directory.size() > 1;
     if ((is_valid && !starts_in_image) || image_has_file(options, script)) return "";
+    if (!is_valid) warn_of_followed_link(script, inside.empty() ? fs::canonical(script).string() : inside);
     script = inside.empty() ? fs::canonical(script).string() : launching::folder_in_image + ("/work/" + inside);
     return inside.empty() ? script : "";
 }

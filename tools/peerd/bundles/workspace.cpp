@@ -54,14 +54,32 @@ bool check_mount_point(const std::string& root, const std::string& path) {
     return false;
 }
 
+/// Lists the files in the folders of the program and its script. Each name starts with a slash, unlike those of the job's files.
+std::vector<std::string> files_beside_program(const std::string& root) {
+    constexpr std::size_t max_examined = 10'000;
+    std::vector<std::string> found;
+    for (const char* const top : {"/bin", "/lib"}) {
+        std::error_code failure, unknown;
+        if (fs::is_symlink(root + top, unknown)) continue;
+        std::size_t examined = 0;
+        for (fs::recursive_directory_iterator at(root + top, fs::directory_options::skip_permission_denied, failure), end;
+             at != end && ++examined < max_examined; at.increment(failure)) {
+            if (at->path().filename() == "__pycache__") at.disable_recursion_pending();
+            if (fs::is_regular_file(at->symlink_status(unknown))) found.push_back(at->path().string().substr(root.size()));
+        }
+    }
+    return found;
+}
+
 }  // namespace
 
 workspace::workspace(program_store& store, const std::string& hash, const workspace_layout& layout)
     : m_file(require_blob(store, hash)), m_is_confined(layout.is_confined) {
     if (const std::string fault = find_exec_fault(store.directory()); !fault.empty()) throw std::runtime_error(fault);
     std::optional<bundle_manifest> manifest = read_manifest(m_file);
-    if (!manifest && !layout.program_name.empty()) {
-        const std::string name = fs::path(layout.program_name).filename();
+    // A script may write beside itself, so it must not run in the store, which all jobs share.
+    if (!manifest && (!layout.program_name.empty() || covey::detail::images::read_text(m_file, 2) == "#!")) {
+        const std::string name = fs::path(layout.program_name.empty() ? hash : layout.program_name).filename();
         manifest.emplace().name = is_contained_path(name) ? name : "program";
         manifest->program = hash;
     }
@@ -72,6 +90,7 @@ workspace::workspace(program_store& store, const std::string& hash, const worksp
     if (has_base() && manifest->files.empty() && manifest->directory.size() > 1) m_directory = manifest->directory;
     if (m_is_confined && m_directory.empty()) m_directory = workspace_in_image + "/work";
     place_named_files(store, *manifest);
+    for (const std::string& each : files_beside_program(m_folder->path())) m_shipped.push_back(stamp_of_name(each));
     std::sort(m_shipped.begin(), m_shipped.end());
     if (!m_is_confined) return;
     if (m_image && !has_base() && !fs::is_directory(fs::symlink_status(m_image->root + launching::packages_path)))
@@ -345,6 +364,10 @@ std::string workspace::name_discarded_files(bool includes_new) const {
             const fs::path name = at->path().filename();
             if (name != copy.filename() && name != "__pycache__") added.insert(fs::path(each.word).replace_filename(name).string());
         }
+    }
+    for (const std::string& each : files_beside_program(m_folder->path())) {
+        if (includes_new && !is_shipped(stamp_of_name(each)))
+            added.insert(each.substr(each.find('/', 1) + 1) + " (beside the program; add --working-dir)");
     }
     std::vector<std::string> found(changed.begin(), changed.end());
     found.insert(found.end(), added.begin(), added.end());

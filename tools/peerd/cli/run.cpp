@@ -53,6 +53,24 @@ std::uint32_t count_daemons_for(observer& looking, const submit_options& job) {
     return static_cast<std::uint32_t>(std::max<std::ptrdiff_t>(std::ranges::count_if(state_daemons(looking), suits), 1));
 }
 
+/// With --address, --env alone is for the remote peers. Together with --env-file, both are for all.
+void set_local_variables(job_options& job, const std::vector<std::string>& given, bool has_file) {
+    constexpr std::string_view of_launcher[] = {"COVEY_KEY_FILE", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_BIND", "COVEY_ADVERTISE"};
+    std::string unset;
+    for (const std::string& each : given) {
+        const std::string name = each.substr(0, each.find('='));
+        if (name == each || std::ranges::count(of_launcher, std::string_view(name)) != 0) continue;
+        if (has_file) {
+            job.base.environment.push_back(each);
+        } else if (!name.starts_with("COVEY_") && std::getenv(name.c_str()) == nullptr) {
+            unset.append(unset.empty() ? "" : ", ").append(name);
+        }
+    }
+    if (unset.empty()) return;
+    std::fprintf(stderr, "peerd: --env sets %s only for the remote peers; for the main process too, use export or --env-file\n",
+                 unset.c_str());
+}
+
 int run_in_queue(run_command chosen, bool is_count_given) {
     job_options& job = chosen.job;
     submit_options& queued = chosen.queued;
@@ -115,6 +133,8 @@ void add_run(command_line& line) {
             check_rank_environment(chosen.across.environment);
             check_ranks_per_host_option(parse_rank_range(chosen.job.ranks), std::max(chosen.across.ranks_per_host, 1U));
         }
+        if (has_address && chosen.job.ranks.empty() && !chosen.job.attaches)
+            set_local_variables(chosen.job, chosen.across.environment, is_given("--env-file"));
         if (has_address && (!queue_option.empty() || is_user_of(chosen.across.mesh)))
             return run_in_queue(std::move(chosen), is_given("--peers"));
         if (has_address && !chosen.job.ranks.empty()) return run_ranks_across(chosen.job, chosen.across);
@@ -137,7 +157,8 @@ void add_run(command_line& line) {
         ->transform(as_address());
     command
         .add_option("--env", across.environment,
-                    "Environment variable, with --address only for remote peers; NAME alone copies the local value; may be repeated")
+                    "Environment variable, with --address and no --env-file only for remote peers; NAME alone copies the local "
+                    "value; may be repeated")
         ->type_name("NAME=VALUE")
         ->check(check_by(variable_name))
         ->allow_extra_args(false);
