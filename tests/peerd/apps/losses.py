@@ -10,7 +10,7 @@ from pathlib import Path
 
 from deployments import attempt
 from gateways import GUARDED, certify, running, start_daemon, status_of
-from harness import cleanup, peerd, run_case, skip, until
+from harness import PEERD, cleanup, peerd, run_case, skip, until
 from replicas import start
 
 
@@ -53,7 +53,7 @@ def rollback():
     for restored, dropped in ((first, second), (second, first)):
         text = said("app", "rollback", "web")
         assert "restores " + restored in text and "drops " + dropped in text and "private" not in text, text
-    deploy("--keep-options")
+    deploy("--keep-options", script='true; exec "$@"')
     assert "warning" not in said("app", "rollback", "web")
 
 
@@ -184,6 +184,7 @@ def background():
         get(status_of("web")["url"], "-H", "Status: 202")
         assert ("202 Accepted" in warnings()) == may_stop
     until(lambda: peerd("app", "logs", "web"), lambda log: "ends any background work" in log)
+    assert peerd("app", "logs", "web").count("ends any background work") == 1  # not for the replaced build
 
 
 def late_options():
@@ -208,6 +209,48 @@ def model_pages():
     assert "private" in get(url + "/v1/models")
 
 
+def health_redirect():
+    start_daemon()
+    for status, options in ((307, []), (302, ["--max", "2"])):
+        assert f"got status {status}, a redirect" in deploy("--health", f"/status/{status}", *options)
+        assert "a redirect" in warnings()
+    assert "redirect" not in deploy("--health", "/status/200")
+
+
+def new_secret():
+    def store(name, value):
+        return subprocess.run([PEERD, "secret", "set", name], input=value, capture_output=True, text=True, check=True).stderr
+
+    start_daemon()
+    assert not store("X", "old")
+    deploy("--secret", "X")
+    deploy(*GUARDED, name="other")
+    text = store("X", "new")
+    assert "app web keep their value of X" in text and "other" not in text, text
+    assert "warning" not in store("COVEY_HTTP_TOKEN", "a" * 24)
+    deploy("--keep-options")
+    assert returned(status_of("web")["url"], "{X}") == "new"
+
+
+def repeated():
+    start_daemon()
+    for value, displaces in (("good", False), ("good", False), ("bad", False), ("bad", True)):
+        assert ("reaches no earlier one" in deploy("--env", "X=" + value)) == displaces
+    assert "changes nothing" in said("app", "rollback", "web")
+    deploy("--env", "X=good")
+    assert "changes nothing" not in said("app", "rollback", "web")
+
+
+def own_port():
+    start_daemon()
+    assert "own variable" not in deploy("--env", "Y={port}:${port}:{port}", script='port=5432; X=db:${port} exec "$@"')
+    port, *values = returned(status_of("web")["url"], "{PORT},{X},{Y}").split(",")
+    assert values == ["db:5432", port + ":${port}:" + port], values
+    assert "own variable" in deploy("--dry-run", script="port = 5432; print(f'{port}')")
+    assert "own variable" not in deploy("--dry-run", script="port={port}; serve --db-port=5432")
+
+
 if __name__ == "__main__":
-    cases = (rollback, files, listener, cut, cookies, redirections, addresses, variables, background, late_options, model_pages)
+    cases = (rollback, files, listener, cut, cookies, redirections, addresses, variables, background, late_options, model_pages,
+             health_redirect, new_secret, repeated, own_port)
     run_case({case.__name__: case for case in cases}[sys.argv[1]])

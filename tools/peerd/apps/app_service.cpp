@@ -1,5 +1,6 @@
 #include <peerd/apps/app_service.hpp>
 
+#include <peerd/apps/idle_stops.hpp>
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/relay/forced_stops.hpp>
@@ -274,7 +275,13 @@ void app_service::control_local(const std::string& name, app& each, time now) {
     if (!each.local) each.local.emplace(name, m_records.id());
     app_controller::changes made = each.local->step(entry, {}, m_reports, now);
     for (job_spec& spec : made.starts) m_replicas.start_local(std::move(spec));
-    if (!made.stops.empty()) m_replicas.retire([&made](const replica_report& replica) { return made.stops.contains(replica.id); });
+    const auto choose = [&made](const replica_report& replica) {
+        const auto stop = made.stops.find(replica.id);
+        if (stop == made.stops.end()) return false;
+        if (stop->second == stopped_by_scaling) idle_stops::of_daemon().add(replica.address());
+        return true;
+    };
+    if (!made.stops.empty()) m_replicas.retire(choose);
     if (each.local->conclusion(entry)) m_setup.records_changed.set();
 }
 

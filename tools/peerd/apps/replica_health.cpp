@@ -105,6 +105,12 @@ bool replica_health::choose_form(health_result& found) {
 }
 
 replica_health::verdict replica_health::judge(health_result found) {
+    if (found.status / 100 == 3) {
+        if (m_mode == mode::path && m_form != form::settled && m_form != form::direct)
+            m_doubt = "GET " + m_check.path + " got status " + std::to_string(found.status) +
+                      ", a redirect that passes the check and is not followed; give --health a path that answers 2xx";
+        found.status = 0;  // below, a status means a failure
+    }
     if (asks_root()) return judge_root(std::move(found));
     if (m_check.protocol == program_protocol::unknown) m_check.protocol = m_answered = found.protocol;
     if (m_mode == mode::path && m_form != form::settled && choose_form(found)) return verdict::unchanged;

@@ -1,6 +1,7 @@
 #include <peerd/apps/replica_host.hpp>
 
 #include <peerd/apps/gateway_features.hpp>
+#include <peerd/apps/idle_stops.hpp>
 #include <peerd/apps/replica_ports.hpp>
 #include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/workspace.hpp>
@@ -26,8 +27,9 @@ constexpr auto min_suspension = 4s;  // longer than a commit of its volumes paus
 void fill_in_port(std::vector<std::string>& texts, const std::string& port) {
     constexpr std::string_view placeholder = "{port}";
     for (std::string& each : texts) {
-        for (std::size_t at = each.find(placeholder); at != std::string::npos; at = each.find(placeholder))
-            each.replace(at, placeholder.size(), port);
+        for (std::size_t at = each.find(placeholder); at != std::string::npos; at = each.find(placeholder, at + 1)) {
+            if (at == 0 || each[at - 1] != '$') each.replace(at, placeholder.size(), port);  // ${port} is the program's own variable
+        }
     }
 }
 
@@ -374,6 +376,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         if (!cause.empty()) report.failure = with_last_errors(cause, attempt.last_errors);
         if (!cause.empty() || attempt.is_unwanted || result != outcome::running) enter(each, replica_state::stopping);
     }
+    if (attempt.is_over) idle_stops::of_daemon().remove(report.address());
     if (attempt.is_over) return enter(each, replica_state::ended);
     if (report.state == replica_state::unhealthy) serves_sessions(each, each.health_timeout, false);
     if (report.state != replica_state::stopping || !report.has_main || each.is_ending) return;
@@ -391,7 +394,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         if (now - each.deadline < limit || is_leaving) return;
         cause = "this replica was stopped with requests in progress; see peerd deploy --drain-timeout";
     }
-    if (cause.empty() && is_surplus)
+    if (cause.empty() && (is_surplus || idle_stops::of_daemon().remove(report.address())))
         cause = "this replica was stopped for lack of requests, which ends any background work; see peerd deploy --min and --idle";
     each.is_ending = true;
     if (is_running) note_forced_stop(each.health.check().port);

@@ -202,6 +202,7 @@ public:
         if (!m_previous && m_options.keeps_options)
             std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());
         if (m_options.keeps_options) check_deploy_options(m_options);
+        warn_of_own_port_variable(m_options.argv);
         m_draft = draft_service(looking, m_daemon, m_options.job, m_options.argv);
         if (m_previous) warn_of_dropped_contents(m_mesh, m_daemon, m_options, m_draft.files);
     }
@@ -323,7 +324,9 @@ bool step_all(std::vector<app_outcome>& outcomes, std::size_t max_threads, const
 deployment deploy(observer& looking, const app_options& options, const deploy_hooks& hooks) {
     deployment_plan plan(looking, options, hooks);
     plan.send();
-    return plan.start(hooks);
+    deployment done = plan.start(hooks);
+    warn_of_repeated_build(done.now.app);
+    return done;
 }
 
 sent_items check(observer& looking, const app_options& options, const deploy_hooks& hooks) {

@@ -9,5 +9,9 @@ namespace peerd::client {
 void warn_of_written_files(app_directory& mesh, covey::peer_id gateway, const std::string& name);
 /// Names the settings that differ between the two builds of an app that has been rolled back.
 void warn_of_exchanged_options(const app_definition& app);
+/// Warns if a deployment has replaced the previous build with a copy of the current one.
+void warn_of_repeated_build(const app_definition& app);
+/// Warns of a script in an argument that may mean its own variable by {port}, as Python's f"{port}" does.
+void warn_of_own_port_variable(const std::vector<std::string>& argv);
 
 }  // namespace peerd::client

@@ -7,6 +7,30 @@
 
 namespace peerd::client {
 
+namespace {
+
+void warn_of_old_values(observer& looking, const std::string& secret) {
+    try {
+        const app_directory mesh(looking);
+        for (const auto& [name, app] : mesh.apps) {
+            const app_version& version = app.versions.at(0);
+            const bool gateway_checks_token = !decode_settings(version.options.extras).gateway.has_own_login;
+            for (const std::string& each : version.build.secrets) {
+                if (each != secret && (!owner_in(name).empty() || without_owner(each) != secret)) continue;
+                if (gateway_checks_token && each == version.secret_of_token()) continue;
+                std::fprintf(stderr,
+                             "peerd: warning: running replicas of app %s keep their value of %s, while new ones get this one; "
+                             "deploy it again to replace them all\n",
+                             printable(name).c_str(), secret.c_str());
+            }
+        }
+    } catch (const std::runtime_error&) {
+        std::fputs("peerd: warning: the secret is set, but the apps could not be listed; running replicas keep their value\n", stderr);
+    }
+}
+
+}  // namespace
+
 std::vector<std::string> secret_names(observer& looking) { return looking.call(covey::on(find_state_daemon(looking)), list_secrets); }
 
 void require_secrets(observer& looking, const std::vector<std::string>& names) {
@@ -23,6 +47,7 @@ bool store_secret(observer& looking, const std::string& name, const std::string&
     const covey::call_options there = covey::on(find_state_daemon(looking));
     const bool replaces = std::ranges::count(looking.call(there, list_secrets), name) != 0;
     looking.call(there, set_secret, name, value);
+    warn_of_old_values(looking, name);
     return replaces;
 }
 

@@ -107,7 +107,8 @@ void health_probe::read_status() {
         if (!response_prefix.starts_with(input.substr(0, response_prefix.size())) || status.find_first_not_of("0123456789") != status.npos)
             return report(request_name() + " got a response that is not HTTP", program_protocol::other);
         if (status.size() < 3) return;
-        if (status[0] == '2' || status[0] == '3') return report({}, m_tried);
+        if (status[0] == '2') return report({}, m_tried);
+        if (status[0] == '3') return report({}, m_tried, std::stoi(std::string(status)));
         if (status[0] != '1') return report(concat({request_name(), " got status ", status}), m_tried, std::stoi(std::string(status)));
         const std::size_t end = input.find("\r\n\r\n");
         if (end == std::string_view::npos) return;
