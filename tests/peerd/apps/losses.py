@@ -21,7 +21,7 @@ def said(*arguments):
 
 
 def deploy(*options, name="web", script='exec "$@"'):
-    shutil.copy(Path(__file__).with_name("losses_app.py"), "app.py")
+    shutil.copy2(Path(__file__).with_name("losses_app.py"), "app.py")
     return said("deploy", "--name", name, *options, "--files", "app.py", "--", "/bin/sh", "-c", script, "sh", sys.executable, "app.py")
 
 
