@@ -9,7 +9,7 @@ from pathlib import Path
 
 from bundles.environments import make_wheel, need, need_pip, refused, start, submit, write
 from bundles.projects import compile_c, run
-from harness import peerd, run_case
+from harness import PEERD, peerd, run_case
 
 SCHEDULE = ["schedule", "add", "--name", "later", "--cron", "0 0 29 2 *"]
 CHECKS = [[*each, "--dry-run"] for each in (["submit"], ["submit", "--array", "1-2"], SCHEDULE, ["deploy", "--name", "web", "--listen", "0"])]
@@ -226,6 +226,23 @@ def omissions():
     assert "--env UNSET copies nothing" in warnings("--env", "UNSET", "true")
     write("defaults", "UNSET=1\n")
     assert not warnings("--env", "UNSET", "--env-file", "defaults", "--env", "PATH", "true")
+    check_left_out()
+
+
+def check_left_out():
+    need("git")
+    write(".gitignore", "__pycache__\n*.csv\n")
+    for name in ("seeds/a.csv", *(f"app/{each}/__pycache__/m.pyc" for each in range(9))):
+        write(name, "1")
+    job = [*CHECKS[0], "--working-dir", "."]
+    errors = run(*job, "true")[1]
+    assert "leaves out seeds/a.csv, " in errors and "git tracks" not in errors, errors
+    os.remove(".git/HEAD")
+    for words in (["init", "-q"], ["add", "-f", "seeds"]):
+        subprocess.run(["git", *words], check=True)
+    assert "git tracks: seeds/a.csv;" in run(*job, "true")[1]
+    for option in ("--files", "--exclude"):
+        assert "git tracks" not in run(*job, option, "seeds", "true")[1], option
 
 
 def editable():
@@ -239,6 +256,13 @@ def editable():
         assert "'PYTHONPATH=src'" in warnings("--working-dir", ".", *words), words
         assert not warnings("--working-dir", ".", "--env", "PYTHONPATH=./src/", *words)
     assert "'PYTHONPATH=src:other'" in warnings("--working-dir", ".", "--env", "PYTHONPATH=other", "python3")
+    write("r.sh", "python3 -m own\n")
+    write("plain.sh", "# no python\nls\n")
+    os.environ["PYTHONPATH"] = "src"
+    for words in (["bash", "r.sh"], ["timeout", "9", "python3"], ["--env", "PATH", "python3"]):
+        assert "your PYTHONPATH" in warnings(*words), words
+    for words in (["bash", "plain.sh"], ["--env", "PYTHONPATH", "bash", "r.sh"], ["sh", "-c", "PYTHONPATH=src python3"]):
+        assert not warnings("--files", "src", *words), words
 
 
 def replacements():
@@ -279,6 +303,14 @@ def indirect_inputs():
         for options in (["--files", "data/a.csv"], ["--working-dir", "."], ["--output", "data"]):
             assert not warnings(*options, *words), (options, words)
     assert not warnings("--env", "MODE=data", "--env", "PYTHONPATH=.", "true", "*", ".*", "-name", "*.csv", "*.none")
+    for word, missing in (("data:b.csv", "data"), ("b.csv:data/*", "data/*"), ("--in=b.csv,data/a.csv", "b.csv, data/a.csv")):
+        assert f"are not sent: {missing};" in warnings("true", word), word
+        assert not warnings("--files", "data", "--files", "b.csv", "true", word), word
+    assert not warnings("--files", "b.csv", "true", "-cp", ".:b.csv")
+    assert not warnings("true", "data,test", "data:app", "b.csv:data/a.csv", "/dev/fd/1", "/dev/stdin")
+    for word in ("<(:)", "--log=>(:)"):
+        done = subprocess.run(["bash", "-c", f'"$@" true {word}', "-", PEERD, *CHECKS[0]], capture_output=True, text=True, check=True)
+        assert "your shell's descriptors" in done.stderr, done
     for output in ("data", "data/a.csv"):
         job = ["--output", output, "true", "data/a.csv"]
         assert "starts without your data/a.csv" in run(*CHECKS[0], *job)[1]
@@ -332,6 +364,12 @@ def pip_extras():
     for shell in (["bash", "-lc"], ["env", "bash", "-o", "pipefail", "--login", "-c"]):
         assert "a login shell" in warnings(*project[:4], *shell, "python")
     assert not warnings(*project[:4], "bash", "-c", "ls", "-l") and not warnings("bash", "-lc", "true")
+    write("r.sh", f"{sys.executable} -V\n")
+    for words in (["timeout", "9", sys.executable], ["sh", "r.sh"]):
+        assert "does not use the packages" in warnings(*project[:4], *words), words
+    assert not warnings(*project[:4], "timeout", "9", "python")
+    assert "your PYTHONPATH" in run(*CHECKS[0], *project, PYTHONPATH=".")[1]
+    assert "warning" not in run(*CHECKS[0], *project, PYTHONPATH="/usr")[1]
     write("poetry.lock", "")
     assert "poetry.lock is not used" in warnings(*project)
     write("requirements.txt", "")

@@ -6,11 +6,13 @@
 #include <peerd/launch/process.hpp>
 
 #include <covey/util/text.hpp>
+#include <covey/util/tool.hpp>
 
 #include <algorithm>
 #include <cstdio>
 #include <filesystem>
 #include <set>
+#include <sstream>
 #include <stdexcept>
 
 namespace peerd {
@@ -59,6 +61,28 @@ std::pair<fs::path, std::string> parse_files_option(const std::string& option) {
     return {source, name};
 }
 
+/// A report has room for few names, so caches and repeated file names come last.
+void put_distinct_names_first(std::vector<std::string>& paths) {
+    std::set<std::string> seen;
+    std::vector<std::string> first, last;
+    for (const std::string& each : paths) {
+        const std::string name = fs::path(each).filename();
+        const bool is_cache = name == "__pycache__" || name.ends_with(".pyc") || name.ends_with(".o") || name.ends_with("_cache");
+        (seen.insert(name).second && !is_cache ? first : last).push_back(each);
+    }
+    first.insert(first.end(), last.begin(), last.end());
+    paths = std::move(first);
+}
+
+/// Each path is relative to the folder and ends with NUL.
+std::string list_tracked_but_ignored(const std::string& folder) try {
+    covey::util::tool git({"git", "-C", folder, "-c", "core.fsmonitor=false", "ls-files", "-ciz", "--exclude-standard"},
+                          {.timeout = std::chrono::seconds(30)});
+    return git.finish("git");
+} catch (const std::runtime_error&) {
+    return "";  // there is no repository, or no git
+}
+
 class source_chooser {
 public:
     /// `copied`: the links that become copies of their targets.
@@ -97,6 +121,7 @@ public:
         // A job without any file starts in its daemon's folder, which an app might then serve.
         if (m_sources.empty() && (!options.working_directory.empty() || !options.files.empty())) m_sources[".covey-empty"] = {"."};
         report_left_out();
+        report_tracked_files(options);
         report_links();
         for (const exclusion& each : m_excluded) {
             if (each.has_matched) continue;
@@ -389,6 +414,7 @@ private:
             std::vector<std::string> missing;
             std::ranges::copy_if(names, std::back_inserter(missing), [this](const std::string& each) { return !m_sources.contains(each); });
             if (missing.empty()) continue;
+            put_distinct_names_first(missing);
             if (cause == in_named_folder) {
                 std::fprintf(stderr, "peerd: --files leaves out %s; another --files adds one\n", list_of_names(missing).c_str());
             } else {
@@ -396,6 +422,22 @@ private:
             }
         }
         if (!text.empty()) std::fprintf(stderr, "peerd: --working-dir leaves out %s; --exclude '!NAME' keeps one\n", text.c_str());
+    }
+
+    /// Git does not apply .gitignore to these, so every clone has them.
+    void report_tracked_files(const bundle_options& options) {
+        if (!m_left_out.contains(".gitignore")) return;
+        std::vector<std::string> missing;
+        std::istringstream names(list_tracked_but_ignored(options.working_directory));
+        for (std::string name; std::getline(names, name, '\0');) {
+            const std::string source = fs::path(options.working_directory) / name;
+            if (std::error_code unreadable; m_sources.contains(name) || !fs::exists(source, unreadable)) continue;
+            if (!excludes_argument(name, source, options).value_or(false)) missing.push_back(name);
+        }
+        if (missing.empty()) return;
+        put_distinct_names_first(missing);
+        std::fprintf(stderr, "peerd: .gitignore also keeps back files that git tracks: %s; --files sends one\n",
+                     list_of_names(missing).c_str());
     }
 
     void report_links() const {

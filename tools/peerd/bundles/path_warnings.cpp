@@ -5,12 +5,14 @@
 #include <peerd/bundles/unsent_inputs.hpp>
 
 #include <algorithm>
+#include <charconv>
 #include <cstdio>
 #include <filesystem>
 #include <map>
 #include <set>
 #include <sstream>
 
+#include <fcntl.h>
 #include <glob.h>
 
 namespace peerd {
@@ -75,19 +77,66 @@ std::vector<std::string> files_matching(const std::string& word) {
     return found;
 }
 
-/// By its text in the command, the relative paths of this machine that each variable or pattern leads to.
+/// Adds the entries of a search path or a list with commas. `train,test` is none, even if there are such folders.
+void add_listed_inputs(const std::string& option, std::string list, std::map<std::string, std::vector<std::string>>& found) {
+    if (list.find_first_of(":,") == std::string::npos || list.find('\n') != std::string::npos || list.find("://") != std::string::npos)
+        return;
+    const bool has_commas = list.find(',') != std::string::npos;
+    bool has_paths = option == "-cp" || option.ends_with("path");
+    std::ranges::replace(list, ',', ':');
+    std::map<std::string, std::vector<std::string>> entries;
+    std::istringstream parts(list);
+    for (std::string word; std::getline(parts, word, ':');) {
+        std::error_code missing;
+        const bool has_contents = !fs::is_empty(word, missing) && !missing;
+        const std::vector<std::string> paths = has_contents ? std::vector<std::string>{word} : files_matching(word);
+        if (paths.empty()) continue;
+        if (word.find_first_of("./") != std::string::npos && word.find_first_not_of("./") != std::string::npos) has_paths = true;
+        const bool is_named_file = !has_commas && fs::is_regular_file(word, missing);  // find_named_files has it
+        if (!word.starts_with('/') && !is_named_file) entries[word] = paths;
+    }
+    if (!has_paths) return;
+    for (const auto& [word, paths] : entries) found[word] = paths;
+}
+
+/// As a shell makes them for <(command) and >(command).
+void warn_of_descriptors(const std::vector<std::string>& argv, const job_outline& job) {
+    std::set<std::string> paths;
+    for (const auto* words : {&argv, &job.environment}) {
+        for (const std::string& each : *words) {
+            // A shell's command may open its own.
+            if (each.find_first_of("<>") == std::string::npos) add_absolute_paths(each.substr(each.starts_with('@') ? 1 : 0), paths);
+        }
+    }
+    std::vector<std::string> found;
+    for (const std::string& each : paths) {
+        if (!each.starts_with("/dev/fd/") && !each.starts_with("/proc/self/fd/")) continue;
+        const std::string name = fs::path(each).filename();
+        int number = 0;
+        if (std::from_chars(name.data(), name.data() + name.size(), number).ptr != name.data() + name.size()) continue;
+        if (number > 2 && fcntl(number, F_GETFD) == 0) found.push_back(each);  // an inherited one lacks FD_CLOEXEC
+    }
+    if (found.empty()) return;
+    std::fprintf(stderr, "peerd: warning: the job does not get your shell's descriptors, such as those of <(...): %s; use a file\n",
+                 list_of_names(found).c_str());
+}
+
+/// By its text in the command, the relative paths of this machine that each list, variable or pattern leads to.
 std::map<std::string, std::vector<std::string>> find_indirect_inputs(const std::vector<std::string>& argv, const job_outline& job) {
     std::map<std::string, std::vector<std::string>> found;
     for (std::size_t i = 1; i < argv.size(); ++i) {
         const std::size_t sign = argv[i].find('=');
         const std::string option = sign == std::string::npos ? argv[i - 1] : argv[i].substr(0, sign), word = argv[i].substr(sign + 1);
         const bool is_filter = option == "-name" || option == "-iname" || option.ends_with("clude") || option.ends_with("-ignore");
-        if (!is_filter && !word.starts_with('/')) found[word] = files_matching(word);
+        if (!is_filter && !word.starts_with('/')) found.try_emplace(word, files_matching(word));
+        if (!is_filter) add_listed_inputs(option, word, found);
     }
     for (const std::string& each : job.environment) {
         const std::string name = each.substr(0, each.find('='));
         const bool is_path = name.ends_with("PATH") || name.ends_with("DIR") || name.ends_with("FILE");
-        std::istringstream parts(each.substr(each.find('=') + 1));
+        std::string list = each.substr(each.find('=') + 1);
+        std::ranges::replace(list, ',', ':');
+        std::istringstream parts(list);
         for (std::string word; std::getline(parts, word, ':');) {
             // MODE=test does not name the folder test.
             if (word.starts_with('/') || word.find_first_not_of("./") == std::string::npos) continue;
@@ -120,12 +169,14 @@ void report_unsent_outputs(const std::vector<std::string>& argv, const bundle_op
 
 void report_unsent_inputs(const std::vector<std::string>& argv, const bundle_options& options, const job_outline& job, const bundle& sent) {
     report_unsent_outputs(argv, options, job, sent);
+    warn_of_descriptors(argv, job);
     const auto inputs = find_indirect_inputs(argv, job);
     if (inputs.empty()) return;
     const sent_paths copies(sent);
     const auto is_provided = [&](const std::string& word) {
         const std::string path = (fs::path(word) / "").lexically_normal();
         if (source_of_argument(word, options) != word && !path.starts_with("..")) return true;  // --working-dir reports what it leaves out
+        if (path == "." && sent.has_files) return true;
         const auto overlaps = [&path](const std::string& each) { return path.starts_with(each + "/") || each.starts_with(path); };
         const fs::path name = fs::path(path).parent_path();
         return copies.contains(name) || copies.has_below(name) || std::ranges::any_of(job.volumes, overlaps) ||
@@ -136,10 +187,11 @@ void report_unsent_inputs(const std::vector<std::string>& argv, const bundle_opt
         if (std::ranges::none_of(paths, is_provided)) found.push_back(text);
     }
     if (found.empty()) return;
-    std::fprintf(stderr,
-                 "peerd: warning: files that variables or patterns name are not sent: %s; use --files or --working-dir, or an absolute "
-                 "path on a shared disk\n",
-                 list_of_names(found).c_str());
+    std::fprintf(
+        stderr,
+        "peerd: warning: files that lists, variables or patterns name are not sent: %s; use --files or --working-dir, or an absolute "
+        "path on a shared disk\n",
+        list_of_names(found).c_str());
 }
 
 void warn_of_original_paths(const std::vector<std::string>& argv, const bundle_options& options, const job_outline& job,

@@ -17,6 +17,8 @@
 #include <sstream>
 #include <utility>
 
+#include <unistd.h>
+
 namespace peerd {
 
 namespace {
@@ -125,6 +127,57 @@ void warn_of_login_shell(const std::vector<std::string>& argv, const bundle_opti
                stderr);
 }
 
+/// Returns the words of a command and of the shell scripts that it names, without lines of comment.
+std::vector<std::string> words_with_scripts(const std::vector<std::string>& argv, const bundle_options& options) {
+    constexpr std::size_t max_bytes = 1 << 16;
+    std::string text;
+    const std::size_t script = is_python_name(argv[0]) ? 0 : find_script(argv);
+    for (std::size_t i = 0; i < argv.size() && text.size() < max_bytes; ++i) {
+        text.append(argv[i]).push_back('\n');
+        const std::string file = source_of_argument(argv[i], options);
+        if (std::error_code missing; !fs::is_regular_file(file, missing) || access(file.c_str(), R_OK) != 0) continue;
+        if (i == 0 ? interpreter_of_script(file).ends_with("sh") : i == script || file.ends_with(".sh"))
+            text.append(covey::detail::images::read_text(file, max_bytes)).push_back('\n');
+    }
+    std::ranges::replace_if(text, [](char each) { return std::string_view("=;&|()`'\"").find(each) != std::string_view::npos; }, ' ');
+    std::vector<std::string> found;
+    std::istringstream lines(text);
+    for (std::string line; std::getline(lines, line);) {
+        std::istringstream words(line);
+        for (std::string word; words >> word && word[0] != '#';) found.push_back(word);
+    }
+    return found;
+}
+
+/// As in `timeout 9 /home/me/venv/bin/python`. Only the command's first word is replaced by the packages' Python.
+void warn_of_other_python(const std::vector<std::string>& argv, const bundle_options& options) {
+    if ((options.pip.empty() && options.conda.empty()) || !options.image.empty() || is_python_name(argv[0])) return;
+    for (const std::string& word : words_with_scripts(argv, options)) {
+        std::error_code missing;
+        if (word == argv[0] || word.find('/') == std::string::npos || word.starts_with(launching::packages_path)) continue;
+        if (!fs::is_regular_file(word, missing)) continue;
+        const fs::path folder = fs::path(word).parent_path();
+        const bool is_in_environment = word.starts_with('/') && folder.filename() == "bin" && fs::exists(folder / "../pyvenv.cfg", missing);
+        if (!is_python_name(word) && !is_in_environment) continue;
+        std::fprintf(stderr, "peerd: warning: %s does not use the packages of --pip or --conda; name programs without their folder\n",
+                     list_of_names({word}).c_str());
+        return;
+    }
+}
+
+/// Whether a search path names a folder of the project.
+bool leads_into_project(const std::string& list, const bundle_options& options) {
+    std::error_code missing;
+    const fs::path project = fs::canonical(options.working_directory.empty() ? "." : options.working_directory, missing);
+    std::istringstream parts(list);
+    for (std::string each; std::getline(parts, each, ':');) {
+        if (each.empty()) continue;
+        const std::string inside = fs::canonical(source_of_argument(each, options), missing).lexically_relative(project);
+        if (!missing && (inside == "." || is_contained_path(inside))) return true;
+    }
+    return false;
+}
+
 /// As `docker run` does, this gives the entry point the command line's arguments, or else the image's own.
 void use_entry_point(std::vector<std::string>& argv, const layered_image& image) {
     argv.erase(argv.begin());
@@ -153,6 +206,7 @@ public:
         if (!file.empty() && !is_interpreter && (name != m_argv[0] || !m_options.has_image())) use_executable(file);
         const bool is_script_of_ranks = m_job.has_ranks && m_command == starter_script::chosen_script;  // ship_script prefers the inner one
         if (!file.empty() && !is_script_of_ranks) warn_of_outer_program(m_argv[0], m_options);
+        warn_of_unsent_module_path();
         bundle sent = m_command.empty() ? collect_program(file.empty() || name == m_argv[0] ? m_argv[0] : file, m_options)
                                         : collect_starter_bundle(m_starter.finish(m_command, m_job.environment), m_options);
         warn_of_original_paths(m_argv, m_options, m_job, sent);
@@ -160,6 +214,7 @@ public:
         warn_of_unsent_folders(m_argv, m_options, m_job, sent);
         report_unsent_inputs(m_argv, m_options, m_job, sent);
         warn_of_login_shell(m_argv, m_options);
+        warn_of_other_python(m_argv, m_options);
         return sent;
     }
 
@@ -246,9 +301,27 @@ private:
         if (python.empty()) return;
         m_python = python;
         m_starter.compare_python(python);
+    }
+
+    /// False if the command takes care of PYTHONPATH itself.
+    bool mentions_python() const {
+        const auto is_python = [](const std::string& word) {
+            if (is_python_name(word)) return true;
+            const std::string file = word.find('/') == std::string::npos ? covey::util::find_in_path(word) : word;
+            std::error_code missing;
+            return fs::is_regular_file(file, missing) && access(file.c_str(), R_OK | X_OK) == 0 &&
+                   is_python_name(interpreter_of_script(file));
+        };
+        const std::vector<std::string> words = words_with_scripts(m_argv, m_options);
+        if (std::ranges::count(words, std::string("PYTHONPATH")) != 0) return false;
+        return !m_options.pip.empty() || std::ranges::any_of(words, is_python);
+    }
+
+    void warn_of_unsent_module_path() const {
         const char* const modules = std::getenv("PYTHONPATH");
-        if (value_in(m_job.environment, "PYTHONPATH")) return;
-        if (modules != nullptr && *modules != '\0')
+        if (modules == nullptr || *modules == '\0' || value_in(m_job.environment, "PYTHONPATH")) return;
+        // An image, packages or another PATH replace the modules of this machine, but not those of the project.
+        if (!m_python.empty() || ((!has_own_path() || leads_into_project(modules, m_options)) && mentions_python()))
             std::fputs("peerd: warning: the job does not get your PYTHONPATH; pass it with --env PYTHONPATH\n", stderr);
     }
 
@@ -355,6 +428,7 @@ void use_python_of_image(std::vector<std::string>& argv, bundle_options& options
 
 std::string locate_local_script(std::vector<std::string>& argv, const bundle_options& options, bool has_other_hosts) {
     if (!has_other_hosts) warn_of_login_shell(argv, options);
+    if (!has_other_hosts) warn_of_other_python(argv, options);
     const std::size_t at = find_script(argv);
     if (at == 0 || !fs::is_regular_file(argv[at])) return "";
     std::string& script = argv[at];
