@@ -2,6 +2,7 @@
 #include "support.hpp"
 
 #include <peerd/apps/gateway_credentials.hpp>
+#include <peerd/bundles/exclusions.hpp>
 
 #include <fuzz/targets/deployment.hpp>
 
@@ -53,6 +54,12 @@ TEST_CASE("a version 3 bundle opens") {
     CHECK(manifest.encode() == stored);
     for (const auto& [from, to] : {std::pair("416", "2541"), std::pair("/usr/bin/node", "../node"), std::pair("../app.js", "../..")})
         CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, from, to)), Contains("invalid bundle"));
+}
+
+TEST_CASE("a version 3 bundle with exclusions opens") {
+    const std::string stored = sample("bundle-v3-excluded");
+    CHECK(peerd::bundle_manifest::decode(stored).encode() == sample("bundle-v3"));
+    CHECK(peerd::with_exclusions(sample("bundle-v3"), {"*.key"}) == stored);
 }
 
 TEST_CASE("version 1 schedules and apps open") {

@@ -116,13 +116,14 @@ def cookies():
         return get(at + "/?" + urllib.parse.urlencode({"Set-Cookie": text}), "-i", *options).lower().count("set-cookie:")
 
     for protocol in protocols(url + "/"):
-        jar = [protocol, "-b", "jar", "-c", "jar"]
+        jar = [protocol, "-A", "Gecko", "-b", "jar", "-c", "jar"]
         assert set_cookie("a=1; Path=/unused; path=/auth; HttpOnly", *jar) == 2
         assert (get(url + "/auth/cookies", *jar), get(url + "/cookies", *jar)) == ("a=1", "None")
         set_cookie("a=; Path=/auth; Max-Age=0", *jar)
         assert get(url + "/auth/cookies", "-b", "jar") == "None"
     for text in ("path=/auth", "a=1; Path=/web", "a=1; Path=/web/auth", "a=1; Path=", "session=private; Path=/"):
-        assert set_cookie(text) == 1
+        assert set_cookie(text, "-A", "Gecko") == 1
+    assert set_cookie("a=1; Path=/auth") == 1
     assert not warnings()
     deploy("--prefix", "/other", "--keep-prefix", "--listen", urllib.parse.urlsplit(url).netloc, name="other")
     assert "cookie session for" in warnings() and not warnings("other")

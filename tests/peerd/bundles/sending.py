@@ -43,6 +43,7 @@ def notices():
         for word, pattern in ((".env", ".env"), (os.path.abspath(".env"), "/.env"), ("../project/keys/a", "/keys/"), ("keys/a", "keys/a")):
             assert f"what git ignores: {word};" in run(*CHECKS[0], *options, "true", word)[1]
             assert word in sent(*options, "true", word) and word not in sent(*options, "--exclude", pattern, "true", word)
+    assert "../beside" in sent("--working-dir", ".", "--exclude", "beside", "true", "../beside")
     assert "what git ignores: alias;" in run(*CHECKS[0], "true", "alias")[1]
     assert "warning" not in run("submit", "--exclude", ".env", "test", "!", "-e", ".env")[1]
     assert "warning" not in run("submit", "--exclude", "!.env", "test", "-e", ".env")[1]
@@ -81,7 +82,7 @@ def own_builds():
     need("cc")
     enter()
     write("../tree/CMakeCache.txt", "")
-    for prefix, is_by_name in (("build", False), ("build", True), ("../install", False), ("../tree", True)):
+    for prefix, is_by_name in (("build", False), ("build", True), ("../tree", True)):
         write(f"{prefix}/lib/empty", "")
         program = Path(prefix, "bin/train").resolve()
         compile_c(program, 'int puts(const char*); int main() { puts("submitted"); }')
@@ -209,9 +210,11 @@ def neighbours():
     library = next(word for word in Path("/proc/self/maps").read_text().split() if "/libm." in word or "/libm-" in word)
     for script in ("./r.sh", os.path.abspath("r.py")):
         os.chmod(script, 0o755)
-        for options in (["--files", "data"], ["--working-dir", ".", "--library", library]):
-            assert run("submit", *options, script)[0] == "beside\n"
-    for options in (["--files", "data=."], ["--files", "data", "--exclude", "r.sh"]):
+        for options in (["--files", "data", "--files", Path(script).name], ["--working-dir", ".", "--library", library]):
+            output, errors = run("submit", *options, script)[:2]
+            assert output == "beside\n" and "runs apart" not in errors
+        assert "add --files " + Path(script).name in run(*CHECKS[0], "--files", "data", script)[1]
+    for options in (["--files", "data=."], ["--files", "data"]):
         assert "r.sh" not in sent(*options, "./r.sh")
 
 

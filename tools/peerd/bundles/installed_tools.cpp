@@ -30,7 +30,7 @@ bool is_part_of_installation(const fs::path& file) {
     return images::type_of_target(prefix / "lib") == S_IFDIR || images::type_of_target(prefix / "libexec") == S_IFDIR;
 }
 
-/// A build tree, and the prefix into which a user installs that, also have bin beside lib. `is_name`: it was found in PATH.
+/// A build tree, or a prefix inside the project, also has bin beside lib. `is_name`: it was found in PATH.
 bool is_own_build(const fs::path& file, bool is_name, const std::string& working_directory) {
     const fs::path real = fs::canonical(file), prefix = real.parent_path().parent_path();
     const auto has_any = [&prefix](std::initializer_list<const char*> names) {
@@ -42,11 +42,11 @@ bool is_own_build(const fs::path& file, bool is_name, const std::string& working
     if (has_any({"pyvenv.cfg", "conda-meta", "lib/jvm.cfg", "lib/node_modules"}) || prefix.parent_path().filename() == "node_modules")
         return false;
     const char* const home = std::getenv("HOME");
-    const bool is_in_project = (is_below(fs::current_path()) && (home == nullptr || fs::current_path() != home)) ||
+    std::error_code unknown;
+    const bool is_in_project = (is_below(fs::current_path()) && (home == nullptr || !fs::equivalent(".", home, unknown))) ||
                                (!working_directory.empty() && is_below(fs::canonical(working_directory)));
     const bool is_compiled = images::read_text(real, 4) == "\177ELF";
-    if (is_in_project) return is_compiled || !is_name;
-    return is_compiled && !is_name && !is_below("/usr") && !is_below("/opt") && access(real.parent_path().c_str(), W_OK) == 0;
+    return is_in_project && (is_compiled || !is_name);
 }
 
 bool may_run_tool(const std::string& path, bool is_confined) {

@@ -193,6 +193,11 @@ private:
 
     /// The same for a file and the folders around it, both as the argument spells it and as the project has it.
     std::optional<bool> excludes_argument(const std::string& word, const std::string& source, const bundle_options& options) {
+        // The patterns of a --working-dir are about that folder.
+        const auto is_inside = [&](const fs::path& each) {
+            return is_contained_path(each.lexically_relative(project_of(options)).string());
+        };
+        if (!options.working_directory.empty() && std::ranges::none_of(real_paths_of(source), is_inside)) return std::nullopt;
         std::set<fs::path> spellings{fs::path(word).lexically_normal()};
         for (const fs::path& each : real_paths_of(source)) spellings.insert(each.lexically_relative(project_of(options)));
         std::optional<bool> result;

@@ -238,14 +238,14 @@ private:
         if (m_options.image.empty() && m_options.libraries.empty())
             m_options.installed = describe_tool(m_argv[0], file, m_options.working_directory);
         if (!has_own_path()) m_options.installed.environment = active_environment();
-        if (is_script && m_options.installed.path.empty()) send_beside_files(file);
+        if (is_script && m_options.installed.path.empty()) warn_if_apart_from_files(file);
         if (is_script && !path_in_working_directory(m_argv[0]).empty() && m_argv[0].find('/') != std::string::npos &&
             !path_within(m_options.working_directory, file).empty() && fs::equivalent(file, source_of_argument(m_argv[0], m_options)))
             m_options.named.push_back(m_argv[0]);  // .gitignore may name it
     }
 
-    /// If --files sends neighbours of the script, `./r.py` is among them as in `python r.py`.
-    void send_beside_files(const std::string& script) {
+    /// If --files sends neighbours of the script, it may look for them beside itself. Adding it would change what `*` matches.
+    void warn_if_apart_from_files(const std::string& script) const {
         if (!m_options.working_directory.empty() || m_argv[0].find('/') == std::string::npos) return;
         const auto keeps_path = [](const std::string& each) {
             std::error_code missing;
@@ -254,7 +254,14 @@ private:
         const std::string name = path_in_working_directory(script.starts_with('/') ? path_within(".", script) : script);
         const auto holds_it = [&name](const std::string& folder) { return folder == "." || name.starts_with(folder + "/"); };
         if (name.empty() || std::ranges::any_of(m_job.volumes, holds_it) || std::ranges::any_of(m_job.outputs, holds_it)) return;
-        if (std::ranges::any_of(m_options.files, keeps_path)) m_options.named.push_back(name);
+        const auto sends_it = [&script](const std::string& each) {
+            std::error_code missing;
+            const std::string source = each.substr(0, each.find('='));
+            return fs::equivalent(source, script, missing) || (fs::is_directory(source, missing) && !path_within(source, script).empty());
+        };
+        if (std::ranges::none_of(m_options.files, keeps_path) || std::ranges::any_of(m_options.files, sends_it)) return;
+        std::fprintf(stderr, "peerd: the script runs apart from its --files; if it needs them beside itself, add --files %s\n",
+                     list_of_names({name}).c_str());
     }
 
     void use_interpreter() {

@@ -68,6 +68,7 @@ exchange::exchange(admission admitted, activity& owner, channel& client, const c
         m_is_repeatable = m_facts.is_idempotent || (key.reads_body() && (m_is_completion || is_post_to(head, "/embeddings")));
         m_can_retry = m_is_repeatable;
         if (!m_admitted.prefix.empty()) m_host = header_value(head, "host", ",");
+        m_is_browser = !m_admitted.prefix.empty() && header_value(head, "user-agent", ",").find("Gecko") != std::string::npos;
         m_repeats_prefix = !m_admitted.prefix.empty() && has_prefix(target_of(m_replay), m_admitted.prefix);
         client.consume(head.size());
     }
@@ -374,7 +375,8 @@ void exchange::check_prefix(std::string_view response_head) {
     const route_options& options = m_router.options();
     if (options.access.keeps_prefix) check_cookie_paths(options.app, m_held, options.access.prefix, false);
     if (m_admitted.prefix.empty()) return;
-    check_cookie_paths(options.app, m_held, m_admitted.prefix, true);
+    // Libraries such as requests refuse to look up a cookie that has two paths.
+    check_cookie_paths(options.app, m_held, m_admitted.prefix, m_is_browser);
     const std::string location = header_value(response_head, "location", ",");
     if (const std::size_t path = start_of_own_path(location, m_host); path != std::string::npos)
         check_redirection(options.app, location.substr(path), m_admitted.prefix, m_repeats_prefix);

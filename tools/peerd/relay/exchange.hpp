@@ -93,6 +93,7 @@ private:
     int m_status = 0;  // that the client gets
     int m_grpc_status = -1;
     outcome m_outcome = outcome::undecided;
+    bool m_is_browser = false;       // known only below a prefix
     bool m_is_completion = false;    // a request for generated text
     bool m_is_response_api = false;  // one for OpenAI's /v1/responses
     bool m_is_repeatable = false;    // it may run twice
