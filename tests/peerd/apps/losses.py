@@ -6,10 +6,11 @@ import signal
 import subprocess
 import sys
 import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from deployments import attempt
-from gateways import GUARDED, certify, running, start_daemon, status_of
+from gateways import GUARDED, TOKEN, certify, running, start_daemon, status_of
 from harness import PEERD, cleanup, peerd, run_case, skip, until
 from replicas import start
 
@@ -251,7 +252,39 @@ def own_port():
     assert "own variable" not in deploy("--dry-run", script="port={port}; serve --db-port=5432")
 
 
+def during_roll():
+    start_daemon()
+    deploy()
+    assert "during the roll" not in deploy("--prefix", "/web", "--min", "2")
+    assert "during the roll" in deploy("--dry-run", "--prefix", "/web", "--keep-prefix")
+    get(status_of("web")["url"] + "/", "-H", "Status: 202")
+    assert "replicas also move" in warnings()
+    began, gate = Path("began").absolute(), Path("gate").absolute()
+    with ThreadPoolExecutor() as threads:
+        rolling = threads.submit(deploy, "--min", "2", script=f'touch {began}; until [ -e {gate} ]; do sleep 0.1; done; exec "$@"')
+        try:
+            until(began.exists)
+            refusal = attempt("app", "rollback", "web")
+        finally:
+            gate.touch()
+    rolling.result()
+    assert refusal.returncode == 1 and "build 3 is still being deployed" in refusal.stderr, refusal
+    said("app", "rollback", "web")
+    assert status_of("web")["build"] == 2
+
+
+def other_gateway():
+    peerd("keygen", "secrets.key")
+    start("ab", "--secrets-key", "secrets.key")
+    peerd("secret", "set", "COVEY_HTTP_TOKEN", stdin=TOKEN)
+    deploy(*GUARDED, "--on", "a,b")
+    url = status_of("web")["gateways"][1]["url"]
+    browser = ["-L", "--no-fail", "-b", "jar", "-c", "jar", "-H", "Accept: text/html", "-H", "Status: 401"]
+    get(f"{url}/?token={TOKEN}", *browser)
+    until(warnings, lambda text: "the gateway b: the program has answered 401" in text)
+
+
 if __name__ == "__main__":
     cases = (rollback, files, listener, cut, cookies, redirections, addresses, variables, background, late_options, model_pages,
-             health_redirect, new_secret, repeated, own_port)
+             health_redirect, new_secret, repeated, own_port, during_roll, other_gateway)
     run_case({case.__name__: case for case in cases}[sys.argv[1]])

@@ -318,6 +318,14 @@ covey::task<app_definition> roll_app(covey::context& ctx, app_request request) {
     const std::string& name = request.name;
     app_entry entry = co_await read_app(records, name);
     app_rollout rollout{random_id(), {}, next_definition(entry.current, request, records.id())};
+    if (!request.version && entry.next() != nullptr) {
+        // It would pass over the build that serves now. Repeating an interrupted rollback does not.
+        const auto pending = entry.next()->versions[0].build.number;
+        if (pending > std::max(rollout.app.versions[0].build.number, rollout.app.versions[1].build.number)) {
+            throw_failure(failure_code::conflict, "build " + std::to_string(pending) + " is still being deployed",
+                          "roll back once it serves, or deploy the build that you want");
+        }
+    }
     co_await check_definition(records, name, rollout.app);
     const std::vector<std::string> hashes = files_of(rollout.app.versions[0].build);
     co_await files.replicate(hashes);

@@ -260,8 +260,9 @@ std::vector<std::string> app_service::prefix_warnings(const std::string& name) c
     const app_entry& own_entry = entry_of(name);
     if (!own_entry.current) return all;
     const app_version& version = own_entry.current->versions.front();
+    const bool may_move = !own_entry.current->is_local();
     const bool scales_down = version.options.min < version.options.max && (version.options.max > 1 || version.build.idle_s != 0);
-    for (const std::string& each : relaying::response_warnings(name, scales_down)) all.push_back(each);
+    for (const std::string& each : relaying::response_warnings(name, scales_down || may_move)) all.push_back(each);
     return all;
 }
 

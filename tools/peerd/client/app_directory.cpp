@@ -134,6 +134,7 @@ app_survey survey_app(app_directory& mesh, const std::string& name, const std::v
     app_survey survey;
     const std::vector<gateway_address>& gateways = mesh.app(name).gateways;
     bool has_served = false;
+    std::map<std::string, std::string> troubles;  // of the gateways that serve, by machine
     for (const gateway_address& each : gateways) {
         app_details details = ask_app_gateway(mesh, name, each);
         const bool serves = details.status.state != "down";
@@ -141,11 +142,15 @@ app_survey survey_app(app_directory& mesh, const std::string& name, const std::v
             survey.failures[each.daemon] = details.status.failure;
             survey.warnings.push_back("the gateway " + each.machine + " does not serve: " + details.status.failure);
         }
+        if (serves && !details.status.failure.empty()) troubles[each.machine] = details.status.failure;
         const bool is_first_asked = daemon_id_of(mesh.daemons.at(0)) == each.daemon;
         if (serves ? !has_served || is_first_asked : &each == gateways.data()) survey.details = std::move(details);
         has_served = has_served || serves;
     }
     if (!has_served) survey.warnings.erase(survey.warnings.begin());  // the details have it
+    for (const auto& [machine, trouble] : troubles) {
+        if (trouble != survey.details.status.failure) survey.warnings.push_back(("the gateway " + machine).append(": ").append(trouble));
+    }
     add_daemon_warnings(survey, mesh, name);
     add_queued_replicas(survey.details, name, jobs);
     return survey;

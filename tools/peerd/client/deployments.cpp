@@ -198,6 +198,7 @@ public:
             m_daemon = m_mesh.require_gateway(m_gateways.empty() ? m_mesh.app(name).gateways : m_gateways);
         m_previous = previous_version(m_mesh, m_daemon, m_options);
         if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
+        if (m_previous) warn_of_changed_prefix(*m_previous, m_options.job.spec.settings.gateway);
         if (m_previous) warn_of_written_files(m_mesh, m_daemon, name);
         if (!m_previous && m_options.keeps_options)
             std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());

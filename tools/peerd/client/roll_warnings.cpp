@@ -61,6 +61,13 @@ void warn_of_own_port_variable(const std::vector<std::string>& argv) {
     }
 }
 
+void warn_of_changed_prefix(const app_version& previous, const gateway_settings& next) {
+    const auto seen_prefix = [](const gateway_settings& each) { return each.keeps_prefix ? each.prefix.value_or("") : std::string(); };
+    if (seen_prefix(decode_settings(previous.options.extras).gateway) == seen_prefix(next)) return;
+    std::fputs("peerd: warning: during the roll, new replicas get paths by the previous --prefix and --keep-prefix, and may answer 404\n",
+               stderr);
+}
+
 void warn_of_repeated_build(const app_definition& app) {
     if (!has_equal_builds(app) || app.versions[0].build.number <= 2) return;  // the second build displaces none
     std::fputs("peerd: warning: this build is the same as the last, and only two are kept, so a rollback reaches no earlier one\n", stderr);
@@ -94,6 +101,7 @@ void warn_of_exchanged_options(const app_definition& app) {
     if (app.versions.size() < 2) return;
     if (has_equal_builds(app))
         std::fputs("peerd: warning: this rollback changes nothing, because both kept builds are the same; deploy an earlier one\n", stderr);
+    warn_of_changed_prefix(app.versions[1], decode_settings(app.versions[0].options.extras).gateway);
     name_own_settings("restores", app.versions[0], app.versions[1]);
     name_own_settings("drops", app.versions[1], app.versions[0]);
 }

@@ -87,7 +87,7 @@ std::vector<std::string> response_warnings(const std::string& app, bool scales_d
     if (scales_down && entry->second.has_accepted_work) {
         all.emplace_back(
             "the program has answered 202 Accepted, but a replica without requests is stopped even if it still works; "
-            "if it works in the background, make --min equal to --max");
+            "if it works in the background, make --min equal to --max, and let it finish on SIGTERM, because replicas also move");
     }
     if (entry->second.leaves_gateway) {
         all.emplace_back(
