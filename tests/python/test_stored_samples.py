@@ -56,3 +56,16 @@ def test_a_pending_call_with_a_pickle_of_version_1():
     shutil.copytree(SAMPLES / "spawn-1", "state/covey/daemon/storage/apps/stored.join/calls")
     deploy(write("app.py", APP))
     assert covey.SpawnedCall("stored.join/c2e0c28a469afa9f9e757027cb5d91e59eae138d").result(timeout=200) == "a-b"
+
+
+class Model:
+    _name, _parameters = "small", (0.5,)
+
+    def fit(self):
+        return self._parameters
+
+
+def test_a_step_that_is_a_method_of_the_user_keeps_its_recorded_name():
+    from covey._apps.digest import name_of
+
+    assert name_of(Model().fit) == "Model.fit small"

@@ -6,13 +6,15 @@ import hashlib
 from collections.abc import Iterable
 from typing import Any
 
+_FUNCTIONS = "covey._apps.function"
+
 
 def name_of(function: Any) -> str:
     """Leaves out the module, which is `__main__` in one run and a file's name in another."""
     while isinstance(function, functools.partial):
         function = function.func
     owner = getattr(getattr(function, "__self__", None), "_name", None)  # of a covey.Function
-    if isinstance(owner, str) and (parameters := getattr(function.__self__, "_parameters", None)) and type(parameters) is tuple:
+    if isinstance(owner, str) and type(function.__self__).__module__ == _FUNCTIONS and (parameters := function.__self__._parameters):
         owner += f" {digest_of(parameters).hex()}"
     return f"{getattr(function, '__qualname__', type(function).__qualname__)} {owner if isinstance(owner, str) else ''}"
 
