@@ -1,7 +1,10 @@
 """The types, errors and streams of web endpoints. test_apps_images.py has those that need other packages."""
 
+import typing
+
 import pytest
 from app_support import cluster, home  # noqa: F401
+from covey._apps.conversion import Parameters, convert, from_query
 from support import PYTHON_FOR_CPP, script
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
@@ -66,3 +69,12 @@ def test_an_endpoint_converts_streams_and_hides_the_text_of_libraries():
     """
     errors = script(text, **PYTHON_FOR_CPP).stderr
     assert "script.py:17: Site cannot convert other to Unknown" in errors and ("\n" + errors).count("\ncovey: warning") == 1
+
+
+def test_an_annotated_list_is_a_list_in_a_batch_and_in_a_union():
+    def double(numbers: typing.Annotated[list[int], "counts"]):
+        return [2 * each for each in numbers]
+
+    assert Parameters(double, True).bind([1], {}, convert) == ((1,), {})
+    for texts in (["1"], ["1", "2"]):
+        assert from_query(texts, typing.Annotated[list[int], "counts"] | None, "n") == list(map(int, texts))

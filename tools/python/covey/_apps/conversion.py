@@ -70,6 +70,15 @@ def _split(hint: Any) -> tuple[Any, tuple[Any, ...]]:
     return typing.get_origin(hint) or hint, typing.get_args(hint)
 
 
+def _bare(hint: Any) -> Any:
+    return typing.get_args(hint)[0] if typing.get_origin(hint) is typing.Annotated else hint
+
+
+def _is_list(hint: Any) -> bool:
+    kind, parts = _split(_bare(hint))
+    return any(map(_is_list, parts)) if kind in _UNIONS else kind in _LISTS
+
+
 def _is_any(kind: Any) -> bool:
     return kind is None or kind is Any or kind is object or isinstance(kind, typing.TypeVar)
 
@@ -183,7 +192,7 @@ def from_query(texts: Sequence[str], hint: Any, where: str) -> Any:
         value = from_query(texts, typing.get_args(hint)[0], where)
         return _validate(json.loads(dump_json(value)), adapter, where) if (adapter := _adapter_of(hint)) else value
     choices = typing.get_args(hint) if typing.get_origin(hint) in _UNIONS else (hint,)
-    listed = next((each for each in choices if (typing.get_origin(each) or each) in _LISTS), None)
+    listed = next((each for each in choices if _is_list(each)), None)
     if len(texts) == 1:
         try:
             return from_text(texts[0], hint, where)
@@ -193,6 +202,8 @@ def from_query(texts: Sequence[str], hint: Any, where: str) -> Any:
     if listed is None:
         raise Unfit(f"{where} is given {len(texts)} times, but is no list")
     kind, parts = _split(listed)
+    if kind not in _LISTS:
+        return from_query(texts, listed if kind is typing.Annotated else next(filter(_is_list, parts)), where)
     if kind is not tuple or not parts or parts[-1] is ...:
         parts = (parts or (Any,))[:1] * len(texts)
     if len(parts) != len(texts):
@@ -212,7 +223,7 @@ class Parameters:
         self._signature = inspect.signature(function)
         self._hints = hints_of(function)
         if is_batched:
-            self._hints = {name: (typing.get_args(hint) or (Any,))[0] for name, hint in self._hints.items()}
+            self._hints = {name: (typing.get_args(_bare(hint)) or (Any,))[0] for name, hint in self._hints.items()}
         required = [
             name for name, each in self._signature.parameters.items() if each.default is each.empty and each.kind != each.VAR_KEYWORD
         ]
