@@ -1,5 +1,6 @@
 """The types, errors and streams of web endpoints. test_apps_images.py has those that need other packages."""
 
+import re
 import typing
 
 import pytest
@@ -78,3 +79,8 @@ def test_an_annotated_list_is_a_list_in_a_batch_and_in_a_union():
     assert Parameters(double, True).bind([1], {}, convert) == ((1,), {})
     for texts in (["1"], ["1", "2"]):
         assert from_query(texts, typing.Annotated[list[int], "counts"] | None, "n") == list(map(int, texts))
+
+
+def test_flags_can_be_combined_or_absent():
+    assert from_query(["10"], re.RegexFlag, "flags") is re.IGNORECASE | re.MULTILINE
+    assert convert(0, re.RegexFlag, "flags") is re.RegexFlag(0)

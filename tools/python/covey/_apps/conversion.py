@@ -1,5 +1,6 @@
 """Makes JSON and the texts of a URL fit a function's annotations. pydantic converts the types that this file does not know."""
 
+import contextlib
 import dataclasses
 import datetime
 import enum
@@ -100,6 +101,9 @@ def _parse(value: Any, kind: Any, parts: tuple[Any, ...], where: str) -> Any:
         for form, each in choices:
             if form == value and isinstance(form, bool) == isinstance(value, bool):
                 return each
+        if kind is not typing.Literal and issubclass(kind, enum.Flag) and type(value) is int:
+            with contextlib.suppress(ValueError):
+                return kind(value)
         raise Unfit(f"{where} must be one of {', '.join(repr(form) for form, _ in choices)}, not {json.dumps(value)[:80]}")
     try:
         if kind.__module__ == "decimal":
