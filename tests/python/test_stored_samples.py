@@ -69,3 +69,27 @@ def test_a_step_that_is_a_method_of_the_user_keeps_its_recorded_name():
     from covey._apps.digest import name_of
 
     assert name_of(Model().fit) == "Model.fit small"
+
+
+@pytest.mark.usefixtures("cluster")
+def test_a_pending_call_and_a_step_with_parameters_of_version_1():
+    """The call is `bind("+").options(timeout=600, retries=1, retry_on=OSError, retry_delay=2).spawn({"a", "b"})`."""
+    text = """
+        import covey
+        app = covey.App("stored")
+
+        @app.cls()
+        class Joiner:
+            def __init__(self, separator):
+                self.separator = separator
+
+            @covey.method
+            def join(self, words):
+                assert "p" not in words, "that step is recorded"
+                return self.separator.join(sorted(words))
+    """
+    shutil.copytree(SAMPLES / "bound-1/calls", "state/covey/daemon/storage/apps/stored.Joiner/calls")
+    deploy(write("app.py", text))
+    assert covey.SpawnedCall("stored.Joiner/5271553941b35f2aba98d2111108c82ce1f56b87").result(timeout=200) == "a+b"
+    with covey.durable.Workflow(shutil.copytree(SAMPLES / "bound-1/steps", "steps")) as workflow:
+        assert workflow.step("join", covey.lookup("stored", "Joiner.join").bind("+").call, {"p", "q"}) == "p+q"
