@@ -77,8 +77,9 @@ def test_an_annotated_list_is_a_list_in_a_batch_and_in_a_union():
         return [2 * each for each in numbers]
 
     assert Parameters(double, True).bind([1], {}, convert) == ((1,), {})
+    listed = double.__annotations__["numbers"]
     for texts in (["1"], ["1", "2"]):
-        assert from_query(texts, typing.Annotated[list[int], "counts"] | None, "n") == list(map(int, texts))
+        assert from_query(texts, listed | None, "n") == list(map(int, texts))
 
 
 def test_flags_can_be_combined_or_absent():
