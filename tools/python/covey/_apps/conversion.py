@@ -18,6 +18,7 @@ from .values import dump_json
 _SCALARS = (str, int, float, bool, type(None))
 _UNIONS = (typing.Union, types.UnionType)
 _LISTS = (list, Sequence, Iterable, Collection, tuple, set, frozenset)
+_ALWAYS_CONVERTED = (*_SCALARS, *_UNIONS, list, Sequence, tuple, dict, Mapping)
 _TIMES = (datetime.datetime, datetime.date, datetime.time)
 _adapters: dict[int, tuple[Any, Any]] = {}  # by the id of an annotation, which each keeps alive
 _fields: dict[type, dict[str, Any]] = {}
@@ -132,16 +133,89 @@ def _unconverted(hint: Any, seen: set[type]) -> Iterator[Any]:
         yield from _unconverted(each, seen)
 
 
-def convert(value: Any, hint: Any, where: str) -> Any:
-    """Makes a JSON value fit an annotation, or raises Unfit. A dataclass may raise its own exceptions."""
+def _is_always_converted(kind: Any) -> bool:
+    return kind in _ALWAYS_CONVERTED or _is_class(kind, dataclasses.is_dataclass)
+
+
+def _has_constraints(hint: Any) -> bool:
+    """For `Annotated`: returns whether pydantic acts on its metadata."""
+    return any(
+        hasattr(each, "__get_pydantic_core_schema__") or base.__module__.partition(".")[0] in ("pydantic", "annotated_types")
+        for each in hint.__metadata__
+        for base in type(each).__mro__
+    ) and bool(_adapter_of(hint))
+
+
+def _meets_constraints(value: Any, hint: Any) -> bool:
+    """For `Annotated`: returns whether its metadata neither refuses nor changes the value."""
+    if not _has_constraints(hint):
+        return True
+    try:
+        plain = _adapter_of(_bare(hint))
+        return bool(_validate(value, _adapter_of(hint), "") == (_validate(value, plain, "") if plain else value))
+    except Unfit:
+        return False
+
+
+def _satisfies_typed_dict(value: dict[str, Any], kind: Any) -> bool:
+    for name in kind.__annotations__:
+        hint = _fields_of(kind).get(name)
+        if name in value:
+            if not _satisfies(value[name], hint):
+                return False
+        elif (mark := getattr(_split(_bare(hint))[0], "_name", "")) == "Required" or (
+            mark != "NotRequired" and name in kind.__required_keys__  # which ignores the marks in postponed annotations
+        ):
+            return False
+    return True
+
+
+def _satisfies(value: Any, hint: Any) -> bool:
+    """Returns whether a JSON value has this type as it is."""
+    kind, parts = _split(hint)
+    if _is_any(kind):
+        return True
+    if kind is typing.Annotated:
+        return _satisfies(value, parts[0]) and _meets_constraints(value, hint)
+    if kind is typing.Literal:
+        return any(type(each) is type(value) and each == value for each in parts)
+    if kind in _UNIONS or getattr(kind, "_name", "") in ("Required", "NotRequired", "ReadOnly"):
+        return any(_satisfies(value, each) for each in parts)
+    if type(kind).__name__ == "TypeAliasType":
+        return _satisfies(value, kind.__value__[parts] if parts else kind.__value__)
+    if hasattr(kind, "__required_keys__"):
+        return isinstance(value, dict) and _satisfies_typed_dict(value, kind)
+    if kind in (*_SCALARS, complex):
+        return type(value) in ((int, float) if kind in (float, complex) else (kind,))
+    try:
+        if not isinstance(value, kind):
+            return False
+    except TypeError:
+        return False
+    if isinstance(value, dict) and len(parts) == 2:
+        return all(_satisfies(key, parts[0]) and _satisfies(each, parts[1]) for key, each in value.items())
+    return not parts or not isinstance(value, Iterable) or all(_satisfies(each, parts[0]) for each in value)
+
+
+def convert(value: Any, hint: Any, where: str, fits: bool = False) -> Any:
+    """Makes a JSON value fit an annotation, or raises Unfit. A dataclass may raise its own exceptions.
+
+    Only dataclasses and `_ALWAYS_CONVERTED` change a value that satisfies the annotation. `fits` says that it satisfies an enclosing union.
+    """
     kind, parts = _split(hint)
     if _is_any(kind):
         return value
+    if typing.get_origin(hint) is typing.Annotated:
+        if fits or not _has_constraints(hint) or _satisfies(value, hint):
+            return convert(value, parts[0], where, fits)
+    elif not _is_always_converted(typing.get_origin(hint) or hint) and (fits or _satisfies(value, hint)):
+        return value
     if kind in _UNIONS:
+        fits = fits or _satisfies(value, hint)
         failures = []
         for each in parts:
             try:
-                return convert(value, each, where)
+                return convert(value, each, where, fits)
             except TypeError as error:
                 failures += [error] if each is not type(None) and each not in _SCALARS else []
         if len(parts) == 2 and type(None) in parts and failures:
@@ -153,12 +227,15 @@ def convert(value: Any, hint: Any, where: str) -> Any:
         is_fixed = kind is tuple and bool(parts) and parts[-1] is not ...
         if isinstance(value, list) and (not is_fixed or len(value) == len(parts)):
             hints = parts if is_fixed else (parts or (Any,))[:1] * len(value)
-            items = [convert(each, part, f"{where}[{index}]") for index, (each, part) in enumerate(zip(value, hints, strict=True))]
+            fits = fits and kind is not tuple
+            items = [convert(each, part, f"{where}[{index}]", fits) for index, (each, part) in enumerate(zip(value, hints, strict=True))]
             return kind(items) if kind in (tuple, set, frozenset) else items
     elif kind in (dict, Mapping):
         if isinstance(value, dict):
             key_hint, item_hint = parts if len(parts) == 2 else (Any, Any)
-            return {from_text(key, key_hint, where): convert(each, item_hint, f"{where}[{key!r}]") for key, each in value.items()}
+            return {
+                from_text(key, key_hint, where, fits): convert(each, item_hint, f"{where}[{key!r}]", fits) for key, each in value.items()
+            }
     elif _is_class(kind, dataclasses.is_dataclass):
         if isinstance(value, dict):
             _bound(inspect.signature(kind), (), value, f"{where}: ")
@@ -179,10 +256,10 @@ def _bound(signature: inspect.Signature, args: Sequence[Any], kwargs: Mapping[st
         raise Unfit(f"{where}{error}") from None
 
 
-def from_text(text: str, hint: Any, where: str) -> Any:
+def from_text(text: str, hint: Any, where: str, fits: bool = False) -> Any:
     """Converts a value of a URL's query, or a key of a JSON object: it is text if that fits, and otherwise JSON."""
     try:
-        return convert(text, hint, where)
+        return convert(text, hint, where, fits)
     except TypeError as error:
         try:
             return convert(json.loads(text), hint, where)
@@ -194,9 +271,9 @@ def from_query(texts: Sequence[str], hint: Any, where: str) -> Any:
     """Converts all values of one key of a URL's query. Only a list, tuple or set takes several."""
     if typing.get_origin(hint) is typing.Annotated:
         value = from_query(texts, typing.get_args(hint)[0], where)
-        return _validate(json.loads(dump_json(value)), adapter, where) if (adapter := _adapter_of(hint)) else value
+        return convert(json.loads(dump_json(value)), hint, where) if _has_constraints(hint) else value
     choices = typing.get_args(hint) if typing.get_origin(hint) in _UNIONS else (hint,)
-    listed = next((each for each in choices if _is_list(each)), None)
+    listed = min(filter(_is_list, choices), key=lambda each: _split(_bare(each))[0] not in _ALWAYS_CONVERTED, default=None)
     if len(texts) == 1:
         try:
             return from_text(texts[0], hint, where)
