@@ -25,6 +25,7 @@ from .notices import warn_once
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
 from .routes import Route, Stopper, can_ask_daemons, listed_apps, print_output, route_to, token_in
 from .values import dump_json, dump_pickle, is_same_secret, load_pickle, sign
+from .work import Overrides
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -74,7 +75,10 @@ def _value_of(route: Route, outcome: Any, token: str) -> Any:
             except (ImportError, AttributeError) as error:
                 advice = "install the package of its class here, or return plain values such as lists and dicts"
                 raise Error(f"app {route.name} has returned a result that cannot be loaded here: {error}; {advice}") from error
-        raise unpickle_exception(lambda: load_pickle(outcome["pickle"]), outcome["traceback"], f"app {route.name}")
+        failure = unpickle_exception(lambda: load_pickle(outcome["pickle"]), outcome["traceback"], f"app {route.name}")
+        if isinstance(failure, ModuleNotFoundError) and failure.name == Overrides.__module__:
+            raise error_for("too_old", f"app {route.name} was deployed by a covey without options() and bind()", "deploy it again")
+        raise failure
     if status == 200:
         return value
     if status == CANCELLED:
@@ -193,7 +197,7 @@ class Function(Generic[P, R]):
     def _encode(self, route: Route, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         key = route.key() if self._target.is_python else None
         if key or (self._target.is_python and self._target.token()):
-            more = (self._overrides, self._parameters) if self._overrides or self._parameters else ()
+            more = (Overrides(self._overrides), self._parameters) if self._overrides or self._parameters else ()
             text, main = dump_pickle((args, kwargs, *more), f"the arguments of {self._name}"), main_name()
             signature = sign(key, "call", route.name, self._name, main, text) if key else None
             return {"function": self._name, "main": main, "pickle": text, "signature": signature}

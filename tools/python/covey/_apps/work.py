@@ -59,3 +59,7 @@ class Work:
 
     def shares_batch_with(self, other: "Work") -> bool:
         return self.handler is other.handler and self.instance.key == other.instance.key and self.policy.timeout == other.policy.timeout
+
+
+class Overrides(dict[str, Any]):
+    """A call's options. Stored calls name this class. A replica of 0.5 lacks its module, by which the caller recognizes that release."""
