@@ -6,6 +6,7 @@ import dataclasses
 import json
 import os
 import socket
+import struct
 import threading
 import time
 from collections.abc import Mapping
@@ -17,6 +18,8 @@ from .open_files import flush_files
 
 _SOCKET = "COVEY_FUNCTIONS_SOCKET"
 _COMMIT_ATTEMPTS = 4
+_ANSWER_S = 120
+_VOLUMES_S = 3600
 
 
 @dataclasses.dataclass
@@ -41,17 +44,21 @@ def has_host() -> bool:
     return _SOCKET in os.environ
 
 
-def ask(request: Mapping[str, str], code: str = "unreachable") -> Any:
-    """Raises an Error with `code` if the daemon fails or does not answer."""
+def ask(request: Mapping[str, str], code: str = "unreachable", timeout: int = _ANSWER_S) -> Any:
+    """Raises an Error with `code` if the daemon fails or is silent for `timeout` seconds."""
     if not has_host():
         raise error_for("too_old", f"this replica's daemon is too old for {request['verb']}", "upgrade its peerd")
     name, _, secret = os.environ[_SOCKET].partition(" ")
     try:
         with socket.socket(socket.AF_UNIX) as link, link.makefile("rb") as reader:
-            link.settimeout(None)
+            link.settimeout(None)  # with Python's timeout, connect fails at once if the backlog is full
+            link.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("ll", timeout, 0))
             link.connect("\0" + name)
+            link.settimeout(timeout)
             link.sendall(f"{secret}{json.dumps(request)}\n".encode(), socket.MSG_NOSIGNAL)
             answer = json.loads(reader.readline())
+    except (TimeoutError, BlockingIOError):
+        answer = {"error": f"the daemon has not answered within {timeout} s"}
     except (OSError, ValueError):
         answer = {"error": "the daemon does not answer"}
     if "error" in answer:
@@ -101,7 +108,7 @@ def order_volumes(verb: str) -> None:
         flush_files()
     except OSError as error:
         raise error_for("commit_failed", f"cannot write an open file: {error}", "free some space") from None
-    done = ask({"verb": verb}, "commit_failed")
+    done = ask({"verb": verb}, "commit_failed", _VOLUMES_S)
     for loss in done["losses"]:
         if loss["id"] not in _seen_losses:
             _seen_losses.append(loss["id"])
