@@ -93,3 +93,30 @@ def test_a_pending_call_and_a_step_with_parameters_of_version_1():
     assert covey.SpawnedCall("stored.Joiner/5271553941b35f2aba98d2111108c82ce1f56b87").result(timeout=200) == "a+b"
     with covey.durable.Workflow(shutil.copytree(SAMPLES / "bound-1/steps", "steps")) as workflow:
         assert workflow.step("join", covey.lookup("stored", "Joiner.join").bind("+").call, {"p", "q"}) == "p+q"
+
+
+@pytest.mark.usefixtures("cluster")
+def test_warnings_output_and_a_named_workflow_of_version_1(capfd):
+    """The first call has ended, but the sample lacks the entry that would expire it. The second is pending, with options."""
+    from covey._apps.routes import route_to
+
+    text = """
+        import covey
+        app = covey.App("stored")
+
+        def pack():
+            return "repeated "
+
+        @app.function()
+        def order(word):
+            with covey.durable.Workflow(name="order-1") as workflow:
+                return workflow.step("pack", pack) + word
+    """
+    ended, pending = "92194055f1e10333c7d538414b8b9313373101ef", "92194055c88adb221cc54411b0e09517bd5a1783"
+    shutil.copytree(SAMPLES / "outcome-1", "state/covey/daemon/storage/apps", dirs_exist_ok=True)
+    deploy(write("app.py", text))
+    route_to("stored.order").unfetched = {ended}  # as in the run that has spawned it
+    assert covey.SpawnedCall(f"stored.order/{ended}").result(timeout=200) == "recorded first"
+    printed = capfd.readouterr()
+    assert "packing" in printed.out and "the stock is low" in printed.err
+    assert covey.SpawnedCall(f"stored.order/{pending}").result(timeout=200) == "recorded later"
