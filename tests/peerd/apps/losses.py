@@ -213,7 +213,7 @@ def model_pages():
 
 def health_redirect():
     start_daemon()
-    for status, options in ((307, []), (302, ["--max", "2"])):
+    for status, options in ((307, ["--max", "1"]), (302, ["--max", "2"])):
         assert f"got status {status}, a redirect" in deploy("--health", f"/status/{status}", *options)
         assert "a redirect" in warnings()
     assert "redirect" not in deploy("--health", "/status/200")

@@ -13,7 +13,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         if path.startswith("/write/"):
             Path(path.removeprefix("/write/")).write_text("text")
-        status = path.removeprefix("/status/") if path.startswith("/status/") else self.headers.get("Status", 200)
+        status = path.removeprefix("/status/") if path.startswith("/status/") else self.headers.get("Status", "200")
         self.send_response(404 if path.startswith("/v2") else int(status))
         for name, value in urllib.parse.parse_qsl(query):
             self.send_header(name, value.format_map(os.environ))
