@@ -327,8 +327,8 @@ private:
     void warn_of_unsent_module_path() const {
         const char* const modules = std::getenv("PYTHONPATH");
         if (modules == nullptr || *modules == '\0' || value_in(m_job.environment, "PYTHONPATH")) return;
-        // An image, packages or another PATH replace the modules of this machine, but not those of the project.
-        if (!m_python.empty() || ((!has_own_path() || leads_into_project(modules, m_options)) && mentions_python()))
+        // A wrapper, an image or packages may choose another Python, to which only the modules of the project matter.
+        if (!m_python.empty() || (leads_into_project(modules, m_options) && mentions_python()))
             std::fputs("peerd: warning: the job does not get your PYTHONPATH; pass it with --env PYTHONPATH\n", stderr);
     }
 
