@@ -70,7 +70,7 @@ void warn_of_changed_prefix(const app_version& previous, const gateway_settings&
 
 void warn_of_repeated_build(const app_definition& app) {
     if (!has_equal_builds(app) || app.versions[0].build.number <= 2) return;  // the second build displaces none
-    std::fputs("peerd: warning: this build is the same as the last, and only two are kept, so a rollback reaches no earlier one\n", stderr);
+    std::fputs("peerd: this build is the same as the last, and only two are kept, so a rollback reaches no earlier one\n", stderr);
 }
 
 void warn_of_written_files(app_directory& mesh, covey::peer_id gateway, const std::string& name) {
