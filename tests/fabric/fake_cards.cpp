@@ -5,6 +5,7 @@
 
 #include <glob.h>
 
+#include <algorithm>
 #include <cstdlib>
 #include <cstring>
 #include <deque>
@@ -71,7 +72,9 @@ ssize_t read_completions(fid_cq* cq, void* entries, std::size_t count) {
     const std::lock_guard lock(g_mutex);
     delayed_reads& delayed = g_delayed[cq];
     std::size_t reported = 0;
+    const bool has_opx = std::any_of(g_host->cards.begin(), g_host->cards.end(), [](const card& each) { return each.provider == "opx"; });
     for (ssize_t i = 0; i < n; ++i) {
+        if (has_opx && (found[i].flags & FI_WRITE) != 0) found[i].flags |= FI_REMOTE_CQ_DATA;
         if ((found[i].flags & FI_READ) != 0) {
             delayed.entries.push_back(found[i]);
         } else {

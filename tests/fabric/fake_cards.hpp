@@ -12,6 +12,7 @@ namespace fake_cards {
 
 struct card {
     /// "efa" refuses wait objects, "opx" has no wait descriptor, and "cxi" rejects a second endpoint with the same service.
+    /// "opx" also sets FI_REMOTE_CQ_DATA in a writer's own completions, as libfabric's prov/opx/src/fi_opx_rma.c does for writes with data.
     std::string provider;
     std::string device;
     std::string fabric = "fabric";

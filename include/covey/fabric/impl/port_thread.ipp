@@ -220,7 +220,9 @@ COVEY_INLINE bool port::state::drain(const port_endpoint& from) {
         has_found = true;
         for (ssize_t i = 0; i < n; ++i) {
             const fi_cq_data_entry& each = some[static_cast<std::size_t>(i)];
-            if ((each.flags & FI_REMOTE_CQ_DATA) != 0) {
+            // opx also sets FI_REMOTE_CQ_DATA in the writer's own completion. Source: libfabric's prov/opx/src/fi_opx_rma.c.
+            const bool is_own_write = (each.flags & (FI_WRITE | FI_REMOTE_WRITE)) == FI_WRITE;
+            if ((each.flags & FI_REMOTE_CQ_DATA) != 0 && !is_own_write) {
                 immediates.try_send(static_cast<std::uint32_t>(each.data));
             } else if (each.op_context != nullptr) {
                 succeeded(*static_cast<transfer::piece*>(each.op_context));
