@@ -44,6 +44,21 @@ TEST_CASE("ports poll a provider that has no wait descriptor", "[fabric]") {
     CHECK(sync_wait(timeout(a.next_immediate(), 30s)) == 42);
 }
 
+// Source: fi_cxi(7), "Wait Objects".
+TEST_CASE("a port finds a completion that does not wake its descriptor", "[fabric]") {
+    fake_cards::host host({fake_cards::card{"cxi", "cxi0"}});
+    const port a, b;
+    memory there(64, std::byte{7}), here(64);
+    const auto shared = a.share(there, access::read), mine = b.share(here, access::none);
+    host.holds_reads = true;
+    std::future<void> reading = std::async(std::launch::async, [&] { finish(b.read(shared->where(), mine)); });
+    while (host.in_flight == 0 && reading.wait_for(5ms) == std::future_status::timeout) continue;
+    CHECK(reading.wait_for(300ms) == std::future_status::timeout);  // meanwhile the port's thread goes to sleep
+    host.holds_reads = false;
+    reading.get();
+    CHECK((here == there));
+}
+
 // Source: fi_efa(7), FI_OPT_EFA_USE_DEVICE_RDMA.
 TEST_CASE("a port on EFA asks for the API that uses the card's RDMA, if libfabric has it", "[fabric]") {
     fake_cards::host host({fake_cards::card{"efa", "card"}});

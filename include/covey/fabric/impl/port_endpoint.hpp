@@ -60,7 +60,7 @@ struct port_endpoint {
         queue.format = FI_CQ_FORMAT_DATA;
         queue.wait_obj = FI_WAIT_FD;
         fid_cq* c = nullptr;
-        const bool can_wait = fi_cq_open(domain, &queue, &c, nullptr) == 0;  // efa refuses a wait descriptor
+        const bool can_wait = fi_cq_open(domain, &queue, &c, nullptr) == 0;  // efa refuses one while it uses shared memory
         queue.wait_obj = FI_WAIT_NONE;
         if (!can_wait) check_fabric(fi_cq_open(domain, &queue, &c, nullptr), what);
         completions.reset(c);

@@ -83,6 +83,8 @@ COVEY_INLINE bool port::state::work(std::vector<std::shared_ptr<transfer>>& ende
                 wakes[wake_count++] = {each->completions_fd, POLLIN, 0};
                 needs_ticks |= each.get() != listener && each.get() != sender;  // to close it
             }
+            // A completion that another thread's call produces may not wake the descriptor. Source: fi_cxi(7), "Wait Objects".
+            needs_ticks |= !has_connections;
             sleep_us = has_backlog ? 1000 : needs_ticks ? tick_period / std::chrono::microseconds(1) : 0;
         }
     }
