@@ -228,6 +228,17 @@ def efa():
     assert alice(*ONE_GPU, *IMAGE, "sh", "-c", f"cat {os.getcwd()}/ofi/share/*/xml/*") == "topology\n"
     check_cause("NCCL_NET_PLUGIN is none", alice, "--env", "NCCL_NET_PLUGIN=none")
     check_cause("the job has no", alice, "--env", f"NCCL_NET_PLUGIN={os.getcwd()}/efa/libhwloc.so.99")
+    check_cause("NCCL_NET_PLUGIN is none or empty", admin, "--env", "NCCL_NET_PLUGIN=")
+    for chosen, selects in (("tcp,EFA", True), ("^shm", True), ("tcp", False), ("^efa", False)):  # fabric(7)
+        check_cause("" if selects else "FI_PROVIDER leaves out efa", admin, "--env", f"FI_PROVIDER={chosen}")
+
+    # NVIDIA's images have a plugin that takes only InfiniBand and RoCE (Mellanox/nccl-rdma-sharp-plugins, src/p2p_plugin.c).
+    fake_host.compile_library("root/usr/lib/libnccl-net.so", "int verbs_only;")
+    assert "/covey/rdma/libfabric.so.99" in load(admin, "libnccl-net.so", *IMAGE)
+    check_cause("", admin, *IMAGE)
+    check_cause("libnccl-net.so does not use libfabric", admin, *IMAGE, "--env", "LD_LIBRARY_PATH=/usr/lib")
+    Path("root/usr/lib/libnccl-net.so").unlink()
+
     compile_hwloc("root/usr/lib", "HWLOC_1")
     check_cause("needs HWLOC_2, which the image's libhwloc.so.99 lacks", admin, *IMAGE)
     assert "libnccl-net" not in load(admin, "libnccl-net.so", *IMAGE)

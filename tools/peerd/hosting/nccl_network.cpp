@@ -1,5 +1,7 @@
-// Sources: NCCL 2.30, src/transport/net_ib/init.cc, src/misc/ibvsymbols.cc and src/plugin/plugin_open.cc.
+// Sources: NCCL 2.30, src/transport/net_ib/init.cc, src/misc/ibvsymbols.cc, src/plugin/net.cc and src/plugin/plugin_open.cc.
 #include <peerd/hosting/nccl_network.hpp>
+
+#include <peerd/bundles/libraries.hpp>
 
 #include <covey/process/detail/image_inputs.hpp>
 #include <covey/util/cgroup.hpp>
@@ -64,6 +66,20 @@ std::string find_verbs_device_fault(std::uint32_t user) {
     return fault;
 }
 
+/// Other plugins, such as HPC-X's in NVIDIA's images, skip EFA's ports. Source: Mellanox/nccl-rdma-sharp-plugins, src/p2p_plugin.c.
+bool uses_libfabric(const std::string& plugin) {
+    const auto is_libfabric = [](const std::string& name) { return name.starts_with("libfabric.so"); };
+    return access(plugin.c_str(), R_OK) == 0 && std::ranges::any_of(read_elf(plugin).needed, is_libfabric);
+}
+
+/// `filter`: FI_PROVIDER, as [^]NAME,... It outranks the plugin's choice. Sources: fabric(7), and aws-ofi-nccl's src/platform-aws.cpp.
+bool is_efa_provider_chosen(std::string_view filter) {
+    const bool excludes = filter.starts_with('^');
+    if (excludes) filter.remove_prefix(1);
+    const auto is_efa = [](const std::string& name) { return strcasecmp(name.c_str(), "efa") == 0; };
+    return filter.empty() || std::ranges::any_of(images::split(filter, ","), is_efa) != excludes;
+}
+
 }  // namespace
 
 std::vector<std::string> names_if_folder(const std::string& path) {
@@ -81,7 +97,7 @@ bool has_verbs(const program_view& view) {
 
 std::vector<std::string> nccl_plugin_names(const program_view& view) {
     const std::string chosen = view.setting("NCCL_NET_PLUGIN");
-    if (chosen.empty()) return {"libnccl-net.so"};
+    if (!view.has_setting("NCCL_NET_PLUGIN")) return {"libnccl-net.so"};
     if (strcasecmp(chosen.c_str(), "none") == 0) return {};
     std::vector<std::string> names = images::split(chosen, ",");
     for (std::string& each : names) {
@@ -91,7 +107,11 @@ std::vector<std::string> nccl_plugin_names(const program_view& view) {
 }
 
 bool has_nccl_plugin(const program_view& view) {
-    return std::ranges::any_of(nccl_plugin_names(view), [&view](const std::string& name) { return !view.find_library(name).empty(); });
+    const bool has_efa = std::ranges::any_of(active_rdma_ports(), [](const rdma_port& each) { return each.is_efa; });
+    return std::ranges::any_of(nccl_plugin_names(view), [&](const std::string& name) {
+        const std::string plugin = view.find_library(name);
+        return !plugin.empty() && (!has_efa || uses_libfabric(plugin));
+    });
 }
 
 std::string why_nccl_uses_tcp(const program& what, const std::string& misfit) {
@@ -106,9 +126,12 @@ std::string why_nccl_uses_tcp(const program& what, const std::string& misfit) {
     if (ports.empty()) return "no port is active; check the cable, `ip link` and the subnet manager";
     // NCCL's own transport takes only InfiniBand and RoCE.
     const bool has_efa = std::erase_if(ports, [](const rdma_port& each) { return each.is_efa; }) != 0;
+    if (ports.empty() && !is_efa_provider_chosen(view.setting("FI_PROVIDER"))) return "FI_PROVIDER leaves out efa; unset it";
     if (!has_efa || !has_nccl_plugin(view)) {
         const std::vector<std::string> plugins = nccl_plugin_names(view);
-        if (ports.empty() && plugins.empty()) return "EFA needs a plugin, but NCCL_NET_PLUGIN is none; unset it";
+        if (ports.empty() && plugins.empty()) return "EFA needs a plugin, but NCCL_NET_PLUGIN is none or empty; unset it";
+        if (ports.empty() && !view.find_library(plugins[0]).empty())
+            return "the job's " + plugins[0] + " does not use libfabric, which EFA needs; set NCCL_NET_PLUGIN=ofi";
         if (ports.empty()) return lacks("the job has no " + plugins[0] + " for EFA", "aws-ofi-nccl");
         if (std::strtoll(view.setting("NCCL_IB_DISABLE").c_str(), nullptr, 0) != 0) return "NCCL_IB_DISABLE is set; unset it";
         const std::string filter = view.setting("NCCL_IB_HCA");

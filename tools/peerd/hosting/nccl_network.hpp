@@ -16,6 +16,7 @@ std::vector<std::string> rdma_cards();
 bool has_verbs(const program_view& view);
 /// Returns the names under which NCCL looks for a network plugin.
 std::vector<std::string> nccl_plugin_names(const program_view& view);
+/// Returns true if it finds one of them. On a host with EFA, only one that uses libfabric counts.
 bool has_nccl_plugin(const program_view& view);
 
 /// Returns why it will use none of the cards, with the remedy; or an empty text. `misfit`: the result of add_rdma_libraries.

@@ -13,6 +13,8 @@ public:
 
     /// Returns a variable, or what NCCL's files give it, or an empty text.
     std::string setting(const std::string& name) const;
+    /// Returns true also for an empty value.
+    bool has_setting(const std::string& name) const { return m_launch.variables.contains(name); }
     /// Throws std::system_error for a cycle of links.
     std::string locate(const std::string& path) const;
     /// As dlopen searches, except for run paths.
