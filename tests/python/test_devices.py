@@ -167,6 +167,13 @@ def test_the_first_device_stays_a_ranks_own_without_the_option(option):
     assert done.stderr.count('visible_gpus="host"') == (option is None)
 
 
+@pytest.mark.parametrize("option", ["host", "own"])
+def test_a_rank_that_sees_several_mig_devices_is_reported(option):
+    """CUDA may show it only one: NVIDIA's MIG User Guide, "CUDA Device Enumeration"."""
+    done = script(GANG % (1, 2, option), CUDA_VISIBLE_DEVICES="MIG-a,MIG-b")
+    assert done.stderr.count("among them MIG devices") == (option == "host")
+
+
 def test_workers_that_divide_a_host_are_reported():
     done = script(GANG % (2, 2, "host"), *RUN, "-n", "3", "--threads", "1", "--isolate", **FOUR_GPUS)
     assert [each[:3] for each in json.loads(done.stdout)] == [["0", "1", "0"], ["0", "1", "1"]]

@@ -78,6 +78,18 @@ def _warn_of_hidden_gpus(description: Description, places: list[_Place]) -> None
         )
 
 
+def _warn_of_mig_devices(description: Description, places: list[_Place]) -> None:
+    """Source: NVIDIA's MIG User Guide, "CUDA Device Enumeration"."""
+    seen: dict[str | int, list[str]] = {}
+    for rank, each in enumerate(places):
+        seen.setdefault(each.worker if description.visible_gpus == "host" else rank, []).extend(each.gpus)
+    if any(len(gpus) > 1 and any(gpu.startswith("MIG-") for gpu in gpus) for gpus in seen.values()):
+        _channel.warn(
+            f"a rank of {description.title} sees several GPUs, among them MIG devices; CUDA shows it only one before driver 570, and "
+            'later one for each GPU instance; use whole GPUs, or gpus=1 with visible_gpus="own"'
+        )
+
+
 def become_rank(description: Description) -> None:
     """Call it before the constructor is loaded, whose imports may start CUDA."""
     variables = dict(each.split("=", 1) for each in _proxy.request("describe")[2])
@@ -97,3 +109,4 @@ def become_rank(description: Description) -> None:
         os.environ.update(LOCAL_RANK="0", LOCAL_WORLD_SIZE="1", GROUP_RANK=str(Rank.number))
     if gpus >= 1 and Rank.number == 0:
         _warn_of_hidden_gpus(description, places)
+        _warn_of_mig_devices(description, places)
