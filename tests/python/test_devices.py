@@ -8,6 +8,7 @@ import sys
 
 import pytest
 from app_support import cluster, home  # noqa: F401
+from covey._apps import own_daemon
 from fake_driver import install_fake_driver
 from hosts import on_hosts
 from support import RUN, program, run, script, write
@@ -134,6 +135,15 @@ def test_a_spoiled_asgi_replica_is_replaced():
                     latest = urllib.request.urlopen(web.url).read()
     """
     script(text, no_proxy="*")
+
+
+@pytest.mark.parametrize(("visible", "count"), [("2,GPU-a,MIG-b", 3), ("0,-1,1", 1), ("none", 0), ("", 0)])
+def test_a_local_app_counts_the_gpus_before_the_first_invalid_one(visible, count, monkeypatch):
+    """Source: CUDA's Programming Guide, "CUDA Environment Variables"."""
+    monkeypatch.delenv("COVEY_GPUS", raising=False)
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
+    monkeypatch.setattr(own_daemon, "_count_with_mig", lambda: 8)
+    assert own_daemon.count_gpus() == count
 
 
 GANG = """

@@ -199,6 +199,9 @@ TEST_CASE("the GPUs that a process may use are those that CUDA shows it", "[sche
     CHECK(with("0,-1,1") == names{"0"});
     CHECK(with("").empty());
     CHECK(with("-1").empty());
+    // Source: CUDA's Programming Guide, "CUDA Environment Variables".
+    CHECK(with("MIG-a, 1,-2,3") == names{"MIG-a", " 1"});
+    CHECK(with("none").empty());
 }
 
 TEST_CASE("GPUs without an accessible device file are not counted", "[sched]") {

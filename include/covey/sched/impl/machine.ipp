@@ -37,8 +37,11 @@ COVEY_INLINE std::vector<std::string> machine_gpus() {
                 one += *text;
                 continue;
             }
-            // As CUDA reads it: the list ends at the first that is none.
-            if (one.empty() || one == "-1") return all;
+            // The list ends at the first entry that is no index or UUID. Source: CUDA's Programming Guide, "CUDA Environment Variables".
+            const std::size_t start = one.find_first_not_of(" +");
+            if (start == std::string::npos) return all;
+            const bool is_uuid = one.compare(start, 4, "GPU-") == 0 || one.compare(start, 4, "MIG-") == 0;
+            if (!is_uuid && (one[start] < '0' || one[start] > '9')) return all;
             all.push_back(std::exchange(one, {}));
             if (*text == '\0') return all;
         }

@@ -5,8 +5,10 @@ Each script holds a shared lock on `users.lock`. A keeper starts the daemon, and
 
 import fcntl
 import glob
+import itertools
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -54,7 +56,10 @@ def count_gpus() -> int:
     is_first_use = not os.path.exists("/dev/nvidiactl") and shutil.which("nvidia-modprobe")
     present = _count_with_mig() or len(glob.glob("/proc/driver/nvidia/gpus/*" if is_first_use else "/dev/nvidia[0-9]*"))
     visible = os.environ.get("CUDA_VISIBLE_DEVICES")
-    return present if visible is None else min(present, len([each for each in visible.split(",") if each not in ("", "-1")]))
+    if visible is None:
+        return present
+    # As covey::machine_gpus: the list ends at the first entry that is no index or UUID.
+    return min(present, len(list(itertools.takewhile(re.compile(r"[ +]*([0-9]|GPU-|MIG-)").match, visible.split(",")))))
 
 
 def _is_running(folder: Path) -> bool:
