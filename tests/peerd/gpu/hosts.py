@@ -2,6 +2,7 @@
 
 import os
 import re
+import resource
 import shutil
 import subprocess
 import sys
@@ -28,6 +29,10 @@ else
 fi
 readlink /proc/self/ns/pid /proc/self/ns/ipc /proc/self/ns/user
 """
+SHARE = """
+if [ $RANK = 0 ]; then echo handle > /dev/shm/handle; else until [ -s /dev/shm/handle ]; do sleep 0.1; done; cat /dev/shm/handle; fi
+readlink /proc/self/ns/pid /proc/self/ns/ipc
+"""
 
 
 def doctor(person, *options):
@@ -49,6 +54,11 @@ def check_namespaces(cluster):
         output = alice(*TWO_RANKS, *options, "sh", "-c", EXCHANGE)
         seen = re.findall(r"\w+:\[\d+\]", output)
         assert "[1] handle\n" in output and len(seen) == 6 and len(set(seen) - own) == 3, output
+    for options in ([], IMAGE):
+        Path("/dev/shm/handle").unlink(missing_ok=True)
+        output = cluster.admin(*TWO_RANKS, *options, "sh", "-c", SHARE)
+        seen = re.findall(r"(?:pid|ipc):\[\d+\]", output)
+        assert "[1] handle\n" in output and len(seen) == 4 and len(set(seen)) == 2, output
     assert "exit code 7" in alice(*TWO_RANKS, "sh", "-c", "[ $RANK = 0 ] || exit 7; sleep 599", code=7)
     alice(*ONE_GPU, "-n", "2", str(Path(PEERD).with_name("hello")))
 
@@ -104,6 +114,20 @@ def device_files():
     # A container does not get more GPUs than it was given.
     assert cluster.admin(*ONE_GPU, *IMAGE, "sh", "-c", "cd /dev; echo nvidia*") == "nvidia-uvm nvidia1 nvidiactl\n"
     assert doctor(cluster.admin, "--daemons")["one GPU devices"].startswith("good")
+
+
+def user_jobs():
+    """CUDA opens /dev/nvidia*, and RDMA needs locked memory (NCCL's user guide, "Networking Troubleshooting")."""
+    resource.setrlimit(resource.RLIMIT_MEMLOCK, (32 << 10, 64 << 10))
+    fake_host.add_card("mlx5_0", "mlx5_core")
+    for name in ("nvidiactl", "nvidia-uvm"):
+        Path("/dev", name).touch()
+    cluster = Cluster("--gpus", "2")
+    alice = cluster.add("alice")
+    show = ["sh", "-c", "ulimit -l; cd /dev; echo nvidia* infiniband/*"]
+    assert alice(*ONE_GPU, *show) == "64\nnvidia-uvm nvidiactl infiniband/uverbs0\n"
+    assert "nvidia-uvm" not in alice("submit", *show)
+    assert re.match("note: .*LimitMEMLOCK=infinity", doctor(cluster.admin, "--daemons")["one locked memory"])
 
 
 def mig():
