@@ -8,6 +8,7 @@ import sys
 
 import pytest
 from app_support import cluster, home  # noqa: F401
+from covey._apps import own_daemon
 from fake_driver import install_fake_driver
 from hosts import on_hosts
 from support import RUN, program, run, script, write
@@ -136,6 +137,15 @@ def test_a_spoiled_asgi_replica_is_replaced():
     script(text, no_proxy="*")
 
 
+@pytest.mark.parametrize(("visible", "count"), [("2,GPU-a,MIG-b", 3), ("0,-1,1", 1), ("none", 0), ("", 0)])
+def test_a_local_app_counts_the_gpus_before_the_first_invalid_one(visible, count, monkeypatch):
+    """Source: CUDA's Programming Guide, "CUDA Environment Variables"."""
+    monkeypatch.delenv("COVEY_GPUS", raising=False)
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
+    monkeypatch.setattr(own_daemon, "_count_with_mig", lambda: 8)
+    assert own_daemon.count_gpus() == count
+
+
 GANG = """
     import json, os, covey
     class Rank:
@@ -165,6 +175,13 @@ def test_the_first_device_stays_a_ranks_own_without_the_option(option):
     seen = json.loads(done.stdout)
     assert sorted(each.pop(3) for each in seen) == ["4", "5"] and seen == [["0", "1", rank, [0]] for rank in "01"]
     assert done.stderr.count('visible_gpus="host"') == (option is None)
+
+
+@pytest.mark.parametrize("option", ["host", "own"])
+def test_a_rank_that_sees_several_mig_devices_is_reported(option):
+    """CUDA may show it only one: NVIDIA's MIG User Guide, "CUDA Device Enumeration"."""
+    done = script(GANG % (1, 2, option), CUDA_VISIBLE_DEVICES="MIG-a,MIG-b")
+    assert done.stderr.count("among them MIG devices") == (option == "host")
 
 
 def test_workers_that_divide_a_host_are_reported():

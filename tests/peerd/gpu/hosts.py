@@ -2,6 +2,7 @@
 
 import os
 import re
+import resource
 import shutil
 import subprocess
 import sys
@@ -28,6 +29,10 @@ else
 fi
 readlink /proc/self/ns/pid /proc/self/ns/ipc /proc/self/ns/user
 """
+SHARE = """
+if [ $RANK = 0 ]; then echo handle > /dev/shm/handle; else until [ -s /dev/shm/handle ]; do sleep 0.1; done; cat /dev/shm/handle; fi
+readlink /proc/self/ns/pid /proc/self/ns/ipc
+"""
 
 
 def doctor(person, *options):
@@ -49,6 +54,11 @@ def check_namespaces(cluster):
         output = alice(*TWO_RANKS, *options, "sh", "-c", EXCHANGE)
         seen = re.findall(r"\w+:\[\d+\]", output)
         assert "[1] handle\n" in output and len(seen) == 6 and len(set(seen) - own) == 3, output
+    for options in ([], IMAGE):
+        Path("/dev/shm/handle").unlink(missing_ok=True)
+        output = cluster.admin(*TWO_RANKS, *options, "sh", "-c", SHARE)
+        seen = re.findall(r"(?:pid|ipc):\[\d+\]", output)
+        assert "[1] handle\n" in output and len(seen) == 4 and len(set(seen)) == 2, output
     assert "exit code 7" in alice(*TWO_RANKS, "sh", "-c", "[ $RANK = 0 ] || exit 7; sleep 599", code=7)
     alice(*ONE_GPU, "-n", "2", str(Path(PEERD).with_name("hello")))
 
@@ -104,6 +114,20 @@ def device_files():
     # A container does not get more GPUs than it was given.
     assert cluster.admin(*ONE_GPU, *IMAGE, "sh", "-c", "cd /dev; echo nvidia*") == "nvidia-uvm nvidia1 nvidiactl\n"
     assert doctor(cluster.admin, "--daemons")["one GPU devices"].startswith("good")
+
+
+def user_jobs():
+    """CUDA opens /dev/nvidia*, and RDMA needs locked memory (NCCL's user guide, "Networking Troubleshooting")."""
+    resource.setrlimit(resource.RLIMIT_MEMLOCK, (32 << 10, 64 << 10))
+    fake_host.add_card("mlx5_0", "mlx5_core")
+    for name in ("nvidiactl", "nvidia-uvm"):
+        Path("/dev", name).touch()
+    cluster = Cluster("--gpus", "2")
+    alice = cluster.add("alice")
+    show = ["sh", "-c", "ulimit -l; cd /dev; echo nvidia* infiniband/*"]
+    assert alice(*ONE_GPU, *show) == "64\nnvidia-uvm nvidiactl infiniband/uverbs0\n"
+    assert "nvidia-uvm" not in alice("submit", *show)
+    assert re.match("note: .*LimitMEMLOCK=infinity", doctor(cluster.admin, "--daemons")["one locked memory"])
 
 
 def mig():
@@ -228,6 +252,17 @@ def efa():
     assert alice(*ONE_GPU, *IMAGE, "sh", "-c", f"cat {os.getcwd()}/ofi/share/*/xml/*") == "topology\n"
     check_cause("NCCL_NET_PLUGIN is none", alice, "--env", "NCCL_NET_PLUGIN=none")
     check_cause("the job has no", alice, "--env", f"NCCL_NET_PLUGIN={os.getcwd()}/efa/libhwloc.so.99")
+    check_cause("NCCL_NET_PLUGIN is none or empty", admin, "--env", "NCCL_NET_PLUGIN=")
+    for chosen, selects in (("tcp,EFA", True), ("^shm", True), ("tcp", False), ("^efa", False)):  # fabric(7)
+        check_cause("" if selects else "FI_PROVIDER leaves out efa", admin, "--env", f"FI_PROVIDER={chosen}")
+
+    # NVIDIA's images have a plugin that takes only InfiniBand and RoCE (Mellanox/nccl-rdma-sharp-plugins, src/p2p_plugin.c).
+    fake_host.compile_library("root/usr/lib/libnccl-net.so", "int verbs_only;")
+    assert "/covey/rdma/libfabric.so.99" in load(admin, "libnccl-net.so", *IMAGE)
+    check_cause("", admin, *IMAGE)
+    check_cause("libnccl-net.so does not use libfabric", admin, *IMAGE, "--env", "LD_LIBRARY_PATH=/usr/lib")
+    Path("root/usr/lib/libnccl-net.so").unlink()
+
     compile_hwloc("root/usr/lib", "HWLOC_1")
     check_cause("needs HWLOC_2, which the image's libhwloc.so.99 lacks", admin, *IMAGE)
     assert "libnccl-net" not in load(admin, "libnccl-net.so", *IMAGE)
