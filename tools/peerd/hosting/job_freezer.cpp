@@ -88,18 +88,30 @@ void job_freezer::stop_processes() {
         const std::size_t first = m_held.size();
         for (const pid_t each : left) {
             if (std::ranges::count(left, parent_of_process(each)) != 0) continue;
-            held_process& held = m_held.emplace_back(held_process{each, motion_of(each, "T") == process_motion::moving});
+            const bool needs_signal = motion_of(each, "T") == process_motion::moving && !hold_threads(each);
+            const held_process& held = m_held.emplace_back(held_process{each, needs_signal});
             if (held.is_signalled && kill(each, SIGSTOP) != 0 && errno != ESRCH)
                 throw std::runtime_error("the daemon may not pause process " + std::to_string(each) + ", which is another user's");
         }
         for (std::size_t i = first; i < m_held.size(); ++i) {
-            wait_until([&held = m_held[i]] {
+            wait_until([this, &held = m_held[i]] {
                 const process_motion now = motion_of(held.pid);
+                if (now == process_motion::moving && !held.is_signalled) hold_threads(held.pid);  // it may have started more
                 held.is_alive = now == process_motion::stopped;
                 return now != process_motion::moving;
             });
         }
     }
+}
+
+/// Returns false if this process may not trace it.
+bool job_freezer::hold_threads(pid_t pid) {
+    std::vector<pid_t> threads;
+    for_each_numbered((folder_of_process(pid) + "/task").c_str(), [&](int, const char*, pid_t thread) {
+        if (m_asked_threads.insert(thread).second) threads.push_back(thread);
+    });
+    if (!m_holder) m_holder.emplace();
+    return m_holder->hold(pid, threads);
 }
 
 std::vector<pid_t> job_freezer::unheld_members() const {
@@ -139,6 +151,7 @@ void job_freezer::thaw() noexcept {
     for (auto each = held.rbegin(); each != held.rend(); ++each) {
         if (each->is_signalled) continue_process(each->pid);
     }
+    m_holder.reset();
     if (held.empty() || !m_roots().is_suspended) return;
     for (const held_process& each : held) kill(each.pid, each.is_signalled ? SIGSTOP : 0);
 }

@@ -2,10 +2,12 @@
 #pragma once
 
 #include <peerd/hosting/job_roots.hpp>
+#include <peerd/hosting/thread_holder.hpp>
 
 #include <chrono>
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <set>
 #include <stdexcept>
 
@@ -16,8 +18,9 @@ struct job_in_transition : std::runtime_error {
     job_in_transition() : runtime_error("its processes are starting or ending") {}
 };
 
-/// The job stands still while this exists. It uses the job's cgroups, whose freezer no program can notice, and otherwise SIGSTOP. A process
-/// that somebody else has stopped, before or meanwhile, stays stopped. All functions block, and throw std::runtime_error.
+/// The job stands still while this exists. It uses the job's cgroups, or else ptrace, neither of which a parent can notice, and SIGSTOP
+/// only where both are refused. A process that somebody else has stopped, before or meanwhile, stays stopped. All functions block, and
+/// throw std::runtime_error.
 class job_freezer {
 public:
     /// `limit`: for the whole pause.
@@ -34,12 +37,13 @@ public:
 private:
     struct held_process {
         pid_t pid = 0;
-        bool is_signalled = false;  // otherwise it was stopped already
+        bool is_signalled = false;  // with SIGSTOP
         bool is_alive = false;
     };
 
     void freeze_cgroups();
     void stop_processes();
+    bool hold_threads(pid_t pid);
     void wait_until(const std::function<bool()>& is_done) const;
     std::vector<pid_t> unheld_members() const;
     void thaw() noexcept;
@@ -49,6 +53,8 @@ private:
     const std::chrono::seconds m_limit;
     const std::chrono::steady_clock::time_point m_deadline;
     std::vector<std::string> m_frozen;
+    std::optional<thread_holder> m_holder;
+    std::set<pid_t> m_asked_threads;
     std::vector<held_process> m_held;  // parents first
 };
 

@@ -19,6 +19,11 @@ namespace peerd {
 
 namespace {
 
+/// `waitid` also reports a child that a thread of this process holds still with ptrace.
+bool is_end_of_child(const siginfo_t& found) noexcept {
+    return found.si_pid != 0 && (found.si_code == CLD_EXITED || found.si_code == CLD_KILLED || found.si_code == CLD_DUMPED);
+}
+
 // Descendants are recognized by a mark in their soft RLIMIT_LOCKS. Linux does not enforce that limit, and it is inherited through fork,
 // exec, setsid and a cleared environment. The low bits are the leader's pid, and the others identify the launcher.
 constexpr int mark_pid_bits = 22;
@@ -272,7 +277,7 @@ bool process_group::update() {
     constexpr std::chrono::milliseconds linger{250};  // for a helper that is about to end by itself, such as tee
     if (has_ended()) return false;
     siginfo_t end{};
-    if (!m_status && waitid(P_PID, static_cast<id_t>(m_pid), &end, WEXITED | WNOHANG | WNOWAIT) == 0 && end.si_pid != 0) {
+    if (!m_status && waitid(P_PID, static_cast<id_t>(m_pid), &end, WEXITED | WNOHANG | WNOWAIT) == 0 && is_end_of_child(end)) {
         m_status = end.si_code == CLD_EXITED ? W_EXITCODE(end.si_status, 0) : W_EXITCODE(0, end.si_status);
         if (m_phase == phase::running) enter(phase::lingering, linger);
     }
@@ -351,7 +356,7 @@ void clear_mark() noexcept { set_mark(RLIM_INFINITY); }
 
 void reap_orphans(const std::function<bool(pid_t)>& is_leader) {
     siginfo_t end{};
-    while (waitid(P_ALL, 0, &end, WEXITED | WNOHANG | WNOWAIT | __WNOTHREAD) == 0 && end.si_pid != 0 && !is_leader(end.si_pid))
+    while (waitid(P_ALL, 0, &end, WEXITED | WNOHANG | WNOWAIT | __WNOTHREAD) == 0 && is_end_of_child(end) && !is_leader(end.si_pid))
         waitpid(std::exchange(end.si_pid, 0), nullptr, 0);
 }
 
