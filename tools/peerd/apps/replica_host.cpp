@@ -6,6 +6,7 @@
 #include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/workspace.hpp>
 #include <peerd/relay/forced_stops.hpp>
+#include <peerd/relay/open_streams.hpp>
 
 #include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
@@ -21,6 +22,7 @@ using namespace std::chrono_literals;
 
 constexpr std::chrono::milliseconds surplus_drain_timeout = 1h;
 constexpr std::chrono::milliseconds unasked_silence_timeout = 10min;
+constexpr auto stream_drain_timeout = 10s;  // while the requests of all others wait
 constexpr auto failure_report_time = 10s;
 constexpr auto min_suspension = 4s;  // longer than a commit of its volumes pauses a replica
 
@@ -111,6 +113,7 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     each->health = replica_health(own, gateway);
     each->has_sessions = own.has_sessions;
     each->may_linger = !own.is_sole;
+    each->cuts_streams = own.is_sole && !own.drain_timeout_s;
     const bool has_token = !find_token_secret(spec.settings.secrets, gateway.token_secret.value_or(token_secret)).empty();
     if (!own.is_open) each->guard = std::make_unique<port_guard>(has_token);
     return each;
@@ -389,7 +392,12 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
     const time limit = is_surplus ? std::max(each.drain_timeout, surplus_drain_timeout) : each.drain_timeout;
     const bool is_replaced = each.may_linger && (report.is_local || attempt.stopped_by == stopped_by_app);
     const bool is_running = attempt.report.state == outcome::running;
-    if (serves_sessions(each, is_running ? limit : 0ms, has_app && !is_leaving && (is_surplus || is_replaced))) return;
+    const bool has_only_streams = each.cuts_streams && each.retired_at && now - *each.retired_at >= stream_drain_timeout &&
+                                  !each.has_calls.value_or(false) && m_relay.users(report.address()) != 0 &&
+                                  m_relay.users(report.address()) <= open_streams(each.health.check().port);
+    if (has_only_streams && cause.empty())
+        cause = "this replica was stopped with streams open, because the next one needs its volumes; see peerd deploy --drain-timeout";
+    if (serves_sessions(each, is_running && !has_only_streams ? limit : 0ms, has_app && !is_leaving && (is_surplus || is_replaced))) return;
     if (cause.empty() && (m_relay.users(report.address()) != 0 || (is_surplus && each.has_calls.value_or(false)))) {
         if (now - each.deadline < limit || is_leaving) return;
         cause = "this replica was stopped with requests in progress; see peerd deploy --drain-timeout";
@@ -480,7 +488,9 @@ void replica_host::start_local(job_spec spec) {
 void replica_host::retire(const std::function<bool(const replica_report&)>& is_chosen) {
     const std::lock_guard lock(m_mutex);
     for (const auto& [key, each] : m_replicas) {
-        if (each->report.state < replica_state::stopping && is_chosen(each->report)) enter(*each, replica_state::stopping);
+        if (!is_chosen(each->report)) continue;
+        if (!each->retired_at) each->retired_at = steady_ms();
+        if (each->report.state < replica_state::stopping) enter(*each, replica_state::stopping);
     }
 }
 

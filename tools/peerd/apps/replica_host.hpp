@@ -71,6 +71,8 @@ private:
         bool is_ending = false;
         bool has_exited_cleanly = false;
         bool has_sessions = false;
+        bool cuts_streams = false;  // it has no --drain-timeout, and a successor may have to wait for it
+        std::optional<time> retired_at;
         bool may_linger = false;            // no successor waits for its volumes
         std::optional<time> unready_since;  // while it is offered only for its sessions
         std::unique_ptr<port_guard> guard;  // unless its app is open to all

@@ -41,6 +41,10 @@ bool replica_channel::is_established() {
 /// Other protocols mark their own end, and a reset could discard that mark.
 void replica_channel::on_received(std::string_view bytes) {
     m_is_upgraded = m_is_upgraded || bytes.starts_with("HTTP/1.1 101 ");
+    if (bytes.starts_with("HTTP/1.")) {
+        m_stream.reset();
+        if (m_is_upgraded || begins_event_stream(bytes)) m_stream.emplace(m_port);
+    }
     if (bytes.empty() && forced_stops(m_port) != m_forced_stops && !m_is_upgraded && !m_target->facts.is_opaque()) return fail();
     channel::on_received(bytes);
 }

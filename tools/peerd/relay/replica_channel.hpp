@@ -5,6 +5,7 @@
 #pragma once
 
 #include <peerd/relay/channel.hpp>
+#include <peerd/relay/open_streams.hpp>
 
 namespace peerd::relaying {
 
@@ -35,6 +36,7 @@ private:
     std::optional<queue::iterator> m_entry;
     unsigned m_forced_stops;  // of its port, when it was made
     bool m_is_upgraded = false;
+    std::optional<open_stream> m_stream;
     unsigned m_attempts = 0;
     clock::time_point m_next_attempt;
 };
