@@ -32,7 +32,7 @@ public:
 
     /// Publishes the files that were added, changed or removed here, atomically, and returns the latest version. Concurrent commits are
     /// merged by file, and the later one wins. Throws errc::bad_argument if the folder has a special or unreadable file, and
-    /// `fenced` if a later start of this job has committed.
+    /// `fenced` if a later start of this job has committed, or a version has been restored since the last reload().
     task<std::uint64_t> commit() const;
     /// Applies the commits of others to the folder, and returns the latest version. Files with uncommitted changes stay as they are.
     task<std::uint64_t> reload() const;

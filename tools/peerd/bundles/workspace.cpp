@@ -400,9 +400,13 @@ void workspace::apply(program& what) const {
     what.spare_libraries = m_spare_libraries;
     what.image = m_image;
     what.mounts = m_mounts;
-    if (!m_directory.empty()) what.directory = m_directory;
+    const auto as_shown = [this](std::string text) {
+        const std::size_t at = m_shown_path.empty() ? std::string::npos : text.find(path() + "/work");
+        return at == std::string::npos ? text : text.replace(at, path().size(), m_shown_path);
+    };
+    if (!m_directory.empty()) what.directory = as_shown(m_directory);
     use_named_files(what);
-    what.environment.insert(what.environment.end(), m_variables.begin(), m_variables.end());
+    for (const std::string& each : m_variables) what.environment.push_back(as_shown(each));
     if (!m_first_folders.empty() && !value_in(what.environment, "PATH")) {
         const char* const own = m_is_confined ? nullptr : std::getenv("PATH");
         what.environment.push_back("PATH=" + m_first_folders + (own != nullptr ? own : launching::default_path));

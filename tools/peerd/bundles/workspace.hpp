@@ -45,7 +45,9 @@ public:
 
     /// Makes the processes start in the private working directory, where somebody takes care of `path`. Call it as `add_folder`.
     void keep(program_store& store, const std::string& path);
-    /// Returns the folder, once either of those has been called.
+    /// The processes will find the folder at this path too, and start there. Call it as `add_folder`.
+    void show_at(std::string path) { m_shown_path = std::move(path); }
+    /// Returns the folder, once `add_folder` or `keep` has been called.
     const std::string& path() const { return m_folder.value().path(); }
     /// Returns a short list of the other files that were sent and have changed, and then of the new ones, or an empty text. Blocks.
     std::string name_discarded_files(bool includes_new) const;
@@ -85,6 +87,7 @@ private:
     std::string m_file;                         // as the processes see it, as are the next three
     std::string m_libraries, m_spare_libraries;
     std::string m_directory;
+    std::string m_shown_path;  // may be empty
     launching::mount_table m_mounts;
     std::shared_ptr<const launching::image_facts> m_image;
     std::shared_ptr<const void> m_image_hold;

@@ -3,6 +3,7 @@
 #include <peerd/cli/storage_commands.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/storage/volume_mounts.hpp>
+#include <peerd/storage/volume_retention.hpp>
 
 #include <nlohmann/json.hpp>
 
@@ -57,6 +58,24 @@ void run_volume_prune(storage_client& client, const storage_options& options) {
                 std::to_string(done.kept_versions).c_str(), std::to_string(version).c_str());
 }
 
+void run_volume_restore(storage_client& client, const storage_options& options) {
+    const client::file_count done = client::restore_files(client, options);
+    std::printf("restored %s, which changes %zu path%s; volume %s is at version %s\n", printable(options.name).c_str(), done.files,
+                done.files == 1 ? "" : "s", printable(done.volume).c_str(), std::to_string(done.version).c_str());
+}
+
+void run_volume_retain(storage_client& client, const storage_options& options) {
+    const named_volume found = find_named_volume(client, options);
+    if (found.version) throw_failure(failure_code::bad_argument, "a retention is for a whole volume", "write " + printable(found.name));
+    std::optional<volume_retention> rule;
+    if (options.count != 0 || options.age_s != 0) rule = volume_retention{std::max(options.count, 1U), options.age_s};
+    rule = client.ask(retain_volume, found.name, rule, rule.has_value() || options.forgets);
+    std::string text = "all versions";
+    if (rule) text = rule->keep == 1 ? "its latest version" : "its latest " + std::to_string(rule->keep) + " versions";
+    if (rule && rule->age_s != 0) text += ", and those of the last " + std::to_string(rule->age_s) + " s";
+    std::printf("volume %s keeps %s\n", printable(found.name).c_str(), text.c_str());
+}
+
 void run_volume_delete(storage_client& client, const storage_options& options) {
     if (options.forgets) {
         if (!client.ask(forget_volume, options.name, daemon_id{0})) throw std::runtime_error("no daemon is recorded for that volume");
@@ -88,6 +107,7 @@ void add_volumes(command_line& line) {
     add_name(put)->required();
     put.syntax.add_option("SOURCE", put.options.local, "A local file or folder")->required()->type_name("PATH")->check(CLI::ExistingPath);
     add_path(put, "Its path in the volume (default: the top)");
+    put.syntax.add_flag("--mirror", put.options.mirrors, "Also remove the files below that path that the folder lacks");
 
     const auto get = add_storage_command(line, group, "get", "Fetch a file, a folder or a whole volume", run_volume_get, false);
     add_name(get)->required();
@@ -110,8 +130,22 @@ void add_volumes(command_line& line) {
         ->check(CLI::Range(1U, 1U << 30))
         ->capture_default_str();
 
-    const auto kept =
-        add_storage_command(line, group, "kept", "List or fetch the files that were kept when a last commit failed", run_volume_kept, true);
+    const auto restore = add_storage_command(
+        line, group, "restore", "Make NAME@VERSION the latest version, and restart the apps that write it", run_volume_restore, false);
+    add_name(restore)->required();
+
+    const auto retain = add_storage_command(
+        line, group, "retain", "Show or set which versions the daemons keep when they prune, every hour", run_volume_retain, false);
+    add_name(retain)->required();
+    CLI::Option* const count = add_value(retain.syntax, "--keep", "N", retain.options.count, "Number of the latest versions to keep")
+                                   ->check(CLI::Range(1U, 1U << 30));
+    CLI::Option* const age = add_value(retain.syntax, "--for", "DURATION", retain.options.age_s, "Also keep all versions of this past time")
+                                 ->transform(as_seconds())
+                                 ->check(CLI::Range(1U, 1U << 30));
+    retain.syntax.add_flag("--all", retain.options.forgets, "Keep all versions again")->excludes(count)->excludes(age);
+
+    const auto kept = add_storage_command(line, group, "kept", "List or fetch the files that were kept because they could not be committed",
+                                          run_volume_kept, true);
     CLI::Option* const id = kept.syntax.add_option("ID", kept.options.name, "Fetch these files; the job's log has the id");
     CLI::Option* const target =
         kept.syntax.add_option("TARGET", kept.options.local, "A new local folder (default: the volume's name)")->type_name("PATH");

@@ -168,6 +168,9 @@ void keep_volume_versions(job_settings& settings, const job_settings& given, con
     for (const auto& [path, version] : before.own_writes_since) {
         if (!given.volumes.contains(path)) settings.own_writes_since[path] = version;
     }
+    for (const auto& each : before.named_volumes) {
+        if (!given.volumes.contains(each.first)) settings.named_volumes.insert(each);
+    }
 }
 
 }  // namespace peerd

@@ -3,6 +3,7 @@
 #include <peerd/apps/app_logs.hpp>
 #include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/running_volumes.hpp>
+#include <peerd/client/volume_client.hpp>
 
 namespace peerd::client {
 
@@ -21,6 +22,9 @@ app_view scale(observer& looking, const std::string& name, const app_limits& lim
     const covey::peer_id daemon = mesh.require_gateway(mesh.app(name).gateways);
     const bool stays_local = mesh.app(name).is_local() && limits.max.value_or(limits.min.value_or(1)) <= 1;
     if (!stays_local) warn_of_written_files(mesh, daemon, name);
+    const replica_options& before = mesh.app(name).versions.at(0).options;
+    if (before.max == 1 && std::max(limits.max.value_or(1), limits.min.value_or(1)) > 1)
+        warn_of_several_writers(name, decode_settings(before.extras));
     app_definition app;
     with_fallback([&] { show_deployment(mesh, daemon, name, [&] { app = looking.call(covey::on(daemon), scale_app, name, limits); }); },
                   [] { throw_failure(failure_code::too_old, "this command needs a newer peerd on all daemons"); });

@@ -200,6 +200,8 @@ public:
         if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
         if (m_previous) warn_of_changed_prefix(*m_previous, m_options.job.spec.settings.gateway);
         if (m_previous) warn_of_written_files(m_mesh, m_daemon, name);
+        if (m_previous && m_previous->options.max == 1 && m_options.replicas.max > 1)
+            warn_of_several_writers(name, m_options.job.spec.settings);
         if (!m_previous && m_options.keeps_options)
             std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());
         if (m_options.keeps_options) check_deploy_options(m_options);

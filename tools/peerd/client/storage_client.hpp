@@ -16,6 +16,8 @@ struct storage_options {
     unsigned count = 0;  ///< of versions
     bool overwrites = false;
     bool forgets = false;
+    bool mirrors = false;
+    unsigned age_s = 0;  ///< of the versions to keep
 };
 
 /// Waits for the link to the site's daemon.

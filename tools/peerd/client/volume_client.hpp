@@ -3,6 +3,7 @@
 
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/client/storage_client.hpp>
+#include <peerd/storage/volume_apps.hpp>
 #include <peerd/storage/volume_states.hpp>
 
 #include <covey/durable/detail/volume_transfer.hpp>
@@ -39,6 +40,13 @@ std::size_t count_files(const volumes::file_set& files);
 
 [[noreturn]] void throw_no_volume(const std::string& name);
 void warn_of_default_storage(observer& looking, const storage_site& site, const std::string& name);
+
+/// Returns the caller's apps that may write the volume; none if the daemon does not tell them.
+std::vector<volume_app> list_volume_apps(storage_client& client, const std::string& name);
+/// Prints which of those go on without the changes that were just committed.
+void warn_of_unseen_commit(storage_client& client, const named_volume& volume, const volumes::file_changes& changes);
+/// Warns that several replicas of a build would each write their own copy of its volumes.
+void warn_of_several_writers(const std::string& app, const job_settings& settings);
 
 /// Returns none if the daemon does not tell them.
 std::vector<volume_state> read_volume_states(observer& looking, const covey::member& daemon);

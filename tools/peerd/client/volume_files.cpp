@@ -5,6 +5,7 @@
 #include <cstdio>
 #include <ctime>
 #include <filesystem>
+#include <list>
 
 #include <sys/stat.h>
 
@@ -84,8 +85,14 @@ void print_volume_file(storage_client& client, const volumes::volume_store& volu
                        const volumes::file_entry* entry, std::FILE* stream) {
     if (entry == nullptr || entry->kind != entry_kind::file)
         throw_failure(failure_code::bad_argument, "only a single file can be written to standard output");
+    constexpr std::size_t max_held_chunks = 4;  // the pieces of an edited file alternate between chunks
+    std::list<std::pair<volumes::chunk_name, covey::storage::bytes>> held;
     for (const volumes::file_piece& each : entry->pieces) {
-        const covey::storage::bytes chunk = client.self().run(volume.read_chunk(each.chunk, path));
+        const auto found = std::ranges::find_if(held, [&each](const auto& other) { return other.first == each.chunk; });
+        if (found != held.end()) held.splice(held.begin(), held, found);
+        if (found == held.end()) held.emplace_front(each.chunk, client.self().run(volume.read_chunk(each.chunk, path)));
+        if (held.size() > max_held_chunks) held.pop_back();
+        const covey::storage::bytes& chunk = held.front().second;
         const covey::bytes_view piece = volumes::piece_in(chunk, each);
         if (std::fwrite(piece.data(), 1, piece.size(), stream) != piece.size()) return;
     }
@@ -115,6 +122,44 @@ void fetch_into(storage_client& client, const volumes::volume_store& volume, vol
     client.self().run(volumes::download_files(&volume, &files, volumes::open_folder(folder).get(), {}, &progress));
 }
 
+/// Returns what the volume has below that path, and the upload lacks.
+std::vector<std::string> find_leftovers(const volumes::file_set& files, const std::string& path, const volumes::local_changes& changes) {
+    std::vector<std::string> found;
+    const std::string prefix = path.empty() ? "" : path + "/";
+    for (auto each = files.lower_bound(prefix); each != files.end() && each->first.starts_with(prefix); ++each) {
+        if (!changes.contains(each->first)) found.push_back(each->first);
+    }
+    return found;
+}
+
+/// A journal of the file that an upload replaces would damage the new one. `given`: all paths of the upload, also unchanged ones.
+void remove_stale_journals(const volumes::volume_store& volume, volumes::volume_upload& upload, const std::set<std::string>& given) {
+    for (const std::string& each : volumes::find_stale_journals(volume.files(), upload.staged())) {
+        if (given.contains(each)) continue;
+        upload.add_removal(each);
+        std::fprintf(stderr, "peerd: warning: %s is removed, because it belongs to the file that this replaces; version %s has both\n",
+                     printable(each).c_str(), std::to_string(volume.version()).c_str());
+    }
+}
+
+/// `leftovers`: of a folder.
+void warn_of_leftovers(const volumes::volume_store& volume, const volumes::file_changes& staged, std::vector<std::string> leftovers) {
+    const std::string& by = volume.latest().note.by;
+    const auto is_file = [&volume](const std::string& path) {
+        const volumes::file_entry* const entry = volumes::find_file(volume.files(), path);
+        return entry != nullptr && entry->kind != entry_kind::folder;
+    };
+    const auto replaces = [&](const auto& each) {
+        return each.second && is_file(each.first) && !each.second->has_contents_of(volumes::find_file(volume.files(), each.first));
+    };
+    std::erase_if(leftovers, [&](const std::string& each) { return !is_file(each) || staged.contains(each); });
+    if (leftovers.empty() || !(by.starts_with("job ") || by.starts_with("app ")) || std::ranges::none_of(staged, replaces)) return;
+    std::fprintf(
+        stderr,
+        "peerd: warning: this replaces files in a folder that a program writes, and leaves %zu others, such as %s; --mirror removes them\n",
+        leftovers.size(), printable(leftovers[0]).c_str());
+}
+
 }  // namespace
 
 file_count put_files(storage_client& client, const storage_options& options) {
@@ -122,6 +167,7 @@ file_count put_files(storage_client& client, const storage_options& options) {
     const std::string source = std::filesystem::canonical(options.local);
     std::string path = path_in_volume(options.item);
     const bool is_folder = std::filesystem::is_directory(source);
+    if (options.mirrors && !is_folder) throw_misuse("--mirror needs a folder, and " + printable(options.local) + " is a file");
     volumes::local_changes changes = is_folder ? collect_folder(source, path) : volumes::local_changes();
     const volumes::local_change single = change_for(source);
     named_volume found = find_named_volume(client, options, true);
@@ -133,22 +179,40 @@ file_count put_files(storage_client& client, const storage_options& options) {
         path = path_in_volume(path_below(path, std::filesystem::path(options.local).filename()));
     if (!is_folder) changes[path] = single;
     std::size_t count = 0;
+    std::set<std::string> given;
     for (const auto& [name, change] : changes) {
-        check_nothing_in_the_way(volume.files(), name, change.entry.value().kind);
+        if (!options.mirrors || name == path) check_nothing_in_the_way(volume.files(), name, change.entry.value().kind);
+        given.insert(given.end(), name);
         count += change.entry.value().kind != entry_kind::folder ? 1U : 0U;
     }
     // Some programs refuse a folder that others may enter.
     const bool is_first = volume.version() == 0;
+    const std::vector<std::string> leftovers = is_folder ? find_leftovers(volume.files(), path, changes) : std::vector<std::string>();
     if (is_first && is_folder && path.empty() && (single.entry.value().mode & 055) != 055 && !volume.keeps_first_format())
         changes[""] = single;
+    const volumes::file_set seen = volume.files();
     volumes::transfer_progress progress(progress_printer("stored"));
     const auto stored = [&volume](const std::string& name) { return volumes::find_file(volume.files(), name); };
     volumes::volume_upload upload(volume, std::move(changes), stored, progress);
     client.self().run(upload.stage());
-    client.self().run(upload.publish());
+    if (options.mirrors) {
+        for (const std::string& each : leftovers) upload.add_removal(each);
+    } else {
+        remove_stale_journals(volume, upload, given);
+        warn_of_leftovers(volume, upload.staged(), leftovers);
+    }
+    std::vector<std::string> replaced;
+    const volumes::writer_base base{[&seen](const std::string& name) { return volumes::find_file(seen, name); },
+                                    [](const std::string&) { return true; }};
+    const std::function<void()> inspect = [&] { replaced = volumes::find_replaced_files(volume.files(), upload.staged(), base); };
+    client.self().run(upload.publish(&inspect));
+    if (!replaced.empty())
+        std::fprintf(stderr, "peerd: warning: %s replaces what another has committed during this upload, which remains in %s@%s\n",
+                     printable(replaced[0]).c_str(), printable(found.name).c_str(), std::to_string(volume.version() - 1).c_str());
     const volumes::file_changes none;
     if (volume.version() == 0) client.self().run(volume.commit(&none, true));
     if (is_first) client.self().run(volume.storage().remove(volumes::uploading_key));
+    warn_of_unseen_commit(client, found, upload.staged());
     return {found.name, volume.version(), count};
 }
 

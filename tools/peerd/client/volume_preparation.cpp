@@ -25,6 +25,11 @@ void prepare_volume(observer& looking, covey::peer_id daemon, const volume_mount
         name = found.name;
         if (keeps_version || found.version) settings.volume_versions[mount.path] = found.version.value_or(newest);
         if (keeps_version || found.version) settings.own_writes_since[mount.path] = newest;
+        const std::optional<std::string> old = find_daemon_without_rules(state_daemons(looking));
+        if (keeps_version && found.version && !old) settings.named_volumes[mount.path] = 1;
+        if (keeps_version && found.version && old && !mount.is_read_only && promised == nullptr)
+            std::fprintf(stderr, "peerd: warning: until daemon %s is upgraded, this build also sees the last writes of the one before it\n",
+                         printable(*old).c_str());
         if (keeps_version && !found.version && newest != 0 && promised == nullptr)
             std::fprintf(stderr, "peerd: this build keeps version %s of the volume %s\n", std::to_string(newest).c_str(),
                          printable(name).c_str());

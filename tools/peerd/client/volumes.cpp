@@ -1,6 +1,7 @@
 #include <peerd/client/volumes.hpp>
 
 #include <peerd/storage/counted_storage.hpp>
+#include <peerd/storage/volume_control.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
 namespace peerd::client {
@@ -42,6 +43,20 @@ void delete_whole_volume(storage_client& client, const covey::storage::store& st
     client.remove_keys(store, keys);
     client.self().run(store.remove(deleting_key));
     if (keys.empty() && is_first_attempt) std::fputs("peerd: warning: that storage had nothing of this volume\n", stderr);
+}
+
+/// A replica whose daemon misses the order still cannot commit over a restore, and ends at its next commit.
+void order_replicas(observer& looking, const std::vector<covey::member>& daemons, const std::string& app, volume_action action) {
+    for (const covey::member& daemon : daemons) {
+        if (daemon.state() != covey::member_state::alive) continue;
+        std::string failure;
+        try {
+            failure = ask_daemon(looking, daemon.id(), std::chrono::hours(2), control_volumes, volume_order{action, app, true}).failure;
+        } catch (const std::runtime_error& e) {
+            failure = "daemon " + daemon.name() + ": " + e.what();
+        }
+        if (!failure.empty()) std::fprintf(stderr, "peerd: warning: app %s: %s\n", printable(app).c_str(), printable(failure).c_str());
+    }
 }
 
 }  // namespace
@@ -92,6 +107,29 @@ file_count remove_files(storage_client& client, const storage_options& options) 
     for (const auto& each : chosen) removals[each.first] = std::nullopt;
     client.self().run(volume.commit(&removals));
     return {options.name, volume.version(), count_files(chosen)};
+}
+
+file_count restore_files(storage_client& client, const storage_options& options) {
+    named_volume found = find_named_volume(client, options);
+    if (!found.version)
+        throw_failure(failure_code::bad_argument, "no version is named",
+                      "write " + printable(found.name) + "@VERSION, as `peerd volume history` lists them");
+    const std::vector<covey::member> daemons = state_daemons(client.looking());
+    if (const std::optional<std::string> old = find_daemon_without_rules(daemons))
+        throw_failure(failure_code::too_old, "daemon " + printable(*old) + " would let its jobs and apps undo a restore",
+                      "upgrade its peerd");
+    volumes::volume_store& volume = found.store.value();
+    client.self().run(volume.files_at(*found.version));
+    const auto order_apps = [&](volume_action action) {
+        for (const volume_app& app : list_volume_apps(client, found.name)) {
+            if (app.is_running) order_replicas(client.looking(), daemons, app.shown, action);
+        }
+    };
+    order_apps(volume_action::commit);  // so the history has what the restore replaces
+    const std::size_t count = client.self().run(volumes::restore_version(&volume, *found.version));
+    const std::uint64_t version = volume.version();
+    order_apps(volume_action::reload);
+    return {found.name, version, count};
 }
 
 pruned_volume prune_versions(storage_client& client, const storage_options& options) {

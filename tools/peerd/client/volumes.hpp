@@ -25,12 +25,15 @@ struct file_count {
     std::size_t files = 0;
     bool is_of_named_version = false;
 };
-/// Stores `local` in one commit.
+/// Stores `local` in one commit. With `mirrors`, that also removes what the folder lacks.
 file_count put_files(storage_client& client, const storage_options& options);
 /// Fetches to `local`, or a single file into `stream`, which the caller must check for errors.
 file_count get_files(storage_client& client, const storage_options& options, std::FILE* stream = nullptr);
 /// Without an `item`, it deletes the whole volume, and counts nothing.
 file_count remove_files(storage_client& client, const storage_options& options);
+
+/// Makes the named version the latest, and restarts the apps that may write the volume. It counts the paths that change.
+file_count restore_files(storage_client& client, const storage_options& options);
 
 struct pruned_volume {
     std::string name;

@@ -344,7 +344,7 @@ int run_up(const up_options& options) {
     const bool has_state = !options.state.directory.empty();
     if (has_state) make_state_directory(options.state.directory);
     if (options.state.recovers) prepare_restore(options.state.directory, !config.key_file.empty(), !config.certificate_files().empty());
-    if (has_state) config.add_label(std::string(volume_format_label) + "=4");
+    if (has_state) config.add_label(std::string(volume_format_label) + "=5");
     if (has_state) config.add_label(std::string(job_format_label) + "=5");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     if (host) create_gpu_device_files();

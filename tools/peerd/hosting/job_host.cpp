@@ -247,6 +247,11 @@ void job_host::end(hosted_job& job, bool now, bool is_read) {
     wake();
 }
 
+void job_host::kill_for(hosted_job& job, const std::string& cause) {
+    job.add_filtered({happening::what::error_output, 0, 0, "peerd: " + cause + "\n"});
+    end(job, true, true);
+}
+
 void job_host::abandon(hosted_job& job) {
     job.m_is_abandoned = true;
     end(job, false, true);

@@ -169,6 +169,8 @@ public:
     std::vector<std::shared_ptr<hosted_job>> jobs() const;
     /// Asks its processes to end, then kills them. `is_read`: somebody still wants to know what happens.
     void end(hosted_job& job, bool now, bool is_read);
+    /// Kills its processes, and adds the cause to their error output.
+    void kill_for(hosted_job& job, const std::string& cause);
     /// Ends a job whose client has gone. It fails, however its main process exits.
     void abandon(hosted_job& job);
     /// Passes a signal on to the program of each of its processes.

@@ -12,6 +12,7 @@ namespace peerd {
 namespace loss_kind {
 inline constexpr const char* failed_commit = "failed_commit";
 inline constexpr const char* replaced_file = "replaced_file";
+inline constexpr const char* unseen_commit = "unseen_commit";  ///< an app that may write the same files goes on without it
 inline constexpr const char* dropped_output = "dropped_output";
 inline constexpr const char* unconfirmed = "unconfirmed";  ///< a daemon has not said whether its last commit has succeeded
 }  // namespace loss_kind

@@ -46,6 +46,8 @@ public:
     /// `base_of` is as for volume_upload.
     folder_tracker(place where, base_finder base_of);
 
+    const place& where() const noexcept { return m_place; }
+
     /// Takes the present files as unchanged. The layer must outlive this. @{
     void begin_with_copy();
     void begin_with_layer(const volumes::file_set& layer) { m_layer = &layer; }

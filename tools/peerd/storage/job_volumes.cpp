@@ -24,20 +24,6 @@ using namespace std::chrono_literals;
 constexpr std::uint64_t default_commit_seconds = 5;
 constexpr std::size_t max_kept_results = 1000;
 
-/// Waits a while for a daemon that is away, so that the job does not use up its requeues at once.
-covey::task<storage_site> locate_patiently(std::string name, bool creates, const mounted_volume::logger* tell_cause) {
-    bool has_told = false;
-    for (const std::chrono::milliseconds give_up = steady_ms() + 10s;;) {
-        try {
-            co_return co_await locate_volume(name, creates);
-        } catch (const covey::error& e) {
-            if (e.code() != covey::errc::unreachable || steady_ms() >= give_up) throw;
-            if (!std::exchange(has_told, true)) (*tell_cause)(words_of(e));
-        }
-        co_await covey::schedule_after(500ms);
-    }
-}
-
 /// Replicas and batches write side by side, so none fences another off as a start of the same job.
 bool has_fellow_writers(const job_spec& spec) { return is_replica_id(spec.id) || is_batch_id(spec.id); }
 
@@ -51,6 +37,36 @@ void resolve_home(volume_mount& mount, const std::string& home, std::span<const 
 }
 
 }  // namespace
+
+job_volumes::job_volumes(job_service& jobs, job_host& host, own_storage& storage)
+    : m_jobs(jobs),
+      m_host(host),
+      m_storage(storage),
+      m_cache(jobs.options().directory + "/volume-cache"),
+      m_kept(host.programs().directory() + "/kept"),
+      m_left(keep_left_folders(records_folder(), host.programs().workspaces(), m_kept)) {}
+
+covey::task<storage_site> job_volumes::locate_patiently(std::string name, bool creates, const mounted_volume::logger* tell_cause) {
+    bool has_told = false;
+    for (const std::chrono::milliseconds give_up = steady_ms() + 10s;;) {
+        try {
+            co_return co_await locate_volume(name, creates);
+        } catch (const covey::error& e) {
+            if (e.code() != covey::errc::unreachable || steady_ms() >= give_up) throw;
+            if (!std::exchange(has_told, true)) (*tell_cause)(words_of(e));
+        }
+        co_await covey::schedule_after(500ms);
+    }
+}
+
+volumes::volume_store job_volumes::open_volume(const storage_site& site, const std::string& name, volumes::volume_writer writer) {
+    record_store& records = m_jobs.records();
+    const covey::storage::store storage(
+        site.daemon == records.id() ? m_storage.backend() : std::make_shared<remote_storage>(records.self(), site.daemon, site.name));
+    volumes::volume_store store(storage.sub(volume_folder(name)), std::move(writer));
+    store.prefer_first_format(find_daemon_of_first_format(records.daemons()).has_value());
+    return store;
+}
 
 job_volumes::share::share(job_volumes& owner, covey::scope& tasks, const job_spec& spec, const job_order& order, std::uint64_t token)
     : m_owner(owner),
@@ -73,6 +89,7 @@ covey::task<void> job_volumes::share::mount(const job_spec& spec, launch_options
     m_early_log = launch.log;
     std::vector<volume_mount> mounts = m_mounts;
     std::vector<std::string> folders;
+    std::string stable_path;
     const std::function<void()> make = [&] {
         program_store& programs = m_owner.m_host.programs();
         fill_spare_file(m_owner.spare_file());
@@ -83,11 +100,15 @@ covey::task<void> job_volumes::share::mount(const job_spec& spec, launch_options
         }
         for (const auto& each : spec.settings.outputs) m_workspace->keep(programs, each.first);
         m_folder = m_workspace->path();
+        if (!is_batch_id(spec.id)) stable_path = find_stable_path(*m_workspace, mounts);
     };
     co_await covey::blocking(make);
     co_await fetch_all(spec, std::move(mounts));
     const mounted_volume::logger to_log = [this](const std::string& line) { log(line); };
-    m_placed = co_await place_volumes(&m_volumes, folders, m_workspace.get(), &m_owner.m_cache, launch.other_user, to_log);
+    m_placed = co_await place_volumes(&m_volumes, folders, m_workspace.get(), &m_owner.m_cache, launch.other_user, stable_path, to_log);
+    m_workspace->show_at(m_placed.plan.second_path);
+    const std::function<void()> record = [this] { keep_records(); };
+    co_await covey::blocking(record);
     if (!spec.settings.outputs.empty()) co_await add_outputs(spec);
     launch.within = m_placed.mounts;
     launch.folder = m_workspace;
@@ -95,20 +116,80 @@ covey::task<void> job_volumes::share::mount(const job_spec& spec, launch_options
     m_early_log = nullptr;
 }
 
+void job_volumes::share::keep_records() {
+    mount_facts facts;
+    facts.job = m_result->job;
+    facts.workspace = std::filesystem::path(m_folder).filename();
+    for (const auto& [folder, layers] : m_placed.plan.overlays) {
+        const auto shows_it = [&source = folder](const auto& each) { return each.second == source; };
+        if (std::ranges::none_of(m_placed.plan.read_only, shows_it)) facts.overlays[folder.substr(m_folder.size() + 1)] = layers;
+    }
+    facts.privilege = m_placed.privilege;
+    facts.boot = boot_of_machine();
+    facts.began_ns = wall_clock_ms() * 1'000'000;
+    facts.may_commit = !m_commits_jointly;
+    int count = 0;
+    for (mounted_volume& each : m_volumes) {
+        if (each.tracker() != nullptr)
+            each.keep_record(m_owner.records_folder() + "/" + facts.workspace + "-" + std::to_string(++count), facts);
+    }
+}
+
+/// Brings the stores to versions that no joint commit has reached only in part, and fetches those.
+covey::task<void> job_volumes::share::fetch_together() {
+    constexpr int max_rounds = 5;
+    std::vector<volumes::volume_store*> written;
+    for (mounted_volume& each : m_volumes) {
+        if (!each.how().is_read_only) written.push_back(&each.store());
+    }
+    bool has_moved = m_volumes.size() > 1;
+    for (int round = 0; has_moved && round < max_rounds; ++round) {
+        std::vector<std::string> incomplete;
+        if (written.size() > 1) incomplete = co_await volumes::complete_joint_commits(written);
+        for (const std::string& each : incomplete) {
+            const std::string cause = "a commit to several volumes was interrupted, and its part for " + each +
+                                      " is lost, because that has been changed or pruned since";
+            m_result->add_loss(loss_kind::failed_commit, cause);
+            warn(cause);
+        }
+        has_moved = false;
+        for (mounted_volume& each : m_volumes) {
+            const std::uint64_t before = each.store().version();
+            co_await each.store().refresh();
+            has_moved = has_moved || each.store().version() != before;
+        }
+    }
+    for (mounted_volume& each : m_volumes) {
+        if (m_volumes.size() > 1) set_waiting("the volume " + each.how().name);
+        co_await each.fetch(&m_owner.m_cache);
+    }
+}
+
 /// A replica fetches before its predecessor stops, so that requests wait only for what that writes last.
 covey::task<void> job_volumes::share::fetch_all(const job_spec& spec, std::vector<volume_mount> mounts) {
     const bool is_replica = is_replica_id(spec.id);
+    const bool is_restart = m_leads && !spec.settings.history.daemons.empty();
+    std::set<std::string> names;
+    for (const volume_mount& each : mounts) names.insert(each.name);
+    if (!names.empty()) co_await m_owner.recover(names);
     if (is_replica && !m_replica.is_sole) co_await commit_other_replicas();
     try {
         for (const volume_mount& each : mounts) {
             co_await add_volume(m_volumes, each, spec);
-            co_await m_volumes.back().fetch(&m_owner.m_cache, m_writer, m_leads && !spec.settings.history.daemons.empty());
+            co_await m_volumes.back().open(is_restart);
         }
+        co_await fetch_together();
     } catch (const covey::error& e) {
         if (e.code() == covey::errc::unreachable) log("a volume is out of reach, so this start is given up: " + words_of(e));
         throw;
     }
     if (is_replica && m_has_main) co_await take_over();
+    for (mounted_volume& each : m_volumes) {
+        const bool has_state = m_replica.is_sole && each.store().latest().own_writes.contains(m_writer);
+        if (each.how().is_read_only || !(is_restart || has_state)) continue;
+        std::string line = co_await each.describe_start();
+        log(std::move(line));
+    }
 }
 
 covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, const volume_mount& how, const job_spec& spec) {
@@ -122,15 +203,13 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
     record_store& records = m_owner.m_jobs.records();
     const bool is_own = site.daemon == records.id();
     set_waiting("the volume " + how.name + (is_own ? "" : " from daemon " + site.name));
-    const covey::storage::store storage(is_own ? m_owner.m_storage.backend()
-                                               : std::make_shared<remote_storage>(records.self(), site.daemon, site.name));
     const bool is_replica = is_replica_id(spec.id), has_old_daemon = find_daemon_of_first_format(records.daemons()).has_value();
     // The next build may keep a version although this one does not, and must find the app's writes all the same.
     const bool has_own_writes = how.version || (is_replica && !has_old_daemon);
-    volumes::volume_store store(storage.sub(volume_folder(how.name)),
-                                {m_replica.is_sole ? m_writer : journal_name(spec), m_replica.is_sole ? m_token : m_result->token,
-                                 has_own_writes ? m_writer : "", is_replica ? m_writer : "job " + array_of_batch(spec.id)});
-    store.prefer_first_format(has_old_daemon);
+    volumes::volume_store store =
+        m_owner.open_volume(site, how.name,
+                            {m_replica.is_sole ? m_writer : journal_name(spec), m_replica.is_sole ? m_token : m_result->token,
+                             has_own_writes ? m_writer : "", is_replica ? m_writer : "job " + array_of_batch(spec.id)});
     mounted_volume::surroundings around{[this](const std::string& line) { log(line); },
                                         [this](const std::string& line) {
                                             m_result->add_loss(loss_kind::replaced_file, line);
@@ -138,7 +217,11 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
                                         },
                                         {},
                                         is_own && m_owner.m_storage.is_directory() ? m_owner.m_storage.location() : "",
-                                        m_replica.is_sole ? m_writer : ""};
+                                        m_replica.is_sole ? m_writer : "",
+                                        m_writer,
+                                        {},
+                                        !m_commits_jointly};
+    if (m_replica.is_sole) around.alert = [this](const std::string& line) { warn(line); };
     if (!has_old_daemon) around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
     mounted_volume& added = to.emplace_back(how, std::move(store), std::move(around));
     if (m_replica.is_sole)
@@ -162,14 +245,15 @@ covey::task<void> job_volumes::share::add_outputs(const job_spec& spec) {
             return each.first == "." || (path + "/").starts_with(each.first + "/") || each.first.starts_with(path + "/");
         });
     };
-    for (mounted_volume& each : m_outputs)
-        each.track({m_placed.top_as_seen(), "work", "", wants}, m_workspace->has_fixed_path() ? "" : m_workspace->path() + "/work");
+    std::vector<std::string> paths;
+    if (!m_workspace->has_fixed_path()) paths.push_back(m_workspace->path() + "/work");
+    if (!m_placed.plan.second_path.empty()) paths.push_back(m_placed.plan.second_path + "/work");
+    for (mounted_volume& each : m_outputs) each.track({m_placed.top_as_seen(), "work", "", wants}, paths);
 }
 
 void job_volumes::share::start(const std::shared_ptr<hosted_job>& processes) {
     m_result->processes = processes;
     m_result->source = weak_from_this();
-    m_started_ms = wall_clock_ms();
     note_commit({}, steady_ms());
     {
         const std::lock_guard lock(m_owner.m_mutex);
@@ -320,6 +404,9 @@ covey::task<void> job_volumes::trim_cache() {
         m_kept.trim();
     };
     co_await covey::blocking(trim);
+    const std::set<std::string> all;
+    co_await recover(all);
+    co_await apply_retentions();
 }
 
 covey::task<void> job_volumes::close() {

@@ -4,9 +4,12 @@
 #include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/storage/kept_files.hpp>
+#include <peerd/storage/left_folders.hpp>
 #include <peerd/storage/storage_access.hpp>
 #include <peerd/storage/tree_cache.hpp>
+#include <peerd/storage/volume_catalog.hpp>
 #include <peerd/storage/volume_control.hpp>
+#include <peerd/storage/volume_retention.hpp>
 #include <peerd/storage/volume_states.hpp>
 
 #include <covey/task/scope.hpp>
@@ -44,12 +47,8 @@ struct release_answer {
 /// Thread-safe.
 class job_volumes {
 public:
-    job_volumes(job_service& jobs, job_host& host, own_storage& storage)
-        : m_jobs(jobs),
-          m_host(host),
-          m_storage(storage),
-          m_cache(jobs.options().directory + "/volume-cache"),
-          m_kept(host.programs().directory() + "/kept") {}
+    /// Keeps the files that the jobs of a killed daemon have left. Blocks.
+    job_volumes(job_service& jobs, job_host& host, own_storage& storage);
 
     /// A launch step: if the job has volumes or outputs, makes its workspace with them, and sets its companion.
     covey::task<void> mount(const job_spec& spec, const job_order& order, launch_options& launch, covey::scope& tasks);
@@ -66,7 +65,10 @@ public:
     const kept_files& kept() const noexcept { return m_kept; }
     /// Returns the size of the largest volume that would fit here now. Blocks.
     std::uint64_t room() { return m_cache.room(); }
+    /// Also commits what a killed daemon has left, and applies the retentions. Call it at the start, and then every minute.
     covey::task<void> trim_cache();
+    /// Prunes the volume if it has versions that the rule does not keep.
+    covey::task<void> apply_retention(std::string name, volume_retention rule);
     /// Frees space if the disk is nearly full, at last by ending the job that fills it. Call it several times a second.
     covey::task<void> guard_disk();
     /// After the processes have ended: waits for their last commits.
@@ -96,12 +98,25 @@ private:
     /// Throws for a start that has found no room: a host_fault if another daemon might have that.
     covey::task<void> refuse_start(const job_spec& spec, no_room cause);
     std::list<std::shared_ptr<result>> results() const;
+    std::string records_folder() const { return m_jobs.options().directory + "/mounted"; }
+    /// Waits a while for a daemon that is away, so that the job does not use up its requeues at once.
+    static covey::task<storage_site> locate_patiently(std::string name, bool creates,
+                                                      const std::function<void(const std::string&)>* tell_cause);
+    volumes::volume_store open_volume(const storage_site& site, const std::string& name, volumes::volume_writer writer);
+    /// Commits the left starts that have one of these volumes, or else leaves them kept. Without any, it tries all.
+    covey::task<void> recover(std::set<std::string> needed);
+    /// Returns false if it may be tried again.
+    covey::task<bool> recover_start(left_start* start, bool is_last_try);
+    covey::task<void> apply_retentions();
 
     job_service& m_jobs;
     job_host& m_host;
     own_storage& m_storage;
     tree_cache m_cache;
     const kept_files m_kept;
+    covey::async_mutex m_recovering;  // guards the next
+    std::vector<left_start> m_left;
+    std::chrono::milliseconds m_next_retention{};  // only trim_cache uses it
     mutable std::mutex m_mutex;                    // guards the lists
     std::list<std::weak_ptr<share>> m_shares;      // also those that have not started
     std::list<std::shared_ptr<result>> m_results;  // of the running shares, and the latest failed ones

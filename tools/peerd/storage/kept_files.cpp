@@ -55,6 +55,8 @@ std::vector<kept_folder> kept_files::list() const {
     return all;
 }
 
+void kept_files::remove(const std::string& id) const { remove_tree(m_directory + "/" + id); }
+
 void kept_files::trim() const {
     constexpr std::int64_t lifetime_s = std::int64_t{30} * 24 * 3600;
     constexpr std::size_t max_folders = 1000;

@@ -41,6 +41,7 @@ public:
     std::vector<kept_folder> list() const;
     /// For a folder that `list` has returned.
     kept_reply apply(kept_operation what, const std::string& id, const std::string& path, std::uint64_t position) const;
+    void remove(const std::string& id) const;
     /// Removes those that are too old or too many.
     void trim() const;
 

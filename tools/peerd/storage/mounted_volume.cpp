@@ -15,6 +15,22 @@
 
 namespace peerd {
 
+namespace {
+
+/// It is thrown once the tracker knows which.
+struct incomplete_commit : std::runtime_error {
+    incomplete_commit() : runtime_error("another keeps changing files that belong with this commit's") {}
+};
+
+}  // namespace
+
+void make_link_relative(volumes::file_entry& entry, const std::string& path, const std::vector<std::string>& temporary_paths) {
+    for (const std::string& each : temporary_paths) {
+        if (!(entry.target + "/").starts_with(each + "/")) continue;
+        entry.target = std::filesystem::path(entry.target).lexically_relative((std::filesystem::path(each) / path).parent_path());
+    }
+}
+
 mounted_volume::mounted_volume(volume_mount how, volumes::volume_store store, surroundings around)
     : m_how(std::move(how)),
       m_around(std::move(around)),
@@ -25,8 +41,11 @@ mounted_volume::mounted_volume(volume_mount how, volumes::volume_store store, su
 
 // ---- Fetching
 
-covey::task<void> mounted_volume::fetch(tree_cache* cache, std::string owner, bool fences) {
-    constexpr int max_attempts = 10;
+volumes::mount_terms mounted_volume::terms() const {
+    return {m_around.owner, m_how.version, m_how.own_writes_since, m_how.is_named, !m_how.is_read_only, m_how.folder};
+}
+
+covey::task<void> mounted_volume::open(bool fences) {
     const volumes::file_changes none;
     co_await m_store.refresh();
     co_await m_store.require_finished();
@@ -40,11 +59,42 @@ covey::task<void> mounted_volume::fetch(tree_cache* cache, std::string owner, bo
     }
     if ((fences && !m_how.is_read_only) || m_store.version() == 0) co_await m_store.commit(&none, true);
     if (is_new && m_store.version() == 1) m_around.log("created the volume " + m_how.name);
+}
+
+covey::task<void> mounted_volume::record_first_start() {
+    if (!volumes::lacks_first_start(m_store.latest(), terms())) co_return;
+    volumes::volume_store plain(m_store.storage(), {.by = m_around.owner});  // without a token, which would fence others off
+    const std::function<void(volumes::manifest&)> record = [&](volumes::manifest& next) {
+        volumes::record_first_start(next, terms(), plain.version() + 1);
+    };
+    co_await plain.amend(&record);
+    co_await m_store.refresh();
+}
+
+covey::task<std::string> mounted_volume::describe_start() const {
+    const std::string line = "it starts from ", volume = " of the volume " + m_how.name;
+    if (!m_follows_latest) co_return line + "version " + std::to_string(m_how.version.value_or(0)) + volume + ", and its own commits";
+    const auto history = co_await volumes::read_history(&m_store, m_store.version(), 16);
+    for (const auto& [number, note] : history) {
+        if (note.changes == 0) continue;
+        const std::int64_t age_s = std::max<std::int64_t>(wall_clock_ms() - note.time_ms, 0) / 1000;
+        co_return (line + "version ")
+            .append(std::to_string(number))
+            .append(volume)
+            .append(", which was committed ")
+            .append(std::to_string(age_s))
+            .append(" s ago");
+    }
+    co_return line + "version " + std::to_string(m_store.version()) + volume + (m_tree ? "" : ", which is empty");
+}
+
+covey::task<void> mounted_volume::fetch(tree_cache* cache) {
+    constexpr int max_attempts = 10;
     for (int attempt = 1; m_fetched_version != m_store.version(); ++attempt) {
         std::exception_ptr failure;
         try {
-            co_await fetch_version(cache, owner);
-            m_fetched_version = m_store.version();
+            co_await fetch_version(cache);
+            m_seen_version = m_fetched_version = m_store.version();
             co_return;
         } catch (const covey::storage::storage_error&) {
             failure = std::current_exception();
@@ -56,9 +106,10 @@ covey::task<void> mounted_volume::fetch(tree_cache* cache, std::string owner, bo
     }
 }
 
-covey::task<void> mounted_volume::fetch_version(tree_cache* cache, std::string owner) {
+covey::task<void> mounted_volume::fetch_version(tree_cache* cache) {
     volumes::file_set files = co_await m_store.files_at(m_how.version.value_or(m_store.version()));
-    if (m_how.version) m_store.latest().add_own_writes(files, owner, m_how.own_writes_since);
+    m_follows_latest = volumes::follows_latest(m_store.latest(), files, terms());
+    if (m_how.version) files = volumes::view_at_start(m_store.latest(), std::move(files), terms());
     m_top_mode = m_store.latest().top_mode();
     if (!m_how.folder.empty()) files = select_folder(files);
     m_tree.reset();
@@ -101,12 +152,25 @@ covey::task<void> mounted_volume::copy_to(std::string folder, tree_cache* cache)
     if (m_how.is_read_only) chmod(folder.c_str(), 0500);
 }
 
-void mounted_volume::track(folder_tracker::place where, std::string temporary_path) {
-    m_temporary_path = std::move(temporary_path);
+void mounted_volume::track(folder_tracker::place where, std::vector<std::string> temporary_paths) {
+    m_temporary_paths = std::move(temporary_paths);
     if (m_top_mode) fchmodat(where.top, where.path.c_str(), *m_top_mode | S_IRWXU, 0);
     const bool is_overlay = !where.upper.empty();
-    folder_tracker& made = m_tracker.emplace(std::move(where), [this](const std::string& path) { return base_of(stored_path_of(path)); });
+    folder_tracker& made =
+        m_tracker.emplace(std::move(where), [this](const std::string& path) { return base_for_change(stored_path_of(path)); });
     if (m_tree) is_overlay ? made.begin_with_layer(m_tree->files) : made.begin_with_copy();
+}
+
+void mounted_volume::keep_record(const std::string& path, mount_facts facts) {
+    facts.volume = m_how.name;
+    facts.folder = m_folder;
+    facts.path = m_tracker.value().where().path;
+    if (m_tree) facts.layer = m_tree->layer;
+    if (m_tree) facts.tree = m_tree->folder;
+    facts.temporary_paths = m_temporary_paths;
+    facts.writer = m_store.writer();
+    facts.version = m_store.version();
+    m_record.emplace(path, facts);
 }
 
 // ---- Paths
@@ -129,35 +193,52 @@ const volumes::file_entry* mounted_volume::base_of(const std::string& path) cons
     return m_tree ? volumes::find_file(m_tree->files, local_path_of(path)) : nullptr;
 }
 
+const volumes::file_entry* mounted_volume::base_for_change(const std::string& path) const {
+    return m_forced.contains(path) ? nullptr : base_of(path);
+}
+
 // ---- Committing
 
 covey::task<std::string> mounted_volume::commit(bool is_last, steps which) {
     constexpr covey::util::backoff pauses{std::chrono::milliseconds(250), std::chrono::seconds(8)};
     // The last commit waits about a minute for a daemon, which may be restarting. S3 has retries of its own.
-    constexpr unsigned max_retries_for_daemon = 12, max_retries_for_storage = 2;
+    constexpr unsigned max_retries_for_daemon = 12, max_retries_for_storage = 2, max_retries_for_files = 4;
     if (!m_tracker) co_return std::string();
     for (unsigned retry = 0;; ++retry) {
         std::string failure;
         unsigned max_retries = 0;
         bool is_full = false;
         try {
-            if (which != steps::publish) co_await stage(is_last);
-            if (which != steps::stage) co_await publish();
+            if (which == steps::stage || which == steps::both || retry != 0) co_await stage(is_last);
+            if (which == steps::check) co_await check();
+            if (which == steps::publish || which == steps::both) co_await publish();
         } catch (const std::exception& e) {
             failure = "cannot commit the volume " + m_how.name + ": " + words_of(e);
             is_full = is_storage_full(e);
-            m_is_fenced = m_is_fenced || dynamic_cast<const covey::durable::fenced*>(&e) != nullptr;
+            m_needs_look = dynamic_cast<const incomplete_commit*>(&e) != nullptr;
+            if (m_needs_look) max_retries = max_retries_for_files;
             if (dynamic_cast<const covey::storage::storage_error*>(&e) != nullptr) max_retries = max_retries_for_storage;
             if (dynamic_cast<const covey::error*>(&e) != nullptr) max_retries = max_retries_for_daemon;
         }
         bool has_freed_space = false;
-        if (is_full || (failure.empty() && !is_last && which != steps::stage && is_storage_short()))
+        if (is_full || (failure.empty() && !is_last && which >= steps::publish && is_storage_short()))
             has_freed_space = co_await drop_earlier_commits();
         if (failure.empty()) co_return failure;
-        if (has_freed_space && retry == 0 && which != steps::publish) continue;
+        if (has_freed_space && retry == 0) continue;
         if (!is_last || retry >= max_retries) co_return failure;
         co_await covey::schedule_after(pauses.at(retry));
     }
+}
+
+std::uint64_t mounted_volume::take_fast_growth() {
+    constexpr std::uint64_t factor = 10;
+    const std::uint64_t stored = m_storing.stored();
+    if (stored < m_next_growth_check) return 0;
+    std::uint64_t size = 0;
+    for (const auto& each : m_store.files()) size += disk_bytes_of(each.second);
+    const bool is_fast = stored / factor >= size;
+    m_next_growth_check = is_fast ? UINT64_MAX : 2 * stored;
+    return is_fast ? stored : 0;
 }
 
 /// Returns true if this job's commits take more space than remains.
@@ -190,11 +271,9 @@ void mounted_volume::prepare(staged_changes& next) {
     if (m_store.keeps_first_format()) next.found.local.erase("");
     volumes::local_changes changes;
     for (auto& [path, change] : next.found.local) {
-        if (change.entry && !m_temporary_path.empty() && (change.entry->target + "/").starts_with(m_temporary_path + "/")) {
-            const std::filesystem::path folder = std::filesystem::path(m_temporary_path + "/" + path).parent_path();
-            change.entry->target = std::filesystem::path(change.entry->target).lexically_relative(folder);
-        }
-        if (change.entry && !m_temporary_path.empty() && ("/" + path).ends_with("/pyvenv.cfg") && m_how.path != ".")
+        if (change.entry && change.entry->kind == volumes::entry_kind::link) make_link_relative(*change.entry, path, m_temporary_paths);
+        look_for_temporary_path(path, change);
+        if (change.entry && !m_temporary_paths.empty() && ("/" + path).ends_with("/pyvenv.cfg") && m_how.path != ".")
             note(path, "belongs to a virtual environment, which works only at one path; give the volume an absolute one");
         const std::string stored = stored_path_of(path);
         if (!stored.empty() && !volumes::is_contained(stored))
@@ -202,7 +281,23 @@ void mounted_volume::prepare(staged_changes& next) {
         changes.emplace_hint(changes.end(), stored, std::move(change));
     }
     for (const auto& [path, why] : next.found.notes) note(path, why);
-    next.upload.emplace(m_store, std::move(changes), [this](const std::string& path) { return base_of(path); }, m_storing);
+    next.upload.emplace(m_store, std::move(changes), [this](const std::string& path) { return base_for_change(path); }, m_storing);
+}
+
+/// An app that has stored its volume's path would look there in vain at its next start.
+void mounted_volume::look_for_temporary_path(const std::string& path, const volumes::local_change& change) {
+    constexpr std::uint64_t max_bytes = 64 << 10;
+    if (!m_around.alert || m_temporary_paths.empty() || m_searches_left == 0 || !change.entry ||
+        change.entry->kind != volumes::entry_kind::file || change.size > max_bytes || path.ends_with("log") || path.ends_with(".pyc"))
+        return;
+    --m_searches_left;
+    const covey::util::descriptor file(::open(change.source.c_str(), O_RDONLY | O_NONBLOCK | O_NOFOLLOW | O_CLOEXEC));
+    covey::storage::bytes data(change.size);
+    if (!file || covey::util::read_all(file.get(), data) < 0 || covey::as_text(data).find(m_temporary_paths[0]) == std::string::npos)
+        return;
+    m_searches_left = 0;
+    m_around.alert(shown_path_of(stored_path_of(path)) + " has the absolute path of the volume " + m_how.name +
+                   ", which is another at each start; give the volume an absolute path, and correct that file");
 }
 
 void mounted_volume::note(const std::string& path, const std::string& what) {
@@ -212,21 +307,35 @@ void mounted_volume::note(const std::string& path, const std::string& what) {
     m_around.log("warning: " + (m_noted.size() <= max_notes ? line : "further files of the volume " + m_how.name + " are not named"));
 }
 
-std::vector<std::string> mounted_volume::find_conflicts(const volumes::file_changes& staged) const {
-    const auto is_lost = [&](const std::string& path, const volumes::file_entry& other) {
-        return other.kind != volumes::entry_kind::folder && !m_doubted.contains(path) && !other.has_contents_of(base_of(path));
-    };
-    const volumes::file_set& files = m_store.files();
-    std::set<std::string> found;
-    for (const auto& [path, entry] : staged) {
-        const volumes::file_entry* const other = volumes::find_file(files, path);
-        if (other != nullptr && is_lost(path, *other) && !other->has_contents_of(entry ? &*entry : nullptr)) found.insert(path);
-        if (!entry || entry->kind == volumes::entry_kind::folder) continue;
-        for (auto below = files.lower_bound(path + '/'); below != files.end() && below->first.starts_with(path + '/'); ++below) {
-            if (is_lost(below->first, below->second)) found.insert(below->first);
-        }
+std::vector<std::string> mounted_volume::inspect_changes(const volumes::file_changes& staged) {
+    if (is_restored()) throw covey::durable::fenced("another version has been restored since this start");
+    const volumes::writer_base base{
+        [this](const std::string& path) { return base_of(path); },
+        [this](const std::string& path) { return !m_doubted.contains(path) && (m_folder.empty() || path.starts_with(m_folder + "/")); }};
+    std::vector<std::string> replaced = volumes::find_replaced_files(m_store.files(), staged, base);
+    const std::set<std::string> missing =
+        volumes::find_missing_paths(m_store.latest(), staged, base, m_how.version ? m_around.creator : "");
+    std::vector<std::string> contested = replaced;
+    contested.insert(contested.end(), missing.begin(), missing.end());
+    if (const std::string objection = m_veto ? m_veto(contested) : ""; !objection.empty()) throw covey::durable::fenced(objection);
+    bool is_complete = true;
+    for (const std::string& path : missing) {
+        if (!m_around.is_alone || !m_forced.insert(path).second) continue;
+        is_complete = false;
+        // A look enters no folder in which nothing has changed.
+        const std::string local = local_path_of(path);
+        for (std::size_t end = 0; end != std::string::npos;) m_tracker.value().doubt(local.substr(0, end = local.find('/', end + 1)));
     }
-    return {found.begin(), found.end()};
+    if (!is_complete) throw incomplete_commit();
+    return replaced;
+}
+
+covey::task<void> mounted_volume::check() {
+    if (!m_staged || staged()->empty()) co_return;
+    co_await m_store.refresh();
+    m_store.require_admission();
+    const std::function<void()> inspect = [this] { inspect_changes(*staged()); };
+    co_await covey::blocking(inspect);
 }
 
 void mounted_volume::tell_conflicts(const std::vector<std::string>& paths) {
@@ -259,8 +368,7 @@ covey::task<void> mounted_volume::publish() {
     std::vector<std::string> conflicts;
     bool may_have_arrived = false;
     const std::function<void()> inspect = [&] {
-        conflicts = find_conflicts(upload.staged());
-        if (const std::string objection = m_veto ? m_veto(conflicts) : ""; !objection.empty()) throw covey::durable::fenced(objection);
+        conflicts = inspect_changes(upload.staged());
         may_have_arrived = true;
     };
     const bool has_changes = !upload.staged().empty();
@@ -278,6 +386,8 @@ covey::task<void> mounted_volume::publish() {
             if (!path.empty()) m_committed.insert_or_assign(path, entry);
             m_doubted.erase(path);
         }
+        m_forced.clear();
+        if (m_record && has_changes) m_record->add_commit(upload.staged(), m_committed);
         if (next->is_last) return;
         m_tracker.value().accept();
         if (has_changes) m_intermediate.insert(m_store.version());

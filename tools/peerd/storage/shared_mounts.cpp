@@ -48,7 +48,7 @@ std::vector<mount_call> plan_mounts(const std::string& top, const shared_mounts&
         if (setxattr(work.c_str(), is_root ? "trusted.covey" : "user.covey", "", 0, 0) != 0) return {};
         std::string options = "lowerdir=";
         for (const std::string& each : layers) options += (&each == layers.data() ? "" : ":") + escaped_for_overlay(each);
-        // The files do not outlast the job, so nothing needs to wait for the disk.
+        // Only commits make the files durable, so nothing needs to wait for the disk.
         options += ",upperdir=" + escaped_for_overlay(folder) + ",workdir=" + escaped_for_overlay(work) + ",volatile,index=off," +
                    (is_root ? "redirect_dir=on,metacopy=off" : "userxattr");
         if (options.size() > max_option_bytes) return {};
@@ -58,6 +58,7 @@ std::vector<mount_call> plan_mounts(const std::string& top, const shared_mounts&
         calls.push_back({source, folder, nullptr, MS_BIND, ""});
         calls.push_back({"", folder, nullptr, MS_BIND | MS_REMOUNT | MS_RDONLY | locked_flags_of(source), ""});
     }
+    if (!mounts.second_path.empty()) calls.push_back({top, mounts.second_path, nullptr, MS_BIND | MS_REC, ""});
     return calls;
 }
 

@@ -9,6 +9,7 @@ struct shared_mounts {
     /// What is written goes to the folder itself, where the daemon finds it.
     std::map<std::string, std::vector<std::string>> overlays;  ///< the layers below each folder
     std::map<std::string, std::string> read_only;              ///< the source of each folder
+    std::string second_path;                                   ///< not empty: a folder at which `top` appears too, with all its mounts
 };
 
 enum class mount_privilege : bool {

@@ -50,12 +50,12 @@ std::string files_of_tree(const std::string& tree, const std::string& prefix) {
     return tree + "/files" + (prefix.empty() ? "" : "/" + prefix);
 }
 
+}  // namespace
+
 std::string boot_of_machine() {
     const std::string id = covey::util::read_kernel_file("/proc/sys/kernel/random/boot_id");
     return id.empty() ? covey::util::to_hex(random_id()) : id.substr(0, id.find('\n'));
 }
-
-}  // namespace
 
 struct tree_cache::build {
     volumes::file_set files;

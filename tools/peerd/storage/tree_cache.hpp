@@ -20,6 +20,8 @@ struct cached_tree {
     std::uint64_t bytes = 0;
 };
 
+/// Returns a text that changes when the machine restarts.
+std::string boot_of_machine();
 /// Returns about the space that the entry takes on a disk.
 std::uint64_t disk_bytes_of(const volumes::file_entry& entry);
 

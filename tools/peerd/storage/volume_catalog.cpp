@@ -217,6 +217,13 @@ covey::task<storage_site> locate_volume(std::string name, bool creates) {
     throw covey::error(covey::errc::unreachable, "the record store did not confirm the volume " + name + "; try again");
 }
 
+covey::task<std::vector<std::string>> find_running_users(std::string name) {
+    const std::vector<storage_site> sites = co_await ask_all_sites(std::move(name));
+    std::vector<std::string> users;
+    for (const storage_site& each : sites) users.insert(users.end(), each.users.begin(), each.users.end());
+    co_return users;
+}
+
 covey::task<std::vector<storage_site>> survey_storage(covey::context& ctx) {
     const caller who = require_submitter(ctx);
     auto& records = state_service<record_store>();
@@ -296,7 +303,10 @@ covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id
     const bool forgets = stored.version != 0 && (daemon == 0 || decode_volume_home(stored.value).daemon == daemon);
     record_changes changes;
     if (forgets) changes[key] = std::nullopt;
-    if (forgets || (daemon != 0 && stored.version == 0)) changes[share_key(shared_kind::volume, name)] = std::nullopt;
+    if (forgets || (daemon != 0 && stored.version == 0)) {
+        changes[share_key(shared_kind::volume, name)] = std::nullopt;
+        changes[std::string(retention_records) + name] = std::nullopt;
+    }
     if (!changes.empty()) co_await overwrite_records(records, changes);
     if (forgets && daemon == 0) audit(who, "volume forget", name);
     co_return forgets;

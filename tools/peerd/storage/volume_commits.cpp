@@ -2,8 +2,10 @@
 #include <peerd/storage/volume_share.hpp>
 
 #include <peerd/common/observer.hpp>
+#include <peerd/common/text.hpp>
 #include <peerd/hosting/job_freezer.hpp>
 #include <peerd/jobs/job_ranks.hpp>
+#include <peerd/storage/volume_apps.hpp>
 #include <peerd/storage/volume_moment.hpp>
 
 #include <covey/call/expose.hpp>
@@ -54,6 +56,7 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
             first_failure = "what the ranks wrote since their last joint commit is discarded: " + obstacle;
             self->log(first_failure);
         }
+        co_await self->tell_of_others();
         const std::string output_failure = co_await self->commit_outputs();
         if (first_failure.empty()) first_failure = output_failure;
         if (self->m_leads && !self->m_is_alone && !self->m_commits_jointly) co_await self->finish_other_shares();
@@ -97,8 +100,9 @@ covey::task<void> job_volumes::share::commit_while_running() {
             if (e.code() != covey::errc::timed_out) throw;
         }
         co_await commit_once();
+        co_await tell_of_others();
         co_await record_losses();
-        if (m_replica.is_sole) co_await retire_if_outdated();
+        if (is_replica_id(m_result->job)) co_await retire_if_outdated();
     }
 }
 
@@ -133,19 +137,86 @@ void job_volumes::share::note_commit(const std::string& failure, time began) {
 
 /// Returns the first failure.
 covey::task<std::string> job_volumes::share::commit_all(mounted_volume::steps which, bool is_last) {
+    constexpr int max_looks = 3;
     const auto alone = co_await m_committing.lock();
-    std::string first_failure;
-    if (!is_last && which != mounted_volume::steps::publish) first_failure = co_await take_all();
-    if (first_failure.empty()) first_failure = co_await check_still_assigned(is_last);
-    if (!first_failure.empty()) co_return first_failure;
-    const bool has_old_daemon = find_daemon_of_first_format(m_owner.m_jobs.records().daemons()).has_value();
-    for (mounted_volume& each : m_volumes) {
-        each.store().prefer_first_format(has_old_daemon);
-        covey::task<std::string> committing = is_last ? commit_last(each) : each.commit(false, which);
-        const std::string failure = co_await std::move(committing);
-        if (first_failure.empty()) first_failure = failure;
+    for (int look = 1;; ++look) {
+        std::string failure;
+        if (!is_last && which != mounted_volume::steps::publish) failure = co_await take_all();
+        if (failure.empty()) failure = co_await check_still_assigned(is_last);
+        if (!failure.empty()) co_return failure;
+        const bool has_old_daemon = find_daemon_of_first_format(m_owner.m_jobs.records().daemons()).has_value();
+        for (mounted_volume& each : m_volumes) each.store().prefer_first_format(has_old_daemon);
+        failure = co_await commit_together(which, is_last);
+        bool needs_look = false;
+        for (mounted_volume& each : m_volumes) needs_look = each.take_need_for_look() || needs_look;
+        if (failure.empty() || !needs_look || is_last || look == max_looks) co_return failure;
     }
-    co_return first_failure;
+}
+
+/// No volume is published unless all can be. Returns the first failure.
+covey::task<std::string> job_volumes::share::commit_together(mounted_volume::steps which, bool is_last) {
+    using steps = mounted_volume::steps;
+    std::vector<mounted_volume*> all;
+    for (mounted_volume& each : m_volumes) {
+        if (each.tracker() != nullptr) all.push_back(&each);
+    }
+    if (all.size() == 1 && is_last) co_return co_await commit_last(*all[0]);
+    if (all.size() == 1) co_return co_await all[0]->commit(false, which);
+    if (is_last) co_await free_spare_file();
+    std::string failure;
+    for (std::size_t i = 0; which != steps::publish && failure.empty() && i < all.size(); ++i)
+        failure = co_await all[i]->commit(is_last, steps::stage);
+    if (which == steps::stage) co_return failure;
+    std::vector<volumes::joint_commits::part> parts;
+    for (std::size_t i = 0; failure.empty() && i < all.size(); ++i) {
+        failure = co_await all[i]->commit(is_last, steps::check);
+        if (all[i]->is_staged()) parts.push_back({&all[i]->store(), all[i]->staged()});
+    }
+    try {
+        if (failure.empty()) co_await m_joint.announce(parts);
+    } catch (const std::exception& e) {
+        failure = "cannot commit the volumes: " + words_of(e);
+    }
+    std::size_t published = 0;
+    while (failure.empty() && published < all.size()) {
+        failure = co_await all[published]->commit(is_last, steps::publish);
+        if (failure.empty()) ++published;
+    }
+    if (failure.empty()) co_await m_joint.finish();
+    for (std::size_t i = published; i < all.size(); ++i) {
+        const bool is_unchanged = all[i]->is_staged() && all[i]->staged()->empty();
+        all[i]->unstage();
+        if (is_last && !is_unchanged) failure = co_await keep_files(all[i], failure);
+    }
+    if (is_last && !failure.empty()) log(failure);
+    co_return failure;
+}
+
+/// Tells a job of the apps that go on without its commits: after its first, and at its end. Also tells of a history that grows fast.
+covey::task<void> job_volumes::share::tell_of_others() {
+    const auto alone = co_await m_committing.lock();
+    for (mounted_volume& each : m_volumes) {
+        if (each.committed().empty() || !m_owner.m_jobs.records().status().leader) continue;
+        const std::string& name = each.how().name;
+        try {
+            if (const std::uint64_t stored = each.take_fast_growth(); stored != 0) {
+                const std::optional<volume_retention> retention = co_await read_retention(name);
+                if (!retention)
+                    warn("the versions of the volume " + name + " have taken " + bytes_text(stored) +
+                         " of storage since this start; limit them with: peerd volume retain " + without_owner(name) + " --for 1h");
+            }
+            if (is_replica_id(m_result->job) || !(m_compared.insert(&each).second || m_has_ended.is_set())) continue;
+            const std::vector<volume_app> apps = co_await read_volume_apps(name, owner_in(m_result->job));
+            const std::vector<unseen_commit> found = co_await find_unseen_commits(&each.store(), &apps, &each.committed());
+            for (const unseen_commit& one : found) {
+                if (!m_told.insert(one.text).second) continue;
+                if (one.is_warning) m_result->add_loss(loss_kind::unseen_commit, one.text);
+                log((one.is_warning ? "warning: " : "") + one.text);
+            }
+        } catch (const std::exception& e) {
+            log("warning: cannot tell whether an app uses the volume " + name + " too: " + words_of(e));
+        }
+    }
 }
 
 /// Takes all volumes at the same moment. Returns why that has failed, or an empty text.
@@ -179,27 +250,38 @@ covey::task<std::string> job_volumes::share::take_all() {
     co_return failure;
 }
 
-/// Keeps the files if it fails, unless a later start of the job has gone on from an earlier commit.
-covey::task<std::string> job_volumes::share::commit_last(mounted_volume& volume) {
+covey::task<void> job_volumes::share::free_spare_file() {
     const std::function<void()> free_spare = [this] {
         const std::optional<disk_space> disk = measure_disk(m_owner.spare_file());
         if (disk && disk->free < disk->floor_for_logs()) shrink_spare_file(m_owner.spare_file(), UINT64_MAX);
     };
     co_await covey::blocking(free_spare);
-    std::string failure = co_await volume.commit(true);
+}
+
+/// Returns the failure, with where the files are.
+covey::task<std::string> job_volumes::share::keep_files(mounted_volume* volume, std::string failure) {
     const std::function<void()> keep = [&] {
-        const auto fill = [&volume](const std::string& folder) {
-            volume.tracker()->keep_in(folder, volume.tree() != nullptr ? volume.tree()->folder : "");
+        const auto fill = [volume](const std::string& folder) {
+            volume->tracker()->keep_in(folder, volume->tree() != nullptr ? volume->tree()->folder : "");
         };
+        const std::string& name = volume->how().name;
+        const std::string files = failure.starts_with("cannot commit the volume " + name + ":") ? "; its files" : "; the files of " + name;
         try {
-            failure +=
-                "; its files are kept, fetch them with: peerd volume kept " + m_owner.m_kept.keep(m_result->job, volume.how().name, fill);
+            failure += files + " are kept, fetch them with: peerd volume kept " + m_owner.m_kept.keep(m_result->job, name, fill);
         } catch (const std::exception& e) {
-            failure += "; its files cannot be kept either: " + words_of(e);
+            failure += files + " cannot be kept either: " + words_of(e);
         }
     };
+    co_await covey::blocking(keep);
+    co_return failure;
+}
+
+/// Keeps the files if it fails.
+covey::task<std::string> job_volumes::share::commit_last(mounted_volume& volume) {
+    co_await free_spare_file();
+    std::string failure = co_await volume.commit(true);
     if (failure.empty()) co_return failure;
-    if (!volume.is_fenced() || is_replica_id(m_result->job)) co_await covey::blocking(keep);
+    failure = co_await keep_files(&volume, failure);
     log(failure);
     co_return failure;
 }
@@ -232,7 +314,7 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
         m_result->add_loss(loss_kind::replaced_file, cause);
     }
     if (own != merged && outputs.has_replaced_files() && !m_outputs.front().has_replaced_files())
-        log("warning: tasks replace each other's files in " + merged + "; only " + own + " has them all");
+        log("tasks replace each other's files in " + merged + "; only " + own + " has them all");
     co_return std::string();
 }
 

@@ -89,9 +89,14 @@ covey::task<void> job_volumes::share::take_over() {
     if (!answer.failure.empty()) warn("this replica may lack the last writes of the one before it: " + answer.failure);
     for (mounted_volume& each : m_volumes) co_await each.store().refresh();
     const bool fences = m_replica.is_sole && (has_written || has_app_written());
+    for (mounted_volume& each : m_volumes) co_await each.open(fences && each.store().latest().token_of(m_writer) != m_token);
+    co_await fetch_together();  // which may publish the last commit of a predecessor
+    bool is_first_start = false;
     for (mounted_volume& each : m_volumes) {
-        co_await each.fetch(&m_owner.m_cache, m_writer, fences && each.store().latest().token_of(m_writer) != m_token);
+        co_await each.record_first_start();
+        is_first_start = is_first_start || each.how().is_named;
     }
+    if (is_first_start) co_await fetch_together();
     m_follows_reader = answer.has_reader && m_replica.is_sole;
 }
 
@@ -217,22 +222,30 @@ covey::task<std::string> job_volumes::share::check_still_assigned(bool is_last) 
 
 std::string job_volumes::share::find_objection(mounted_volume& volume, const std::vector<std::string>& conflicts) {
     if (m_is_replaced) return "this replica was cut off, and has been replaced";
+    if (m_is_state_taken && !conflicts.empty()) return "a job or an upload has changed " + conflicts[0] + " meanwhile";
     return is_outdated(volume) && !conflicts.empty() ? "another replica of this app has written " + conflicts[0] + " meanwhile" : "";
 }
 
 covey::task<void> job_volumes::share::retire_if_outdated() {
     const auto alone = co_await m_committing.lock();
+    std::string cause;
     for (mounted_volume& each : m_volumes) {
         if (each.how().is_read_only || m_is_outdated || m_is_retired) continue;
         try {
             co_await each.store().refresh();
-            is_outdated(each);
+            if (m_replica.is_sole) is_outdated(each);
+            if (m_replica.is_sole && each.is_state_taken()) {
+                m_is_state_taken = true;
+                cause = "a job or an upload has changed its files in the volume " + each.how().name;
+            }
+            if (each.is_restored()) cause = "another version of the volume " + each.how().name + " has been restored";
         } catch (const std::exception&) {
             // A commit reports that.
         }
     }
-    if (!m_is_outdated || m_is_retired || m_has_ended.is_set()) co_return;
-    log("another replica of this app has written to its volume, so this one ends");
+    if (m_is_outdated) cause = "another replica of this app has written to its volume";
+    if (cause.empty() || m_is_retired || m_has_ended.is_set()) co_return;
+    log(cause + ", so this one ends");
     retire();
 }
 

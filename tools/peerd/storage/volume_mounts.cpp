@@ -81,6 +81,14 @@ std::optional<std::string> find_daemon_of_first_format(const std::vector<covey::
     return std::nullopt;
 }
 
+std::optional<std::string> find_daemon_without_rules(const std::vector<covey::member>& members) {
+    for (const covey::member& each : members) {
+        const std::string format(each.label(volume_format_label).value_or("3"));
+        if (each.is_live() && daemon_id_of(each) != 0 && (format == "3" || format == "4")) return each.name();
+    }
+    return std::nullopt;
+}
+
 std::string owner_of_volumes(const job_spec& spec) {
     return is_replica_id(spec.id) ? owner_for_app(app_of_replica(spec.id)) : journal_name(spec);
 }
@@ -93,6 +101,7 @@ std::vector<volume_mount> volume_mounts(const job_settings& settings) {
         if (const auto found = settings.own_writes_since.find(path); found != settings.own_writes_since.end())
             mount.own_writes_since = found->second;
         if (const auto found = settings.volume_folders.find(path); found != settings.volume_folders.end()) mount.folder = found->second;
+        mount.is_named = settings.named_volumes.contains(path);
         check_mount(mount, all);
         all.push_back(mount);
     }

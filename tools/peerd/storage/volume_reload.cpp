@@ -71,6 +71,8 @@ void mounted_volume::finish_reload(folder_update* update) {
     if (update != nullptr) update->apply(adopt);
     volumes::wait_for_next_tick(youngest);
     m_fetched_version = m_store.version();
+    if (!m_how.version) m_seen_version = m_fetched_version;
+    if (m_record && update != nullptr) m_record->add_commit(m_committed, m_committed);
     m_own_versions = 0;
 }
 

@@ -4,6 +4,7 @@
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/volume_sharing.hpp>
 
+#include <covey/durable/detail/joint_commit.hpp>
 #include <covey/task/async_mutex.hpp>
 
 namespace peerd {
@@ -41,12 +42,8 @@ public:
     // In volume_space.cpp.
     /// Frees the copies of its open files, unless a commit uses them. Blocks.
     void drop_copies();
-    struct disk_use {
-        std::uint64_t bytes = 0;  ///< of the files that it has written
-        bool is_writing = false;
-    };
-    /// Blocks.
-    disk_use measure() const;
+    /// Returns its workspace if those are its processes, or an empty text.
+    std::string folder_for(const hosted_job& processes) const;
     void end_for_space(const std::string& cause);
 
 private:
@@ -54,6 +51,9 @@ private:
 
     // In job_volumes.cpp.
     covey::task<void> fetch_all(const job_spec& spec, std::vector<volume_mount> mounts);
+    covey::task<void> fetch_together();
+    /// Blocks.
+    void keep_records();
     covey::task<void> add_volume(std::list<mounted_volume>& to, const volume_mount& how, const job_spec& spec);
     covey::task<void> add_outputs(const job_spec& spec);
     job_roots roots() const;
@@ -68,7 +68,11 @@ private:
     void note_commit(const std::string& failure, time began);
     covey::task<std::string> commit_all(mounted_volume::steps which, bool is_last);
     covey::task<std::string> take_all();
+    covey::task<std::string> commit_together(mounted_volume::steps which, bool is_last);
     covey::task<std::string> commit_last(mounted_volume& volume);
+    covey::task<void> free_spare_file();
+    covey::task<std::string> keep_files(mounted_volume* volume, std::string failure);
+    covey::task<void> tell_of_others();
     covey::task<std::string> commit_outputs();
     covey::task<std::string> agree_on_last_commit();
     covey::task<std::string> ask_shares(rank_commit_step step);
@@ -118,17 +122,20 @@ private:
     // These do not change once it has started.
     std::atomic<bool> m_has_started{false};
     std::string m_folder;  // of the workspace
-    std::int64_t m_started_ms = 0;
     bool m_follows_reader = false;
     std::map<std::string, std::uint64_t> m_output_paths;
     mounted_volume::logger m_early_log;  // until the processes start
 
     std::atomic<bool> m_may_commit_last{false}, m_has_written{false}, m_is_outdated{false}, m_is_retired{false}, m_is_replaced{false};
+    std::atomic<bool> m_is_state_taken{false};  // it ends because another kind of writer has changed its files
     covey::event m_has_ended;
     std::uint64_t m_recorded_loss = 0;  // the id of the latest; only `run` uses it
     covey::async_mutex m_round;         // keeps the steps of two joint commits apart
 
-    covey::async_mutex m_committing;  // guards the next four once they are mounted
+    covey::async_mutex m_committing;  // guards the next seven once they are mounted
+    volumes::joint_commits m_joint;
+    std::set<std::string> m_told;                // by tell_of_others
+    std::set<const mounted_volume*> m_compared;  // with the apps, while the job runs
     std::shared_ptr<workspace> m_workspace;
     placed_volumes m_placed;
     std::list<mounted_volume> m_volumes, m_outputs;  // the second has at most one, or two in a batch

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include <sys/stat.h>
 #include <unistd.h>
 
 namespace peerd {
@@ -50,8 +51,23 @@ shared_mounts plan_sharing(const std::list<mounted_volume>& all, const std::vect
 
 }  // namespace
 
+/// Only root can mount without a user namespace, in which setuid programs would not work.
+std::string find_stable_path(const workspace& in, std::span<const volume_mount> mounts) {
+    std::string path = "/run/covey-job";
+    const auto is_relative_disk = [](const volume_mount& each) { return !each.is_read_only && !each.path.starts_with('/'); };
+    const auto hides_it = [&path](const volume_mount& each) { return (path + "/").starts_with(each.path + "/"); };
+    if (geteuid() != 0 || in.has_fixed_path() || in.path().starts_with(path) || std::ranges::none_of(mounts, is_relative_disk) ||
+        std::ranges::any_of(mounts, hides_it))
+        return {};
+    if (mkdir(path.c_str(), 0755) != 0 && covey::detail::images::type_of(path) != S_IFDIR) return {};
+    // A program may drop its privileges. Others still cannot enter the folder around the workspace.
+    for (const std::string& each : {in.path(), in.path() + "/work"}) chmod(each.c_str(), 0755);
+    return path;
+}
+
 covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::vector<std::string> folders, const workspace* in,
-                                          tree_cache* cache, std::uint32_t other_user, mounted_volume::logger log) {
+                                          tree_cache* cache, std::uint32_t other_user, std::string stable_path,
+                                          mounted_volume::logger log) {
     const std::string& top = in->path();
     placed_volumes placed;
     mount_privilege how = mount_privilege::root;
@@ -67,8 +83,9 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
         for (const mount_privilege each : {mount_privilege::root, mount_privilege::user}) {
             std::map<std::string, std::string> tried;
             for (const bool wants_inlets : {true, false}) {
-                const shared_mounts mounts = plan_sharing(*all, folders, top, how = each, has_inlets = wants_inlets);
-                if (mounts.overlays.empty() && mounts.read_only.empty()) return;
+                shared_mounts& mounts = placed.plan = plan_sharing(*all, folders, top, how = each, has_inlets = wants_inlets);
+                if (each == mount_privilege::root) mounts.second_path = stable_path;
+                if (mounts.overlays.empty() && mounts.read_only.empty() && mounts.second_path.empty()) return;
                 if (std::exchange(tried, mounts.read_only) == mounts.read_only && !wants_inlets) break;
                 for (const auto& shown : mounts.read_only) launching::give_folder(shown.second, other_user);
                 placed.mounts = make_mount_namespace(top, mounts, how);
@@ -77,11 +94,19 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
         }
         is_refused = true;
     };
+    const std::function<void()> mount_without_overlays = [&] {
+        placed.plan = {{}, {}, stable_path};
+        placed.mounts = make_mount_namespace(top, placed.plan, mount_privilege::root);
+    };
     co_await covey::blocking(mount);
+    const bool may_be_shared = placed.mounts != nullptr;
+    placed.privilege = how;
+    if (!placed.mounts && !stable_path.empty()) co_await covey::blocking(mount_without_overlays);
+    if (!placed.mounts) placed.plan = {};
     auto next = folders.begin();
     for (mounted_volume& each : *all) {
         const std::string& folder = *next++;
-        const bool is_shared = placed.mounts && may_share(each, how);
+        const bool is_shared = may_be_shared && may_share(each, how);
         if (!is_shared && each.tree() != nullptr) co_await each.copy_to(folder, cache);
         const std::function<void()> track = [&] {
             if (!is_shared && other_user != 0 && lchown(folder.c_str(), 0, 0) == 0)
@@ -100,8 +125,10 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
                 each.set_inlet({placed.top_as_seen(), inlet_for(next - folders.begin())});
             }
             if (each.how().is_read_only) return;
-            each.track({placed.top_as_seen(), folder.substr(top.size() + 1), is_shared ? top : ""},
-                       is_temporary ? std::filesystem::canonical(folder).string() : "");
+            std::vector<std::string> paths;
+            if (is_temporary) paths.push_back(std::filesystem::canonical(folder));
+            if (is_temporary && !placed.plan.second_path.empty()) paths.push_back(placed.plan.second_path + folder.substr(top.size()));
+            each.track({placed.top_as_seen(), folder.substr(top.size() + 1), is_shared ? top : ""}, std::move(paths));
         };
         co_await covey::blocking(track);
     }

@@ -51,27 +51,56 @@ void job_volumes::share::drop_copies() {
     }
 }
 
-job_volumes::share::disk_use job_volumes::share::measure() const {
+std::string job_volumes::share::folder_for(const hosted_job& processes) const {
+    return m_has_started && m_result->processes.lock().get() == &processes ? m_folder : std::string();
+}
+
+namespace {
+
+/// Of the files that a job has written.
+struct job_disk_use {
+    std::uint64_t bytes = 0;
+    std::uint64_t recent_bytes = 0;  ///< of those that it has changed in the last seconds
+};
+
+/// Returns those in which its processes can write.
+std::set<std::string> workspaces_of_job(const hosted_job& job, const std::string& parent) {
+    std::set<std::string> found;
+    for (const running_process& each : job.processes()) {
+        for (const std::string* const path : {&each.plan->base.directory, &each.plan->base.folder, &each.plan->base.temporary}) {
+            if (path->starts_with(parent + "/")) found.insert(path->substr(0, path->find('/', parent.size() + 1)));
+        }
+    }
+    return found;
+}
+
+void add_written_files(const std::string& workspace, std::int64_t started_ms, job_disk_use& used) {
     namespace fs = std::filesystem;
-    constexpr std::int64_t recent_ms = 10'000, coarseness_ms = 1000;
-    disk_use used;
-    if (!m_has_started || roots().is_ending) return used;
-    for (const char* const part : {"/work", "/mounts"}) {
+    constexpr std::int64_t recent_ms = 10'000;
+    for (const char* const part : {"/work", "/mounts", "/tmp", "/home"}) {
         std::error_code failure;
-        for (fs::recursive_directory_iterator at(m_folder + part, fs::directory_options::skip_permission_denied, failure), end; at != end;
+        if (fs::is_symlink(workspace + part, failure)) continue;
+        for (fs::recursive_directory_iterator at(workspace + part, fs::directory_options::skip_permission_denied, failure), end; at != end;
              at.increment(failure)) {
             struct stat status{};
             if (lstat(at->path().c_str(), &status) != 0) continue;
             // A program can set the other times back.
             const std::int64_t changed_ms = status.st_ctim.tv_sec * 1000 + status.st_ctim.tv_nsec / 1'000'000;
             const std::int64_t modified_ms = status.st_mtim.tv_sec * 1000 + status.st_mtim.tv_nsec / 1'000'000;
-            if (changed_ms < m_started_ms && (changed_ms < m_started_ms - coarseness_ms || modified_ms != changed_ms)) continue;
-            used.bytes += static_cast<std::uint64_t>(status.st_blocks) * 512;
-            used.is_writing = used.is_writing || changed_ms > wall_clock_ms() - recent_ms;
+            if (changed_ms < started_ms + 1000 && (changed_ms < started_ms - 1000 || modified_ms != changed_ms)) continue;
+            const std::uint64_t bytes = static_cast<std::uint64_t>(status.st_blocks) * 512;
+            used.bytes += bytes;
+            if (changed_ms > wall_clock_ms() - recent_ms) used.recent_bytes += std::max<std::uint64_t>(bytes, 1);
         }
     }
-    return used;
 }
+
+/// A job that adds little to a small part of the disk is not what fills it.
+bool fills_disk(const job_disk_use& used, const disk_space& disk) {
+    return used.recent_bytes > disk.reserve() / 4 || (used.recent_bytes != 0 && used.bytes > (disk.total - disk.free) / 4);
+}
+
+}  // namespace
 
 void job_volumes::share::end_for_space(const std::string& cause) {
     {
@@ -85,6 +114,8 @@ void job_volumes::share::end_for_space(const std::string& cause) {
 /// A job can fill the disk between two calls. Once it has ended, `commit_last` frees the spare file for the records.
 covey::task<void> job_volumes::guard_disk() {
     const std::vector<std::shared_ptr<share>> all = shares();
+    std::vector<std::shared_ptr<hosted_job>> jobs = m_host.jobs();
+    std::erase_if(jobs, [](const auto& each) { return each->roots().is_ending; });
     const std::function<void()> guard = [&] {
         const auto find_shortage = [this] {
             const std::optional<disk_space> disk = measure_disk(m_host.programs().directory());
@@ -97,19 +128,25 @@ covey::task<void> job_volumes::guard_disk() {
         }
         const std::optional<disk_space> disk = find_shortage();
         if (!disk) return;
-        share* largest = nullptr;
+        std::function<void(const std::string&)> end_largest;
         std::uint64_t max_bytes = disk->reserve() / 4;
-        for (const auto& each : all) {
-            const share::disk_use used = each->measure();
-            if (!used.is_writing || used.bytes <= max_bytes) continue;
-            largest = each.get();
+        for (const std::shared_ptr<hosted_job>& job : jobs) {
+            std::set<std::string> folders = workspaces_of_job(*job, m_host.programs().workspaces());
+            const auto own = std::ranges::find_if(all, [&job](const auto& each) { return !each->folder_for(*job).empty(); });
+            if (own != all.end()) folders.insert((*own)->folder_for(*job));
+            job_disk_use used;
+            for (const std::string& each : folders) add_written_files(each, job->describe().since * 1000, used);
+            if (!fills_disk(used, *disk) || used.bytes <= max_bytes) continue;
             max_bytes = used.bytes;
+            end_largest = [this, job, with = own != all.end() ? *own : nullptr](const std::string& cause) {
+                with ? with->end_for_space(cause) : m_host.kill_for(*job, cause);
+            };
         }
-        if (largest == nullptr) return;
-        largest->end_for_space("it was ended because its files, " + bytes_text(max_bytes) + ", have left only " + bytes_text(disk->free) +
-                               " free on the daemon's disk");
+        if (!end_largest) return;
+        end_largest("it was ended because its files, " + bytes_text(max_bytes) + ", have left only " + bytes_text(disk->free) +
+                    " free on the daemon's disk");
     };
-    if (!all.empty()) co_await covey::blocking(guard);
+    if (!jobs.empty() || !all.empty()) co_await covey::blocking(guard);
 }
 
 }  // namespace peerd

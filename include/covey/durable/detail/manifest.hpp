@@ -108,7 +108,14 @@ struct own_write {
     std::optional<file_entry> entry;
 };
 
-/// The owner whose only write is the volume's own folder. Earlier releases ignore it there.
+/// What one commit has changed.
+struct version_delta {
+    version_note note;
+    volume_writer writer;
+    file_changes changes;
+};
+
+/// The owner whose first write is the volume's own folder. The others are the marks of volume_rules.hpp. Earlier releases ignore them.
 inline constexpr const char* owner_of_top = "/";
 
 enum class version_kind : std::uint8_t { whole = 1, delta, pruned };
@@ -148,6 +155,8 @@ struct manifest {
     static version_kind kind_of(bytes_view stored) noexcept;
     static version_note note_of(bytes_view stored, const std::string& name);
     static manifest decode(bytes_view stored, const std::string& name);
+    /// Only for what `encode_delta` has returned.
+    static version_delta decode_delta(bytes_view stored, const std::string& name);
     void apply_delta(bytes_view stored, const std::string& name, std::uint64_t number);
 };
 

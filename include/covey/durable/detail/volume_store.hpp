@@ -44,6 +44,7 @@ public:
     explicit volume_store(storage::store store, volume_writer writer = {}) : m_store(std::move(store)), m_writer(std::move(writer)) {}
 
     const storage::store& storage() const noexcept { return m_store; }
+    const volume_writer& writer() const noexcept { return m_writer; }
     /// The latest version that was read or written; 0: none. @{
     std::uint64_t version() const noexcept { return m_version; }
     const manifest& latest() const noexcept { return m_latest; }
@@ -71,8 +72,12 @@ public:
     /// prune may remove those chunks: store them again. `inspect` may be null. It runs when `latest()` is the version that the changes
     /// would follow, and may block or throw.
     task<bool> commit(const file_changes* changes, bool always = false, const std::function<void()>* inspect = nullptr);
+    /// Commits a version with the same files, which `edit` gets before it is stored.
+    task<void> amend(const std::function<void(manifest&)>* edit);
     /// Commits a new epoch. `edit` may remove own writes.
     task<void> begin_epoch(const std::function<void(manifest&)>* edit);
+    /// Throws `fenced` if a later start of the writer has committed. It must be refreshed.
+    void require_admission();
     task<void> register_user() const;
 
     /// Returns verified contents. `path` is for messages.

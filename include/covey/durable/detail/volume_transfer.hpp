@@ -68,10 +68,15 @@ public:
     /// Stages again if a prune has come between. `inspect` is as for volume_store::commit.
     task<void> publish(const std::function<void()>* inspect = nullptr);
     const file_changes& staged() const noexcept { return m_staged; }
+    /// Adds a removal to the changes, also after `stage`.
+    void add_removal(const std::string& path) {
+        m_local[path] = {};
+        m_staged[path].reset();
+    }
 
 private:
     volume_store& m_volume;
-    const local_changes m_local;
+    local_changes m_local;
     const std::function<const file_entry*(const std::string&)> m_base_of;
     transfer_progress& m_progress;
     file_changes m_staged;

@@ -1,6 +1,8 @@
 #include <covey/durable/detail/location.hpp>
 #include <covey/durable/detail/support.hpp>
+#include <covey/durable/detail/volume_rules.hpp>
 #include <covey/durable/detail/volume_transfer.hpp>
+#include <covey/durable/error.hpp>
 #include <covey/durable/volume.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/async_mutex.hpp>
@@ -58,18 +60,26 @@ public:
         co_await blocking(look);
         if (!listed.left_out.empty())
             throw error(errc::bad_argument, "cannot commit " + listed.left_out.begin()->first + ": " + listed.left_out.begin()->second);
+        const writer_base base{[&self](const std::string& path) { return find_file(self->m_base, path); },
+                               [](const std::string&) { return true; }};
+        if (!changes.empty()) co_await self->m_store.refresh();
+        const std::set<std::string> forced = self->add_companions(changes, listed, base);
         volume_upload upload(
-            self->m_store, std::move(changes), [&self](const std::string& path) { return find_file(self->m_base, path); },
+            self->m_store, std::move(changes), [&](const std::string& path) { return forced.contains(path) ? nullptr : base.find(path); },
             self->m_progress);
         co_await upload.stage();
-        std::string replaced;
-        const std::function<void()> inspect = [&] { replaced = self->find_replaced(upload.staged()); };
+        std::vector<std::string> replaced;
+        const std::function<void()> inspect = [&] {
+            if (is_restored_after(self->m_store.latest(), self->m_seen_version))
+                throw fenced("cannot commit to the volume " + self->m_name + ": another version has been restored; reload it first");
+            replaced = find_replaced_files(self->m_store.files(), upload.staged(), base);
+        };
         co_await upload.publish(&inspect);
         if (!replaced.empty())
             std::fprintf(
                 stderr,
                 "covey: warning: a commit to the volume %s replaces %s, which another has committed meanwhile; version %s has that\n",
-                self->m_name.c_str(), util::printable(replaced).c_str(), std::to_string(self->m_store.version() - 1).c_str());
+                self->m_name.c_str(), util::printable(replaced[0]).c_str(), std::to_string(self->m_store.version() - 1).c_str());
         for (const auto& [path, entry] : upload.staged()) apply_change(self->m_base, path, entry);
         accept_listing(listed, self->m_stamps);
         co_return self->m_store.version();
@@ -89,14 +99,17 @@ private:
         std::vector<std::string> removed;
     };
 
-    /// Returns the first file of another writer that the changes would replace, or an empty text.
-    std::string find_replaced(const file_changes& changes) const {
-        for (const auto& [path, entry] : changes) {
-            const file_entry* const other = find_file(m_store.files(), path);
-            if (other == nullptr || other->kind == entry_kind::folder) continue;
-            if (!other->has_contents_of(find_file(m_base, path)) && !other->has_contents_of(entry ? &*entry : nullptr)) return path;
+    /// Adds what `find_missing_paths` asks for, and returns that.
+    std::set<std::string> add_companions(local_changes& changes, const folder_listing& listed, const writer_base& base) const {
+        file_changes entries;
+        for (const auto& [path, change] : changes) entries.emplace_hint(entries.end(), path, change.entry);
+        std::set<std::string> missing = find_missing_paths(m_store.latest(), entries, base, "");
+        for (const std::string& path : missing) {
+            const auto own = listed.files.find(path);
+            changes[path] = own != listed.files.end() ? local_change{own->second.entry, (m_path + '/').append(path), own->second.size()}
+                                                      : local_change();
         }
-        return {};
+        return missing;
     }
 
     volume_store store_of(std::string_view name) const {
@@ -196,6 +209,7 @@ private:
         const std::function<void()> note = [&] { note_written(plan, failure == nullptr); };
         if (!plan.written.empty()) co_await blocking(note);
         if (failure) std::rethrow_exception(failure);
+        m_seen_version = m_store.version();
     }
 
     /// What has arrived must not count as a change of this mount, even if the rest has not.
@@ -218,8 +232,9 @@ private:
     util::descriptor m_folder;
     transfer_progress m_progress;
 
-    async_mutex m_busy;  // guards the members below
-    file_set m_base;     // each file as it was last downloaded or committed
+    async_mutex m_busy;                // guards the members below
+    std::uint64_t m_seen_version = 0;  // the latest one at the last update
+    file_set m_base;                   // each file as it was last downloaded or committed
     file_stamps m_stamps;
     volume_store m_store;
 };

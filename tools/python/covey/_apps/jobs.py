@@ -47,7 +47,7 @@ class Job:
         return ended.exit_code
 
     def losses(self) -> list[tuple[str, str]]:
-        """Returns the kind and cause of each loss so far: "failed_commit", "replaced_file", "dropped_output" or "unconfirmed"."""
+        """Returns the kind and cause of each loss so far: "failed_commit", "replaced_file", "unseen_commit", "dropped_output" or "unconfirmed"."""
         return [(each.kind, each.cause) for each in self._cluster().wait_for_job(self.id, "queued").losses]
 
     def commit(self) -> None:

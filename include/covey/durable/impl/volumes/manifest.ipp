@@ -1,4 +1,5 @@
 #include <covey/durable/detail/manifest.hpp>
+#include <covey/durable/detail/volume_rules.hpp>
 
 #include <algorithm>
 #include <filesystem>
@@ -138,6 +139,7 @@ bool manifest::admit(const std::string& job, std::uint64_t token) {
 void manifest::apply(const file_changes& changes, const volume_writer& writer, version_note next_note, std::uint64_t number) {
     admit(writer.job, writer.token);
     note = std::move(next_note);
+    note_effects(*this, changes, writer, number);
     for (const auto& [path, entry] : changes) {
         if (path.empty()) {
             own_writes[owner_of_top]["top"] = {number, entry};

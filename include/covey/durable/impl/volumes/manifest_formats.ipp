@@ -288,6 +288,21 @@ manifest manifest::decode(bytes_view stored, const std::string& name) try {
     throw_corrupt_version(name, e);
 }
 
+version_delta manifest::decode_delta(bytes_view stored, const std::string& name) try {
+    version_reader from(stored);
+    version_delta delta;
+    delta.note = from.note(version_kind::delta);
+    delta.writer = volume_writer{from.text(), from.in.number<std::uint64_t>(), from.text()};
+    for (std::uint64_t count = from.in.varint(); count > 0; --count) {
+        std::string path = from.path();
+        delta.changes.emplace_hint(delta.changes.end(), std::move(path), from.entry());
+    }
+    from.finish();
+    return delta;
+} catch (const error& e) {
+    throw_corrupt_version(name, e);
+}
+
 void manifest::apply_delta(bytes_view stored, const std::string& name, std::uint64_t number) try {
     version_reader from(stored);
     if (!has_third_format(stored)) {
@@ -298,15 +313,8 @@ void manifest::apply_delta(bytes_view stored, const std::string& name, std::uint
         return from.read_first_format_files(files);
     }
     has_first_format = false;
-    version_note next_note = from.note(version_kind::delta);
-    const volume_writer writer{from.text(), from.in.number<std::uint64_t>(), from.text()};
-    file_changes changes;
-    for (std::uint64_t count = from.in.varint(); count > 0; --count) {
-        std::string path = from.path();
-        changes.emplace_hint(changes.end(), std::move(path), from.entry());
-    }
-    from.finish();
-    apply(changes, writer, std::move(next_note), number);
+    version_delta delta = decode_delta(stored, name);
+    apply(delta.changes, delta.writer, std::move(delta.note), number);
 } catch (const error& e) {
     throw_corrupt_version(name, e);
 }

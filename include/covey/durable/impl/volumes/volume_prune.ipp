@@ -23,17 +23,6 @@ task<std::vector<std::uint64_t>> unpruned_versions(const storage::store* store, 
     co_return found;
 }
 
-/// Writes after `known` may be those of an owner that is newer than the pins.
-void forget_own_writes(manifest& latest, const std::vector<volume_pin>& pins, std::uint64_t known) {
-    for (auto& [owner, writes] : latest.own_writes) {
-        if (owner == owner_of_top) continue;
-        std::uint64_t useless = known;
-        for (const volume_pin& each : pins) useless = each.owner == owner ? std::min(useless, each.since) : useless;
-        std::erase_if(writes, [useless](const auto& each) { return each.second.version <= useless; });
-    }
-    std::erase_if(latest.own_writes, [](const auto& each) { return each.second.empty(); });
-}
-
 bool is_chunk_before(const std::string& key, std::uint64_t epoch) {
     const std::size_t end = chunk_key({}).size();
     return key.size() == end || (key.size() > end && key[end] == '-' && std::strtoull(key.c_str() + end + 1, nullptr, 10) < epoch);
@@ -70,8 +59,26 @@ task<std::vector<std::pair<std::uint64_t, version_note>>> read_history(const vol
     co_return found;
 }
 
+task<std::vector<std::uint64_t>> latest_real_versions(const volume_store* volume, std::uint64_t keep, std::int64_t since_ms) {
+    const std::vector<std::uint64_t> numbers = co_await unpruned_versions(&volume->storage(), volume->version(), SIZE_MAX);
+    std::vector<std::uint64_t> found;
+    bool is_recent = since_ms != INT64_MAX;
+    for (const std::uint64_t each : numbers) {
+        if (found.size() >= keep && !is_recent) break;
+        const std::string key = numbered_key(version_prefix, each);
+        const std::optional<storage::bytes> stored = co_await volume->storage().get(key);
+        if (!stored || manifest::kind_of(*stored) == version_kind::pruned) continue;
+        // A version of an earlier format has no note, and counts.
+        const version_note note = manifest::note_of(*stored, key);
+        if (note.time_ms != 0 && note.changes == 0) continue;
+        found.push_back(each);
+        is_recent = is_recent && note.time_ms >= since_ms;
+    }
+    co_return found;
+}
+
 task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const std::function<std::vector<volume_pin>()>* find_pins,
-                                const std::set<std::uint64_t>* only) {
+                                const std::set<std::uint64_t>* only, std::int64_t since_ms) {
     const storage::store& store = volume->storage();
     co_await volume->refresh();
     const std::uint64_t known = volume->version();
@@ -82,11 +89,12 @@ task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const 
     co_await volume->begin_epoch(&forget);
     co_await blocking(ask);
 
-    // Its own version has the same files as the one before, and does not count.
     std::vector<std::uint64_t> dropped = co_await unpruned_versions(&store, volume->version(), SIZE_MAX);
-    std::set<std::uint64_t> kept{volume->version()};
-    for (std::size_t i = 0; i < dropped.size(); ++i) {
-        if (i <= keep || (only != nullptr && !only->contains(dropped[i]))) kept.insert(dropped[i]);
+    const std::vector<std::uint64_t> real = co_await latest_real_versions(volume, keep, since_ms);
+    std::set<std::uint64_t> kept(real.begin(), real.end());
+    kept.insert(volume->version());
+    for (const std::uint64_t each : dropped) {
+        if (only != nullptr && !only->contains(each)) kept.insert(each);
     }
     for (const volume_pin& each : pins) {
         if (each.version != 0 && each.version < volume->version()) kept.insert(each.version);

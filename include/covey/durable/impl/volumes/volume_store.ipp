@@ -199,13 +199,17 @@ task<void> volume_store::wait_for_turn(unsigned attempt) const {
     co_await schedule_after(std::chrono::microseconds(sortable_at(random_bytes(8)) % (std::uint64_t{5000} * attempt)));
 }
 
+void volume_store::require_admission() {
+    if (m_overlapping_token > m_writer.token && m_latest.token_of(m_writer.job) == m_overlapping_token)
+        m_writer.token = m_overlapping_token;
+    if (!m_latest.admits(m_writer.job, m_writer.token))
+        throw fenced("cannot commit to " + m_store.location() + ": a later start of this job has committed");
+}
+
 task<bool> volume_store::commit(const file_changes* changes, bool always, const std::function<void()>* inspect) {
     for (unsigned attempt = 1;; ++attempt) {
         co_await refresh();
-        if (m_overlapping_token > m_writer.token && m_latest.token_of(m_writer.job) == m_overlapping_token)
-            m_writer.token = m_overlapping_token;
-        if (!m_latest.admits(m_writer.job, m_writer.token))
-            throw fenced("cannot commit to " + m_store.location() + ": a later start of this job has committed");
+        require_admission();
         if (changes->empty() && !always) co_return true;
         if (!has_safe_chunks(*changes)) co_return false;
         if (inspect != nullptr) co_await blocking(*inspect);
@@ -216,14 +220,18 @@ task<bool> volume_store::commit(const file_changes* changes, bool always, const 
 }
 
 task<void> volume_store::begin_epoch(const std::function<void(manifest&)>* edit) {
-    const file_changes none;
     const std::function<void(manifest&)> begin = [edit](manifest& next) {
         ++next.epoch;
         (*edit)(next);
     };
+    co_await amend(&begin);
+}
+
+task<void> volume_store::amend(const std::function<void(manifest&)>* edit) {
+    const file_changes none;
     for (unsigned attempt = 1;; ++attempt) {
         co_await refresh();
-        const bool is_published = co_await publish(&none, &begin);
+        const bool is_published = co_await publish(&none, edit);
         if (is_published) co_return;
         co_await wait_for_turn(attempt);
     }

@@ -1,3 +1,4 @@
+#include <covey/durable/detail/file_edits.hpp>
 #include <covey/durable/detail/volume_transfer.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/when_all.hpp>
@@ -20,12 +21,26 @@ class upload_plan {
 public:
     upload_plan(const volume_store& volume, transfer_progress& progress) : m_volume(volume), m_progress(progress) {}
 
+    /// Gives the entry the first pieces of `match_earlier_pieces`.
+    task<void> match_file(const std::string* path, const local_change* change, file_entry* entry) const {
+        const file_entry* const earlier = find_file(m_volume.files(), *path);
+        const edited_file file{
+            change->size,
+            [path, change](std::uint64_t position, std::span<std::byte> to) { read_range({path, change, position, nullptr}, to); },
+            [change](std::uint64_t position, std::uint32_t size) {
+                const util::descriptor opened(::open(change->source.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+                return opened && position + size < change->size && find_data(opened.get(), position) >= position + size;
+            }};
+        entry->pieces = co_await match_earlier_pieces(&m_volume, earlier, &file);
+    }
+
     void add_file(const std::string& path, const local_change& change, file_entry& entry) {
-        const std::vector<std::uint32_t> sizes = sizes_of_pieces(path, change);
+        const std::vector<std::uint32_t> sizes = sizes_of_pieces(path, change, entry);
         entry.pieces.resize(sizes.size());
         const util::descriptor file(sizes.size() > 1 ? ::open(change.source.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1);
         std::uint64_t position = 0, data = 0;
         for (std::size_t i = 0; i < sizes.size(); position += sizes[i++]) {
+            if (entry.pieces[i].contents != digest()) continue;
             entry.pieces[i].size = sizes[i];
             if (file && data <= position) data = find_data(file.get(), position);
             // The last piece is read in any case, which finds a file that has changed.
@@ -91,14 +106,21 @@ private:
 
     /// The end of a growing file keeps each earlier piece that is larger than what follows it. So it has few pieces, and each byte is
     /// stored only a few times.
-    std::vector<std::uint32_t> sizes_of_pieces(const std::string& path, const local_change& change) const {
-        std::vector<std::uint32_t> sizes(change.size / chunk_bytes, chunk_bytes);
-        auto left = static_cast<std::uint32_t>(change.size % chunk_bytes);
-        const bool keeps_pieces = change.state == local_change::source_state::copied && !m_volume.keeps_first_format();
+    std::vector<std::uint32_t> sizes_of_pieces(const std::string& path, const local_change& change, const file_entry& matched) const {
+        std::vector<std::uint32_t> sizes;
+        sizes.reserve(matched.pieces.size());
+        for (const file_piece& each : matched.pieces) sizes.push_back(each.size);
+        const std::uint64_t rest = change.size - matched.size().value();
+        sizes.insert(sizes.end(), rest / chunk_bytes, chunk_bytes);
+        auto left = static_cast<std::uint32_t>(rest % chunk_bytes);
+        const bool keeps_pieces =
+            (change.state == local_change::source_state::copied || !matched.pieces.empty()) && !m_volume.keeps_first_format();
         const file_entry* const earlier = keeps_pieces ? find_file(m_volume.files(), path) : nullptr;
-        while (earlier != nullptr && sizes.size() < earlier->pieces.size()) {
-            const std::uint32_t size = earlier->pieces[sizes.size()].size;
-            if (size > left || size <= left - size) break;
+        std::uint64_t position = 0;
+        for (std::size_t i = 0; earlier != nullptr && i < earlier->pieces.size(); position += earlier->pieces[i++].size) {
+            const std::uint32_t size = earlier->pieces[i].size;
+            if (position < change.size - left) continue;
+            if (position > change.size - left || size > left || size <= left - size) break;
             left -= sizes.emplace_back(size);
         }
         if (left != 0) sizes.push_back(left);
@@ -202,10 +224,30 @@ task<void> volume_upload::stage() {
     if (m_local.empty()) co_return;
     co_await m_volume.refresh();
     upload_plan plan(m_volume, m_progress);
-    const std::function<void()> make_plan = [&] {
+    struct edit {
+        const std::string* path;
+        const local_change* change;
+        file_entry* entry;
+    };
+    std::vector<edit> edits;
+    const std::function<void()> find_edits = [&] {
         for (const auto& [path, change] : m_local) {
             std::optional<file_entry>& entry = m_staged.emplace_hint(m_staged.end(), path, change.entry)->second;
-            if (entry && entry->kind == entry_kind::file) plan.add_file(path, change, *entry);
+            if (entry && entry->kind == entry_kind::file && change.size >= edit_bytes && !m_volume.keeps_first_format() &&
+                m_volume.files().contains(path))
+                edits.push_back({&path, &change, &*entry});
+        }
+    };
+    co_await blocking(find_edits);
+    const std::function<task<void>(std::size_t)> match = [&](std::size_t i) {
+        return plan.match_file(edits[i].path, edits[i].change, edits[i].entry);
+    };
+    co_await run_in_parallel(edits.size(), &match);
+    const std::function<void()> make_plan = [&] {
+        auto change = m_local.begin();
+        for (auto& [path, entry] : m_staged) {
+            const local_change& local = (change++)->second;
+            if (entry && entry->kind == entry_kind::file) plan.add_file(path, local, *entry);
         }
         plan.finish();
     };

@@ -1,0 +1,87 @@
+#include <peerd/storage/volume_apps.hpp>
+
+#include <peerd/apps/stored_formats.hpp>
+#include <peerd/storage/job_volumes.hpp>
+#include <peerd/storage/volume_catalog.hpp>
+
+#include <covey/call/expose.hpp>
+
+namespace peerd {
+
+covey::task<std::vector<volume_app>> read_volume_apps(std::string name, std::string owner) {
+    const std::string prefix(apps_prefix);
+    const record_map records = co_await state_service<record_store>().list(prefix);
+    std::vector<volume_app> apps;
+    for (const auto& [key, stored] : records) {
+        const std::string app = key.substr(prefix.size());
+        if (!owner.empty() && owner_in(app) != owner) continue;
+        const app_version current = decode_app_definition(stored.value).versions.at(0);
+        for (const volume_mount& each : volume_mounts(decode_settings(current.options.extras))) {
+            if (each.name != name || each.is_read_only) continue;
+            apps.push_back({app, owner.empty() ? app : without_owner(app), each.folder, each.version, each.own_writes_since, each.is_named,
+                            current.options.max == 1, false});
+        }
+    }
+    if (apps.empty()) co_return apps;
+    const std::vector<std::string> jobs = co_await find_running_users(std::move(name));
+    for (volume_app& app : apps)
+        app.is_running =
+            std::ranges::any_of(jobs, [&app](const std::string& id) { return is_replica_id(id) && app_of_replica(id) == app.name; });
+    co_return apps;
+}
+
+covey::task<std::vector<volume_app>> find_volume_apps(covey::context& ctx, std::string name) {
+    const caller who = require_submitter(ctx);
+    return read_volume_apps(who.own(name), who.is_user ? who.name : "");
+}
+
+namespace {
+
+/// `view`: what the app's next start gets. Returns an empty text if the changes do not concern it.
+unseen_commit judge_commit_for(const volume_app& app, const volumes::manifest& latest, const volumes::file_set& view,
+                               const volumes::file_changes& changes) {
+    const std::string owner = owner_for_app(app.name), prefix = app.folder.empty() ? "" : app.folder + "/";
+    const bool has_written = latest.own_writes.contains(owner);
+    unseen_commit found;
+    for (const auto& [path, entry] : changes) {
+        if (path.empty() || !path.starts_with(prefix) || (entry && entry->kind == volumes::entry_kind::folder)) continue;
+        const volumes::file_entry *const seen = volumes::find_file(view, path), *const now = volumes::find_file(latest.files, path);
+        if (seen != nullptr && seen->kind == volumes::entry_kind::folder) continue;
+        const std::string subject = "app " + app.shown;
+        if (now != nullptr ? !now->has_contents_of(seen) : seen != nullptr) {
+            found = {subject + " keeps version " + std::to_string(app.version.value_or(0)) + " of the volume, without this change to " +
+                         path + "; deploy it again for that" + (seen != nullptr ? ", and add :ro to its --volume if it only reads" : ""),
+                     seen != nullptr};
+        } else if (app.is_running && app.is_sole && volumes::is_state_of(latest, owner, path)) {
+            found = {subject + " is running, and writes " + path + " too; it gets this change when it restarts" +
+                         (app.version ? ", which it does now," : ",") +
+                         " unless it writes there first, and so replaces it; `peerd app list` then says so",
+                     true};
+        } else if (app.is_running && app.version) {
+            found = {subject + " is running, and gets this change to " + path + " only when it restarts; deploy it again for that",
+                     app.is_sole && !has_written};
+        }
+        if (found.is_warning) break;
+    }
+    return found;
+}
+
+}  // namespace
+
+covey::task<std::vector<unseen_commit>> find_unseen_commits(const volumes::volume_store* volume, const std::vector<volume_app>* apps,
+                                                            const volumes::file_changes* changes) {
+    std::vector<unseen_commit> all;
+    for (const volume_app& app : *apps) {
+        volumes::file_set pinned;
+        if (app.version) pinned = co_await volume->files_at(*app.version);
+        const volumes::mount_terms terms{owner_for_app(app.name), app.version, app.since, app.is_named, true, app.folder};
+        unseen_commit found =
+            judge_commit_for(app, volume->latest(), volumes::view_at_start(volume->latest(), std::move(pinned), terms), *changes);
+        if (!found.text.empty()) all.push_back(std::move(found));
+    }
+    co_return all;
+}
+
+}  // namespace peerd
+
+template struct covey::expose<peerd::find_volume_apps>;

@@ -1,0 +1,71 @@
+// The part of job_volumes that commits what the jobs of this daemon had written when it was killed.
+#include <peerd/storage/volume_share.hpp>
+
+#include <peerd/common/observer.hpp>
+
+#include <covey/sched/blocking.hpp>
+
+#include <cstdio>
+
+namespace peerd {
+
+covey::task<void> job_volumes::recover(std::set<std::string> needed) {
+    const auto is_needed = [&needed](const left_volume& each) { return needed.contains(each.facts.volume); };
+    const auto alone = co_await m_recovering.lock();
+    for (auto at = m_left.begin(); at != m_left.end();) {
+        const bool is_last_try = std::ranges::any_of(*at, is_needed);
+        bool is_settled = false;
+        if (is_last_try || needed.empty()) is_settled = co_await recover_start(&*at, is_last_try);
+        at = is_settled ? m_left.erase(at) : std::next(at);
+    }
+}
+
+covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try) {
+    const std::string job = start->front().facts.job;
+    std::string obstacle;
+    bool has_changes = true;
+    try {
+        const std::function<void()> compare = [&] { has_changes = has_left_changes(*start); };
+        co_await covey::blocking(compare);
+        std::vector<volumes::volume_store> stores;
+        for (std::size_t i = 0; has_changes && obstacle.empty() && i < start->size(); ++i) {
+            const mount_facts& facts = (*start)[i].facts;
+            const mounted_volume::logger silence = [](const std::string&) {};
+            const storage_site site = co_await locate_patiently(facts.volume, false, &silence);
+            if (site.daemon == 0) obstacle = "the volume " + facts.volume + " has been removed";
+            if (site.daemon != 0) stores.push_back(open_volume(site, facts.volume, facts.writer));
+        }
+        if (has_changes && obstacle.empty()) obstacle = co_await commit_left_start(start, &stores);
+    } catch (const std::exception& e) {
+        if (!is_last_try) co_return false;
+        obstacle = words_of(e);
+    }
+    if (obstacle.empty()) {
+        const std::function<void()> remove = [&] {
+            for (const left_volume& each : *start) m_kept.remove(each.kept);
+        };
+        co_await covey::blocking(remove);
+        if (has_changes) std::fprintf(stderr, "job %s: what it had written when this daemon ended is committed\n", job.c_str());
+        co_return true;
+    }
+    const auto ended = std::make_shared<result>();
+    ended->job = ended->last_state.job = job;
+    for (const left_volume& each : *start) {
+        ended->failure = "its daemon has ended before its last writes to the volume " + each.facts.volume + " were committed, and " +
+                         obstacle + "; its files are kept, fetch them with: peerd volume kept " + each.kept;
+        ended->add_loss(loss_kind::failed_commit, ended->failure);
+        std::fprintf(stderr, "job %s: %s\n", job.c_str(), ended->failure.c_str());
+    }
+    ended->last_state.has_ended = true;
+    ended->last_state.failure = ended->failure;
+    ended->done_at = steady_ms();
+    ended->is_done.set();
+    {
+        const std::lock_guard lock(m_mutex);
+        m_results.push_back(ended);
+    }
+    co_await m_jobs.add_losses(job, ended->losses_within(INT64_MAX));
+    co_return true;
+}
+
+}  // namespace peerd
