@@ -87,6 +87,8 @@ class Trial:
         self.daemons[node].kill()
         self.daemons[node] = self.starters[node]()
         job.child.wait(240)
+        until(lambda: stored(self.name), lambda found: found == describe("plain"), pause=0.5)  # the daemon commits what was left
+        until(lambda: not listing("volume", "kept"), pause=0.2)
 
     def upload(self):
         folder, before = f"up{self.dice.randrange(10**9)}", describe("plain")
@@ -110,7 +112,7 @@ class Trial:
         """It goes on after a commit, and is killed or finishes."""
         first, committed = self.step(), describe("plain")
         gates, is_killed = [self.gate(), self.gate()], self.dice.random() < 0.3
-        job = self.submit(node, "1", first, gates[0], str(self.dice.randrange(10**9)) if is_killed else self.step(), *gates[1:1 + is_killed])
+        job = self.submit(node, "1", first, gates[0], self.step(), *gates[1:1 + is_killed])
         until(Path(gates[0] + ".reached").exists, pause=0.02)
         until(lambda: stored(self.name), lambda found: found == committed, pause=0.5)
         if is_killed:
@@ -122,15 +124,12 @@ class Trial:
         assert is_killed or job.child.wait(240) == 0, job.output()
 
     def killed_commit(self, node):
-        before, gate = describe("plain"), self.gate()
+        gate = self.gate()
         job = self.submit(node, "0", self.step(), gate)
         until(Path(gate + ".reached").exists, pause=0.02)
         Path(gate).touch()
         time.sleep(self.dice.random() * 0.06)
         self.kill(node, job)
-        self.seen["commits that a kill has prevented"] += self.check(before, describe("plain")) == before
-        shutil.rmtree("plain")
-        os.rename("fetched", "plain")
 
     def run(self, seed):
         self.name, self.dice = f"seed-{seed}", random.Random(seed)

@@ -62,6 +62,21 @@ def records():
     assert shutil.disk_usage("a").free >= 1 << 20 and peerd("submit", "true") == ""
 
 
+def culprit():
+    """The job that fills the disk is ended, also if it has no volume, and another is not."""
+    small_disk("a", 64)
+    start("a", "--storage", os.path.abspath("storage"), "--cpus", "2")
+    put("v", {"seed": b""})
+    shell(f"head -c 3000000 /dev/urandom > v/checkpoint; until [ -e '{os.getcwd()}/end' ]; do echo step >> v/log; sleep 0.2; done",
+          "-d", "--id", "small", "--volume", "v=v", "--commit-every", "1")
+    until(lambda: "log" in fetch("v"))
+    write_tree("project", {"input": b""})
+    script = f"until [ $(stat -f -c %a .) -lt 1300 ]; do head -c 500000 /dev/zero >> scratch; done; {gate('never')}"
+    assert "have left only" in shell(script, "--working-dir", "project", code=137)
+    Path("end").touch()
+    peerd("wait", "small")
+
+
 def image():
     if not shutil.which("bwrap"):
         skip("it needs bubblewrap")

@@ -17,8 +17,10 @@
 #include <peerd/observe/view_service.hpp>
 #include <peerd/storage/kept_files.hpp>
 #include <peerd/storage/storage_access.hpp>
+#include <peerd/storage/volume_apps.hpp>
 #include <peerd/storage/volume_catalog.hpp>
 #include <peerd/storage/volume_control.hpp>
+#include <peerd/storage/volume_retention.hpp>
 #include <peerd/storage/volume_states.hpp>
 
 #include <covey/call/detail/outgoing.hpp>
@@ -131,6 +133,8 @@ struct probe {
         use("peerd::failed_calls_of_job", failed_calls_of_job, mine);
         use("peerd::find_job", find_job, mine);
         use("peerd::find_volume", find_volume, mine, false);
+        use("peerd::find_volume_apps", find_volume_apps, mine);
+        use("peerd::retain_volume", retain_volume, mine, std::optional<volume_retention>(), true);
         use("peerd::find_volume_pins", find_volume_pins, mine);
         use("peerd::inspect_job", inspect_job, mine);
         use("peerd::list_secret_users", list_secret_users, mine);
