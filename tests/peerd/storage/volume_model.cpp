@@ -178,10 +178,15 @@ private:
             mounts.push_back({std::move(store), who == role::app ? m_builds[0][i] : mount_terms{name}});
             sync_wait(mounts[i].store.refresh());
         }
-        const std::uint64_t before = current(1).version();
+        const std::array before{current(0).version(), current(1).version()};
         if (!sync_wait(complete_joint_commits({&mounts[0].store, &mounts[1].store})).empty()) m_has_pair = false;  // which is reported
-        if (current(1).version() != before) note_version(1);
-        m_seen["completed commits"] += current(1).version() != before ? 1 : 0;
+        for (std::size_t i = 0; i < 2; ++i) {
+            for (std::uint64_t version = before.at(i) + 1; version <= current(i).version(); ++version) {
+                m_real[i][version] = sync_wait(m_volumes[i].files_at(version));
+                require_whole_database(m_real[i][version]);
+                ++m_seen["completed commits"];
+            }
+        }
         for (std::size_t i = 0; i < 2; ++i) fetch(mounts[i], i);
         if (who == role::job && m_has_pair) REQUIRE(text_at(mounts[0].folder, "progress") == text_at(mounts[1].folder, "progress"));
     }
@@ -291,9 +296,8 @@ private:
 
 TEST_CASE("every start sees a state that existed, and every replaced file is named") {
     const char *const one = std::getenv("COVEY_SIM_SEED"), *const many = std::getenv("COVEY_SIM_SEEDS");
-    const std::uint64_t first = one != nullptr ? std::stoull(one) : 0, count = one != nullptr    ? 1
-                                                                               : many != nullptr ? std::stoull(many)
-                                                                                                 : 40;
+    const std::uint64_t first = one != nullptr ? std::stoull(one) : 0;
+    const std::uint64_t count = many != nullptr ? std::stoull(many) : one != nullptr ? 1 : 40;
     std::map<std::string, int> seen;
     for (std::uint64_t seed = first; seed < first + count; ++seed) {
         INFO("COVEY_SIM_SEED=" << seed);
