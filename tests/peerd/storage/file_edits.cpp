@@ -56,7 +56,7 @@ TEST_CASE_METHOD(scene, "a commit of a database stores about the pages that have
         overwrite(0, 100);
         overwrite(dice.below(text.size() - 4096), 4096);
         overwrite(text.size() - 4096, 8192);
-        CHECK(commit() <= 6 * edit_bytes);
+        CHECK(commit() <= std::uint64_t{6} * edit_bytes);
     }
     require_same_file();
     overwrite(0, text.size());

@@ -219,6 +219,10 @@ def path():
     first = shell('cd v; pwd -P | tee "$PWD/settings"', "--volume", "v=v")
     script = 'chown 54321 v; setpriv --reuid=54321 sh -c "cat $(cat v/settings)/settings; touch $PWD/v/theirs"'
     assert shell(script, "--volume", "v=v") == first and "theirs" in fetch("v")
+    os.mkdir("project")
+    shutil.copy("/bin/readlink", "project/where")
+    program = peerd("submit", "--volume", "v=v", "--working-dir", "project", "project/where", "/proc/self/exe")
+    assert Path(program.strip()) == Path(first.strip()).with_name("where")
 
 
 def stream():
@@ -272,6 +276,9 @@ def samples():
     shutil.copytree(frozen / "mounted-1", "a", dirs_exist_ok=True)
     for each in ("a", "a/programs"):
         os.chmod(each, 0o700)
+    record = Path("a/mounted/NcMi8n-1")
+    boot = Path("/proc/sys/kernel/random/boot_id").read_bytes().strip()
+    record.write_bytes(re.sub(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", boot, record.read_bytes()))  # otherwise it only keeps the files
     start("a")
     assert shell("cat v/step w/step left/result", "--volume", "v=v", "--volume", "w=w", "--volume", "left=left") == "1\n1\nprecious\n"
     assert fetch("marked") == {"f": b"old"} and fetch("marked@2") == {"f": b"new"}

@@ -395,7 +395,6 @@ void workspace::share_launcher_files(program& what) const {
 }
 
 void workspace::apply(program& what) const {
-    what.file = m_file;
     what.libraries = m_libraries;
     what.spare_libraries = m_spare_libraries;
     what.image = m_image;
@@ -404,6 +403,7 @@ void workspace::apply(program& what) const {
         const std::size_t at = m_shown_path.empty() ? std::string::npos : text.find(path() + "/work");
         return at == std::string::npos ? text : text.replace(at, path().size(), m_shown_path);
     };
+    what.file = as_shown(m_file);
     if (!m_directory.empty()) what.directory = as_shown(m_directory);
     use_named_files(what);
     for (const std::string& each : m_variables) what.environment.push_back(as_shown(each));

@@ -94,8 +94,8 @@ left_start keep_left_workspace(const std::string& top, std::vector<mount_record:
         const bool is_overlay = !facts.overlays.empty();
         if (is_overlay && !mounts) mounts = mount_left_workspace(top, facts);
         const int seen = is_overlay ? mounts->top.get() : plain.get();
-        // An overlay ignores fsync, so after a power cut its files need not be a state that a disk could have.
-        if (is_overlay && facts.boot != boot_of_machine()) facts.may_commit = false;
+        // After a power cut, the files need not be a state that a disk could have: an overlay ignores fsync, and a copy is not synced.
+        if (facts.boot != boot_of_machine()) facts.may_commit = false;
         const volumes::file_set layer = read_left_layer(facts);
         for (const auto& [path, entry] : layer) left.base.emplace_hint(left.base.end(), path_in_left_volume(facts, path), entry);
         for (const auto& [path, entry] : record.committed) volumes::apply_change(left.base, path, entry);
@@ -129,6 +129,7 @@ std::vector<left_start> keep_left_folders(const std::string& records, const std:
         if (name.empty() || images::type_of(top) != S_IFDIR) continue;
         try {
             std::vector<mount_record::contents> found;
+            found.reserve(paths.size());
             for (const std::string& each : paths) found.push_back(mount_record::read(each));
             if (left_start start = keep_left_workspace(top, std::move(found), kept); !start.empty()) all.push_back(std::move(start));
             images::remove_tree(top);

@@ -32,7 +32,8 @@ covey::task<std::vector<volume_app>> read_volume_apps(std::string name, std::str
 
 covey::task<std::vector<volume_app>> find_volume_apps(covey::context& ctx, std::string name) {
     const caller who = require_submitter(ctx);
-    return read_volume_apps(who.own(name), who.is_user ? who.name : "");
+    name = who.own(name);
+    return read_volume_apps(std::move(name), who.is_user ? who.name : "");
 }
 
 namespace {
@@ -47,19 +48,20 @@ unseen_commit judge_commit_for(const volume_app& app, const volumes::manifest& l
         if (path.empty() || !path.starts_with(prefix) || (entry && entry->kind == volumes::entry_kind::folder)) continue;
         const volumes::file_entry *const seen = volumes::find_file(view, path), *const now = volumes::find_file(latest.files, path);
         if (seen != nullptr && seen->kind == volumes::entry_kind::folder) continue;
-        const std::string subject = "app " + app.shown;
         if (now != nullptr ? !now->has_contents_of(seen) : seen != nullptr) {
-            found = {subject + " keeps version " + std::to_string(app.version.value_or(0)) + " of the volume, without this change to " +
-                         path + "; deploy it again for that" + (seen != nullptr ? ", and add :ro to its --volume if it only reads" : ""),
+            found = {"app " + app.shown + " keeps version " + std::to_string(app.version.value_or(0)) +
+                         " of the volume, without this change to " + path + "; deploy it again for that" +
+                         (seen != nullptr ? ", and add :ro to its --volume if it only reads" : ""),
                      seen != nullptr};
         } else if (app.is_running && app.is_sole && volumes::is_state_of(latest, owner, path)) {
-            found = {subject + " is running, and writes " + path + " too; it gets this change when it restarts" +
+            found = {"app " + app.shown + " is running, and writes " + path + " too; it gets this change when it restarts" +
                          (app.version ? ", which it does now," : ",") +
                          " unless it writes there first, and so replaces it; `peerd app list` then says so",
                      true};
         } else if (app.is_running && app.version) {
-            found = {subject + " is running, and gets this change to " + path + " only when it restarts; deploy it again for that",
-                     app.is_sole && !has_written};
+            found = {
+                "app " + app.shown + " is running, and gets this change to " + path + " only when it restarts; deploy it again for that",
+                app.is_sole && !has_written};
         }
         if (found.is_warning) break;
     }

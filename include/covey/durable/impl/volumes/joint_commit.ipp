@@ -78,8 +78,10 @@ task<bool> was_published(const announced_part* part) {
 task<bool> publish_part(const announced_part* part) {
     const std::uint64_t last = std::min(part->volume->version(), part->base + max_searched_versions);
     const auto history = co_await read_history(part->volume, last, last - std::min(last, part->base));
+    // The tasks of an array and the replicas of an app commit under one name, so that alone does not show that the writer has gone on.
+    const bool is_untouched = has_all_changes(part->volume->files(), part->before);
     for (const auto& [number, note] : history) {
-        if (number > part->base && note.changes != 0 && note.by == part->wanted.note.by) co_return true;  // its writer has gone on
+        if (!is_untouched && number > part->base && note.changes != 0 && note.by == part->wanted.note.by) co_return true;
     }
     // Without a token, because the start that does this has fenced the writer off.
     volume_store helper(part->volume->storage(), {.owner = part->wanted.writer.owner, .by = part->wanted.note.by});
