@@ -65,7 +65,7 @@ endif()
 if(has_sqlite)
   covey_add_peerd_test(test_records sim SOURCES records/*.cpp FOLDERS records)
   covey_add_peerd_test(test_scheduler sim SOURCES jobs/controller.cpp jobs/formats.cpp jobs/logs.cpp jobs/queue.cpp jobs/rank_spread.cpp
-    jobs/scheduler.cpp jobs/sharing.cpp jobs/simulation.cpp FOLDERS ${job_folders})
+    jobs/scheduler.cpp jobs/sharing.cpp jobs/simulation.cpp attach/item_window.cpp FOLDERS ${job_folders})
   covey_add_peerd_test(test_jobs cluster SOURCES jobs/commands.cpp jobs/scaling.cpp)
   covey_add_peerd_program(scaling_job jobs/programs/scaling.cpp test_jobs)
   if(TARGET nightly)

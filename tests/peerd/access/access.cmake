@@ -19,7 +19,10 @@ covey_add_peerd_script(owners access/owners.py test_access names sharing isolati
                        unable_host quotas wrong_secrets_key)
 covey_add_peerd_script(rights access/rights.py test_access commands functions routes)
 covey_add_peerd_script(arrays jobs/arrays.py test_jobs tasks failures order lost_leader fair_turn)
-covey_add_peerd_script(tasks jobs/tasks.py test_jobs folders folders_of_user folders_in_image outputs chains warnings demand)
-covey_add_peerd_script(recovery daemon/recovery.py test_access first_machine restore restored_people other_storage absent_daemons reports
+covey_add_peerd_script(tasks jobs/tasks.py test_jobs folders folders_of_user folders_in_image outputs chains leftovers after_each warnings
+  demand)
+covey_add_peerd_script(output jobs/output.py test_jobs exact slow_reader absent_reader array_log)
+covey_add_peerd_script(recovery daemon/recovery.py test_access first_machine without_authority restore restored_schedule
+  restored_people other_storage absent_daemons reports
                        early_commands)
 covey_add_peerd_script(access access/formats.py test_access samples)

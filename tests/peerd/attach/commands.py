@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 import urllib.request
 import uuid
 from pathlib import Path
@@ -126,6 +127,20 @@ def terminal():
         assert person("volume", "get", "data", "file", "-") == "typed\n"
 
 
+def rebooted():
+    """A command waits for a daemon that is silent, but not for one that has started again."""
+    cluster = Cluster(isolates=False)
+    admin, daemon = cluster.admin, cluster.daemons["one"]
+    admin.start("submit", "--id", "job", "sh", "-c", WAITS).expect("(up)\n")
+    command = admin.start("exec", "job", "sh", "-c", "echo up; exec sleep 3600")
+    command.expect("(up)\n")
+    daemon.child.send_signal(signal.SIGSTOP)
+    time.sleep(11)  # what counts as a long silence
+    daemon.kill()
+    cluster.start("one", "up")
+    assert command.child.wait(240) != 0
+
+
 def echo(address, size):
     """Reads while it writes, and closes its own direction first."""
     data = random.Random(size).randbytes(size)
@@ -166,6 +181,17 @@ def ports():
         with socket.create_connection(nowhere, 240) as link:
             assert link.recv(1) == b""
         other.expect("(nothing listens on port)")
+    bob = cluster.add("bob")
+    bob.start("submit", "--id", "idle", "--where", "name=two", "sh", "-c", WAITS).expect("(up)\n")
+    other, foreign = start_forwarding(bob, "idle", port)
+    with socket.create_connection(foreign, 240) as link:
+        assert link.recv(1) == b""
+    other.expect("(another job has port)")
+    with socket.create_server(("127.0.0.1", 0)) as stranger:
+        other, foreign = start_forwarding(bob, "idle", str(stranger.getsockname()[1]))
+        with socket.create_connection(foreign, 240):
+            other.expect("(warning: the daemon cannot confirm)")
+    assert "warning" not in forwarder.output()
     assert "cannot listen" in alice("forward", "echo", port, "--listen", str(address[1]), code=1)
     alice("stop", "echo")
     assert forwarder.child.wait(240) == 1

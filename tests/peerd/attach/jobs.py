@@ -212,6 +212,64 @@ def key_logins():
     assert "a b" in peerd("submit", *mesh, "sh", "-c", f"{PEERD} ps", "a", "b")
 
 
+def steps():
+    """A job waits for a step, behind a job that needs the CPU of the first."""
+    cluster = Cluster("--share-path", BIN)
+    alice, bob = cluster.add("alice"), cluster.add("bob")
+    script = f'until [ -e go ]; do sleep 0.1; done; {PEERD} submit --id step --cpus 1 true && {PEERD} submit --id wide --cpus 2 true'
+    alice("submit", "-d", "--id", "flow", "--cpus", "1", "sh", "-c", script)
+    wait_for_state(alice, "flow", "running")
+    bob("submit", "-d", "--id", "large", "--cpus", "2", "--time-limit", "10m", "true")
+    alice("exec", "flow", "touch", "go")
+    assert wait_for_state(alice, "step", "succeeded")["parent"] == "flow"
+    until(lambda: alice.attempt("ps", "wide").stdout, lambda text: "cannot start while job flow runs" in text)
+    alice("stop", "flow")
+    bob("wait", "large")
+
+
+def continues(job):
+    """The first batch takes long enough to be interrupted. Workers that had been given up would not get the next."""
+    for each in (1, 2):
+        job.expect(rf"(\[{each}\] batch 1:)")
+    assert "was lost" not in job.output(), job.output()
+
+
+def sleep():
+    """The laptop's processes stand still until the daemons have given their links up."""
+    cluster = Cluster(machines=2)
+    alice, word = cluster.add("alice"), uuid.uuid4().hex
+    impatient = Person("alice")
+    impatient.prefix.append("COVEY_RECONNECT_TIMEOUT=1")
+    data = random.Random(1).randbytes(2_000_000)
+    workers = alice.start(*run_at(cluster), "--id", "workers", BUSY_JOB, "work", word)
+    late = impatient.start(*run_at(cluster), "--id", "late", "-n", "2", BUSY_JOB, "idle", word)
+    shell = Terminal(alice, "submit", "-t", "--id", "shell", "--env", "PS1=ready>", "bash", "--norc", "-s", word)
+    workers.expect(r"(\[2\] batch 0)")
+    late.expect("(started)")
+    shell.expect("ready>")
+    command = start_writing(alice, "exec", "shell", "sh", "-c", "cat", word)
+    os.write(command.stdin.fileno(), b"1")
+    assert os.read(command.stdout.fileno(), 1) == b"1"
+
+    laptop = [each for each in processes_with(word) if f"HOME={alice.home}".encode() in Path(f"/proc/{each}/environ").read_bytes()]
+    for each in laptop:
+        os.kill(each, signal.SIGSTOP)
+    said = ["alice~workers: its client", "alice~shell: its client"]
+    until(lambda: "".join(each.output() for each in cluster.daemons.values()), lambda text: [text.count(each) for each in said] == [1, 2])
+    wait_for_state(alice, "late", "failed", "stopped")
+    for each in laptop:
+        os.kill(each, signal.SIGCONT)
+
+    assert command.communicate(data)[0] == data and command.returncode == 0
+    shell.try_shell()
+    continues(workers)
+    assert late.child.wait(240) != 0 and "interrupted for more than 1 s" in late.output()
+    workers.kill()
+    wait_for_state(alice, "workers", "failed", "stopped")
+    impatient.prefix.append("COVEY_RECONNECT_TIMEOUT=soon")
+    assert "COVEY_RECONNECT_TIMEOUT" in impatient("submit", "-i", "true", code=1)
+
+
 def options():
     for arguments, reason in (
         (["run", "--cpus", "1", "true"], "--cpus needs --address, because"),
@@ -256,13 +314,21 @@ def laptop():
     fetch = "import urllib.request as r; print(r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:8888/page').read())"
     assert subprocess.run([*alice.prefix, sys.executable, "-c", fetch], capture_output=True, text=True, check=True).stdout == "b'served\\n'\n"
 
-    # The laptop goes without a word.
+    # The laptop goes without a word, and comes back too late for one of two jobs.
     word = uuid.uuid4().hex
-    job = alice.start("run", "--address", "10.77.0.1", "--id", "left", BUSY_JOB, "work", word)
-    job.expect(r"(\[3\] batch 0)")
+    kept = alice.start("run", "--address", "10.77.0.1", "--id", "kept", BUSY_JOB, "work", word)
+    alice.prefix.append("COVEY_RECONNECT_TIMEOUT=1")
+    job = alice.start("run", "--address", "10.77.0.1", "--id", "left", BUSY_JOB, "idle", word)
+    kept.expect(r"(\[3\] batch 0)")
+    job.expect("(started)")
     ip("link set port4 nomaster")
     wait_for_state(hosts["one"], "alice~left", "failed", "stopped")
-    job.kill()
+    until(lambda: any("alice~kept: its client does not answer" in each.output() for each in daemons.values()))
+    ip("link set port4 master switch")
+    continues(kept)
+    assert hosts["one"].job("alice~kept")["state"] == "running"
+    for each in (job, kept):
+        each.kill()
     until(lambda: not processes_with(word))
 
 

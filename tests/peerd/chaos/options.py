@@ -13,6 +13,7 @@ EXCUSED = {
     **dict.fromkeys(["--key-file", "--certificate", "--private-key", "--authority", "--cluster"], LOGIN),
     **dict.fromkeys(["--image", "--use-entrypoint", "--conda", "--pip", "--extra", "--group", "--no-group", "--rebuild"], INSTALLS),
     "--env-file": "the command turns it into --env; see tests/peerd/bundles",
+    "--after-each": "it needs an earlier array with the same tasks; see tests/peerd/jobs/tasks.py",
     "--library": "the programs load no library",
     "--tty": "it needs a terminal, and otherwise takes the path of --interactive",
     "--attach": "it is the socket protocol of the Python package; see tests/python/test_cluster.py",

@@ -2,13 +2,15 @@
 
 import contextlib
 import os
+import re
 import shutil
 import signal
+import sqlite3
 import sys
 import time
 from pathlib import Path
 
-from harness import NO_ANSWER, run_case, skip, until
+from harness import NO_ANSWER, PEERD, run_case, skip, until
 from shared_cluster import Cluster, Person, write
 
 
@@ -34,6 +36,45 @@ def first_machine():
     until(lambda: admin.attempt("invite", "carol").returncode == 0)
 
 
+def without_authority():
+    cluster = Cluster("--share-path", str(Path(PEERD).parent), machines=3)
+    admin = cluster.admin
+    cluster.add("bob")
+    admin("remove", "bob")
+    alice, bob = cluster.add("alice"), cluster.add("bob")
+    first = cluster.daemons["one"]
+    admin("drain", "one")
+    first.child.wait(240)
+    for person in (alice, bob):
+        assert person("submit", PEERD, "submit", "sh", "-c", "echo $USER") == person.name + "\n"
+    assert "not allowed" in alice("submit", PEERD, "accounts", code=1)
+    assert "alice" in admin("submit", PEERD, "accounts")
+    assert alice("run", "--address", first.address, "--ranks", "1", "echo", "ran") == "ran\n"
+    assert b"PRIVATE KEY" not in b"".join(each.read_bytes() for each in Path("two").glob("state.db*"))
+
+
+def restored_schedule():
+    """The backup is made to look as if it were from before the latest firing."""
+    cluster = start_cluster()
+    admin = cluster.admin
+    admin("schedule", "add", "--name", "pay", "--cron", "0 0 29 2 *", "--array", "1-2", "sh", "-c", 'echo $COVEY_JOB_ID >> "$0/runs"', str(Path.cwd()))
+    admin("backup", "saved")
+    cluster.daemons["one"].child.send_signal(signal.SIGINT)
+    cluster.daemons["one"].child.wait(240)
+    Path("one").rename("lost")
+    Path("saved").rename("one")
+    shutil.copytree("lost/cluster", "one/cluster")
+    with contextlib.closing(sqlite3.connect("one/state.db")) as records, records:
+        [(value,)] = records.execute("SELECT value FROM records WHERE key = ?", [b"schedule/pay"])
+        records.execute("UPDATE records SET value = ? WHERE key = ?", [re.sub(rb'"handled":\d+', b'"handled":1', value), b"schedule/pay"])
+    said = cluster.start("one", "up", "--recover").output()
+    admin("submit", "sleep", "1")  # the schedule has been looked at meanwhile
+    [held] = admin.json("ps", "--all", "pay-*")
+    assert held["state"] == "suspended" and held["job"] in said and not Path("runs").exists(), said
+    admin("rerun", held["job"])
+    assert Path("runs").read_text().split() == [held["job"]] * 2
+
+
 def restore():
     cluster = start_cluster()
     admin = cluster.admin
@@ -41,6 +82,7 @@ def restore():
     script = '[ $COVEY_TASK = 1 ] || [ -e "$0/go" ] || exec sleep 3600; echo $COVEY_TASK >> "$0/runs"'
     admin("submit", "-d", "--id", "sweep", "--array", "1-3", "--parallel", "1", "sh", "-c", script, str(Path.cwd()))
     admin("submit", "-d", "--id", "later", "--after", "sweep", "true")
+    admin("submit", "-d", "--id", "last", "--after", "sweep", "true")
     until(lambda: admin.job("sweep")["tasks"], lambda tasks: tasks["succeeded"] == tasks["running"] == 1)
     admin("backup", "saved")
     cluster.daemons["one"].child.send_signal(signal.SIGINT)
@@ -51,11 +93,13 @@ def restore():
     shutil.copytree("lost/cluster", "one/cluster")
     Path("go").touch()
     said = cluster.start("one", "up", "--recover").output()
-    assert "held until `peerd rerun ID`: later, sweep\n" in said and "for any that were: admin, bob, one\n" in said
-    assert [(each["job"], each["state"]) for each in admin.json("ps", "--all")] == [("later", "suspended"), ("sweep", "suspended")]
+    assert "held until `peerd rerun ID`: last, later, sweep\n" in said and "for any that were: admin, bob, one\n" in said
+    assert [(each["job"], each["state"]) for each in admin.json("ps", "--all")] == [(each, "suspended") for each in ("last", "later", "sweep")]
     admin("rerun", "-d", "later")
-    admin("rerun", "sweep")
-    admin("wait", "later")
+    until(lambda: admin.job("later")["reason"], lambda reason: "only `peerd rerun` releases it" in reason)
+    admin("rerun", "--dependents", "sweep")
+    for each in ("later", "last"):
+        admin("wait", each)
     assert Path("runs").read_text().split() == ["1", "2", "3"]
 
 
@@ -164,5 +208,5 @@ def early_commands():
     assert admin("submit", "echo", "works") == "works\n"
 
 
-cases = (first_machine, restore, restored_people, other_storage, absent_daemons, reports, early_commands)
+cases = (first_machine, without_authority, restore, restored_schedule, restored_people, other_storage, absent_daemons, reports, early_commands)
 run_case({each.__name__: each for each in cases}[sys.argv[1]])

@@ -81,6 +81,22 @@ TEST_CASE_METHOD(one_log, "a slow reader gets only whole lines, and a mark where
     CHECK((gaps == 0) == (seed == 1));
 }
 
+TEST_CASE_METHOD(one_log, "an exact reader gets no newline that the daemon has added") {
+    const std::string sample = covey_test::read_file(COVEY_TESTS_DIR "/peerd/jobs/samples/log-1-added-newline");
+    {
+        job_log_writer log = start();
+        log.append({5, 0, false, std::string("ab\0", 3)});
+        log.end_lines(0, 6);
+        log.append({7, 0, false, "c"});
+        log.end_lines(0, 8);
+        log.finish(false);
+    }
+    CHECK(covey_test::read_file(files.file("job/" + std::to_string(instance))) == sample);
+    const bool is_exact = GENERATE(false, true);
+    lines = log_lines(instance, is_exact);
+    CHECK(read_to_end() == (is_exact ? std::string("ab\0c", 4) : std::string("ab\0\nc\n", 6)));
+}
+
 TEST_CASE_METHOD(one_log, "a crash loop keeps its first error") {
     for (int i = 0; i < 100; ++i) {
         job_log_writer log = start();

@@ -123,6 +123,52 @@ TEST_CASE_METHOD(queue_scene, "a job that waits for its quota holds back its own
     CHECK(job("alice~large").phase == job_phase::running);
 }
 
+TEST_CASE_METHOD(queue_scene, "a job never waits behind one that waits for its parent") {
+    add_host(4);
+    const bool has_quota = GENERATE(false, true);
+    if (has_quota) quotas["quota/alice"] = {1, encode_quota({3, {}, {}})};
+    const auto step_of = [](const std::string& id, std::uint32_t cpus, std::vector<std::string> ancestors) {
+        job_spec spec = make_spec(id, cpus);
+        spec.settings.ancestors = std::move(ancestors);
+        return spec;
+    };
+    REQUIRE(submit(make_spec("alice~flow", 1)));
+    CHECK_FALSE(submit(make_spec("alice~large", has_quota ? 3 : 4)));
+    CHECK(submit(step_of("alice~step", 1, {"alice~flow"})));
+    CHECK(submit(step_of("alice~inner", 1, {"alice~flow", "alice~step"})));
+    for (const char* const id : {"alice~inner", "alice~step"}) end(id);
+    CHECK_FALSE(submit(make_spec("alice~other", 1)));
+    CHECK(submit(step_of("alice~grandchild", 1, {"alice~flow", "alice~step"})));
+    CHECK_FALSE(submit(step_of("alice~wide", has_quota ? 3 : 4, {"alice~flow"})));
+    CHECK_THAT(job("alice~wide").reason, Catch::Contains("cannot start while job alice~flow runs"));
+}
+
+TEST_CASE_METHOD(queue_scene, "a submitted step does not pass a job that can start beside its parent") {
+    add_host(4);
+    for (const char* const id : {"flow", "other"}) REQUIRE(submit(make_spec(id, 1)));
+    CHECK_FALSE(submit(make_spec("large", 3)));
+    job_spec step = make_spec("step", 1);
+    step.settings.ancestors = {"flow"};
+    CHECK_FALSE(submit(step));
+    end("other");
+    CHECK(job("large").phase == job_phase::running);
+}
+
+TEST_CASE("the difference of two sets of tasks is that of their numbers") {
+    std::mt19937 dice(1);  // NOLINT(bugprone-random-generator-seed): the test repeats
+    for (int round = 0; round < 500; ++round) {
+        task_set first, second;
+        std::vector<std::uint32_t> expected;
+        for (std::uint32_t each = 0; each < 20; ++each) {
+            const bool is_in_first = dice() % 3 != 0, is_in_second = dice() % 2 != 0;
+            if (is_in_first) first.add(each, each);
+            if (is_in_second) second.add(each, each);
+            if (is_in_first && !is_in_second) expected.push_back(each);
+        }
+        CHECK(first.without(second).numbers() == expected);
+    }
+}
+
 TEST_CASE_METHOD(queue_scene, "each day, one of an owner's oldest jobs goes before higher priorities") {
     add_host(1);
     REQUIRE(submit(make_spec("first", 1)));

@@ -86,6 +86,42 @@ def chains():
     assert "nothing is left" in peerd("rerun", "--dependents", "first", code=1)
 
 
+def leftovers():
+    cluster = Cluster()
+    alice = cluster.add("alice")
+    script = "[ ! -e ~/trace ] && [ ! -e /dev/shm/trace ] && case {task} in 4) touch ~/trace;; 8) touch /dev/shm/trace;; esac"
+    alice("submit", "--array", "1-12", "--parallel", "1", "sh", "-c", script)
+
+    # A process that a task leaves is stopped before the next task, and what it prints then is its own task's.
+    script = """flock -n "$COVEY_JOB_STORAGE/lock" true || exit 1
+    [ {task} = 4 ] || exit 0
+    setsid flock "$COVEY_JOB_STORAGE/lock" sh -c 'trap "echo of 4; exit" TERM; touch "$0/up"; while :; do sleep 0.05; done' "$COVEY_JOB_STORAGE" &
+    until [ -e "$COVEY_JOB_STORAGE/up" ]; do sleep 0.01; done"""
+    for person in (alice, cluster.admin):
+        person("submit", "true")
+        assert person("submit", "--array", "1-12", "--parallel", "1", "sh", "-c", 'mkdir -p "$COVEY_JOB_STORAGE"; ' + script) in ("[4] of 4\n", "")
+        assert len(set(person("submit", "--array", "1-40", "--parallel", "1", "sh", "-c", "echo $COVEY_JOB_TOKEN").split()[1::2])) < 40
+
+
+def after_each():
+    start_daemon()
+    first = 'case {task} in 2) [ -e "$HERE/fixed" ];; 4) until [ -e "$HERE/go" ]; do sleep 0.1; done;; esac && touch "$HERE/made-{task}"'
+    peerd("submit", "-d", "--id", "make", "--array", "1-4", "--env", "HERE", "sh", "-c", first)
+    peerd("submit", "-d", "--id", "use", "--array", "1-4", "--after-each", "make", "--env", "HERE", "sh", "-c", 'rm "$HERE/made-{task}"')
+    peerd("submit", "-d", "--id", "idle", "--array", "4", "--after-each", "make", "true")
+    until(lambda: job("use"), lambda use: use["tasks"] == {"total": 4, "succeeded": 2, "failed": 1, "running": 0} and "job make" in use["reason"])
+    peerd("stop", "idle")
+    peerd("wait", "idle", code=143)
+    Path("go").touch()
+    assert "task 2: it has not succeeded in job make" in peerd("wait", "use", code=1)
+    Path("fixed").touch()
+    peerd("rerun", "--dependents", "make")
+    assert job("use")["tasks"]["succeeded"] == 4 and not list(Path().glob("made-*"))
+    assert "has no task 5" in peerd("submit", "--array", "4-5", "--after-each", "make", "true", code=1)
+    assert "no array other" in peerd("submit", "--array", "1", "--after-each", "other", "true", code=1)
+    assert "needs --array" in peerd("submit", "--after-each", "make", "true", code=2)
+
+
 def warnings():
     start_daemon()
     with Path(write("script", "echo ran\n")).open() as script:
@@ -122,4 +158,5 @@ def demand():
     until(metrics, lambda text: "\ncovey_demand_cores 108\n" in text)
 
 
-run_case({each.__name__: each for each in (folders, folders_of_user, folders_in_image, outputs, chains, warnings, demand)}[sys.argv[1]])
+cases = (folders, folders_of_user, folders_in_image, outputs, chains, leftovers, after_each, warnings, demand)
+run_case({each.__name__: each for each in cases}[sys.argv[1]])

@@ -1,6 +1,7 @@
 #include <peerd/access/invitations.hpp>
 
 #include <peerd/access/accounts.hpp>
+#include <peerd/access/spare_logins.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
@@ -212,6 +213,11 @@ covey::task<credentials> redeem_invitation(covey::context& ctx, std::string mach
     }
     const caller who{made.name, false};
     audit(who, machine.empty() ? "login" : "join", made.name, role_for(terms->what));
+    try {
+        co_await renew_spare_logins(records);
+    } catch (const std::exception&) {
+        // The daemon tries again soon.
+    }
     co_await refresh_all_accounts(records);
     for (const covey::member& each : records.daemons()) {
         if (each.id() != records.self().id() && !each.label(worker_label) && made.addresses.size() < 8)

@@ -1,6 +1,7 @@
 #include <peerd/access/job_logins.hpp>
 
 #include <peerd/access/accounts.hpp>
+#include <peerd/access/spare_logins.hpp>
 #include <peerd/attach/async_io.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/observer.hpp>
@@ -44,14 +45,32 @@ bool use_abstract_name(int (*operation)(int, const sockaddr*, socklen_t), const 
     return socket && operation(socket.get(), reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0;
 }
 
-/// After a removal, an account lists the certificates that count. The entry behind that of a job tells it from a person's, and matches none.
-void add_job_certificate(account& holder, const std::string& hash) {
-    constexpr std::ptrdiff_t max_job_certificates = 40;
-    constexpr const char* mark = "of a job";
-    std::vector<std::string>& all = holder.certificates;
-    const auto oldest = std::ranges::find(all, mark);
-    if (std::ranges::count(all, mark) >= max_job_certificates) all.erase(oldest - (oldest != all.begin() ? 1 : 0), oldest + 1);
-    all.insert(all.end(), {hash, mark});
+/// Returns the name of the job's owner.
+covey::task<std::string> require_owner_of_job(job_service& jobs, std::string id) {
+    const std::optional<job_record> found = co_await jobs.find(id);
+    if (!found || found->has_ended()) throw std::runtime_error("the job has ended");
+    const bool is_of_user = !owner_in(id).empty();
+    if (!is_of_user && !found->spec.settings.owner) throw std::runtime_error("the job has no owner; submit it again");
+    const std::string name = owner_of(found->spec), key = accounts_prefix + name;
+    const record stored = co_await jobs.records().get(key);
+    const account holder = stored.version != 0 ? decode_account(stored.value) : account();
+    if (holder.is_removed() || holder.removed_ms > found->submitted_ms || (!is_of_user && holder.role == "user"))
+        throw std::runtime_error("its owner " + name + " was removed");
+    co_return name;
+}
+
+/// Returns nothing if no daemon with the authority's key answers.
+covey::task<std::optional<credentials>> ask_authority(record_store& records, std::string job) {
+    const std::vector<covey::member> daemons = records.daemons();
+    for (const covey::member& each : daemons) {
+        try {
+            if (!each.is_live() || !each.label(authority_label)) continue;
+            co_return co_await covey::remote(covey::on(each.id(), {.deadline = std::chrono::seconds(20)}), issue_job_login, job);
+        } catch (const covey::error&) {
+            // It has just gone.
+        }
+    }
+    co_return std::nullopt;
 }
 
 /// The file lasts as long as this process.
@@ -143,10 +162,17 @@ covey::task<credentials> job_logins::login_for(std::string secret) {
         given.cluster_key = read_small_file(m_mesh.key_file);
         co_return given;
     }
-    const std::vector<covey::member> daemons = m_records.daemons();
-    const auto issuer = std::ranges::find_if(daemons, [](const auto& each) { return each.is_live() && each.label(authority_label); });
-    if (issuer == daemons.end()) throw std::runtime_error("no daemon with the authority's key is up; see `peerd up --authority-key`");
-    given = co_await covey::remote(covey::on(issuer->id(), {.deadline = std::chrono::seconds(30)}), issue_job_login, *job);
+    covey::task<std::optional<credentials>> asking = ask_authority(m_records, *job);
+    std::optional<credentials> issued = co_await std::move(asking);
+    if (!issued) {
+        covey::task<std::string> checking = require_owner_of_job(state_service<job_service>(), *job);
+        const std::string name = co_await std::move(checking);
+        const bool is_of_user = !owner_in(*job).empty();
+        covey::task<credentials> reading = read_spare_login(m_records, name, is_of_user);
+        issued = co_await std::move(reading);
+        audit({name, is_of_user}, "job login", *job);
+    }
+    given = std::move(*issued);
     const std::lock_guard lock(m_mutex);
     std::erase_if(m_logins, [this](const auto& each) { return !m_jobs.contains(each.first); });
     m_logins[secret] = {given, steady_ms() + job_login_reuse};
@@ -156,17 +182,16 @@ covey::task<credentials> job_logins::login_for(std::string secret) {
 covey::task<credentials> issue_job_login(covey::context& ctx, std::string job) {
     constexpr int max_attempts = 10;
     auto& jobs = for_daemon<job_service>(ctx);
-    const std::optional<job_record> found = co_await jobs.find(job);
-    if (!found || found->has_ended()) throw std::runtime_error("the job has ended");
     const bool is_of_user = !owner_in(job).empty();
-    if (!is_of_user && !found->spec.settings.owner) throw std::runtime_error("the job has no owner; submit it again");
-    const std::string name = owner_of(found->spec), key = accounts_prefix + name;
+    const std::int64_t checked_ms = wall_clock_ms();
+    covey::task<std::string> checking = require_owner_of_job(jobs, job);
+    const std::string name = co_await std::move(checking);
+    const std::string key = accounts_prefix + name;
     credentials made = state_service<issuer>().issue(is_of_user ? invited::user : invited::administrator, name, job_login_lifetime);
     for (int attempt = 0;; ++attempt) {
         const record stored = co_await jobs.records().get(key);
         account holder = stored.version != 0 ? decode_account(stored.value) : account();
-        if (holder.is_removed() || holder.removed_ms > found->submitted_ms || (!is_of_user && holder.role == "user"))
-            throw std::runtime_error("its owner " + name + " was removed");
+        if (holder.is_removed() || holder.removed_ms > checked_ms) throw std::runtime_error("its owner " + name + " was removed");
         if (holder.removed_ms == 0) break;
         if (attempt == max_attempts) throw std::runtime_error("the record store did not confirm the certificate; try again");
         add_job_certificate(holder, certificate_hash(made.certificate));

@@ -26,7 +26,7 @@ constexpr std::string_view functions_for_users[] = {
     "peerd::list_quotas", "peerd::lacks_account", "peerd::spans_of_job", "peerd::stop_job", "peerd::submit_job", "peerd::take_program",
     "peerd::takes_ranks", "peerd::takes_ranks_per_host", "peerd::tell_job_log", "peerd::tell_job_log_end", "peerd::tell_jobs",
     "peerd::tell_kept_logs", "peerd::calls_of_job", "peerd::hold_job", "peerd::open_channel", "peerd::set_job_state", "peerd::signal_job",
-    "peerd::write_channel", "peerd::check_submission",
+    "peerd::write_channel", "peerd::check_submission", "peerd::follow_job_log", "peerd::hold_job_log", "peerd::open_lasting_channel",
     // Apps, schedules and secrets
     "peerd::add_schedule", "peerd::check_app_gateway", "peerd::list_app_definitions", "peerd::list_schedules", "peerd::list_secret_users",
     "peerd::list_secrets", "peerd::remove_app", "peerd::remove_schedule", "peerd::remove_secret", "peerd::roll_app", "peerd::run_schedule",

@@ -1,7 +1,14 @@
 #include <peerd/attach/channel.hpp>
 
+#include <peerd/attach/lasting_channel.hpp>
+#include <peerd/common/services.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/records/record_store.hpp>
+
 #include <covey/call/remote.hpp>
 #include <covey/task/event.hpp>
+#include <covey/task/schedule.hpp>
+#include <covey/task/timeout.hpp>
 #include <covey/task/when_any.hpp>
 
 #include <sys/socket.h>
@@ -68,20 +75,126 @@ covey::task<void> receive_items(remote_channel* from, std::shared_ptr<channel_en
     }
 }
 
+covey::task<std::unique_ptr<remote_channel>> await_opening(covey::peer_id daemon, covey::stream<channel_item> items, std::uint64_t key) {
+    std::optional<channel_item> first = co_await items.next();
+    if (!first || first->kind != channel_item::type::opened) co_return nullptr;
+    co_return std::make_unique<remote_channel>(remote_channel{daemon, std::move(*first), std::move(items), key});
+}
+
+covey::task<std::unique_ptr<remote_channel>> connect_lasting(covey::peer_id daemon, channel_request request, std::uint64_t key,
+                                                             std::uint32_t timeout_s) {
+    covey::stream<channel_item> items =
+        covey::remote_stream(covey::on(daemon), open_lasting_channel, covey::moved(request), key, timeout_s);
+    covey::task<std::unique_ptr<remote_channel>> opening = await_opening(daemon, std::move(items), key);
+    co_return co_await std::move(opening);
+}
+
+covey::task<void> join_connection(std::unique_ptr<remote_channel> far, std::shared_ptr<channel_end> near) {
+    covey::task<void> receiving = receive_items(far.get(), near), sending = send_items(far->daemon, far->opened.number, near);
+    co_await covey::when_any(std::move(receiving), std::move(sending));
+}
+
+/// An observer does not notice by itself that all its daemons have started again.
+covey::task<bool> was_replaced(covey::peer_id daemon) {
+    covey::peer* const self = find_service<covey::peer>();
+    const std::optional<covey::member> known = self != nullptr ? self->find(daemon) : std::nullopt;
+    if (!known) co_return false;
+    try {
+        covey::task<covey::mesh::view> asking = self->view_at(known->address());
+        const covey::mesh::view seen = co_await covey::timeout(std::move(asking), std::chrono::seconds(3));
+        co_return !seen.members.empty() && seen.members.front().id() != daemon;
+    } catch (const covey::error&) {
+        co_return false;
+    }
+}
+
+/// Returns null if there will be no further connection, and may then replace `loss`. A daemon that was not silent has gone, and is tried
+/// only once.
+covey::task<std::unique_ptr<remote_channel>> reconnect(covey::peer_id daemon, std::uint64_t key, bool was_silent,
+                                                       std::exception_ptr* loss) {
+    const std::chrono::milliseconds give_up = steady_ms() + reconnect_timeout();
+    for (;;) {
+        try {
+            covey::task<std::unique_ptr<remote_channel>> opening = connect_lasting(daemon, channel_request(), key, 0);
+            std::unique_ptr<remote_channel> far = co_await covey::timeout(std::move(opening), std::chrono::seconds(10));
+            if (far || !was_silent) co_return far;
+            break;
+        } catch (const covey::error& e) {
+            if (!was_silent || e.code() == covey::errc::unknown_peer || e.code() == covey::errc::auth_failed) co_return nullptr;
+        }
+        const bool is_gone = co_await was_replaced(daemon);
+        if (is_gone) co_return nullptr;
+        if (steady_ms() >= give_up) break;
+        co_await covey::schedule_after(std::chrono::milliseconds(500));
+    }
+    *loss = std::make_exception_ptr(covey::error(covey::errc::link_lost, "the connection to the daemon was interrupted for more than " +
+                                                                             std::to_string(reconnect_timeout().count()) +
+                                                                             " s; set COVEY_RECONNECT_TIMEOUT to wait longer"));
+    co_return nullptr;
+}
+
+/// Never returns, as the next two. The channel delivers what it has before it fails.
+covey::task<void> stay_connected(std::unique_ptr<remote_channel> far, lasting_channel* channel) {
+    const covey::peer_id daemon = far->daemon;
+    const std::uint64_t key = far->key;
+    std::exception_ptr loss;
+    while (far) {
+        try {
+            covey::task<void> joined = join_connection(std::exchange(far, nullptr), channel->connect());
+            co_await std::move(joined);
+            throw covey::error(covey::errc::link_lost, "the daemon has closed the connection");
+        } catch (const covey::error&) {
+            loss = std::current_exception();
+        }
+        far = co_await reconnect(daemon, key, channel->was_silent(std::chrono::seconds(30)), &loss);
+    }
+    channel->fail(loss);
+    covey::event never;
+    co_await never.wait();
+}
+
+covey::task<void> keep_sending(lasting_channel* channel) {
+    co_await channel->send_all();
+    covey::event never;
+    co_await never.wait();
+}
+
+covey::task<void> keep_beating(lasting_channel* channel) {
+    for (;;) {
+        co_await covey::schedule_after(lasting_channel::beat_interval);
+        channel->beat();
+    }
+}
+
 }  // namespace
 
 std::shared_ptr<channel_end> make_socket_end(descriptor socket) { return std::make_shared<socket_end>(std::move(socket)); }
 
 covey::task<std::unique_ptr<remote_channel>> open_channel_at(covey::peer_id daemon, channel_request request) {
+    using type = channel_request::type;
+    try {
+        if (request.kind != type::probe && request.kind != type::port && request.kind != type::app) {
+            covey::task<std::unique_ptr<remote_channel>> opening = connect_lasting(daemon, request, random_id() | (std::uint64_t{1} << 63),
+                                                                                   static_cast<std::uint32_t>(reconnect_timeout().count()));
+            co_return co_await std::move(opening);
+        }
+    } catch (const covey::error& e) {
+        if (e.code() != covey::errc::unknown_function || request.kind == type::hold) throw;
+    }
     covey::stream<channel_item> items = covey::remote_stream(covey::on(daemon), open_channel, covey::moved(request));
-    std::optional<channel_item> first = co_await items.next();
-    if (!first || first->kind != channel_item::type::opened) co_return nullptr;
-    co_return std::make_unique<remote_channel>(remote_channel{daemon, std::move(*first), std::move(items)});
+    covey::task<std::unique_ptr<remote_channel>> opening = await_opening(daemon, std::move(items), 0);
+    co_return co_await std::move(opening);
 }
 
 covey::task<void> join_channel(std::unique_ptr<remote_channel> far, std::shared_ptr<channel_end> near) {
-    covey::task<void> receiving = receive_items(far.get(), near), sending = send_items(far->daemon, far->opened.number, near);
-    co_await covey::when_any(std::move(receiving), std::move(sending));
+    if (far->key == 0) {
+        covey::task<void> joined = join_connection(std::move(far), std::move(near));
+        co_await std::move(joined);
+        co_return;
+    }
+    const auto channel = std::make_shared<lasting_channel>(std::move(near));
+    covey::task<void> connected = stay_connected(std::move(far), channel.get());
+    co_await covey::when_any(channel->deliver_all(), std::move(connected), keep_sending(channel.get()), keep_beating(channel.get()));
 }
 
 }  // namespace peerd

@@ -22,6 +22,11 @@ struct channel_item {
         datagram,   ///< `text` is a proxy_message
         incoming,   ///< a connection with this `number` waits at a tunnel
         listening,  ///< an attached main process has its peer
+
+        // Only on the connections of a lasting channel.
+        position,      ///< the next of the items above has this `number`, counted from 0
+        acknowledged,  ///< so many have been passed on. It is also the sign of life
+        closed,        ///< the daemon's last; `text` says why, after a failure
     };
     type kind = type::data;
     std::uint64_t number = 0;
@@ -39,6 +44,7 @@ struct channel_request {
         tunnel,   ///< stands for the attached main process on the daemon's network
         dial,     ///< connects from `tunnel` to the address `words[0]`
         accept,   ///< takes the connection `number` at `tunnel`
+        hold,     ///< as hold_job, with the submission in `number`; only for a lasting channel
     };
     static constexpr std::uint32_t any_process = UINT32_MAX;
 
@@ -58,6 +64,8 @@ public:
     /// Returns nothing when nothing more will come. At the daemon, that closes the channel.
     virtual covey::task<std::optional<channel_item>> read() = 0;
     virtual covey::task<void> write(channel_item item) = 0;
+    /// A lasting channel calls it several times a second, with whether the other side has stopped answering.
+    virtual void note_silence(bool /*is_silent*/) {}
 };
 
 /// Returns an end for a connected, non-blocking socket.
@@ -67,6 +75,9 @@ std::shared_ptr<channel_end> make_socket_end(descriptor socket);
 
 /// The channel lasts as long as the stream.
 covey::stream<channel_item> open_channel(covey::context& ctx, channel_request request);
+/// The stream is one connection of the lasting channel that the caller has named `key`. If the caller falls silent, the channel waits
+/// `timeout_s` for another. With 0, it only connects to a channel that exists.
+covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_request request, std::uint64_t key, std::uint32_t timeout_s);
 covey::task<void> write_channel(covey::context& ctx, std::uint64_t channel, covey::stream<channel_item> items);
 /// Stops the job when the call is cancelled, as when the caller has gone. A job that reads the caller's input is stopped only while it
 /// is queued. Returns when this daemon shuts down.
@@ -78,8 +89,12 @@ struct remote_channel {
     covey::peer_id daemon;
     channel_item opened;
     covey::stream<channel_item> items;
+    std::uint64_t key = 0;  ///< of a lasting channel
+
+    /// Returns what names it as channel_request::tunnel.
+    std::uint64_t name() const noexcept { return key != 0 ? key : opened.number; }
 };
-/// Returns null if it is absent there. Destroy it before the peer.
+/// Returns null if it is absent there. Destroy it before the peer. All but probes and ports are lasting, unless the daemon is too old.
 covey::task<std::unique_ptr<remote_channel>> open_channel_at(covey::peer_id daemon, channel_request request);
 /// Passes items on in both directions, until the daemon closes the channel. Throws what ends it otherwise.
 covey::task<void> join_channel(std::unique_ptr<remote_channel> far, std::shared_ptr<channel_end> near);

@@ -2,12 +2,17 @@
 #include <peerd/attach/job_ends.hpp>
 
 #include <peerd/apps/app_records.hpp>
+#include <peerd/attach/job_ports.hpp>
+#include <peerd/attach/lasting_channel.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
 
 #include <covey/call/expose.hpp>
+#include <covey/sched/blocking.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/shield.hpp>
+#include <covey/task/when_any.hpp>
 
 namespace peerd {
 
@@ -23,8 +28,15 @@ struct channel_table {
         return found != all.end() ? found->second : nullptr;
     }
 
-    std::mutex mutex;
+    std::shared_ptr<lasting_channel> find_lasting(const key& which) {
+        const std::lock_guard lock(mutex);
+        const auto found = lasting.find(which);
+        return found != lasting.end() ? found->second : nullptr;
+    }
+
+    std::mutex mutex;  // guards the rest
     std::map<key, std::shared_ptr<channel_end>> all;
+    std::map<key, std::shared_ptr<lasting_channel>> lasting;  // their connections are in `all`
     std::uint64_t last_number = 0;
 };
 
@@ -77,7 +89,9 @@ struct channel_opening {
         if (request.kind == type::input || request.kind == type::tunnel) co_return take_attachment();
         std::vector<covey::endpoint> addresses;
         if (request.kind == type::dial || request.kind == type::accept) {
-            const auto tunnel = std::dynamic_pointer_cast<tunnel_end>(peer_services().get<channel_table>()->find({client, request.tunnel}));
+            const std::shared_ptr<channel_table> table = peer_services().get<channel_table>();
+            const std::shared_ptr<lasting_channel> lasting = table->find_lasting({client, request.tunnel});
+            const auto tunnel = std::dynamic_pointer_cast<tunnel_end>(lasting ? lasting->end() : table->find({client, request.tunnel}));
             if (!tunnel) co_return nullptr;
             descriptor waiting = request.kind == type::accept ? tunnel->take_connection(request.number) : descriptor();
             if (request.kind == type::accept) co_return waiting ? make_socket_end(std::move(waiting)) : nullptr;
@@ -94,6 +108,8 @@ struct channel_opening {
             if (request.kind != type::port) throw std::runtime_error("this needs a newer daemon");
             for (const std::string& each : {std::string("127.0.0.1"), std::string("[::1]"), process->plan->own_host()})
                 addresses.push_back(covey::endpoint::parse(each + ":" + std::to_string(request.number)));
+            const auto choose = [&] { addresses = addresses_of_job(host, request.job, addresses, note); };
+            co_await covey::blocking(choose);
         }
         covey::task<std::shared_ptr<channel_end>> connecting = connect_to_any(std::move(addresses));
         co_return co_await std::move(connecting);
@@ -126,7 +142,9 @@ struct channel_opening {
             return make_input_end(host, job);
         }
         try {
-            auto tunnel = std::make_shared<tunnel_end>(attachment);
+            auto tunnel = std::make_shared<tunnel_end>(
+                attachment,
+                [id = request.job, &jobs = host, records = find_service<record_store>()] { hold_clocks_of(id, jobs, records); });
             note = tunnel->settings();
             return tunnel;
         } catch (const std::exception&) {
@@ -164,6 +182,55 @@ covey::task<void> stop_abandoned_job(job_service* jobs, std::string id, std::uin
     co_await jobs->stop(id, by);
 }
 
+/// A failure of the end closes the channel, as the end of its items does. Never returns.
+covey::task<void> close_after(covey::task<void> work, lasting_channel* channel) {
+    std::string failure;
+    try {
+        co_await std::move(work);
+    } catch (const std::exception& e) {
+        failure = e.what();
+    }
+    channel->close(std::move(failure));
+    covey::event never;
+    co_await never.wait();
+}
+
+/// Returns when the client has closed its connection, or has not come back in time.
+covey::task<void> await_end_of_client(lasting_channel* channel, channel_request request, std::chrono::seconds timeout) {
+    using type = channel_request::type;
+    for (bool is_away = false;;) {
+        co_await covey::schedule_after(lasting_channel::beat_interval);
+        channel->beat();
+        const bool is_connected = channel->is_connected(), was_away = std::exchange(is_away, !is_connected);
+        if (is_connected) continue;
+        // What a lost connection still delivers can arrive just before its end.
+        if (channel->silence() > timeout || (!was_away && !channel->was_silent(std::chrono::seconds(2)))) co_return;
+        if (!was_away && (request.kind == type::command || request.kind == type::input || request.kind == type::tunnel))
+            std::fprintf(stderr, "job %s: its client does not answer; waiting up to %s s\n", request.job.c_str(),
+                         std::to_string(timeout.count()).c_str());
+    }
+}
+
+covey::task<void> keep_lasting_channel(std::shared_ptr<channel_table> table, channel_table::key key, channel_request request,
+                                       std::chrono::seconds timeout) {
+    const std::shared_ptr<lasting_channel> channel = table->find_lasting(key);
+    covey::task<void> sending = close_after(channel->send_all(), channel.get()),
+                      delivering = close_after(channel->deliver_all(), channel.get());
+    covey::task<void> watching = await_end_of_client(channel.get(), request, timeout);
+    try {
+        co_await covey::when_any(std::move(sending), std::move(delivering), std::move(watching));
+    } catch (const covey::stopped&) {
+        // The daemon closes.
+    }
+    {
+        const std::lock_guard lock(table->mutex);
+        table->lasting.erase(key);
+    }
+    if (request.kind != channel_request::type::hold || state_service<job_host>().is_closing()) co_return;
+    covey::task<void> stopping = stop_abandoned_job(&state_service<job_service>(), request.job, request.number);
+    co_await std::move(stopping);
+}
+
 }  // namespace
 
 covey::stream<channel_item> open_channel(covey::context& ctx, channel_request request) {
@@ -182,6 +249,44 @@ covey::stream<channel_item> open_channel(covey::context& ctx, channel_request re
     co_yield covey::moved(first);
     for (;;) {
         std::optional<channel_item> next = co_await end->read();
+        if (!next) co_return;
+        co_yield covey::moved(*next);
+    }
+}
+
+covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_request request, std::uint64_t key, std::uint32_t timeout_s) {
+    const caller who = require_submitter(ctx);
+    const channel_table::key whole_key(ctx.caller(), key);
+    std::shared_ptr<channel_table> table = peer_services().get<channel_table>();
+    std::shared_ptr<channel_end> connection;
+    channel_item first{channel_item::type::absent};
+    if (timeout_s == 0) {
+        if (const std::shared_ptr<lasting_channel> known = table->find_lasting(whole_key)) connection = known->connect();
+    } else {
+        request.job = who.own(request.job);
+        channel_opening opening{who, ctx.caller(), request, state_service<job_host>()};
+        std::shared_ptr<channel_end> end = request.kind == channel_request::type::hold ? make_hold_end(&opening.host) : nullptr;
+        if (!end) end = co_await opening.open();
+        if (end) {
+            const auto channel = std::make_shared<lasting_channel>(std::move(end));
+            connection = channel->connect();
+            if (const std::lock_guard lock(table->mutex); !table->lasting.emplace(whole_key, channel).second)
+                throw std::runtime_error("a channel with that key is open");
+            const std::chrono::seconds timeout = std::min(std::chrono::seconds(timeout_s), max_reconnect_timeout);
+            peer_services().spawn(keep_lasting_channel(table, whole_key, std::move(request), timeout));
+            first.text = std::move(opening.note);
+        }
+    }
+    if (!connection) {
+        co_yield covey::moved(first);
+        co_return;
+    }
+    const listed_channel listed(std::move(table), ctx.caller(), connection);
+    first.kind = channel_item::type::opened;
+    first.number = listed.number();
+    co_yield covey::moved(first);
+    for (;;) {
+        std::optional<channel_item> next = co_await connection->read();
         if (!next) co_return;
         co_yield covey::moved(*next);
     }
@@ -215,5 +320,6 @@ covey::task<void> hold_job(covey::context& ctx, std::string id, std::uint64_t su
 }  // namespace peerd
 
 template struct covey::expose<peerd::open_channel>;
+template struct covey::expose<peerd::open_lasting_channel>;
 template struct covey::expose<peerd::write_channel>;
 template struct covey::expose<peerd::hold_job>;

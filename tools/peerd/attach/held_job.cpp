@@ -1,6 +1,9 @@
 #include <peerd/attach/held_job.hpp>
 
+#include <peerd/attach/job_ends.hpp>
+#include <peerd/common/services.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/jobs/job_growth.hpp>
 #include <peerd/records/record_store.hpp>
 #include <peerd/remote/machines.hpp>
 
@@ -9,6 +12,7 @@
 namespace peerd {
 
 void require_attachment_support(observer& looking) {
+    reconnect_timeout();  // a bad value is refused before there is a job
     for (const covey::member& each : state_daemons(looking)) {
         if (!knows_attachments({each.labels().begin(), each.labels().end()}))
             throw std::runtime_error("daemon " + printable(each.name()) + " is too old for attached jobs; upgrade its peerd");
@@ -16,9 +20,17 @@ void require_attachment_support(observer& looking) {
 }
 
 held_job::held_job(observer& looking, job_record submitted)
-    : m_looking(looking), m_job(std::move(submitted)), m_holder(find_state_daemon(looking)), m_calls(looking.self().root_context()) {
+    : m_looking(looking),
+      m_job(std::move(submitted)),
+      m_holder(find_state_daemon(looking)),
+      m_log_hold(looking, id()),
+      m_calls(looking.self().root_context()) {
+    provide(looking.self().services(), looking.self());  // for the channels that reconnect
     const auto following = std::make_shared<std::packaged_task<job_record()>>([this, mesh = looking.options()] {
-        return wait_for_job(m_looking, mesh, id(), log_options{.tail = {}, .gives_up = &m_is_released});
+        const bool is_exact = m_job.spec.settings.attachment == "input" && max_peers_of(m_job.spec) == 1 && !mesh.json;
+        return wait_for_job(
+            m_looking, mesh, id(),
+            log_options{.tail = {}, .gives_up = &m_is_released, .hold = m_log_hold.number(), .must_be_whole = true, .is_exact = is_exact});
     });
     m_ended = following->get_future();
     m_follower = start_without_signals([following] { (*following)(); });
@@ -31,11 +43,28 @@ held_job::~held_job() {
     m_follower.join();
 }
 
+covey::task<void> held_job::hold_at(covey::peer_id daemon) {
+    std::unique_ptr<remote_channel> channel;
+    try {
+        covey::task<std::unique_ptr<remote_channel>> opening =
+            open_channel_at(daemon, {.kind = channel_request::type::hold, .job = id(), .number = m_job.submission});
+        channel = co_await std::move(opening);
+    } catch (const covey::error& e) {
+        if (e.code() != covey::errc::unknown_function) throw;
+    }
+    if (channel) {
+        covey::task<void> joined = join_channel(std::move(channel), make_hold_end(nullptr));
+        co_await std::move(joined);
+    } else {
+        co_await covey::remote(covey::on(daemon), hold_job, m_job.spec.id, m_job.submission);
+    }
+}
+
 /// When a daemon goes, another one takes its place.
 covey::task<void> held_job::hold() {
     for (std::size_t turn = 0;; ++turn) {
         try {
-            co_await covey::remote(covey::on(m_holder.load()), hold_job, m_job.spec.id, m_job.submission);
+            co_await hold_at(m_holder);
         } catch (const std::exception&) {
             // A request to stop ends the pause below.
         }

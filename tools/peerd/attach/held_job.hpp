@@ -35,11 +35,13 @@ public:
 
 private:
     covey::task<void> hold();
+    covey::task<void> hold_at(covey::peer_id daemon);
     std::vector<covey::peer_id> daemons_of(const job_record& job) const;
 
     observer& m_looking;
     const job_record m_job;
     std::atomic<covey::peer_id> m_holder;
+    const log_hold m_log_hold;
     covey::scope m_calls;
     std::atomic<bool> m_is_released{false};
     std::shared_future<job_record> m_ended;

@@ -47,7 +47,23 @@ private:
     std::atomic<bool> m_has_all{false};
 };
 
+class hold_end final : public channel_end {
+public:
+    explicit hold_end(const job_host* host) : m_host(host) {}
+
+    covey::task<std::optional<channel_item>> read() override {
+        while (m_host == nullptr || !m_host->is_closing()) co_await covey::schedule_after(std::chrono::milliseconds(250));
+        co_return std::nullopt;
+    }
+    covey::task<void> write(channel_item /*item*/) override { co_return; }
+
+private:
+    const job_host* const m_host;
+};
+
 }  // namespace
+
+std::shared_ptr<channel_end> make_hold_end(const job_host* host) { return std::make_shared<hold_end>(host); }
 
 std::shared_ptr<channel_end> make_input_end(job_host& host, std::shared_ptr<hosted_job> job) {
     return std::make_shared<input_end>(host, std::move(job));
@@ -58,7 +74,8 @@ void resize_terminal(const descriptor& master, std::uint64_t size) {
     if (size != 0) ioctl(master.get(), TIOCSWINSZ, &wanted);
 }
 
-tunnel_end::tunnel_end(std::shared_ptr<job_attachment> attachment) : m_attachment(std::move(attachment)) {
+tunnel_end::tunnel_end(std::shared_ptr<job_attachment> attachment, std::function<void()> while_silent)
+    : m_attachment(std::move(attachment)), m_while_silent(std::move(while_silent)) {
     constexpr int max_attempts = 20;
     // A peer has one number for TCP and UDP.
     for (int attempt = 1; !m_datagrams; ++attempt) {

@@ -48,7 +48,11 @@ public:
 
     int socket_of_main() const noexcept { return m_of_main.get(); }
     /// These two are for the launcher's thread.
-    void tell_listening() const { covey::detail::send_with_files(m_of_launcher.get(), "listening"); }
+    void tell_listening(const job_pause& pause) {
+        const std::lock_guard lock(m_pause_mutex);
+        m_pause = descriptor(fcntl(pause.file(), F_DUPFD_CLOEXEC, 0));
+        covey::detail::send_with_files(m_of_launcher.get(), "listening");
+    }
     void tell_exit(int code) const { covey::detail::send_with_files(m_of_launcher.get(), std::to_string(code)); }
 
     covey::task<std::optional<channel_item>> read() override {
@@ -70,6 +74,19 @@ public:
             m_calls.spawn(carry(m_daemon, std::move(request), connect_to(m_main)));
         }
         co_return;
+    }
+
+    /// The main peer's clock stands still meanwhile, so that it does not give up its workers. Afterwards the file names that peer again.
+    void note_silence(bool is_silent) override {
+        const std::lock_guard lock(m_pause_mutex);
+        if (!m_pause || is_silent == m_main_pid.has_value()) return;
+        if (is_silent) {
+            static_cast<void>(!pread(m_pause.get(), &m_main_pid.emplace(0), sizeof(std::int32_t), 0));
+            covey::detail::pause_file("/proc/self/fd/" + std::to_string(m_pause.get())).set_paused(true);
+        } else {
+            static_cast<void>(!pwrite(m_pause.get(), &*m_main_pid, sizeof(std::int32_t), 0));
+            m_main_pid.reset();
+        }
     }
 
 private:
@@ -116,6 +133,9 @@ private:
     descriptor m_from_main, m_of_main, m_from_launcher, m_of_launcher;
     const descriptor m_datagrams = bind_socket(covey::endpoint::v4(127, 0, 0, 1, 0), SOCK_DGRAM);
     covey::endpoint m_main;
+    std::mutex m_pause_mutex;  // guards the rest
+    descriptor m_pause;
+    std::optional<std::int32_t> m_main_pid;  // what that file held before a silence
 };
 
 /// The daemons start, replace and end the workers, and their output comes with the job's log.
@@ -125,12 +145,15 @@ public:
         : m_looking(looking), m_held(held), m_workers(workers), m_calls(looking.self().root_context()) {
         std::istringstream settings(tunnel->opened.text);
         std::getline(std::getline(std::getline(settings, m_address), m_cluster), m_key_text, '\0');
-        m_proxy = std::make_shared<main_proxy>(m_calls, tunnel->daemon, channel_request{.job = held.id(), .tunnel = tunnel->opened.number});
+        m_proxy = std::make_shared<main_proxy>(m_calls, tunnel->daemon, channel_request{.job = held.id(), .tunnel = tunnel->name()});
         m_calls.spawn(keep_tunnel(std::move(tunnel)));
     }
     queued_workers(const queued_workers&) = delete;
     queued_workers& operator=(const queued_workers&) = delete;
-    ~queued_workers() override { m_news.close(m_looking.self(), m_calls); }
+    ~queued_workers() override {
+        m_news.close(m_looking.self(), m_calls);
+        m_proxy->note_silence(false);
+    }
 
     void add_to(job_options& job) {
         job.others = this;
@@ -148,7 +171,7 @@ public:
     bool was_ended_there() const noexcept { return m_was_ended_there; }
 
     placed start(const start_request& how) override {
-        m_proxy->tell_listening();
+        m_proxy->tell_listening(how.pause);
         std::vector<covey::peer_id> daemons = m_held.daemons();
         const std::string line = "job " + m_held.id() + ": the main process here, and " + std::to_string(m_workers) +
                                  (m_workers == 1 ? " worker" : " workers") + " on the cluster";
@@ -176,6 +199,7 @@ private:
         } catch (const std::exception& e) {
             stopped.text = "the loss of its daemon: " + words_of(e);
         }
+        m_proxy->note_silence(false);
         co_await m_news.push(stopped);
     }
 

@@ -1,5 +1,7 @@
 #include <peerd/attach/terminal_client.hpp>
 
+#include <peerd/common/services.hpp>
+
 #include <covey/sched/blocking.hpp>
 #include <covey/task/when_any.hpp>
 
@@ -155,6 +157,7 @@ void block_terminal_signals(bool only_resizes) {
 }
 
 std::optional<channel_item> use_channel(observer& looking, std::unique_ptr<remote_channel> channel, bool has_terminal) {
+    provide(looking.self().services(), looking.self());  // for reconnecting
     block_terminal_signals(false);
     const std::unique_ptr<observer, void (*)(observer*)> unblock(&looking, [](observer*) { block_terminal_signals(true); });
     const descriptor signals = open_signals(ending_signals());

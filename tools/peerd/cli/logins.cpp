@@ -99,6 +99,17 @@ bool expects_tls(const std::string& address) {
     return recv(probe.get(), answer.data(), answer.size(), MSG_WAITALL) == 2 && answer == std::array<char, 2>{alert, 3};
 }
 
+std::string first_answering(const std::vector<std::string>& addresses) {
+    std::string chosen = addresses.at(0);
+    port_state best = port_state::closed;
+    for (std::size_t i = 0; addresses.size() > 1 && i < addresses.size() && best != port_state::answering; ++i) {
+        const port_state found = probe_port(addresses[i]);
+        if (found > best) chosen = addresses[i];
+        best = std::max(best, found);
+    }
+    return chosen;
+}
+
 }  // namespace
 
 port_state probe_port(const std::string& address) {
@@ -165,15 +176,17 @@ void use_login(mesh_options& options, bool has_address, bool has_cluster) {
     if (has_address && is_local && std::ranges::count(addresses, options.address) == 0 && !expects_tls(options.address)) return;
     options.certificates = {folder + "person.crt", folder + "person.key", folder + "authority.crt"};
     if (!has_cluster) options.cluster = cluster[0];
-    if (has_address) return;
-    options.address = addresses[0];
-    port_state best = port_state::closed;
-    for (std::size_t i = 0; addresses.size() > 1 && i < addresses.size() && best != port_state::answering; ++i) {
-        const port_state found = probe_port(addresses[i]);
-        if (found > best) options.address = addresses[i];
-        best = std::max(best, found);
-    }
-    options.address_book = folder + "addresses";
+    if (!has_address) options.address = first_answering(addresses);
+    if (options.cluster == cluster[0]) options.address_book = folder + "addresses";
+}
+
+void avoid_absent_daemon(mesh_options& options) {
+    std::vector<std::string> addresses = read_lines(options.address_book);
+    if (std::erase(addresses, options.address) == 0) return;
+    addresses.insert(addresses.begin(), options.address);
+    options.address = first_answering(addresses);
+    if (options.address != addresses[0])
+        std::fprintf(stderr, "peerd: %s does not answer; using %s\n", addresses[0].c_str(), options.address.c_str());
 }
 
 bool is_machine_without_login() {

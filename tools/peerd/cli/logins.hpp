@@ -26,6 +26,9 @@ void choose_login(const std::string& name);
 /// In a job, that is its owner's.
 void use_login(mesh_options& options, bool has_address, bool has_cluster);
 
+/// After `use_login`, for a command that needs an address but any daemon: replaces one of the login's that does not answer.
+void avoid_absent_daemon(mesh_options& options);
+
 bool is_machine_without_login();
 /// Throws std::runtime_error if the state directory already belongs to a cluster.
 void require_unused_state(const std::string& directory);

@@ -122,6 +122,7 @@ nlohmann::json details_of(const job_record& job) {
     return {{"state", phase_name(job.phase)},
             {"reason", job.reason},
             {"exit_code", job.has_ended() ? nlohmann::json(job.exit_code) : nlohmann::json()},
+            {"parent", job.spec.settings.ancestors.empty() ? nlohmann::json() : nlohmann::json(job.spec.settings.ancestors.back())},
             {"priority", job.spec.priority},
             {"restarts", job.restarts},
             {"requeues", job.requeues},

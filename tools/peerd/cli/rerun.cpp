@@ -22,15 +22,18 @@ struct rerun_command {
     bool has_dependents = false;
 };
 
-/// Returns the jobs that have failed without a start because they awaited that one, also through others. Each follows those that it awaits.
-std::vector<job_record> find_failed_dependents(observer& looking, const std::string& id) {
+/// Returns the jobs that have failed for want of that one, or were suspended while they awaited it, also through others. Each follows
+/// those that it awaits.
+std::vector<job_record> find_dependents(observer& looking, const std::string& id) {
     std::vector<job_record> unstarted, found, ordered;
     for (const job_record& each : list_submitted(looking, true)) {
-        if (each.phase != job_phase::failed || kind_of_reason(each) != reason_kind::awaited_failed) continue;
+        const bool may_lack_another = kind_of_reason(each) == reason_kind::awaited_failed || each.spec.settings.array.after_each;
+        if (each.phase != job_phase::suspended && (each.phase != job_phase::failed || !may_lack_another)) continue;
         if (std::optional<job_record> whole = find_submitted(looking, each.spec.id)) unstarted.push_back(std::move(*whole));
     }
     const auto awaits_any = [](const job_record& job, const std::set<std::string>& ids) {
-        return std::ranges::any_of(job.spec.settings.after, [&ids](const std::string& each) { return ids.contains(each); });
+        return ids.contains(job.spec.settings.array.after_each.value_or("")) ||
+               std::ranges::any_of(job.spec.settings.after, [&ids](const std::string& each) { return ids.contains(each); });
     };
     std::set<std::string> left{id};
     for (std::size_t known = 0; std::exchange(known, left.size()) != left.size();) {
@@ -70,7 +73,7 @@ int run_rerun(const rerun_command& options) {
     observer looking(options.mesh, "peerd-submit", following_members());
     const std::optional<job_record> first = find_submitted(looking, options.id);
     if (!first) throw_failure(failure_code::not_found, "no job " + options.id + " is known", "`peerd ps --all` lists the jobs");
-    std::vector<job_record> jobs = options.has_dependents ? find_failed_dependents(looking, first->spec.id) : std::vector<job_record>();
+    std::vector<job_record> jobs = options.has_dependents ? find_dependents(looking, first->spec.id) : std::vector<job_record>();
     if (first->has_ended() && first->phase != job_phase::succeeded) jobs.insert(jobs.begin(), *first);
     if (jobs.empty())
         throw_failure(failure_code::conflict, "job " + options.id + (first->has_ended() ? " has succeeded" : " has not ended") +

@@ -129,6 +129,7 @@ void add_run(command_line& line) {
                 !chosen.job.key_file.empty() || usual_key == nullptr ? std::exchange(chosen.job.key_file, {}) : usual_key;
         const bool has_address = !chosen.across.mesh.address.empty();
         if (has_address) use_login(chosen.across.mesh, true, is_given("--cluster"));
+        if (has_address) avoid_absent_daemon(chosen.across.mesh);
         if (!chosen.job.ranks.empty()) {
             check_rank_environment(chosen.across.environment);
             check_ranks_per_host_option(parse_rank_range(chosen.job.ranks), std::max(chosen.across.ranks_per_host, 1U));

@@ -72,6 +72,9 @@ int run_submit(submit_command options, const CLI::App& command) {
     if (options.has_input || options.has_terminal) return run_attached(options.job, options.has_terminal, options.argv);
     const mesh_options& mesh = options.job.mesh;
     observer looking(mesh, "peerd-submit", following_members());
+    if (options.job.spec.id.empty()) options.job.spec.id = client::new_job_id();
+    std::optional<log_hold> hold;
+    if (!options.detaches) hold.emplace(looking, options.job.spec.id);
     const submission made = client::submit(looking, options);
     warn_of_unread_input(options.argv);
     const std::string& id = made.job.spec.id;
@@ -91,7 +94,8 @@ int run_submit(submit_command options, const CLI::App& command) {
     }
     if (!is_old)
         std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
-    const job_record ended = wait_for_job(looking, mesh, id, log_options());
+    const job_record ended =
+        wait_for_job(looking, mesh, id, log_options{.tail = {}, .hold = hold->number(), .must_be_whole = made.is_new && !options.resumes});
     warn_of_unread_input(options.argv);  // its writer may have been slow
     return report_job_end(ended, mesh.json);
 }
@@ -322,6 +326,12 @@ void add_request_options(CLI::App& command, client::job_request& request) {
         .add_option("--after-any", request.job.spec.settings.after_any, "Start only when that job has ended, in any way; may be repeated")
         ->type_name("ID")
         ->allow_extra_args(false)
+        ->check(check_by(check_job_id));
+    const auto set_after_each = [&array = request.job.spec.settings.array](const std::string& id) { array.after_each = id; };
+    command
+        .add_option_function<std::string>("--after-each", set_after_each,
+                                          "Start each task only when the task with its number in that array has succeeded")
+        ->type_name("ID")
         ->check(check_by(check_job_id));
     add_submit_options(command, request.job);
     add_output_option(command, request.job.spec.settings);

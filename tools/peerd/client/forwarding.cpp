@@ -49,7 +49,9 @@ private:
             std::unique_ptr<remote_channel> channel = co_await std::move(opening);
             if (!channel) throw std::runtime_error("it does not run at the moment");
             is_open = true;
-            m_last_failure.clear();
+            const std::string& warning = channel->opened.text;
+            if (std::exchange(m_last_failure, warning) != warning && !warning.empty())
+                std::fprintf(stderr, "peerd: warning: %s\n", printable(warning).c_str());
             covey::task<void> joined = join_channel(std::move(channel), make_socket_end(std::move(client)));
             co_await std::move(joined);
         } catch (const std::exception& e) {

@@ -128,12 +128,15 @@ job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_optio
         }
     }
     if (spec.settings.array.parallel && !is_array(spec)) throw_misuse("--parallel needs --array or --each-line");
+    if (spec.settings.array.after_each && !is_array(spec)) throw_misuse("--after-each needs --array or --each-line");
     // An earlier version would run the program once, and at once.
     const bool is_new_kind = has_third_format(spec) || !spec.settings.after_any.empty();
     for (const covey::member& each : is_new_kind ? state_daemons(looking) : std::vector<covey::member>()) {
         if (!each.label(job_format_label))
             throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for arrays and --after",
                           "upgrade its peerd");
+        if (spec.settings.array.after_each && !knows_after_each({each.labels().begin(), each.labels().end()}))
+            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for --after-each", "upgrade its peerd");
         if (each.label(job_format_label) != "3") continue;
         if (!spec.settings.after_any.empty())
             throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for --after-any", "upgrade its peerd");

@@ -7,6 +7,7 @@
 #include <covey/call/remote.hpp>
 
 #include <cstdio>
+#include <cstdlib>
 #include <map>
 
 namespace peerd::client {
@@ -19,7 +20,9 @@ job_spec completed(job_spec spec) {
     job_settings& settings = spec.settings;
     std::erase_if(settings.after_any, [&settings](const std::string& each) { return std::ranges::count(settings.after, each) != 0; });
     settings.after.insert(settings.after.end(), settings.after_any.begin(), settings.after_any.end());
-    if (spec.id.empty()) spec.id = "job-" + to_hex(random_id() >> 24, 10);
+    if (spec.id.empty()) spec.id = new_job_id();
+    if (const char* const parent = std::getenv("COVEY_JOB_ID"); parent != nullptr && std::getenv("COVEY_JOB_LOGIN") != nullptr)
+        settings.ancestors = {parent};
     return spec;
 }
 
@@ -46,6 +49,8 @@ covey::task<std::optional<std::string>> read_direct_log(std::vector<covey::membe
 }
 
 }  // namespace
+
+std::string new_job_id() { return "job-" + to_hex(random_id() >> 24, 10); }
 
 submission submit(observer& looking, const job_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);

@@ -11,6 +11,8 @@ struct job_request {
     std::vector<std::string> argv;
     bool resumes = false;
 };
+/// Returns a random id, as a job without one gets.
+std::string new_job_id();
 submission submit(observer& looking, const job_request& request);
 /// Throws what `submit` would, and changes nothing.
 sent_items check(observer& looking, const job_request& request);

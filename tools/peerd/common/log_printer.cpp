@@ -49,6 +49,11 @@ void log_printer::print_timed(std::uint32_t peer, bool is_error, const std::stri
     std::fflush(stdout);
 }
 
+void log_printer::print_bytes(std::string_view bytes) {
+    m_out.continue_line(bytes);
+    m_out.flush(-1);
+}
+
 void log_printer::finish() {
     for (const auto& [from, part] : m_parts) {
         if (!part.empty()) print_object(from, part);

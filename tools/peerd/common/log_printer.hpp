@@ -4,6 +4,7 @@
 #include <peerd/launch/output.hpp>
 
 #include <cstdint>
+#include <cstdio>
 #include <map>
 #include <string>
 #include <utility>
@@ -25,8 +26,12 @@ public:
     void preview(std::uint32_t peer, bool is_error, const std::string& start, bool is_alone);
     /// Prints one line, which has no newline, with the time at which it was written.
     void print_timed(std::uint32_t peer, bool is_error, const std::string& line, const std::string& time);
+    /// Writes to standard output without changing anything.
+    void print_bytes(std::string_view bytes);
     /// Prints last lines that have no end.
     void finish();
+    /// Returns true if standard output has not taken everything.
+    bool has_failed() const noexcept { return m_out.has_failed() || (m_json && std::ferror(stdout) != 0); }
 
 private:
     using source = std::pair<std::uint32_t, bool>;

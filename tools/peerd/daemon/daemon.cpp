@@ -3,6 +3,7 @@
 #include <peerd/access/function_service.hpp>
 #include <peerd/access/job_logins.hpp>
 #include <peerd/access/rights.hpp>
+#include <peerd/access/spare_logins.hpp>
 #include <peerd/apps/app_service.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/apps/secrets.hpp>
@@ -199,6 +200,7 @@ public:
         tasks.spawn(repeat([this] { return m_volumes.trim_cache(); }, m_never, 1min));
         tasks.spawn(repeat([this] { return m_volumes.guard_disk(); }, m_never, 250ms));
         if (!m_options.mesh.certificates.empty()) tasks.spawn(repeat([this] { return m_sharing.refresh(); }, m_never, 1s));
+        if (!m_options.authority_key_file.empty()) tasks.spawn(repeat([this] { return renew_spare_logins(m_records); }, m_never, 10s));
         tasks.spawn(repeat(release_memory, m_never, 10s));
         tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
         tasks.spawn(repeat([this] { return as_task([this] { m_apps->update(); }); }, m_apps_changed, 250ms));
@@ -345,7 +347,7 @@ int run_up(const up_options& options) {
     if (has_state) make_state_directory(options.state.directory);
     if (options.state.recovers) prepare_restore(options.state.directory, !config.key_file.empty(), !config.certificate_files().empty());
     if (has_state) config.add_label(std::string(volume_format_label) + "=4");
-    if (has_state) config.add_label(std::string(job_format_label) + "=5");
+    if (has_state) config.add_label(std::string(job_format_label) + "=6");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     if (host) create_gpu_device_files();
     if (host && covey::detail::has_rdma_card()) covey::detail::raise_locked_memory_limit();  // for NCCL in jobs

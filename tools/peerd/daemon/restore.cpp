@@ -6,6 +6,7 @@
 #include <peerd/jobs/cost.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/jobs/job_service.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/records/record_database.hpp>
 #include <peerd/storage/storage_identity.hpp>
@@ -16,6 +17,8 @@
 namespace peerd {
 
 namespace {
+
+constexpr const char* restored_reason = "restored from a backup; `peerd rerun` releases it";
 
 record_map records_below(const record_map& records, std::string_view prefix) {
     record_map found;
@@ -61,7 +64,7 @@ std::vector<std::string> suspend_restored_jobs(const record_map& active, std::ve
         if (is_batch_id(id)) continue;
         set_usage_rate(job, {}, job.spec.settings.history.usage.value_or(usage_meter()).at_ms);
         if (job.stopped_by.empty()) {
-            finish_job(job, job_phase::suspended, suspended_exit_code, "restored from a backup; `peerd rerun` releases it", now_ms);
+            finish_job(job, job_phase::suspended, suspended_exit_code, restored_reason, now_ms);
             suspended.push_back(id);
         } else {
             finish_stopped_job(job, now_ms);
@@ -69,6 +72,36 @@ std::vector<std::string> suspend_restored_jobs(const record_map& active, std::ve
         changes.push_back({ended_jobs_prefix + id, active.at(active_jobs_prefix + id).version, encode_job(job)});
     }
     return suspended;
+}
+
+/// The latest firing that the backup has not seen may have run since. It becomes a suspended job, whose id is added to `suspended`.
+void suspend_due_firings(const record_map& records, std::vector<record_change>& changes, std::vector<std::string>& suspended) {
+    const std::int64_t now_ms = wall_clock_ms();
+    for (const auto& [key, stored] : records_below(records, schedules_prefix)) {
+        try {
+            schedule_record schedule = decode_schedule(stored.value);
+            schedule_progress& progress = schedule.progress;
+            const auto last =
+                cron_expression(schedule.rule.cron).last_between(progress.handled, now_ms / 1000, time_zone(schedule.rule.zone));
+            for (const std::int64_t firing : {std::exchange(progress.pending, 0), last.value_or(0)}) {
+                job_record job = decode_job(schedule.job);
+                const std::string& id = job.spec.id = scheduled_job_id(key.substr(schedules_prefix.size()), firing);
+                if (firing == 0 || records.contains(active_jobs_prefix + id) || records.contains(ended_jobs_prefix + id)) continue;
+                if (is_array(job.spec)) begin_array(job.spec, nullptr);
+                job.submission = random_id();
+                job.submitted_ms = now_ms;
+                begin_job_history(job);
+                finish_job(job, job_phase::suspended, suspended_exit_code, restored_reason, now_ms);
+                changes.push_back({ended_jobs_prefix + id, stored.version, encode_job(job)});
+                suspended.push_back(id);
+                progress.started = firing;
+            }
+            progress.handled = last.value_or(progress.handled);
+            changes.push_back({key, stored.version, encode_schedule(schedule)});
+        } catch (const std::exception& e) {
+            std::fprintf(stderr, "peerd: warning: %s may repeat its last firing: %s\n", printable(key).c_str(), e.what());
+        }
+    }
 }
 
 }  // namespace
@@ -88,7 +121,8 @@ void prepare_restore(const std::string& directory, bool has_key, bool has_certif
                                  directory + ", and otherwise give the cluster's --key-file or certificates");
     const record_map records = database.load_records();
     std::vector<record_change> changes;
-    const std::vector<std::string> jobs = suspend_restored_jobs(records_below(records, active_jobs_prefix), changes);
+    std::vector<std::string> jobs = suspend_restored_jobs(records_below(records, active_jobs_prefix), changes);
+    suspend_due_firings(records, changes, jobs);
     // The storage may have been lost too.
     for (const auto& each : records_below(records, storage_ids_prefix)) changes.push_back({each.first, 0, {}});
     // Elsewhere, certificates are issued by hand and have no accounts.

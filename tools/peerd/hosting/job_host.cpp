@@ -269,14 +269,23 @@ bool job_host::set_state(const std::string& id, job_state state, std::uint64_t s
     return true;
 }
 
+void job_host::hold_clock(const std::string& id, std::chrono::milliseconds time) {
+    if (const std::shared_ptr<hosted_job> job = find(id)) {
+        const std::lock_guard lock(job->m_mutex);
+        job->m_clock_held_until = steady::now() + time;
+    }
+    wake();
+}
+
 void job_host::apply_state(hosted_job& job) {
     const std::lock_guard lock(job.m_mutex);
     for (const int number : std::exchange(job.m_signals, {})) job.m_processes->signal_programs(number, false);
     const job_state state = job.m_wish == hosted_job::wish::go_on ? job.m_state : job_state::running;
     const job_state before = std::exchange(job.m_applied_state, state);
-    if (state == before) return;
-    job.m_pause.set_paused(state != job_state::running);
-    if (state != job_state::suspended && before != job_state::suspended) return;
+    const bool is_held = job.m_wish == hosted_job::wish::go_on && steady::now() < job.m_clock_held_until;
+    if (std::exchange(job.m_is_clock_held, is_held) == is_held && state == before) return;
+    job.m_pause.set_paused(is_held || state != job_state::running);
+    if ((state == job_state::suspended) == (before == job_state::suspended)) return;
     job.m_processes->set_suspended(state == job_state::suspended);
 }
 
@@ -438,6 +447,7 @@ void job_host::wait_for_events(const std::vector<std::shared_ptr<hosted_job>>& a
         if (job->m_plan && !job->m_processes) wake_at = std::min(wake_at, job->m_attach_by);
         if (!job->m_processes) continue;
         if (m_memory) wake_at = std::min(wake_at, m_memory->next_check());
+        if (job->m_is_clock_held) wake_at = std::min(wake_at, steady::now() + std::chrono::milliseconds(250));
         const bool has_room = !job->is_full();
         wake_at = std::min(wake_at, job->m_processes->watch(fds, has_room, has_room));
     }

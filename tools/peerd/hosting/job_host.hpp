@@ -135,6 +135,7 @@ private:
     std::set<int> m_signals;  // to be passed on
     job_state m_state = job_state::running;
     std::uint64_t m_state_sequence = 0;
+    std::chrono::steady_clock::time_point m_clock_held_until{};
 
     // Of the host's thread alone.
     job_pause m_pause;
@@ -146,6 +147,7 @@ private:
     bool m_is_evicted = false;  // it ends because the daemon does
     wish m_done = wish::go_on;
     job_state m_applied_state = job_state::running;
+    bool m_is_clock_held = false;
 };
 
 /// A thread that starts processes, reads what they print and ends them. One thread, as the kernel kills a process when the thread that started it ends.
@@ -175,6 +177,8 @@ public:
     void signal(hosted_job& job, int number);
     /// Pauses or resumes a job. False: a newer state has been set.
     bool set_state(const std::string& id, job_state state, std::uint64_t sequence);
+    /// Keeps the clocks of a job's peers from advancing for that time, so that they wait for a main process that is silent.
+    void hold_clock(const std::string& id, std::chrono::milliseconds time);
     void say_stopped(hosted_job& job, const std::string& by);
     /// There is room again for what it prints, or a client has taken its attachment.
     void has_read() noexcept { wake(); }

@@ -1,6 +1,7 @@
 #include <peerd/jobs/fair_shares.hpp>
 
 #include <peerd/jobs/cost.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
 
 #include <covey/wire/json.hpp>
@@ -105,6 +106,7 @@ void update_ended_jobs(ended_jobs& known, const record_map& records) {
             const job_record job = decode_job(stored.value);
             const double used = usage_of(job, job.ended_ms).value_or(job_usage()).node_seconds;
             summary = {stored.version, owner_of(job.spec), job.phase, used, job.submitted_ms, job.ended_ms, last_start_of(job)};
+            if (is_array(job.spec)) summary.unfinished_tasks = unfinished_tasks(job.spec).text();
         } catch (const std::exception&) {
             // It counts as failed, and is forgotten in its turn.
         }

@@ -34,6 +34,7 @@ struct ended_job {
     job_phase phase = job_phase::failed;
     double node_seconds = 0;
     std::int64_t submitted_ms = 0, ended_ms = 0, last_start_ms = 0;
+    std::optional<std::string> unfinished_tasks{};  ///< of an array
 };
 using ended_jobs = std::map<std::string, ended_job>;
 

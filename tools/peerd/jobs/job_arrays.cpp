@@ -84,6 +84,7 @@ void begin_array(job_spec& spec, const job_record* earlier) {
     fresh.tasks = fresh.waiting_tasks = tasks.text();
     fresh.lines = own.lines;
     fresh.parallel = own.parallel;
+    fresh.after_each = own.after_each;
     fresh.total = tasks.size();
     fresh.succeeded = fresh.failed = fresh.running = 0;
     if (spec.needs.cpus == 0) spec.needs.cpus = 1;
@@ -91,13 +92,36 @@ void begin_array(job_spec& spec, const job_record* earlier) {
         const array_settings& before = earlier->spec.settings.array;
         if (before.tasks != fresh.tasks || before.lines != fresh.lines)
             throw std::runtime_error("job " + without_owner(spec.id) + " had other tasks; resume it with the same, or use another --id");
-        task_set left = tasks_in(before.waiting_tasks);
-        left.add(tasks_in(before.failed_tasks));
-        fresh.waiting_tasks = left.text();
+        fresh.waiting_tasks = unfinished_tasks(earlier->spec).text();
         fresh.succeeded = before.succeeded;
         fresh.batches = before.batches;
     }
+    if (fresh.after_each) fresh.held_tasks = std::exchange(fresh.waiting_tasks, "");
     own = std::move(fresh);
+}
+
+task_set unfinished_tasks(const job_spec& array) {
+    const array_settings& own = array.settings.array;
+    task_set left = tasks_in(own.waiting_tasks);
+    left.add(tasks_in(own.failed_tasks));
+    left.add(tasks_in(own.held_tasks));
+    return left;
+}
+
+void release_tasks(job_record& array, const task_set& pending, const task_set& failed) {
+    array_settings& own = array.spec.settings.array;
+    const task_set held = tasks_in(own.held_tasks), viable = held.without(failed), released = viable.without(pending);
+    task_set waiting = tasks_in(own.waiting_tasks), doomed = held.without(viable);
+    waiting.add(released);
+    own.waiting_tasks = waiting.text();
+    own.held_tasks = viable.without(released).text();
+    if (doomed.empty()) return;
+    task_set all_failed = tasks_in(own.failed_tasks);
+    all_failed.add(doomed);
+    own.failed_tasks = all_failed.text();
+    own.failed = all_failed.size();
+    if (std::optional<std::string>& first = array.spec.settings.progress.first_failure; !first)
+        first = "task " + doomed.take(1).text() + ": it has not succeeded in job " + own.after_each.value_or("");
 }
 
 std::uint64_t startable_tasks(const job_record& array) {
@@ -188,8 +212,9 @@ void conclude_array(job_record& array, std::int64_t wall_ms) {
     constexpr std::size_t max_listed_bytes = 200;
     const array_settings& own = array.spec.settings.array;
     if (own.running > 0U || startable_tasks(array) != 0) return;
-    COVEY_ASSERT(own.succeeded.value_or(0) + own.failed.value_or(0) + tasks_in(own.waiting_tasks).size() == own.total);
+    COVEY_ASSERT(own.succeeded.value_or(0) + unfinished_tasks(array.spec).size() == own.total);
     const job_progress& progress = array.spec.settings.progress;
+    if (!own.held_tasks.value_or("").empty() && array.stopped_by.empty() && !progress.withdrawn) return;
     if (own.succeeded == own.total) return finish_job(array, job_phase::succeeded, 0, "", wall_ms);
     if (!array.stopped_by.empty()) return finish_stopped_job(array, wall_ms);
     if (progress.withdrawn)

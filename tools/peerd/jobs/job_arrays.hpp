@@ -2,7 +2,7 @@
 //
 // An array has no processes. It waits in the queue, and each time that it is placed it starts a batch: a job that runs some of the tasks
 // one after another, for about a second. So short tasks share the cost of a start, and other jobs get their turn after each batch.
-// Every task is waiting, in one batch, succeeded or failed.
+// Every task is held, waiting, in one batch, succeeded or failed.
 #pragma once
 
 #include <peerd/jobs/job_record.hpp>
@@ -28,6 +28,10 @@ void begin_array(job_spec& spec, const job_record* earlier);
 
 /// Returns the number of tasks that could start now. A listed job has only counts, so it includes those that are next in a batch.
 std::uint64_t startable_tasks(const job_record& array);
+/// Returns the tasks that have not succeeded and are in no batch.
+task_set unfinished_tasks(const job_spec& array);
+/// Lets those held tasks wait that are not `pending` in the array that they are --after-each, and fails those that have `failed` there.
+void release_tasks(job_record& array, const task_set& pending, const task_set& failed);
 /// Moves waiting tasks into a new job that is queued.
 job_record make_batch(job_record& array);
 /// Takes the outcome of a batch that no longer runs. `exit_codes`: nothing if its daemon was lost or has refused it.

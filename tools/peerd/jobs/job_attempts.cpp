@@ -12,6 +12,7 @@
 #include <covey/net/key.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/sched/machine.hpp>
+#include <covey/task/schedule.hpp>
 
 #include <cstdio>
 
@@ -302,12 +303,25 @@ void job_runner::note(attempt& each, const happening& what) {
     }
 }
 
+/// Blocks. A job that is to end waits for nobody.
+bool job_runner::waits_for_reader(attempt& each) const {
+    const std::optional<std::uint64_t> segment = m_log_holds.slowest(array_of_batch(each.assignment.spec.id));
+    if (!segment) return false;
+    if (const std::lock_guard writing(each.log->mutex); !each.log->writer.is_far_ahead_of(*segment)) return false;
+    const std::lock_guard lock(m_mutex);
+    return each.wish == attempt_wish::run && each.report.state == attempt_outcome::running && !each.has_timed_out && !m_is_closing;
+}
+
 covey::task<void> job_runner::follow(attempt& each) {
     hosted_job& processes = *each.processes;
+    bool waits = false;
     const auto drain = [&] {
         log_of(each);
         // Only this task changes the stage of an attempt that has processes.
-        for (std::optional<happening> next; each.stage != attempt_stage::saving_log && (next = processes.next());) {
+        while (each.stage != attempt_stage::saving_log) {
+            waits = waits_for_reader(each);
+            std::optional<happening> next = waits ? std::nullopt : processes.next();
+            if (!next) break;
             m_host.has_read();
             if (each.companion && next->kind == happening::what::ended && next->peer == 0 && !each.policy.runs_ranks) {
                 const std::lock_guard lock(m_mutex);
@@ -327,7 +341,11 @@ covey::task<void> job_runner::follow(attempt& each) {
             continue;
         }
         if (processes.has_ended()) co_return;
-        co_await processes.changed().wait();
+        if (waits) {
+            co_await covey::schedule_after(std::chrono::milliseconds(20));  // its processes wait once their pipes are full
+        } else {
+            co_await processes.changed().wait();
+        }
     }
 }
 

@@ -1,18 +1,17 @@
 #include <peerd/jobs/job_client.hpp>
 
 #include <peerd/common/failure.hpp>
-#include <peerd/common/log_printer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_arrays.hpp>
-#include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/jobs/kept_logs.hpp>
-#include <peerd/jobs/log_lines.hpp>
+#include <peerd/jobs/log_follower.hpp>
 
 #include <algorithm>
+#include <charconv>
 #include <cstdio>
+#include <cstdlib>
 #include <ctime>
 #include <thread>
 
@@ -24,144 +23,7 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr auto reconnect_timeout = 10min;
-
-/// Reads the logs that the daemons have of one job, each from where it last stopped.
-class log_follower {
-public:
-    log_follower(bool json, log_options options) : m_printer(json), m_options(std::move(options)) {}
-
-    bool is_given_up() const noexcept { return m_options.gives_up != nullptr && *m_options.gives_up; }
-    /// Prints what is new, ordered by time. A daemon that does not answer is reported once, and asked again later or at the last poll.
-    void poll(observer& looking, const job_record& job, const std::vector<covey::member>& daemons, bool is_last) {
-        m_id = job.spec.id;
-        if (task_set::parse(job.spec.settings.array.tasks.value_or("")).take(1).text() == "0") m_printer.number_all();
-        m_min_segment = job.spec.settings.history.first_log_segment();
-        for (const covey::member& m : daemons) poll_own(looking, m, is_last);
-        for (const covey::member& m : daemons) poll_kept(looking, m);
-        if (is_last) {
-            for (auto& [id, from] : m_sources) collect(from.lines.finish(job.has_ended()));
-        }
-        print_collected();
-        for (const auto& [id, from] : m_sources) {
-            if (m_options.reader || m_options.has_timestamps || m_options.task || from.lines.token() != job.token) continue;
-            for (const auto& [stream, start] : from.lines.unfinished())
-                m_printer.preview(stream.first, stream.second, start, max_peers_of(job.spec) == 1);
-        }
-    }
-    /// Names the daemons that have run the job, but were not in the mesh to be asked.
-    void finish(const job_record& job) {
-        m_printer.finish();
-        std::map<std::string, std::string> absent = daemons_used_by(job);
-        for (const auto& [daemon, from] : m_sources) {
-            // A copy is made when a start ends, so it lacks one that was lost with its daemon.
-            const auto is_there = [id = daemon](const job_share& share) { return share.daemon == id; };
-            const bool has_last_start = std::any_of(job.shares.begin(), job.shares.end(), is_there);
-            const bool may_lack_start = has_last_start ? from.lines.token() != job.token : job.requeues != 0;
-            auto name = absent.extract(std::to_string(daemon));
-            if (name && !from.is_in_mesh && from.lines.token() != 0 && may_lack_start)
-                std::fprintf(stderr, "peerd: output from %s may be missing: that daemon is down\n", printable(name.mapped()).c_str());
-        }
-        for (const auto& [daemon, name] : absent)
-            std::fprintf(stderr, "peerd: no output from %s: the job ran there, but that daemon is down, or was replaced\n",
-                         printable(name).c_str());
-    }
-    /// Says so if the daemon of an ended job's main peer has no log of it, and nobody has a copy.
-    void report_removed_log(const job_record& job) const {
-        if (!job.has_ended() || job.shares.empty()) return;
-        const auto main = m_sources.find(job.shares[0].daemon);
-        if (main != m_sources.end() && main->second.cursor == no_log_cursor)
-            std::fprintf(stderr, "peerd: no output from %s: it keeps the logs of only its last 256 jobs\n",
-                         printable(job.shares[0].name).c_str());
-    }
-
-private:
-    static constexpr int pages_max = 256;
-    static constexpr std::size_t poll_bytes_max = std::size_t{16} << 20;  // more than a daemon keeps
-
-    struct source {
-        log_lines lines;
-        log_cursor cursor{};
-        bool is_in_mesh = false;
-        covey::peer_id failed_peer{};
-        std::chrono::milliseconds retry_at{};
-    };
-
-    source& source_of(daemon_id id) { return m_sources.try_emplace(id, source{log_lines(m_min_segment)}).first->second; }
-    void collect(std::vector<log_piece> pieces) {
-        for (log_piece& piece : pieces) {
-            const bool is_of_daemon = piece.peer == 0 && piece.is_error && piece.text.starts_with("peerd: ");
-            if (is_of_daemon || m_options.task.value_or(piece.peer) == piece.peer) m_collected.emplace(piece.time_ms, std::move(piece));
-        }
-    }
-    void take(source& from, const log_page& page) {
-        from.cursor = page.next;
-        collect(from.lines.add(page));
-    }
-
-    void poll_own(observer& looking, const covey::member& m, bool is_last) {
-        source& from = source_of(daemon_id_of(m));
-        from.is_in_mesh = true;
-        if (!is_last && from.failed_peer == m.id() && steady_ms() < from.retry_at) return;
-        try {
-            std::size_t bytes = 0;
-            for (int i = 0; i < pages_max && bytes < poll_bytes_max; ++i) {
-                const log_page page = ask_daemon(looking, m.id(), 5s, tell_job_log, m_id, from.cursor);
-                for (const log_piece& piece : page.pieces) bytes += piece.text.size();
-                take(from, page);
-                if (page.pieces.empty()) break;
-            }
-        } catch (const std::exception& e) {
-            if (from.failed_peer != m.id()) std::fprintf(stderr, "peerd: no output from %s: %s\n", m.name().c_str(), words_of(e).c_str());
-            from.failed_peer = m.id();
-            from.retry_at = steady_ms() + 10s;
-        }
-    }
-
-    /// Continues the logs of other daemons, from the copies that this one keeps.
-    void poll_kept(observer& looking, const covey::member& keeper) {
-        const source& itself = source_of(daemon_id_of(keeper));
-        if (keeper.label(worker_label) || (itself.failed_peer == keeper.id() && steady_ms() < itself.retry_at)) return;
-        try {
-            for (int i = 0; i < pages_max; ++i) {
-                std::map<daemon_id, log_cursor> cursors;
-                for (const auto& [id, from] : m_sources) cursors[id] = from.cursor;
-                const std::map<daemon_id, log_page> pages = ask_daemon(looking, keeper.id(), 5s, tell_kept_logs, m_id, cursors);
-                if (pages.empty()) break;
-                for (const auto& [id, page] : pages) take(source_of(id), page);
-            }
-        } catch (const std::exception&) {
-            // It is too old to keep any, or its failure is reported with its own log.
-        }
-    }
-
-    void print_collected() {
-        std::size_t lines = 0;
-        for (const auto& [time, piece] : m_collected)
-            lines += static_cast<std::size_t>(std::count(piece.text.begin(), piece.text.end(), '\n'));
-        std::size_t skipped = lines - std::min(lines, std::exchange(m_options.tail, std::nullopt).value_or(lines));
-        for (const auto& [time, piece] : std::exchange(m_collected, {})) {
-            std::size_t at = 0;
-            for (; skipped != 0 && at != piece.text.size(); --skipped) at = piece.text.find('\n', at) + 1;
-            if (m_options.reader) {
-                m_options.reader(piece.text.substr(at));
-                continue;
-            }
-            if (!m_options.has_timestamps) m_printer.print(piece.peer, piece.is_error, piece.text.substr(at));
-            for (std::size_t end = 0; m_options.has_timestamps && at != piece.text.size(); at = end + 1) {
-                end = piece.text.find('\n', at);
-                m_printer.print_timed(piece.peer, piece.is_error, piece.text.substr(at, end - at), timestamp_text(time));
-            }
-        }
-    }
-
-    std::string m_id;
-    std::uint64_t m_min_segment = 0;
-    log_printer m_printer;
-    log_options m_options;
-    std::map<daemon_id, source> m_sources;
-    std::multimap<std::int64_t, log_piece> m_collected;  // whole lines, by time
-};
+constexpr std::chrono::seconds usual_reconnect_timeout = 10min;
 
 /// Shows on standard error how far an array is: as a bar on a terminal, and otherwise as a line every ten seconds.
 class task_progress {
@@ -211,7 +73,8 @@ public:
                     refusal != nullptr && refusal->code() == covey::errc::auth_failed)
                     throw;
                 if (is_enough) is_enough(nullptr);
-                if (steady_ms() - answered > reconnect_timeout) throw covey::error(covey::errc::unreachable, words_of(e));
+                if (steady_ms() - answered > std::max(reconnect_timeout(), usual_reconnect_timeout))
+                    throw covey::error(covey::errc::unreachable, words_of(e));
                 if (!std::exchange(m_is_cut_off, true)) std::fprintf(stderr, "peerd: %s; retrying\n", words_of(e).c_str());
                 m_looking = nullptr;
                 std::this_thread::sleep_for(250ms);
@@ -224,6 +87,7 @@ public:
                 std::fprintf(stderr, "peerd: job %s is queued: %s\n", m_id.c_str(), printable(job->reason).c_str());
             m_progress.show(*job);
             if (job->has_ended() || (is_enough && is_enough(&*job))) return std::move(*job);
+            if (m_log != nullptr && m_log->is_busy()) pause = 0ms;
             std::this_thread::sleep_for(pause);
         }
     }
@@ -259,6 +123,17 @@ private:
 };
 
 }  // namespace
+
+std::chrono::seconds reconnect_timeout() {
+    const char* const given = std::getenv("COVEY_RECONNECT_TIMEOUT");
+    if (given == nullptr) return usual_reconnect_timeout;
+    const std::string_view text = given;
+    std::uint32_t seconds = 0;
+    const auto [end, failure] = std::from_chars(text.data(), text.data() + text.size(), seconds);
+    if (failure != std::errc() || end != text.data() + text.size() || seconds == 0 || std::chrono::seconds(seconds) > max_reconnect_timeout)
+        throw_failure(failure_code::bad_argument, "COVEY_RECONNECT_TIMEOUT is not a number of seconds from 1 to 86400");
+    return std::chrono::seconds(seconds);
+}
 
 std::string timestamp_text(std::int64_t time_ms) {
     const std::time_t seconds = time_ms / 1000;
@@ -348,7 +223,9 @@ job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::
                         const std::function<bool(const job_record*)>& is_enough) {
     log_follower follower(mesh.json, log.value_or(log_options()));
     job_record job = job_waiter(looking, mesh, id, log ? &follower : nullptr).wait(is_enough);
-    if (log) follower.finish(job);
+    if (!log) return job;
+    follower.finish(job);
+    follower.require_whole(job);
     return job;
 }
 
@@ -363,6 +240,7 @@ void print_job_log(observer& looking, const job_record& job, bool json, const lo
     log.poll(looking, job, state_daemons(looking), true);
     log.finish(job);
     log.report_removed_log(job);
+    log.require_whole(job);
 }
 
 }  // namespace peerd

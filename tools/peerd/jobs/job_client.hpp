@@ -5,10 +5,12 @@
 #include <peerd/jobs/job_record.hpp>
 
 #include <covey/call/remote.hpp>
+#include <covey/task/scope.hpp>
 
 #include <atomic>
 #include <functional>
 #include <optional>
+#include <set>
 
 namespace peerd {
 
@@ -19,6 +21,11 @@ auto ask_daemon(observer& looking, covey::peer_id daemon, covey::duration deadli
     looking.wait_for(daemon);
     return looking.call(covey::on(daemon, {.deadline = deadline}), std::forward<Args>(args)...);
 }
+
+/// Returns how long a command and its daemon wait for each other when the network fails: COVEY_RECONNECT_TIMEOUT, or ten minutes.
+/// Throws std::runtime_error for a bad value.
+std::chrono::seconds reconnect_timeout();
+inline constexpr std::chrono::seconds max_reconnect_timeout = std::chrono::hours(24);
 
 /// Returns a time in UTC, such as 2026-01-31T12:00:00.250Z.
 std::string timestamp_text(std::int64_t time_ms);
@@ -44,6 +51,30 @@ struct log_options {
     std::optional<std::uint32_t> task{};               ///< of an array: print only its lines, and the daemons' own
     const std::atomic<bool>* gives_up = nullptr;       ///< once it is set, a wait throws std::runtime_error
     std::function<void(const std::string&)> reader{};  ///< gets whole lines, which are then not printed
+    std::uint64_t hold = 0;                            ///< the number of the reader's log_hold, if it has one
+    bool must_be_whole = false;                        ///< a wait throws if the job succeeds, but some output was removed unread
+    bool is_exact = false;                             ///< standard output is not cut into lines, and no part of it may be missing
+};
+
+/// While it exists, a job waits for the reader of its log before any output would be removed. It may be made before the job.
+class log_hold {
+public:
+    log_hold(observer& looking, std::string id);
+    log_hold(const log_hold&) = delete;
+    log_hold& operator=(const log_hold&) = delete;
+    ~log_hold();
+
+    std::uint64_t number() const noexcept { return m_number; }
+
+private:
+    covey::task<void> hold_everywhere();
+    covey::task<void> hold_at(covey::peer_id daemon);
+
+    observer& m_looking;
+    const std::string m_id;
+    const std::uint64_t m_number;
+    std::set<covey::peer_id> m_daemons;  // that have a call, or are too old; for the observer's thread
+    covey::scope m_calls;
 };
 
 /// Returns when the job has ended. When daemons fail, it connects again to any that it has seen.

@@ -27,6 +27,7 @@ constexpr std::size_t log_segment_bytes = std::size_t{1} << 20;
 constexpr std::size_t log_segments_max = 64;
 constexpr std::uintmax_t closed_log_bytes_max = log_segment_bytes * 15 / 2;  // seven whole segments, each a little over its size
 constexpr std::size_t logged_jobs_max = 256;
+constexpr std::size_t min_skipped_bytes = 4096;  // a seek discards the stream's buffer
 
 /// Keeps one job from removing the folder of another that runs.
 std::mutex log_folders_mutex;
@@ -79,7 +80,7 @@ void remove_oldest_logs(const std::string& root) {
 }
 
 /// Stops at an incomplete piece, which is being written or was cut by a crash.
-void read_log_segment(const std::string& path, log_page& page) {
+void read_log_segment(const std::string& path, log_page& page, std::optional<std::uint32_t> task) {
     std::ifstream file(path, std::ios::binary);
     std::string header;
     if (!std::getline(file, header) || file.eof()) return;
@@ -87,7 +88,17 @@ void read_log_segment(const std::string& path, log_page& page) {
     file.seekg(static_cast<std::streamoff>(std::max<std::uint64_t>(page.next.offset, log_header.size())));
     log_piece piece;
     std::size_t bytes = 0;
+    const std::uintmax_t size = task ? size_of_segment(path) : 0;
     while (file >> piece.time_ms >> piece.peer >> piece.is_error >> bytes && file.get() == '\n' && bytes <= log_segment_bytes) {
+        const bool may_be_of_daemon = piece.peer == 0 && piece.is_error;
+        if (task && bytes != 0 && piece.peer != *task && !may_be_of_daemon) {
+            const std::streamoff end = static_cast<std::streamoff>(file.tellg()) + static_cast<std::streamoff>(bytes);
+            if (std::cmp_greater(end, size)) return;
+            bytes < min_skipped_bytes ? file.ignore(static_cast<std::streamsize>(bytes)) : file.seekg(end);
+            if (page.pieces.empty()) page.pieces.push_back({0, static_cast<std::uint32_t>(log_mark::filtered), false, {}});
+            page.next.offset = static_cast<std::uint64_t>(end);
+            continue;
+        }
         piece.text.resize(bytes);
         if (!file.read(piece.text.data(), static_cast<std::streamsize>(bytes))) return;
         page.pieces.push_back(piece);
@@ -199,8 +210,15 @@ void job_log_writer::append(const log_piece& piece) {
 
 void job_log_writer::end_lines(std::uint32_t peer, std::int64_t time_ms) {
     for (const bool is_error : {false, true}) {
-        if (m_open_lines.contains({peer, is_error})) append({time_ms, peer, is_error, "\n"});
+        if (!m_open_lines.contains({peer, is_error})) continue;
+        write(encode_mark(log_mark::added_newline) + encode_piece({time_ms, peer, is_error, "\n"}));
+        m_open_lines.erase({peer, is_error});
     }
+}
+
+/// Of the seven whole segments that a log has for each task, three can be protected.
+bool job_log_writer::is_far_ahead_of(std::uint64_t segment) const noexcept {
+    return m_segment >= std::max(segment, m_start.min_segment) + 3 * std::clamp<std::uint64_t>(m_start.tasks, 1, 128);
 }
 
 void job_log_writer::finish(bool has_failed) {
@@ -226,14 +244,14 @@ std::optional<std::uint64_t> job_log_writer::sync() {
     return std::exchange(m_first_unsynced, std::nullopt);
 }
 
-log_page read_job_log(const std::string& root, const std::string& id, log_cursor from) {
+log_page read_job_log(const std::string& root, const std::string& id, log_cursor from, std::optional<std::uint32_t> task) {
     const std::string directory = root + "/" + id;
     log_page page{{}, from};
     if (from.segment == 0) page.next = access(directory.c_str(), F_OK) == 0 ? log_cursor{} : no_log_cursor;
     for (const std::uint64_t segment : log_segments(directory)) {
         if (segment < page.next.segment) continue;
         if (segment > page.next.segment) page.next = {segment, 0};
-        read_log_segment(directory + "/" + std::to_string(segment), page);
+        read_log_segment(directory + "/" + std::to_string(segment), page, task);
         if (!page.pieces.empty()) break;
     }
     return page;

@@ -27,6 +27,8 @@ enum class log_mark : std::uint32_t {
     follows,             ///< the first piece of each segment but a job's first. `time_ms`: the size of the one before
     lost,                ///< output could not be written here
     open_line,           ///< after `follows` or `lost`: peer `time_ms` is within a line of stream `is_error`
+    added_newline,       ///< the program has not written the next piece, which ends a line
+    filtered,            ///< only in pages: the pieces of other tasks were left out
 };
 
 /// A job's segments are numbered from job_history::first_log_segment, so those of an earlier job with its ID are lower. Segments below
@@ -72,6 +74,8 @@ public:
     void finish(bool has_failed);
     /// Makes the output durable. Returns the first segment that has changed since the last call, or nothing.
     std::optional<std::uint64_t> sync();
+    /// Returns true if further output could soon remove something from that segment on.
+    bool is_far_ahead_of(std::uint64_t segment) const noexcept;
     /// Returns why output was dropped since the last call, or null.
     const char* take_drop_cause() noexcept { return std::exchange(m_drop_cause, nullptr); }
 
@@ -98,7 +102,7 @@ private:
 std::vector<std::uint64_t> log_segments(const std::string& directory);
 /// Removes the oldest segments beyond these limits, but neither the first `kept` nor those that are read-only.
 void trim_log(const std::string& directory, std::size_t max_segments, std::uintmax_t max_bytes, std::size_t kept = 0);
-/// Returns at most one segment. Throws std::runtime_error for a newer format.
-log_page read_job_log(const std::string& root, const std::string& id, log_cursor from);
+/// Returns at most one segment. With `task`, it skips the output of all others. Throws std::runtime_error for a newer format.
+log_page read_job_log(const std::string& root, const std::string& id, log_cursor from, std::optional<std::uint32_t> task = {});
 
 }  // namespace peerd

@@ -99,6 +99,8 @@ void check_job_spec(const job_spec& spec) {
     if (is_array(spec)) check_array(spec);
     if (spec.settings.after.size() > max_awaited_jobs) throw std::runtime_error("a job waits for at most 100 others");
     for (const std::string& each : spec.settings.after) check_job_id(each);
+    if (spec.settings.array.after_each && !is_array(spec)) throw std::runtime_error("--after-each needs --array or --each-line");
+    if (spec.settings.array.after_each) check_job_id(*spec.settings.array.after_each);
     for (const std::string& variable : spec.environment) check_job_variable(variable);
     if (spec.argv.empty() || spec.argv[0].empty()) throw std::runtime_error("a job needs a program");
     if (spec.peers == 0 || spec.peers > 1024) throw std::runtime_error("a job has 1 to 1024 peers");

@@ -31,12 +31,14 @@ inline bool is_batch_id(std::string_view id) noexcept { return id.find('+') != i
 inline std::string array_of_batch(std::string_view id) { return std::string(id.substr(0, id.find('+'))); }
 
 /// In a daemon's labels: it knows owners, arrays and --after. Unless the value is 3, it also knows --after-any, and keeps tasks apart.
-/// From 5 on, it knows attached jobs.
+/// From 5 on, it knows attached jobs, and from 6 on --after-each.
 inline constexpr const char* job_format_label = "job-format";
-inline bool knows_attachments(const std::map<std::string, std::string>& labels) {
+inline std::uint64_t job_format_in(const std::map<std::string, std::string>& labels) {
     const auto format = labels.find(job_format_label);
-    return format != labels.end() && std::strtoul(format->second.c_str(), nullptr, 10) >= 5;
+    return format != labels.end() ? std::strtoull(format->second.c_str(), nullptr, 10) : 0;
 }
+inline bool knows_attachments(const std::map<std::string, std::string>& labels) { return job_format_in(labels) >= 5; }
+inline bool knows_after_each(const std::map<std::string, std::string>& labels) { return job_format_in(labels) >= 6; }
 
 /// The exit code of a start that has reached its time limit, as from timeout(1).
 inline constexpr int timed_out_exit_code = 124;

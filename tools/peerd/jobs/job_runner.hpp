@@ -2,6 +2,7 @@
 #pragma once
 
 #include <peerd/jobs/attempt.hpp>
+#include <peerd/jobs/log_hold_table.hpp>
 #include <peerd/jobs/losses.hpp>
 
 #include <covey/task/scope.hpp>
@@ -60,6 +61,7 @@ public:
     /// Starts nothing more. A main peer that ends from now on counts as lost.
     void begin_closing();
     bool is_idle() const;
+    log_hold_table& log_holds() noexcept { return m_log_holds; }
 
     // A replica needs no lease, and its main peer runs until `end_replica`, so that it can finish its requests.
 
@@ -89,6 +91,7 @@ private:
     void note(attempt& each, const happening& what);
     covey::task<void> run(std::shared_ptr<attempt> each);
     covey::task<void> launch(attempt& each);
+    bool waits_for_reader(attempt& each) const;
     covey::task<void> follow(attempt& each);
     covey::task<void> finish_companion(attempt& each);
     void log_for_companion(attempt& each) const;
@@ -102,6 +105,7 @@ private:
     job_host& m_host;
     covey::scope& m_tasks;
     const setup m_setup;
+    log_hold_table m_log_holds;
     mutable std::mutex m_array_logs_mutex;
     /// By id and instance. They stay open between batches, because each writer begins a segment.
     mutable std::map<std::pair<std::string, std::uint64_t>, std::shared_ptr<attempt_log>> m_array_logs;

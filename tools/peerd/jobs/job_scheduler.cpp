@@ -16,6 +16,7 @@ namespace peerd {
 namespace {
 
 constexpr std::size_t max_new_batches = 256;  // in one plan
+constexpr const char* suspension_note = "; that job is suspended, and only `peerd rerun` releases it";
 
 std::string cannot_start_reason(const job_share& share, const std::string& cause) {
     return make_reason(reason_kind::cannot_start, share.name + ": " + cause);
@@ -317,7 +318,35 @@ void job_scheduler::follow_arrays(std::vector<job_record>& jobs, std::int64_t wa
     }
     for (const auto& [id, array] : arrays) {
         array->phase = job_phase::queued;
+        release_held_tasks(*array, jobs);
         conclude_array(*array, wall_ms);
+    }
+}
+
+/// The tasks that an array has not run when it ends have failed, unless it is suspended.
+void job_scheduler::release_held_tasks(job_record& array, const std::vector<job_record>& jobs) const {
+    const array_settings& own = array.spec.settings.array;
+    if (!own.after_each || own.held_tasks.value_or("").empty() || !array.spec.settings.after.empty()) return;
+    const std::string& id = *own.after_each;
+    task_set pending, failed;
+    bool is_active = false, is_suspended = false;
+    for (const job_record& each : jobs) {
+        const array_settings& other = each.spec.settings.array;
+        if (array_of_batch(each.spec.id) != id || (other.batch && each.has_ended())) continue;
+        pending.add(other.batch ? task_set::parse(*other.batch) : unfinished_tasks(each.spec));
+        failed.add(task_set::parse(other.failed_tasks.value_or("")));
+        is_active = true;
+    }
+    if (!is_active) {
+        const auto ended = m_ended.find(id);
+        const bool is_known = ended != m_ended.end() && ended->second.unfinished_tasks;
+        is_suspended = is_known && ended->second.phase == job_phase::suspended;
+        (is_suspended ? pending : failed) = task_set::parse(is_known ? *ended->second.unfinished_tasks : *own.held_tasks);
+    }
+    release_tasks(array, pending, failed);
+    if (own.waiting_tasks.value_or("").empty()) {
+        const std::string until = "until further tasks of job " + id + " have succeeded" + (is_suspended ? suspension_note : "");
+        array.reason = own.held_tasks->empty() ? "" : make_reason(reason_kind::held, until);
     }
 }
 
@@ -342,6 +371,7 @@ void job_scheduler::follow_awaited(std::vector<job_record>& jobs, std::int64_t w
         job.reason.clear();
         if (!after.empty())
             job.reason = make_reason(reason_kind::held, "until job " + after[0] + (may_fail(after[0]) ? " has ended" : " has succeeded"));
+        if (!after.empty() && phase_of(after[0]) == job_phase::suspended) job.reason += suspension_note;
         for (const std::string& id : after) {
             const std::optional<job_phase> phase = phase_of(id);
             if (phase && phase != job_phase::failed && phase != job_phase::stopped) continue;

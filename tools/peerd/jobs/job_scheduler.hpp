@@ -150,6 +150,7 @@ private:
     bool follow_refusals(job_record& job, std::int64_t wall_ms) const;
     void explain_slow_start(job_record& job, std::int64_t wall_ms) const;
     void follow_arrays(std::vector<job_record>& jobs, std::int64_t wall_ms) const;
+    void release_held_tasks(job_record& array, const std::vector<job_record>& jobs) const;
     void follow_awaited(std::vector<job_record>& jobs, std::int64_t wall_ms) const;
 
     // In job_scheduler_queue.cpp.
@@ -158,6 +159,7 @@ private:
     bool would_fit_faulty_daemon(const job_spec& spec) const;
     bool may_use(const job_record& job, const host_capacity& daemon) const;
     bool is_blocked_by_apps(const job_spec& spec, placement_round& round) const;
+    bool is_blocked_by_parents(const job_record& job, placement_round& round) const;
     void hold_back_others(const job_record& job, bool is_held_by_quota, placement_round& round) const;
     std::vector<job_share> place(job_record& job, placement_round& round) const;
     std::string explain_wait(const job_record& job, const job_record* ahead, placement_round& round) const;

@@ -7,6 +7,7 @@
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_placement.hpp>
 #include <peerd/jobs/job_ranks.hpp>
+#include <peerd/jobs/parent_jobs.hpp>
 
 #include <covey/util/assert.hpp>
 
@@ -24,6 +25,8 @@ struct job_scheduler::placement_round {
     std::vector<host_capacity> idle{}, hosts{};  ///< the same daemons, without and with what runs there
     std::optional<backfill> earlier{};
     std::optional<std::map<daemon_id, host_load>> beside_apps{};  ///< empty without apps
+    std::vector<job_record> parents = find_waiting_parents(jobs);
+    std::optional<std::vector<host_capacity>> beside_parents{};  ///< and apps
 };
 
 namespace {
@@ -58,6 +61,10 @@ std::string describe_needs(const job_spec& spec) {
 std::string describe_wait(const job_spec& spec, const std::string& node_types) {
     return (node_types.empty() ? "waits for capacity" : make_reason(reason_kind::waits_for_node, node_types)) + " for " +
            describe_needs(spec);
+}
+
+bool is_lasting_replica(const job_record& job) {
+    return is_replica_id(job.spec.id) && job.phase == job_phase::running && who_stops(job).empty();
 }
 
 /// Forgets the refusals whose pause is over, also by a clock that was set back. Returns true if some remain.
@@ -100,12 +107,25 @@ bool job_scheduler::may_use(const job_record& job, const host_capacity& daemon) 
 bool job_scheduler::is_blocked_by_apps(const job_spec& spec, placement_round& round) const {
     if (!round.beside_apps) {
         std::vector<job_record> replicas;
-        std::ranges::copy_if(round.jobs, std::back_inserter(replicas), [](const job_record& each) {
-            return is_replica_id(each.spec.id) && each.phase == job_phase::running && who_stops(each).empty();
-        });
+        std::ranges::copy_if(round.jobs, std::back_inserter(replicas), is_lasting_replica);
         round.beside_apps = replicas.empty() ? std::map<daemon_id, host_load>() : host_loads(replicas, round.now);
     }
     return !round.beside_apps->empty() && !could_run_beside(spec, *round.beside_apps, round.now);
+}
+
+/// Such a job must not hold back their descendants. New nodes do not count, because they may never come.
+bool job_scheduler::is_blocked_by_parents(const job_record& job, placement_round& round) const {
+    if (round.parents.empty()) return false;
+    if (!round.beside_parents) {
+        round.beside_parents = round.idle;
+        for (const job_record& each : round.parents) reserve_shares(*round.beside_parents, each);
+        for (const job_record& each : round.jobs) {
+            if (is_lasting_replica(each)) reserve_shares(*round.beside_parents, each);
+        }
+    }
+    std::vector<host_capacity> open = *round.beside_parents;
+    std::erase_if(open, [&](const host_capacity& each) { return !may_use(job, each); });
+    return place_job(open, job).empty() && !place_job(round.idle, job).empty();
 }
 
 void job_scheduler::hold_back_others(const job_record& job, bool is_held_by_quota, placement_round& round) const {
@@ -126,7 +146,12 @@ std::vector<job_share> job_scheduler::place(job_record& job, placement_round& ro
     if (allowed < spec.peers) {
         job.reason = make_reason(reason_kind::held, "by the quota of " + owner_of(spec) + ": " + limits.text());
         if (ahead != nullptr) job.reason += "; job " + ahead->spec.id + " is ahead";
-        if (limits.room_for(spec.needs, {}) >= spec.peers && !is_blocked_by_apps(spec, round)) hold_back_others(job, true, round);
+        if (limits.room_for(spec.needs, {}) < spec.peers || is_blocked_by_apps(spec, round)) return {};
+        if (!fits_quota_beside(spec, limits, round.parents) || is_blocked_by_parents(job, round)) {
+            job.reason += describe_waiting_parents(spec, round.parents);
+        } else {
+            hold_back_others(job, true, round);
+        }
         return {};
     }
     std::vector<host_capacity> open;
@@ -173,6 +198,7 @@ std::string job_scheduler::explain_wait(const job_record& job, const job_record*
         if (types.empty() && place_job(usable, job).empty()) return "waits for daemons that can isolate the jobs of users; see peerd state";
     }
     if (is_blocked_by_apps(job.spec, round)) return describe_wait(job.spec, types).append(blocked_by_apps);
+    if (is_blocked_by_parents(job, round)) return describe_wait(job.spec, types) + describe_waiting_parents(job.spec, round.parents);
     hold_back_others(job, false, round);
     const job_record* const competitor = keep_hosts_for(job, round.hosts, usable);
     if (ahead == nullptr) ahead = competitor;

@@ -4,6 +4,7 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/job_host.hpp>
+#include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/jobs/shares.hpp>
@@ -14,6 +15,7 @@
 
 #include <covey/call/expose.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/task/schedule.hpp>
 #include <covey/util/hex.hpp>
 
 #include <algorithm>
@@ -32,11 +34,6 @@ void inherit_job_history(job_record& job, const job_record& ended) {
     job.token = ended.token;
     job.shares = ended.shares;
     job.spec.settings.history = ended.spec.settings.history;
-}
-
-void begin_job_history(job_record& job) {
-    job.token = std::max(static_cast<std::uint64_t>(std::max<std::int64_t>(job.submitted_ms, 0)), min_instance_segment);
-    job.spec.settings.history.instance = std::to_string(job.token) + "-" + covey::util::to_hex(job.submission >> 32, 8);
 }
 
 /// A job's record under either prefix.
@@ -83,17 +80,56 @@ void shorten_arguments(std::vector<std::string>& argv, std::size_t bytes) {
 
 /// Only a resumed job can be awaited by those that it waits for.
 void check_for_cycle(const job_spec& spec, const std::vector<job_record>& active) {
-    std::set<std::string> awaited(spec.settings.after.begin(), spec.settings.after.end());
+    std::set<std::string> awaited;
+    const auto add_awaited_by = [&awaited](const job_settings& settings) {
+        awaited.insert(settings.after.begin(), settings.after.end());
+        if (settings.array.after_each) awaited.insert(*settings.array.after_each);
+    };
+    add_awaited_by(spec.settings);
     for (std::size_t known = 0; std::exchange(known, awaited.size()) != awaited.size();) {
         for (const job_record& each : active) {
-            if (awaited.contains(each.spec.id)) awaited.insert(each.spec.settings.after.begin(), each.spec.settings.after.end());
+            if (awaited.contains(each.spec.id)) add_awaited_by(each.spec.settings);
         }
     }
     if (awaited.contains(spec.id))
         throw_failure(failure_code::bad_argument, "--after would make job " + without_owner(spec.id) + " wait for itself");
 }
 
+/// A leader of an earlier version would find tasks missing.
+covey::task<void> check_after_each(record_store& records, const job_spec& spec) {
+    for (const covey::member& each : records.daemons()) {
+        if (each.is_live() && !knows_after_each({each.labels().begin(), each.labels().end()}))
+            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for --after-each", "upgrade its peerd");
+    }
+    const std::string id = spec.settings.array.after_each.value_or("");
+    const stored_job awaited = co_await read_job(records, id);
+    if (!awaited.job || !is_array(awaited.job->spec))
+        throw_failure(failure_code::not_found, "--after-each: no array " + without_owner(id) + " is known", "use --after for another job");
+    const auto tasks_of = [](const job_spec& array) { return task_set::parse(array.settings.array.tasks.value_or("")); };
+    if (task_set extra = tasks_of(spec).without(tasks_of(awaited.job->spec)); !extra.empty())
+        throw_failure(failure_code::bad_argument, "--after-each: job " + without_owner(id) + " has no task " + extra.take(1).text());
+}
+
+/// Takes a list that ends with the parent, and returns the nearest ancestors that its record has.
+covey::task<std::vector<std::string>> find_ancestors(record_store& records, std::vector<std::string> given) {
+    constexpr std::size_t max_ancestors = 32;
+    std::vector<std::string> all;
+    if (given.empty()) co_return all;
+    const std::string key = active_jobs_prefix + given.back();
+    const record parent = co_await records.get(key);
+    if (parent.version == 0) co_return all;
+    all = decode_job(parent.value).spec.settings.ancestors;
+    if (all.size() >= max_ancestors) all.erase(all.begin());
+    all.push_back(given.back());
+    co_return all;
+}
+
 }  // namespace
+
+void begin_job_history(job_record& job) {
+    job.token = std::max(static_cast<std::uint64_t>(std::max<std::int64_t>(job.submitted_ms, 0)), min_instance_segment);
+    job.spec.settings.history.instance = std::to_string(job.token) + "-" + covey::util::to_hex(job.submission >> 32, 8);
+}
 
 std::string storage_of(const state_options& options) {
     std::string storage = options.storage.empty() ? options.directory + "/storage" : options.storage;
@@ -111,6 +147,7 @@ std::string storage_of(const state_options& options) {
 covey::task<void> job_service::check_admission(const job_spec& spec) {
     if (has_third_format(spec)) require_third_format(records());
     co_await require_shares(records(), spec);
+    if (spec.settings.array.after_each) co_await check_after_each(records(), spec);
     for (const std::string& each : spec.settings.after) {
         const stored_job awaited = co_await read_job(records(), each);
         if (!awaited.job || is_replica_id(each) || is_batch_id(each))
@@ -137,6 +174,8 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
     made.job.submission = random_id();
     made.job.submitted_ms = wall_clock_ms();
     co_await m_files.replicate(files_of(spec));
+    covey::task<std::vector<std::string>> finding = find_ancestors(records(), spec.settings.ancestors);
+    spec.settings.ancestors = co_await std::move(finding);
     for (int attempt = 0; attempt < record_attempts_max; ++attempt) {
         stored_job found = co_await read_job(records(), spec.id);
         made.is_new = !found.job || found.job->submission == made.job.submission;
@@ -276,6 +315,9 @@ covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_en
         for (const auto count : {&array_settings::total, &array_settings::succeeded, &array_settings::failed, &array_settings::running})
             shown.array.*count = all.array.*count;
         shown.array.parallel = all.array.parallel;
+        shown.array.batch = all.array.batch;
+        shown.array.after_each = all.array.after_each;
+        if (!all.ancestors.empty()) shown.ancestors = {all.ancestors.back()};
         shown.history.usage = all.history.usage;
         shown.history.instance = all.history.instance;
         if (job.has_ended() && all.max_peers > job.spec.peers) {
@@ -298,6 +340,24 @@ covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_curs
     check_job_id(id);
     const auto read = [&] { return read_job_log(directory, id, from); };
     co_return co_await covey::blocking(read);
+}
+
+covey::task<log_page> follow_job_log(covey::context& ctx, std::string id, log_cursor from, std::optional<std::uint32_t> task,
+                                     std::uint64_t hold) {
+    const std::string directory = log_directory(for_submitter<job_service>(ctx).options());
+    id = caller_of(ctx).own(id);
+    check_job_id(id);
+    state_service<job_agent>().runner.log_holds().advance(id, hold, from.segment);
+    const auto read = [&] { return read_job_log(directory, id, from, task); };
+    co_return co_await covey::blocking(read);
+}
+
+covey::task<void> hold_job_log(covey::context& ctx, std::string id, std::uint64_t hold) {
+    id = require_submitter(ctx).own(id);
+    check_job_id(id);
+    const log_hold_table::entry held(state_service<job_agent>().runner.log_holds(), id, hold);
+    const auto& host = state_service<job_host>();
+    while (!host.is_closing()) co_await covey::schedule_after(std::chrono::milliseconds(250));
 }
 
 covey::task<void> set_quota(covey::context& ctx, std::string owner, quota limits) {
@@ -331,4 +391,6 @@ template struct covey::expose<peerd::find_job>;
 template struct covey::expose<peerd::stop_job>;
 template struct covey::expose<peerd::list_jobs>;
 template struct covey::expose<peerd::tell_job_log>;
+template struct covey::expose<peerd::follow_job_log>;
+template struct covey::expose<peerd::hold_job_log>;
 template struct covey::expose<peerd::tell_job_storage>;

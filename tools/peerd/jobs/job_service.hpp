@@ -50,6 +50,9 @@ private:
     const std::function<void()> m_on_change;
 };
 
+/// Gives a new job its instance. It needs `submission` and `submitted_ms`.
+void begin_job_history(job_record& job);
+
 /// Returns where jobs keep durable data, in a form that daemons can compare.
 std::string storage_of(const state_options& options);
 /// What the jobs of a worker get in place of its default storage, which is lost with it. No file can be created there.
@@ -101,6 +104,11 @@ covey::task<void> check_submission(covey::context& ctx, job_spec spec);
 covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id);
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by);
 covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from);
+/// The same, with the output of only one task unless `task` is nothing. `hold`: that of the reader, which then advances, or 0.
+covey::task<log_page> follow_job_log(covey::context& ctx, std::string id, log_cursor from, std::optional<std::uint32_t> task,
+                                     std::uint64_t hold);
+/// Until the call is cancelled, the job waits here before it writes over output that the reader with this number has not had.
+covey::task<void> hold_job_log(covey::context& ctx, std::string id, std::uint64_t hold);
 /// Returns this daemon's --storage; empty for the default.
 std::string tell_job_storage(covey::context& ctx);
 /// Open to every role, so it leaves out the environment, most settings and a failure's output. Only an owner gets a job's arguments,

@@ -27,12 +27,15 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("owner", all.owner);
     visit("after", all.after);
     visit("after-any", all.after_any);
+    visit("ancestors", all.ancestors);
     visit("attachment", all.attachment);
     visit("array/tasks", all.array.tasks);
     visit("array/lines", all.array.lines);
     visit("array/parallel", all.array.parallel);
     visit("array/batch", all.array.batch);
     visit("array/all-tasks", all.array.all_tasks);
+    visit("array/after-each", all.array.after_each);
+    visit("array/held-tasks", all.array.held_tasks);
     visit("array/total", all.array.total);
     visit("array/succeeded", all.array.succeeded);
     visit("array/failed", all.array.failed);

@@ -87,9 +87,12 @@ struct array_settings {
     std::optional<std::string> batch;  ///< the tasks of a batch, which only that has
     setting all_tasks;                 ///< of a batch: how many its array has
 
+    std::optional<std::string> after_each;  ///< the array whose task with the same number must succeed before a task starts
+
     // What the scheduler keeps.
     setting total, succeeded, failed, running;  ///< numbers of tasks
     std::optional<std::string> waiting_tasks, failed_tasks;
+    std::optional<std::string> held_tasks;           ///< by `after_each`; they are not among the waiting ones
     std::map<std::uint64_t, std::uint64_t> retries;  ///< of the tasks that have failed and wait or run again
     setting batches, batch_size, lost_at_ms;
     setting abort_code;  ///< with job_progress::withdrawn
@@ -137,6 +140,7 @@ struct job_settings {
     std::optional<std::string> owner;    ///< the name in the certificate of the administrator who has submitted it
     std::vector<std::string> after;      ///< the jobs that must still succeed before it starts
     std::vector<std::string> after_any;  ///< those among them that need only end
+    std::vector<std::string> ancestors;  ///< the job that has submitted it comes last, after the one that has submitted that
     /// What its client holds it with, so that it ends with that: its "main" process, its "input", its "terminal", or only a "connection".
     std::optional<std::string> attachment;
     array_settings array;

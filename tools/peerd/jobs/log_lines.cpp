@@ -72,6 +72,8 @@ void log_lines::add_mark(const log_piece& mark, std::uint64_t segment) {
         case log_mark::open_line:
             if (m_is_after_gap) m_cut.emplace(static_cast<std::uint32_t>(number), mark.is_error);
             break;
+        case log_mark::added_newline: m_is_next_added = true; break;
+        case log_mark::filtered: break;
     }
 }
 
@@ -79,6 +81,11 @@ void log_lines::add_text(const log_piece& piece) {
     m_time_ms = std::max(m_time_ms, piece.time_ms);  // the daemon's clock may step back
     m_is_after_gap = false;
     const stream from{piece.peer, piece.is_error};
+    const bool is_added = std::exchange(m_is_next_added, false);
+    if (m_is_exact && from == stream{0, false}) {
+        if (!is_added) m_ready.push_back({m_time_ms, 0, false, piece.text});
+        return;
+    }
     std::string_view text = piece.text;
     if (m_cut.contains(from)) {
         const std::size_t end = text.find('\n');
@@ -105,6 +112,9 @@ void log_lines::end_lines() {
 
 /// Lines that the gap has cut are dropped, because a part of a line can look like a whole one.
 void log_lines::note_gap(const char* cause) {
+    m_gap = cause;
+    m_was_trimmed = m_was_trimmed || std::string_view(cause) == trimmed_cause;
+    m_is_next_added = false;
     m_parts.clear();
     m_cut.clear();
     if (!std::exchange(m_is_after_gap, true))

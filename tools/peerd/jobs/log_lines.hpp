@@ -10,7 +10,8 @@ namespace peerd {
 class log_lines {
 public:
     /// `min_segment`: as in log_start. The output of earlier jobs with the same ID is left out.
-    explicit log_lines(std::uint64_t min_segment = 0) : m_min_segment(min_segment) {}
+    /// `is_exact`: the standard output of peer 0 is passed on as it was written, and not in lines.
+    explicit log_lines(std::uint64_t min_segment = 0, bool is_exact = false) : m_min_segment(min_segment), m_is_exact(is_exact) {}
 
     /// Returns pieces that consist of whole lines, and whose times do not decrease.
     std::vector<log_piece> add(const log_page& page);
@@ -22,6 +23,10 @@ public:
     /// Returns the token of the last start whose output was seen, or 0.
     std::uint64_t token() const noexcept { return m_token; }
     bool has_output() const noexcept { return m_position.segment != 0; }
+    /// Returns the cause of the last gap, or null.
+    const char* gap() const noexcept { return m_gap; }
+    /// Returns true if output was removed before it was read.
+    bool was_trimmed() const noexcept { return m_was_trimmed; }
 
 private:
     using stream = std::pair<std::uint32_t, bool>;
@@ -33,6 +38,10 @@ private:
     void note_gap(const char* cause);
 
     std::uint64_t m_min_segment;
+    bool m_is_exact;
+    bool m_is_next_added = false;  // the next piece is not the program's
+    bool m_was_trimmed = false;
+    const char* m_gap = nullptr;
     log_cursor m_position;  // after the last piece
     std::int64_t m_time_ms = 0;
     std::uint64_t m_token = 0;

@@ -12,7 +12,7 @@ namespace peerd {
 namespace {
 
 constexpr char mark_start = '\036';
-/// The exit code follows a mark as four characters: a thousand more than it is.
+/// The exit code follows a mark as four characters: a thousand more than it is, or two thousand if no task follows.
 constexpr std::size_t mark_digits = 4;
 constexpr std::size_t max_batch_line_bytes = std::size_t{256} << 10;
 
@@ -51,13 +51,15 @@ void task_batch::wrap(program& what, const std::string& folder_check) const {
     if (has_lines && command.find(R"("$COVEY_TASK_LINE")") == std::string::npos) command += R"( "$COVEY_TASK_LINE")";
     const std::string mark = "printf %s " + shell_line({m_mark}) + "$covey_code";
     const std::string clock = "read -r covey_now covey_rest </proc/uptime; covey_now=${covey_now%.*}${covey_now#*.}\n";
-    const std::string script =
-        "unset COVEY_READY_FD COVEY_LAUNCHER_FD; covey_stop=; trap covey_stop=1 TERM INT\n" + folder_check + clock +
-        "covey_end=$((covey_now + " + std::to_string(batch_time_ms / 10) + ")) covey_job=$COVEY_JOB_INSTANCE\n" +
-        "while [ $# != 0 ] && [ $covey_now -lt $covey_end ]; do\n" + "export COVEY_TASK=$1 COVEY_JOB_INSTANCE=$covey_job.$1; shift\n" +
-        (has_lines ? "COVEY_TASK_LINE=$1; export COVEY_TASK_LINE; shift\n" : "") + "[ -n \"$covey_stop\" ] || " + command +
-        "\ncovey_code=$(($? + 1000)); [ -z \"$covey_stop\" ] || exit 143\n" + mark + "; " + mark + " >&2\n" +
-        "[ $# != 0 ] && covey_is_clean || break\nexport " + quiet_starter_variable + "=1\n" + clock + "done";
+    const std::string script = "unset COVEY_READY_FD COVEY_LAUNCHER_FD; covey_stop=; trap covey_stop=1 TERM INT\n" + folder_check + clock +
+                               "covey_end=$((covey_now + " + std::to_string(batch_time_ms / 10) + ")) covey_job=$COVEY_JOB_INSTANCE\n" +
+                               "while [ $# != 0 ] && [ $covey_now -lt $covey_end ]; do\n" +
+                               "export COVEY_TASK=$1 COVEY_JOB_INSTANCE=$covey_job.$1; shift\n" +
+                               (has_lines ? "COVEY_TASK_LINE=$1; export COVEY_TASK_LINE; shift\n" : "") + "[ -n \"$covey_stop\" ] || " +
+                               command + "\ncovey_code=$(($? + 1000)); [ -z \"$covey_stop\" ] || exit 143\n" +
+                               "[ $# != 0 ] && covey_is_clean || covey_code=$((covey_code + 1000))\n" + mark + "; " + mark + " >&2\n" +
+                               "[ $covey_code -lt 2000 ] || break\nexport " + quiet_starter_variable + "=1\n" + clock + "done";
+    what.adopts_orphans = true;
     what.file.clear();
     what.argv = {"/bin/sh", "-c", script, "peerd task"};
     for (std::size_t i = 0; i < m_tasks.size(); ++i) {
@@ -70,7 +72,7 @@ void task_batch::emit(bool is_error, std::string text, std::vector<happening>& t
     if (text.empty()) return;
     stream& from = m_streams.at(is_error ? 1 : 0);
     from.has_open_line = !text.ends_with('\n');
-    const std::uint32_t task = m_tasks[std::min(from.task, m_tasks.size() - 1)];
+    const std::uint32_t task = m_tasks[std::min(from.task - (from.is_after_last ? 1 : 0), m_tasks.size() - 1)];
     to.push_back({is_error ? happening::what::error_output : happening::what::output, task, 0, std::move(text)});
 }
 
@@ -108,7 +110,9 @@ std::vector<happening> task_batch::filter(happening what) {
             break;
         } else {
             emit(is_error, text.substr(begin, at - begin), all);
-            end_task(is_error, std::clamp(std::atoi(std::string(rest.substr(m_mark.size())).c_str()) - 1000, 0, 255), all);
+            const int number = std::atoi(std::string(rest.substr(m_mark.size())).c_str());
+            end_task(is_error, std::clamp(number % 1000, 0, 255), all);
+            m_streams.at(is_error ? 1 : 0).is_after_last = number >= 2000;
             begin = at += rest.size();
         }
     }

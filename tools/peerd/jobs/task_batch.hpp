@@ -35,6 +35,7 @@ private:
         std::string unread;  // may be the start of a mark
         std::size_t task = 0;
         bool has_open_line = false;
+        bool is_after_last = false;  // what follows is of processes that the last task has left
     };
 
     void emit(bool is_error, std::string text, std::vector<happening>& to);

@@ -38,11 +38,29 @@ void stamp_task_folder(const std::string& workspace, const job_settings& setting
 
 std::string task_folder_check(const program& what, const std::string& workspace, const std::vector<std::string>& volume_paths) {
     const bool is_private = what.directory == workspace + "/work" || what.directory == launching::folder_in_image + std::string("/work");
-    // An image's own working directory is in the layer that takes the writes, and may be large.
-    if (!is_private && what.image && what.image->has_base) return "covey_is_clean() { false; }\n";
-    std::string code = R"(covey_list() { set -- "${TMPDIR:-/dev/null}"/* "${TMPDIR:-/dev/null}"/.*; covey_listed="$# $*"; }
-covey_list; covey_temporary=$covey_listed
-covey_is_clean() { covey_list; [ "$covey_listed" = "$covey_temporary" ])";
+    // An image's own working directory is in the layer that takes the writes, and may be large, as may the rest of that layer.
+    if (what.image && what.image->has_base && (!is_private || (what.image->is_writable && what.other_user() == 0)))
+        return "covey_is_clean() { false; }\n";
+    std::string code = "covey_list_tree() {\n";
+    for (const std::string& each : volume_paths) code += "[ \"$1\" != " + shell_line({each}) + " ] || return 0\n";
+    code += R"(covey_listed="$covey_listed $1"
+[ -d "$1" ] && [ ! -L "$1" ] || return 0
+for covey_each in "$1"/* "$1"/.[!.]* "$1"/..?*; do [ ! -e "$covey_each" ] && [ ! -L "$covey_each" ] || covey_list_tree "$covey_each"; done
+}
+covey_list() {
+set -- "${TMPDIR:-/dev/null}"/* "${TMPDIR:-/dev/null}"/.*; covey_listed="$# $*"
+case $HOME in )";
+    code += shell_line({launching::folder_in_image + std::string("/home")}) + "|" + shell_line({what.folder + "/home"});
+    code += ") covey_list_tree \"$HOME\";; esac\n";
+    if (what.confined) code += "covey_list_tree /dev/shm\n";
+    // What a task leaves running becomes a child of this shell, or of the wrapper around it.
+    code += std::string("covey_reaper=") + (what.wrap != nullptr ? "$PPID" : "$$") +
+            R"(; covey_each=/proc/$covey_reaper/task/$covey_reaper/children
+[ -r "$covey_each" ] || return 1
+read -r covey_rest <"$covey_each"; covey_listed="$covey_listed $covey_rest"
+}
+covey_list; covey_first_listed=$covey_listed
+covey_is_clean() { covey_list && [ "$covey_listed" = "$covey_first_listed" ])";
     if (!is_private) return code + "; }\n";
     code += " && covey_is_stamped .; }\ncovey_is_stamped() {\n";
     for (const std::string& each : volume_paths) code += "[ \"$1\" != " + shell_line({"./" + each}) + " ] || return 0\n";

@@ -78,6 +78,21 @@ void task_set::add(const task_set& other) {
     for (const auto& [first, last] : other.m_ranges) add(first, last);
 }
 
+task_set task_set::without(const task_set& other) const {
+    task_set rest;
+    auto cut = other.m_ranges.begin();
+    for (const auto& [begin, last] : m_ranges) {
+        std::uint32_t first = begin;
+        for (; cut != other.m_ranges.end() && cut->first <= last; ++cut) {
+            if (cut->first > first) rest.add(first, cut->first - 1);
+            first = std::max(first, cut->second + 1);
+            if (cut->second > last) break;  // it may reach into the next range
+        }
+        if (first <= last) rest.add(first, last);
+    }
+    return rest;
+}
+
 task_set task_set::take(std::uint64_t count) {
     task_set taken;
     while (count != 0 && !empty()) {

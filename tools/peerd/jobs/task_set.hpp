@@ -24,6 +24,8 @@ public:
 
     void add(std::uint32_t first, std::uint32_t last);
     void add(const task_set& other);
+    /// Returns the numbers that `other` lacks.
+    task_set without(const task_set& other) const;
     /// Removes the lowest numbers, at most so many, and returns them.
     task_set take(std::uint64_t count);
 

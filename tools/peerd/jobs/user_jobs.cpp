@@ -12,6 +12,8 @@ void rename_references(job_settings& settings, const Rename& rename) {
     for (std::string& each : settings.secrets) each = rename(each);
     for (std::string& each : settings.after) each = rename(each);
     for (std::string& each : settings.after_any) each = rename(each);
+    for (std::string& each : settings.ancestors) each = rename(each);
+    if (settings.array.after_each) settings.array.after_each = rename(*settings.array.after_each);
     for (auto& each : settings.volumes) each.second = rename(each.second);
 }
 
@@ -28,6 +30,8 @@ job_settings adopt_settings(const caller& who, job_settings given) {
     given.replica.drain_timeout_s = of_replica.drain_timeout_s;
     given.replica.health_timeout_s = of_replica.health_timeout_s;
     for (const std::string& each : given.after) who.own(each);
+    if (given.array.after_each) who.own(*given.array.after_each);
+    std::erase_if(given.ancestors, [&who](const std::string& each) { return !who.owns(who.stored(each)); });
     for (const std::string& each : given.secrets) check_job_variable(without_owner(each));
     rename_references(given, [&who](const std::string& name) { return who.stored(name); });
     return given;

@@ -21,6 +21,8 @@ public:
     bool full() const noexcept { return m_waiting.size() >= bytes_max; }
     bool empty() const noexcept { return m_waiting.empty(); }
     bool has_lost_reader() const noexcept { return m_has_lost_reader; }
+    /// Returns true if bytes were dropped although a reader may want them, as on a full disk.
+    bool has_failed() const noexcept { return m_broken && !m_has_lost_reader; }
     /// Ends a line that `append_open` has left open.
     void append(std::string_view text) {
         if (std::exchange(m_open_line, 0) != 0 && !m_broken) m_waiting += '\n';

@@ -64,6 +64,7 @@ struct program : launching::launch_request {
     int launcher_fd = -1;                  ///< the same for its end of the launcher socket
     bool reports_address = false;          ///< it gets COVEY_READY_FD, for process_group::read_address
     bool is_preferred_oom_victim = false;  ///< without memory, the kernel kills it rather than this process
+    bool adopts_orphans = false;           ///< it, or its wrapper, becomes the parent of the descendants that lose theirs
     std::shared_ptr<const mount_namespace> within;  ///< may be null
     std::shared_ptr<control_group> cgroup;          ///< for it alone; may be null
 

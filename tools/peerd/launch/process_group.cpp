@@ -193,6 +193,7 @@ process_group::process_group(program what)
         if (m_cgroup && !m_cgroup->enter()) return false;
         if (!oom_score.empty()) write_kernel_file(oom_score_file, oom_score);
         set_mark(launcher | static_cast<std::uint64_t>(getpid()));
+        if (what.adopts_orphans && prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) return false;
         if (ready) fcntl(ready.get(), F_SETFD, 0);
         if (m_is_detached && !detach_child(what)) return false;
         if (m_is_detached) tie_own_group(m_tie);

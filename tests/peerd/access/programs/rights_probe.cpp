@@ -121,9 +121,16 @@ struct probe {
             ask_daemon(looking, daemon, std::chrono::seconds(mine == "mine" ? 1 : 60), hold_job, mine, std::uint64_t{0});
             return "allowed";
         });
+        report("peerd::hold_job_log", [&] {
+            ask_daemon(looking, daemon, std::chrono::seconds(mine == "mine" ? 1 : 60), hold_job_log, mine, std::uint64_t{1});
+            return "allowed";
+        });
+        use("peerd::follow_job_log", follow_job_log, mine, log_cursor(), std::optional<std::uint32_t>(), std::uint64_t{0});
         using kind = channel_request::type;
-        for (const kind each : {kind::probe, kind::command, kind::port, kind::app, kind::input, kind::tunnel, kind::dial, kind::accept}) {
-            report("peerd::open_channel", [&] {
+        for (const kind each :
+             {kind::probe, kind::command, kind::port, kind::app, kind::input, kind::tunnel, kind::dial, kind::accept, kind::hold}) {
+            const bool is_lasting = each != kind::probe && each != kind::port && each != kind::app;
+            report(is_lasting ? "peerd::open_lasting_channel" : "peerd::open_channel", [&] {
                 looking.self().run(open_channel_at(daemon, {.kind = each, .job = mine, .words = {"true"}}));
                 return "allowed";
             });

@@ -1,0 +1,69 @@
+// Reads the logs that the daemons have of one job, each from where it last stopped, and prints them in the order of their times.
+//
+// It keeps one page of each daemon, so its memory does not grow with the log.
+#pragma once
+
+#include <peerd/common/log_printer.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/jobs/log_lines.hpp>
+
+#include <deque>
+
+namespace peerd {
+
+class log_follower {
+public:
+    log_follower(bool json, log_options options) : m_printer(json), m_options(std::move(options)) {}
+
+    bool is_given_up() const noexcept { return m_options.gives_up != nullptr && *m_options.gives_up; }
+    /// Returns true if the last poll has had so much that the job may be waiting for the next.
+    bool is_busy() const noexcept { return m_polled_bytes >= std::size_t{1} << 20; }
+    /// Prints what is new. A daemon that does not answer is reported once, and asked again later or at the last poll.
+    void poll(observer& looking, const job_record& job, const std::vector<covey::member>& daemons, bool is_last);
+    /// Names the daemons that have run the job, but were not in the mesh to be asked.
+    void finish(const job_record& job);
+    /// Says so if the daemon of an ended job's main peer has no log of it, and nobody has a copy.
+    void report_removed_log(const job_record& job) const;
+    /// Throws if standard output has not taken everything, or if the options ask for more than was read.
+    void require_whole(const job_record& job) const;
+
+private:
+    struct source {
+        log_lines lines;
+        log_cursor cursor{};
+        std::deque<log_piece> ready{};
+        std::size_t bytes_left = 0;  ///< in this poll
+        bool has_more = true;        ///< the daemon itself, in this poll
+        bool is_drained = false;     ///< also its copies, in this poll
+        bool is_in_mesh = false;
+        bool is_old = false;      ///< it lacks follow_job_log
+        bool has_failed = false;  ///< when it was last asked
+        covey::peer_id failed_peer{};
+        std::chrono::milliseconds retry_at{};
+
+        bool needs_page() const noexcept { return ready.empty() && !is_drained && bytes_left != 0; }
+    };
+
+    source& source_of(daemon_id id);
+    void queue(source& from, std::vector<log_piece> pieces) const;
+    void take(source& from, const log_page& page);
+    log_page ask_for_page(observer& looking, covey::peer_id daemon, source& from) const;
+    void read_own(observer& looking, const covey::member& daemon, bool is_last);
+    void read_kept(observer& looking, const covey::member& keeper);
+    void print_ready();
+    void keep_for_tail(log_piece piece);
+    void print_tail();
+    void print(const log_piece& piece, const source* from);
+
+    std::string m_id;
+    std::uint64_t m_min_segment = 0;
+    std::size_t m_max_poll_bytes = 0, m_polled_bytes = 0;
+    log_printer m_printer;
+    log_options m_options;
+    std::map<daemon_id, source> m_sources;
+    std::deque<log_piece> m_tail;
+    std::size_t m_tail_lines = 0;
+    bool m_has_warned_of_binary = false;
+};
+
+}  // namespace peerd
