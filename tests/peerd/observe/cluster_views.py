@@ -111,6 +111,9 @@ def array():
     top = peerd("top")
     assert re.search(r"of 5000 tasks done, 1 failed", top), top
     assert "sweep+" not in top + peerd("why") + "".join(map(dashboard.get, DATA_ROUTES))
+    shown = until(lambda: dashboard.json("/job.json?id=sweep&task=3"), lambda job: job["task_logs"]["3"] == ["task 3"])
+    assert shown["task_rows"][0] == {"task": 2, "state": "failed"} and {"task": 1, "state": "succeeded"} in shown["task_rows"], shown
+    assert shown["requested"]["cpus"] == 1 and "echo task" in shown["arguments"][1], shown
     peerd("stop", "sweep")
     dashboard.job("sweep", lambda job: job["outcome"] == "stopped" and job["tasks"]["succeeded"] > 0)
 
@@ -284,6 +287,7 @@ def check_administrator(page, app_url):
     views = [("overview", "#/", "main", ["alice~train", "alice~web", "bob~private-schedule", "Recent failures", MARKUP]),
              ("job", "#/jobs/alice~train", "#detail", ["sh-1", "MiB", "%", MARKUP]),
              ("array", "#job=alice~sweep", "#detail", ["of 50 tasks done", "task 7", "by task number"]),
+             ("task", "#/jobs/alice~sweep?task=7", "#detail", ["1 CPU for each task", "-le 20", "lines of task 7", "succeeded"]),
              ("ended-job", "#/jobs/alice~broken-" + "long" * 25, "#detail", ["The job has failed", "no such file"]),
              ("apps", "#/apps", "#apps", ["alice~web", app_url, "bob~private-app", "≤"]),
              ("app", "#/apps/alice~web", "main", [app_url, "HTTP 500", "GET /broken", "MiB"]),

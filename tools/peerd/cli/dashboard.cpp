@@ -112,7 +112,10 @@ void add_routes(httplib::Server& server, watch& mesh) {
         response.set_content(mesh.jobs(query), json_type);
     });
     server.Get("/job.json", [&mesh](const httplib::Request& request, httplib::Response& response) {
-        response.set_content(mesh.open_job(request.get_param_value("id")), json_type);
+        const std::string text = request.get_param_value("task");
+        std::uint32_t task = 0;
+        const bool has_task = std::from_chars(text.data(), text.data() + text.size(), task).ec == std::errc();
+        response.set_content(mesh.open_job(request.get_param_value("id"), has_task ? std::optional(task) : std::nullopt), json_type);
     });
     server.Get("/volumes.json",
                [&mesh](const httplib::Request&, httplib::Response& response) { response.set_content(*mesh.open_volumes(), json_type); });

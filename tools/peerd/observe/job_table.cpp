@@ -44,7 +44,8 @@ nlohmann::json job_row::to_json() const {
             {"exit_code", exit_code ? nlohmann::json(*exit_code) : nlohmann::json()},
             {"node_seconds", usage.value_or(job_usage()).node_seconds},
             {"cost", usage.value_or(job_usage()).cost},
-            {"tasks", tasks}};
+            {"tasks", tasks},
+            {"requested", requested}};
 }
 
 job_row row_of(const job_record& job, std::int64_t wall_ms) {
@@ -56,7 +57,31 @@ job_row row_of(const job_record& job, std::int64_t wall_ms) {
     if (job.has_ended()) row.exit_code = job.exit_code;
     row.usage = usage_of(job, wall_ms);
     if (is_array(job.spec)) row.tasks = tasks_json(job.spec);
+    const job_resources& needs = job.spec.needs;
+    row.requested = {{"processes", job.spec.peers},    {"cpus", needs.cpus},        {"gpus", needs.gpus},
+                     {"memory_mib", needs.memory_mib}, {"resources", needs.custom}, {"where", job.spec.where},
+                     {"priority", job.spec.priority}};
     return row;
+}
+
+nlohmann::json task_rows_json(const job_record& array, const std::vector<job_record>& jobs) {
+    constexpr std::uint64_t max_rows_of_state = 50;
+    const array_settings& own = array.spec.settings.array;
+    const auto parse = [](const std::optional<std::string>& text) { return task_set::parse(text.value_or("")); };
+    const task_set unfinished = unfinished_tasks(array.spec), failed = parse(own.failed_tasks);
+    task_set running;
+    for (const job_record& each : jobs) {
+        if (!array.has_ended() && array_of_batch(each.spec.id) == array.spec.id) running.add(parse(each.spec.settings.array.batch));
+    }
+    nlohmann::json rows = nlohmann::json::array();
+    const auto add = [&rows](task_set tasks, const char* state) {
+        for (const std::uint32_t each : tasks.take(max_rows_of_state).numbers()) rows.push_back({{"task", each}, {"state", state}});
+    };
+    add(failed, "failed");
+    add(running.without(unfinished), "running");
+    add(parse(own.tasks).without(unfinished).without(running), "succeeded");
+    add(unfinished.without(failed), array.has_ended() ? "not run" : "queued");
+    return rows;
 }
 
 const job_row* job_table::find(const std::string& id) const {

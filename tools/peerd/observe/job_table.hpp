@@ -16,12 +16,19 @@ struct job_row {
     std::int64_t ended_ms = 0;
     std::optional<int> exit_code{};
     std::optional<job_usage> usage{};
-    nlohmann::json tasks{};  ///< of an array
+    nlohmann::json tasks{};      ///< of an array
+    nlohmann::json requested{};  ///< by a submitted job
 
     nlohmann::json to_json() const;
 };
 
 job_row row_of(const job_record& job, std::int64_t wall_ms);
+
+/// Returns the numbers and states of an array's first tasks in each state, the failed ones first. `jobs`: they include its batches.
+nlohmann::json task_rows_json(const job_record& array, const std::vector<job_record>& jobs);
+
+/// Returns what stands for an array's task among the ids of opened jobs.
+inline std::string opened_task(const std::string& job, const std::string& number) { return job + "#" + number; }
 
 struct job_query {
     std::string text;   ///< words, each of which the id, program, owner or reason must contain, in any case

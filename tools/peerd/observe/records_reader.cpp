@@ -1,6 +1,8 @@
 #include <peerd/observe/records_reader.hpp>
 
 #include <peerd/apps/schedules.hpp>
+#include <peerd/jobs/job_client.hpp>
+#include <peerd/launch/job_monitor.hpp>
 #include <peerd/observe/durable_steps.hpp>
 #include <peerd/observe/job_picture.hpp>
 #include <peerd/observe/mesh_reader.hpp>
@@ -12,6 +14,7 @@
 #include <covey/durable/detail/history.hpp>
 
 #include <algorithm>
+#include <sstream>
 
 namespace peerd {
 
@@ -167,11 +170,43 @@ const nlohmann::json& records_reader::stored_log(covey::peer& self, const std::v
     return view.fields;
 }
 
+/// A large log is read less often, as a large journal is.
+const nlohmann::json& records_reader::task_log(observer& client, const job_record& array, const std::string& opened) {
+    log_view& view = m_logs[opened];
+    const auto begun = std::chrono::steady_clock::now();
+    if (view.ended_ms == array.ended_ms && begun < view.next_look) return view.fields;
+    const auto task = static_cast<std::uint32_t>(std::strtoul(opened.c_str() + opened.rfind('#') + 1, nullptr, 10));
+    nlohmann::json lines = nlohmann::json::array();
+    const auto add_lines = [&lines](const std::string& text) {
+        std::istringstream all(text);
+        for (std::string line; std::getline(all, line);) lines.push_back(line.substr(0, job_monitor::max_line_bytes));
+    };
+    print_job_log(client, array, false, {.tail = job_picture::max_log_lines, .task = task, .reader = add_lines});
+    const auto now = std::chrono::steady_clock::now();
+    view = {array.ended_ms, now + std::chrono::seconds(array.has_ended() ? 60 : 2) + 9 * (now - begun), std::move(lines)};
+    return view.fields;
+}
+
+nlohmann::json records_reader::details(observer& client, const job_record& listed, const std::vector<job_record>& batches,
+                                       const std::set<std::string>& opened) {
+    nlohmann::json all{{"arguments", std::vector(listed.spec.argv.begin() + (listed.spec.argv.empty() ? 0 : 1), listed.spec.argv.end())}};
+    const std::optional<job_record> array = is_array(listed.spec) ? find_submitted(client, listed.spec.id) : std::nullopt;
+    if (!array) return all;
+    all["task_rows"] = task_rows_json(*array, batches);
+    const std::string prefix = opened_task(listed.spec.id, "");
+    for (const std::string& each : opened) {
+        if (each.starts_with(prefix)) all["task_logs"][each.substr(prefix.size())] = task_log(client, *array, each);
+    }
+    return all;
+}
+
 recorded_jobs records_reader::read(observer& client, const std::vector<covey::member>& daemons, std::set<std::string> shown,
                                    const std::set<std::string>& opened) {
     const covey::peer_id asked = daemons.at(0).id();
     std::vector<job_record> jobs = client.call(covey::on(asked, {.deadline = reader_deadline}), list_jobs, true);
     nlohmann::json all{{"ended_jobs", ended_json(jobs)}, {"capacity", capacity(client, daemons, jobs)}};
+    std::vector<job_record> batches;
+    std::ranges::copy_if(jobs, std::back_inserter(batches), [](const job_record& job) { return is_batch_id(job.spec.id); });
     std::erase_if(jobs, [](const job_record& job) { return is_batch_id(job.spec.id) || is_replica_id(job.spec.id); });
     bool has_details = m_has_details;
     try {
@@ -191,9 +226,11 @@ recorded_jobs records_reader::read(observer& client, const std::vector<covey::me
         nlohmann::json& fields = all["jobs"][job.spec.id] = job.has_ended() ? outcome_json(job) : nlohmann::json::object();
         if (is_array(job.spec) && job.has_ended()) fields["tasks"] = rows.back().tasks;
         if (has_details) fields.update(steps(client.self(), job));
-        if (!job.has_ended() || !opened.contains(job.spec.id)) continue;
-        all["logs"][job.spec.id] =
-            has_details ? stored_log(client.self(), daemons, job) : nlohmann::json{{"log_note", job_picture::role_refusal}};
+        if (!opened.contains(job.spec.id)) continue;
+        if (job.has_ended())
+            all["logs"][job.spec.id] =
+                has_details ? stored_log(client.self(), daemons, job) : nlohmann::json{{"log_note", job_picture::role_refusal}};
+        if (has_details) all["details"][job.spec.id] = details(client, job, batches, opened);
     }
     return {std::move(all), std::make_shared<const std::vector<job_row>>(std::move(rows))};
 }

@@ -13,7 +13,8 @@
 namespace peerd {
 
 struct recorded_jobs {
-    /// Has "ended_jobs", "schedules" and "capacity", in "jobs" the further fields of the shown jobs, and in "logs" those of opened ones.
+    /// Has "ended_jobs", "schedules" and "capacity", in "jobs" the further fields of the shown jobs, and in "logs" and "details" those of
+    /// opened ones.
     nlohmann::json fields = nlohmann::json::object();
     std::shared_ptr<const std::vector<job_row>> rows = std::make_shared<std::vector<job_row>>();
 };
@@ -45,6 +46,10 @@ private:
     nlohmann::json capacity(observer& client, const std::vector<covey::member>& daemons, const std::vector<job_record>& jobs);
     const nlohmann::json& steps(covey::peer& self, const job_record& job);
     const nlohmann::json& stored_log(covey::peer& self, const std::vector<covey::member>& daemons, const job_record& job);
+    const nlohmann::json& task_log(observer& client, const job_record& array, const std::string& opened);
+    /// Returns what only the view of that job shows.
+    nlohmann::json details(observer& client, const job_record& listed, const std::vector<job_record>& batches,
+                           const std::set<std::string>& opened);
 
     const bool m_has_details, m_is_user;
     std::map<covey::peer_id, job_resources> m_offered;

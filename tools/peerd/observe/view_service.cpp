@@ -20,7 +20,7 @@ namespace {
 
 /// Returns one piece for each line, without its line break.
 std::vector<log_piece> read_last_lines(const std::filesystem::path& folder, std::uint64_t min_segment) {
-    constexpr int max_pages = 128;  // more than a log has segments
+    constexpr std::ptrdiff_t max_pages = 72;  // all segments of a job that is no array
     std::deque<log_piece> kept;
     const auto keep = [&kept](const std::vector<log_piece>& pieces) {
         for (const log_piece& each : pieces) {
@@ -35,7 +35,9 @@ std::vector<log_piece> read_last_lines(const std::filesystem::path& folder, std:
     };
     log_lines lines(min_segment);
     log_page page;
-    for (int i = 0; i < max_pages && (i == 0 || !page.pieces.empty()); ++i) {
+    if (const std::vector<std::uint64_t> segments = log_segments(folder); std::ssize(segments) > max_pages)
+        page.next = {*(segments.end() - max_pages), 0};
+    for (std::ptrdiff_t i = 0; i < max_pages && (i == 0 || !page.pieces.empty()); ++i) {
         page = read_job_log(folder.parent_path(), folder.filename(), page.next);
         keep(lines.add(page));
     }

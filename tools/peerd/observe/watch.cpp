@@ -69,13 +69,14 @@ std::string watch::jobs(const job_query& query) const {
     return json_text(all->select(query));
 }
 
-std::string watch::open_job(const std::string& id) {
+std::string watch::open_job(const std::string& id, std::optional<std::uint32_t> task) {
     const std::lock_guard lock(m_mutex);
     const job_row* const row = m_table->find(id);
     if (row == nullptr) return "null";
     m_opened[id] = clock::now() + opened_for;
+    if (task) m_opened[opened_task(id, std::to_string(*task))] = clock::now() + opened_for;
     const auto ends_earlier = [](const auto& a, const auto& b) { return a.second < b.second; };
-    if (m_opened.size() > max_opened_jobs) m_opened.erase(std::min_element(m_opened.begin(), m_opened.end(), ends_earlier));
+    while (m_opened.size() > max_opened_jobs) m_opened.erase(std::min_element(m_opened.begin(), m_opened.end(), ends_earlier));
     nlohmann::json job = row->to_json();
     if (m_stored_jobs.contains(id)) job.update(m_stored_jobs[id]);
     if (!m_log_refusal.empty()) job["log_note"] = m_log_refusal;
@@ -303,6 +304,8 @@ void watch::publish() {
         job->update(records["jobs"][job.key()]);
         add_unrecorded_failures(*job);
     }
+    const nlohmann::json details = records.value("details", nlohmann::json::object());
+    for (const auto& [id, fields] : details.items()) stored[id].update(fields);
     auto state = std::make_shared<const std::string>(json_text(all));
     auto metrics = std::make_shared<const std::string>(metrics_text(m_has_mesh ? &m_picture : nullptr, jobs));
     auto volumes = std::make_shared<const std::string>(json_text(volumes_json()));

@@ -36,7 +36,7 @@ public:
     /// Returns job_table::select as JSON.
     std::string jobs(const job_query& query) const;
     /// These two return what is known as JSON, and keep it up to date for some seconds. @{
-    std::string open_job(const std::string& id);
+    std::string open_job(const std::string& id, std::optional<std::uint32_t> task);
     text open_volumes();
     /// @}
 

@@ -133,7 +133,7 @@ function show_machines(all, at) {
   show_scope($("scope"), "Cluster", "its members, with the jobs that they host");
   say($("job-notice"), "");
   for (const id of ["job-figures", "tasks-box", "processes-box", "log-box"]) $(id).hidden = true;
-  for (const id of ["failures", "steps"]) show_list(id, [], line => line);
+  for (const id of ["request", "failures", "steps"]) show_list(id, [], line => line);
   show_mesh_parts(all, all.failed_calls, false, m => shown.includes(m));
 }
 

@@ -57,25 +57,44 @@ let follows_log = true;
 $("log").addEventListener("scroll", ({target: box}) => { follows_log = box.scrollHeight - box.scrollTop - box.clientHeight < 8; });
 
 /// `row`: of job.json, or null for the processes of an app. `live`: of state.json, which has only recent jobs.
-function show_log(row, live, is_array) {
-  const lines = row?.log?.length ? row.log : live?.log || [];
+/// `task`: the number of the only task to show, or empty.
+function show_log(row, live, is_array, task) {
+  const of_task = row?.task_logs?.[task]?.map(text => ({peer: task, text}));
+  const lines = task ? of_task || [] : row?.log?.length ? row.log : live?.log || [];
   const box = $("log");
   const refusal = live?.log_refusal || row?.log_note;
-  say($("log-note"), joined([`the latest lines, by ${is_array ? "task" : "peer"} number`, row?.log?.length && row.log_note], "; "));
-  say_if_empty("no-log", lines, refusal ? "Not shown: " + refusal + "." : row?.exit_code == null ? "No output yet. A main peer that has a terminal prints there."
+  say($("log-note"), joined([task ? "the latest lines of task " + task : `the latest lines, by ${is_array ? "task" : "peer"} number`, row?.log?.length && row.log_note], "; "));
+  say_if_empty("no-log", lines, refusal ? "Not shown: " + refusal + "." : task ? (of_task ? "It has printed nothing." : "Reading the log…")
+                                : row?.exit_code == null ? "No output yet. A main peer that has a terminal prints there."
                                 : row.log ? "It has printed nothing." : "Reading the log…");
   box.hidden = !lines.length;
   each(box, lines, line => JSON.stringify(line), line => {
     const made = element("div", line.is_error ? "error" : "");
     const text = line.text.replace(/\x1b\[[0-9;?]*[A-Za-z]/g, "");
-    made.append(element("span", "soft optional", time_of_day(line.at_ms)), element("span", "soft", "[" + line.peer + "]"), element("span", "", text));
+    made.append(element("span", "soft optional", line.at_ms ? time_of_day(line.at_ms) : ""), element("span", "soft", "[" + line.peer + "]"), element("span", "", text));
     return made;
   }, () => {});
   if (follows_log) box.scrollTop = box.scrollHeight;
 }
 
-/// The parameters are those of `show_log`, and one of them may be missing.
-function show_job(all, row, live) {
+function show_request(row) {
+  const wanted = row?.requested, pairs = all => Object.entries(all).map(([name, value]) => name + "=" + value);
+  const quoted = word => /^[\w@%+=:,./-]+$/.test(word) ? word : "'" + word.replaceAll("'", "'\\''") + "'";
+  const each_has = wanted && joined([wanted.cpus && many(wanted.cpus, "CPU"), wanted.gpus && many(wanted.gpus, "GPU"),
+                                     wanted.memory_mib && size(wanted.memory_mib * 2 ** 20), ...pairs(wanted.resources)]);
+  show_list("request", !wanted ? [] : [
+    ["Arguments", "", (row.arguments || []).map(quoted).join(" ")],
+    ["Reserves", "", `${each_has || "nothing"} for ${row.tasks ? "each task" : wanted.processes > 1 ? `each of ${wanted.processes} processes` : "its process"}`],
+    ["Labels", "", joined(pairs(wanted.where))],
+    ["Priority", "", wanted.priority || ""]].filter(line => line[2]), line => line);
+}
+
+/// `row` and `live` are those of `show_log`, and one of them may be missing.
+function show_job(all, row, live, at) {
+  const task = at.view === "job" && row?.tasks ? at.task : "", task_rows = row?.task_rows || [];
+  show_request(at.view === "job" && row);
+  show_table("task-rows", "Task", [{name: "State", text: t => t.state, state: t => t.state}], task_rows,
+             t => ({title: String(t.task), key: row.id + "#" + t.task, link: job_link(row.id) + "?task=" + t.task, is_chosen: String(t.task) === task}));
   const state = row?.state || live.state, is_running = state === "running" && live?.state === "running";
   const tasks = row?.tasks || live?.tasks, has_mesh = !!live?.has_mesh && state !== "queued" && (is_running || live.mesh.members.length > 0);
   show_scope($("scope"), row ? "Job " + row.id : "Replica " + live.id, row ? joined([row.program, row.owner && "by " + row.owner]) : live.program);
@@ -109,6 +128,6 @@ function show_job(all, row, live) {
   say($("steps-note"), (step_count > steps.length ? steps.length + " of " : "") + many(step_count, "step"));
   show_mesh_parts(has_mesh && live.mesh, live?.failed_calls, true);
   $("log-box").hidden = false;
-  show_log(row, live, !!tasks);
+  show_log(row, live, !!tasks, task);
 }
 

@@ -10,7 +10,8 @@ function route() {
   const [, given, encoded = ""] = path.split("/"), filters = new URLSearchParams(query);
   const tab = Object.hasOwn(views, given) ? given : "overview", name = new URLSearchParams("name=" + encoded).get("name");
   const [q, state, owner, offset] = ["q", "state", "owner", "offset"].map(key => filters.get(key) || "");
-  return {tab, view: name && single[tab] || tab, name, q: q.slice(0, 50), state, owner, offset: /^\d{1,9}$/.test(offset) ? offset : "", is_filtered: !!(q || state || owner)};
+  const task = /^\d{1,9}$/.test(filters.get("task")) ? String(+filters.get("task")) : "";
+  return {tab, view: name && single[tab] || tab, name, task, q: q.slice(0, 50), state, owner, offset: /^\d{1,9}$/.test(offset) ? offset : "", is_filtered: !!(q || state || owner)};
 }
 const query_of = ({q, state, owner, offset}) => String(new URLSearchParams(Object.entries({q, state, owner, offset}).filter(([, value]) => value)));
 
@@ -45,7 +46,7 @@ function show_view(at, all, more) {
   const live = id => all.jobs.find(job => job.id === id);
   const show_detail = (row, processes) => {
     $("detail").hidden = !row && !processes;
-    if (row || processes) show_job(all, row, processes);
+    if (row || processes) show_job(all, row, processes, at);
   };
   $("detail").hidden = at.view !== "overview" && at.view !== "machines";
   if (at.view === "overview") {
@@ -101,7 +102,8 @@ function show(at, all, more) {
 // ---- asking
 
 function request_of(at) {
-  return {overview: "jobs.json", jobs: "jobs.json?" + query_of(at), job: "job.json?id=" + encodeURIComponent(at.name), volumes: "volumes.json"}[at.view];
+  return {overview: "jobs.json", jobs: "jobs.json?" + query_of(at), job: "job.json?id=" + encodeURIComponent(at.name) + (at.task && "&task=" + at.task),
+          volumes: "volumes.json"}[at.view];
 }
 
 async function get(path, signal) {
@@ -147,6 +149,6 @@ $("own").addEventListener("change", ask);
 $("search").addEventListener("input", () => set_filters({q: $("search").value}));
 for (const key of ["state", "owner"]) $(key + "-filter").addEventListener("change", event => set_filters({[key]: event.target.value}));
 for (const id of ["previous", "next"]) $(id).addEventListener("click", () => { set_filters({offset: $(id).dataset.offset}); scrollTo(0, 0); });
-addEventListener("hashchange", () => { take_token(); follows_log = true; scrollTo(0, 0); ask(); });
+addEventListener("hashchange", () => { take_token(); follows_log = true; if (!route().task) scrollTo(0, 0); ask(); });
 take_token();
 ask();
