@@ -176,6 +176,26 @@ def test_an_executor_that_reserves_cpus_is_a_job_in_the_queue(address):
     assert run(PEERD, "volume", "get", "--address", address, "results", "file", "-").stdout == "kept"
 
 
+def test_workers_that_have_ended_are_named_at_once_and_start_again(address):
+    text = f"""
+        import os, subprocess, time, covey
+
+        job_of_worker = covey.remote(os.getenv)
+        covey.init(1, address={address!r}, cpus=1)
+        first = job_of_worker.remote("COVEY_JOB_ID").result()
+        subprocess.run([{PEERD!r}, "stop", "--address", {address!r}, first], check=True, capture_output=True)
+        try:
+            while True:
+                covey.workers()
+                time.sleep(0.1)
+        except covey.Error as error:
+            assert "the workers have ended" in str(error), error
+        covey.init()
+        print(job_of_worker.remote("COVEY_JOB_ID").result() not in (None, first))
+    """
+    assert script(text).stdout == "True\n"
+
+
 @pytest.mark.parametrize(
     ("ending", "code", "state"),
     [("os.kill(os.getpid(), 9)", -9, "failed"), ("os._exit(3)", 3, "failed"), ("os.wait() if os.fork() else sys.exit()", 0, "succeeded")],

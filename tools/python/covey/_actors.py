@@ -144,6 +144,7 @@ class ActorMethod:
         """Starts a call, with arguments as for a remote function. Returns a Future, or a Stream if the method is a generator."""
         actor = self._actor
         session, description = actor._session, actor._description
+        session.require_workers()
         data, links = dump_call(session, self._name, args, kwargs, sets_globals=not _session.is_interpreter())
         options, target = self._options.native, (actor._native, description.is_concurrent, session.code.context())
         if description.methods[self._name] and not self._options.returns:

@@ -119,6 +119,7 @@ class Executor(concurrent.futures.Executor):
         """
         if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
+        self._session.require_workers()
         try:
             return Future(_calls.start(self._session, self._options, self._group, function, args, kwargs, self._initializer), self._session)
         except RuntimeError:

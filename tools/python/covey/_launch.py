@@ -96,6 +96,9 @@ class Launcher:
     def has_ended(self) -> bool:
         return self._process.poll() is not None
 
+    def describe_end(self) -> str:
+        return f"peerd has ended with the code {self._process.poll()}, and has printed why"
+
     def close(self, waits: bool) -> None:
         if os.getpid() == self._owner:  # a forked child only gives up its copy of the socket
             with contextlib.suppress(OSError):

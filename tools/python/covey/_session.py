@@ -109,6 +109,16 @@ class Session:
             warnings.warn(f"some workers are not used: this process has {VERSION}, and {others}", stacklevel=2)
         self.expected_peers = 0
 
+    def have_workers_ended(self) -> bool:
+        """They end without this process after `peerd stop`, at a time limit, or when it was out of reach for too long."""
+        return self.launcher is not None and self.launcher.has_ended()
+
+    def require_workers(self) -> None:
+        if self.launcher is not None and not self.is_closed and self.launcher.has_ended():
+            _native.refuse_if_forked()
+            remedy = "call covey.init() or make a new executor to start others, or covey.shutdown()"
+            raise Error(f"the workers have ended: {self.launcher.describe_end()}; {remedy}", "shut_down")
+
     def report_unfinished(self, event: str) -> None:
         for group, what in ((self.calls, "functions"), (self.actor_calls, "actors")):
             if count := group.unfinished():
@@ -224,6 +234,11 @@ def acquire(workers: int | None, settings: Settings, keep: bool) -> Session:
     with _lock:
         if _is_exiting:
             raise RuntimeError("cannot schedule new futures after interpreter shutdown")
+        if _current is not None and _current.have_workers_ended():
+            ended, _current = _current, None
+            ended.close(waits=False)
+            if not settings and "address" in ended.settings:  # they must not silently become local ones
+                workers, settings = workers or (ended.launcher.workers if ended.launcher else None), ended.settings
         if _current is None and _connect is not None:
             _current = Session(_connect())
             _current.is_kept = True
@@ -247,6 +262,8 @@ def acquire(workers: int | None, settings: Settings, keep: bool) -> Session:
 def kept() -> Session:
     """Returns the session for functions, actors and objects, which have no `with` block to end it."""
     session = _current
+    if session is not None:
+        session.require_workers()
     return session if session is not None and session.is_kept and not session.expected_peers else acquire(None, {}, keep=True)
 
 
