@@ -42,7 +42,8 @@ def slow_reader():
     start_daemon()
     Path("lines").write_bytes(LINES)
     prints = ["sh", "-c", 'cat "$0"; touch "$0.$COVEY_JOB_ID"', os.path.abspath("lines")]
-    readers = {name: start("submit", "--id", name, *options, *prints) for name, options in (("piped", ["-i"]), ("plain", []), ("stopped", []), ("left", []))}
+    readers = {name: start("submit", "--id", name, *prints) for name in ("plain", "stopped", "left")}
+    readers["piped"] = start("submit", "--id", "piped", "-i", *prints)
     until(lambda: all(segments_of(name) >= 4 for name in readers))
     assert not list(Path().glob("lines.*"))
     for name in ("piped", "plain"):
