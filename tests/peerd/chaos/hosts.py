@@ -56,6 +56,7 @@ class Person:
         self.home.mkdir()
         self.variables = {key: value for key, value in os.environ.items() if not key.endswith(("_HOME", "PYTHONPATH"))}
         self.variables["HOME"] = str(self.home)
+        self.variables["COVEY_RECONNECT_TIMEOUT"] = "5"  # a client that is killed while its daemon is paused counts as asleep
 
     def __call__(self, *arguments, limit=25, stdin=None, is_quiet=False):
         begin = now()

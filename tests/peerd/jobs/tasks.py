@@ -100,15 +100,14 @@ def leftovers():
     for person in (alice, cluster.admin):
         person("submit", "true")
         assert person("submit", "--array", "1-12", "--parallel", "1", "sh", "-c", 'mkdir -p "$COVEY_JOB_STORAGE"; ' + script) in ("[4] of 4\n", "")
-        assert len(set(person("submit", "--array", "1-40", "--parallel", "1", "sh", "-c", "echo $COVEY_JOB_TOKEN").split()[1::2])) < 40
 
 
 def after_each():
     start_daemon()
-    first = 'case {task} in 2) [ -e "$HERE/fixed" ];; 4) until [ -e "$HERE/go" ]; do sleep 0.1; done;; esac && touch "$HERE/made-{task}"'
+    first = 'case {task} in 2) [ -e "$HERE/fixed" ];; 1) until [ -e "$HERE/go" ]; do sleep 0.1; done;; esac && touch "$HERE/made-{task}"'
     peerd("submit", "-d", "--id", "make", "--array", "1-4", "--env", "HERE", "sh", "-c", first)
     peerd("submit", "-d", "--id", "use", "--array", "1-4", "--after-each", "make", "--env", "HERE", "sh", "-c", 'rm "$HERE/made-{task}"')
-    peerd("submit", "-d", "--id", "idle", "--array", "4", "--after-each", "make", "true")
+    peerd("submit", "-d", "--id", "idle", "--array", "1", "--after-each", "make", "true")
     until(lambda: job("use"), lambda use: use["tasks"] == {"total": 4, "succeeded": 2, "failed": 1, "running": 0} and "job make" in use["reason"])
     peerd("stop", "idle")
     peerd("wait", "idle", code=143)

@@ -281,6 +281,7 @@ covey::task<std::vector<std::string>> remove_account(covey::context& ctx, std::s
     }
     if (removed.role == "peer" || !daemons.empty()) {
         lines.emplace_back("it has known the cluster's key and its secrets; if it is not trusted, replace those");
+        lines.emplace_back("in that case also remove the users and invite them again, because it could read their jobs' certificates");
     } else if (removed.role != "deploy") {
         std::string ended = co_await end_work_of(service, name, who.name);
         lines.push_back(std::move(ended));

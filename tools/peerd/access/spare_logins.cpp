@@ -16,7 +16,6 @@ constexpr std::chrono::hours spare_login_renewal{7 * 24}, spare_login_lifetime{3
 
 struct spare_login {
     credentials given;
-    bool is_user = false;
     std::int64_t issued_ms = 0;
 
     std::chrono::milliseconds age() const { return std::chrono::milliseconds(wall_clock_ms() - issued_ms); }
@@ -28,7 +27,6 @@ std::string seal_spare_login(const secret_store& secrets, const spare_login& spa
     const nlohmann::json all{{"authority", spare.given.authority},
                              {"certificate", spare.given.certificate},
                              {"private_key", spare.given.private_key},
-                             {"is_user", spare.is_user},
                              {"issued_ms", spare.issued_ms}};
     return seal_secret(secrets.keys().front(), seal_name_of(spare.given.name), all.dump());
 }
@@ -37,9 +35,7 @@ std::string seal_spare_login(const secret_store& secrets, const spare_login& spa
 std::optional<spare_login> open_spare_login(const secret_store& secrets, const std::string& name, const record& stored) try {
     const nlohmann::json all = nlohmann::json::parse(open_secret(secrets.keys(), seal_name_of(name), stored.value));
     const auto text = [&all](const char* key) { return all.at(key).get<std::string>(); };
-    return spare_login{{name, text("authority"), text("certificate"), text("private_key")},
-                       all.at("is_user").get<bool>(),
-                       all.at("issued_ms").get<std::int64_t>()};
+    return spare_login{{name, text("authority"), text("certificate"), text("private_key")}, all.at("issued_ms").get<std::int64_t>()};
 } catch (const std::exception&) {
     return std::nullopt;
 }
@@ -48,17 +44,15 @@ std::optional<spare_login> open_spare_login(const secret_store& secrets, const s
 std::vector<record_write> plan_spare_login(const issuer& by, const secret_store& secrets, const std::string& name, const record& of_account,
                                            const record& stored) try {
     account holder = decode_account(of_account.value);
-    const bool is_user = holder.role == "user";
-    if (holder.is_removed() || (!is_user && holder.role != "deploy")) {
+    if (holder.is_removed() || holder.role != "user") {
         if (stored.version == 0) return {};
         return {{spare_logins_prefix + name, stored.version, std::nullopt}};
     }
     const std::optional<spare_login> known = open_spare_login(secrets, name, stored);
-    if (known && known->is_user == is_user && std::chrono::abs(known->age()) < spare_login_renewal &&
+    if (known && std::chrono::abs(known->age()) < spare_login_renewal &&
         (holder.removed_ms == 0 || std::ranges::count(holder.certificates, certificate_hash(known->given.certificate)) != 0))
         return {};
-    const spare_login made{by.issue(is_user ? invited::user : invited::administrator, name, spare_login_lifetime), is_user,
-                           wall_clock_ms()};
+    const spare_login made{by.issue(invited::user, name, spare_login_lifetime), wall_clock_ms()};
     std::vector<record_write> writes{{spare_logins_prefix + name, stored.version, seal_spare_login(secrets, made)}};
     if (holder.removed_ms == 0) return writes;
     add_job_certificate(holder, certificate_hash(made.given.certificate));
@@ -99,10 +93,11 @@ covey::task<void> renew_spare_logins(record_store& records) {
 }
 
 covey::task<credentials> read_spare_login(record_store& records, std::string name, bool is_user) {
+    if (!is_user) throw std::runtime_error("an administrator's job needs the daemon with the authority's key to run peerd, and it is down");
     const std::string key = spare_logins_prefix + name;
     const record stored = co_await records.get(key);
     std::optional<spare_login> spare = open_spare_login(state_service<secret_store>(), name, stored);
-    if (!spare || spare->is_user != is_user || spare->age() >= spare_login_lifetime)
+    if (!spare || spare->age() >= spare_login_lifetime)
         throw std::runtime_error("no daemon with the authority's key is up, and none has left a valid certificate for " + name +
                                  "; see `peerd up --authority-key` and --secrets-key");
     co_return std::move(spare->given);

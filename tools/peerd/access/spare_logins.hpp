@@ -1,6 +1,7 @@
-// Certificates that the jobs of a person use while the daemon with the authority's key is down.
+// Certificates that the jobs of a user use while the daemon with the authority's key is down.
 //
-// That daemon keeps one for each account in the records, encrypted as a secret is, and replaces it every week.
+// That daemon keeps one for each user in the records, encrypted as a secret is, and replaces it every week. Administrators have none,
+// because every machine can read them, and would keep an administrator's rights after its removal.
 #pragma once
 
 #include <peerd/access/accounts.hpp>

@@ -235,6 +235,7 @@ int run_attached_main(observer& looking, const job_record& submitted, job_option
     workers.tell_exit(code);
     pthread_sigmask(SIG_UNBLOCK, &heeded, nullptr);
     const std::optional<job_record> ended = held.wait(time_to_end);
+    if (!ended) std::fprintf(stderr, "peerd: the output of job %s may be incomplete; see `peerd logs`\n", held.id().c_str());
     if (!ended || !workers.was_ended_there()) return code;
     print_end_of_job(*ended);
     return ended->exit_code != 0 ? ended->exit_code : code;

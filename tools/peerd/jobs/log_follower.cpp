@@ -85,7 +85,11 @@ void log_follower::read_kept(observer& looking, const covey::member& keeper) {
             for (const auto& [id, from] : m_sources) cursors[id] = from.needs_page() ? from.cursor : beyond_all;
             const std::map<daemon_id, log_page> pages = ask_daemon(looking, keeper.id(), log_page_deadline, tell_kept_logs, m_id, cursors);
             if (pages.empty()) break;
-            for (const auto& [id, page] : pages) take(source_of(id), page);
+            for (const auto& [id, page] : pages) {
+                source& from = source_of(id);
+                take(from, page);
+                from.has_more = !from.has_failed;  // its daemon has what a copy may lack
+            }
         }
     } catch (const std::exception&) {
         // It is too old to keep any, or its failure is reported with its own log.
@@ -107,7 +111,7 @@ void log_follower::poll(observer& looking, const job_record& job, const std::vec
     }
     const auto needs_page = [](const auto& each) { return each.second.needs_page(); };
     const auto is_open = [](const auto& each) { return !each.second.is_drained; };
-    for (bool is_first = true; is_first || (std::ranges::any_of(m_sources, is_open) && !is_given_up()); is_first = false) {
+    for (bool is_first = true; is_first || (std::ranges::any_of(m_sources, is_open) && (is_last || !is_given_up())); is_first = false) {
         for (const covey::member& each : daemons) read_own(looking, each, is_last);
         for (const covey::member& each : daemons) {
             if (is_first || std::ranges::any_of(m_sources, needs_page)) read_kept(looking, each);
