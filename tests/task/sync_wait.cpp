@@ -38,6 +38,8 @@ task<bool> knows(scheduler* on) {
     co_return mine.scheduler == on&& mine.deadline == never && !mine.stop.stop_possible();
 }
 
+task<int> nest(pool* on, int depth) { co_return depth == 0 ? 0 : 1 + sync_wait(*on, nest(on, depth - 1)); }
+
 }  // namespace
 
 TEST_CASE("sync_wait gives values, references and exceptions to an ordinary thread", "[task]") {
@@ -73,6 +75,15 @@ TEST_CASE("sync_wait of other awaitables", "[task]") {
     CHECK(any.index() <= 1);
     CHECK_THROWS_WITH(sync_wait(threads, when_all(number(1), failing())), "to the thread");
     CHECK(sync_wait(when_all(number(1), slow(2))) == std::tuple<int, int>(1, 2));
+}
+
+TEST_CASE("sync_wait throws instead of blocking the last free worker", "[task]") {
+    const int count = GENERATE(1, 3);
+    pool threads({.threads = static_cast<unsigned>(count)});
+    for (int round = 0; round < 20; ++round) {
+        CHECK(sync_wait(threads, nest(&threads, count - 1)) == count - 1);
+        CHECK_THROWS_WITH(sync_wait(threads, nest(&threads, count)), Catch::Matchers::Contains("last free worker"));
+    }
 }
 
 TEST_CASE("many threads wait at once, and one many times", "[task]") {

@@ -15,7 +15,8 @@ namespace detail {
 /// What the end of the task that a thread waits for continues with.
 class sync_wait_event : public work_item {
 public:
-    sync_wait_event();
+    /// Throws errc::deadlock_suspected if this thread is the last one of `on` that could run the task.
+    explicit sync_wait_event(scheduler& on);
     sync_wait_event(const sync_wait_event&) = delete;
     sync_wait_event& operator=(const sync_wait_event&) = delete;
     ~sync_wait_event();
@@ -26,17 +27,17 @@ private:
     void notify() noexcept;
     state& get() noexcept;
 
-    alignas(16) std::byte m_room[128];  // for a state: mutex and condition, whose headers take long to compile
+    alignas(16) std::byte m_room[160];  // for a state: mutex and condition, whose headers take long to compile
 };
 
 }  // namespace detail
 
 /// Runs a task under `context` (its scheduler must not be null and must outlive the call) and blocks this thread until it
-/// has ended; gives its value or throws its exception, `stopped` included. Not for threads of that scheduler, which
-/// would wait for themselves.
+/// has ended; gives its value or throws its exception, `stopped` included. On a worker of that scheduler it blocks the worker, and
+/// throws errc::deadlock_suspected if all others are blocked in the same way.
 template <class T>
 T sync_wait(const task_context& context, task<T> t) {
-    detail::sync_wait_event done;
+    detail::sync_wait_event done(*context.scheduler);
     detail::root_task<T> root(std::move(t));
     context.scheduler->post(root.bind(done.handle(), context));
     done.wait();
