@@ -28,8 +28,8 @@ struct told_call {
 /// bad_argument (an argument cannot be encoded), timed_out (no room within the deadline), and `stopped`. Where the deadline, the stop or
 /// the end of the link (link_lost, peer_lost) comes at the very moment of sending, f may run nevertheless. Once it has returned, f runs
 /// unless the link is lost on the way or the other side cannot run it, which it logs; f is not stopped when the teller is
-/// cancelled, leaves or dies. The deadline is also f's, for the calls that it makes. To go on at once:
-/// `scope.spawn(tell(...))`.
+/// cancelled, leaves or dies. A `deadline` in the options is also f's, for the calls that it makes; the deadline of the calling
+/// coroutine is not. To go on at once: `scope.spawn(tell(...))`.
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 task<void> tell(F&& f, Args&&... args) {

@@ -5,12 +5,15 @@
 #include <covey/core/function.hpp>
 
 #include <chrono>
+#include <coroutine>
 #include <cstdint>
 #include <memory>
 #include <string>
 #include <string_view>
 
 namespace covey {
+
+struct function_entry;
 
 /// Serves what a library needs beyond its `environment`, on the thread that runs `sim::check`.
 class simulated_system {
@@ -43,6 +46,11 @@ public:
     virtual std::shared_ptr<void>& storage() noexcept = 0;
     /// Ends the check with this message, even if the job catches the error.
     virtual void refuse(std::string message) noexcept = 0;
+    /// Holds the current peer's worker for the time that a call of the function takes, and then resumes the coroutine. Returns false
+    /// instead if it takes none.
+    virtual bool spend_call_time(const function_entry& /*function*/, std::coroutine_handle<> /*waiter*/) { return false; }
+    /// Notes that a message may contain padding, whose bytes differ between equal runs.
+    virtual void note_padding() noexcept {}
 
 protected:
     ~simulated_system() = default;

@@ -4,6 +4,7 @@
 #include <covey/call/detail/call_parts.hpp>
 #include <covey/call/expose.hpp>
 #include <covey/call/function_table.hpp>
+#include <covey/core/simulated_system.hpp>
 #include <covey/wire/aggregate.hpp>
 
 #include <type_traits>
@@ -131,6 +132,9 @@ struct call_target<L, Args...> {
     static erased_callee<signature, kept> erase(const L& f) noexcept {
         using lambda = lambda_entry<L, std::decay_t<Args>...>;
         static_cast<void>(&lambda::registration);
+        if constexpr (!std::is_empty_v<L> && !std::has_unique_object_representations_v<L>) {
+            if (simulated_system* const system = simulated_system::current()) system->note_padding();
+        }
         return {&lambda::entry, {&kept::template thunk<L>, &f, lambda::closure_bytes}};
     }
 };

@@ -48,6 +48,7 @@ struct call_terms {
     bool was_offered = false;                 ///< its peer has asked for work
     std::shared_ptr<resource_place> taken{};  ///< the same, of this very peer
     push_state* push = nullptr;               ///< null: the attempt is not pushed
+    time_point own_deadline = never;          ///< that of its options alone, which is all that a one-way call passes on
 };
 
 /// What `thrower` throws; std::bad_alloc where there is no memory for it.
@@ -76,6 +77,7 @@ public:
           in_line(terms.priority),
           m_function(function),
           m_deadline(terms.deadline),
+          m_sent_deadline(when == ends::when_sent ? terms.own_deadline : terms.deadline),
           m_once(terms.once),
           m_needs(terms.needs),
           m_push(terms.push),
@@ -158,6 +160,7 @@ private:
 
     const function_entry& m_function;
     const time_point m_deadline;
+    const time_point m_sent_deadline;  // that of the function
     const detail::once_number m_once;
     const detail::quantities* const m_needs;
     detail::push_state* const m_push;

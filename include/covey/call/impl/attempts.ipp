@@ -10,6 +10,7 @@
 #include <covey/call/detail/once_table.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/remote_awaiter.hpp>
+#include <covey/call/detail/simulated_time.hpp>
 #include <covey/call/detail/typed_call.hpp>
 #include <covey/call/exception.hpp>
 #include <covey/task/on.hpp>
@@ -38,6 +39,7 @@ inline task<void> run_told_here(call_service& service, const function_entry& ent
             const call_mark mark(call.task().ancestry.call);
             run->run(ctx);
         }
+        if (is_simulated()) co_await spend_simulated_time(&entry);
     } catch (const stopped&) {
         call.ended(call_counts::stopped);
     } catch (...) {
@@ -199,7 +201,7 @@ inline task<void> attempts::tell_here(std::unique_ptr<function_run> function) {
     call_service::told_room permit = co_await service.room_to_tell(m_entry, terms.deadline);
     function->get_arguments();
     const trace_context caller = co_await get_trace();
-    service.run_told(std::move(permit), run_told_here(service, m_entry, std::move(function), caller, terms.taken), terms.deadline,
+    service.run_told(std::move(permit), run_told_here(service, m_entry, std::move(function), caller, terms.taken), terms.own_deadline,
                      m_local.job);
 }
 

@@ -22,7 +22,8 @@ COVEY_INLINE call_start::call_start(const task_context& context, const attempt_o
     if (options.deadline == duration::zero()) return;
     const duration limit = limit_option(options.deadline);
     if (limit < duration::zero()) throw_spent_deadline();
-    terms.deadline = std::min(terms.deadline, after(service.env().now(), limit));
+    terms.own_deadline = after(service.env().now(), limit);
+    terms.deadline = std::min(terms.deadline, terms.own_deadline);
 }
 
 COVEY_INLINE single_start::single_start(const task_context& context, const call_options& options, const resource_request* what,

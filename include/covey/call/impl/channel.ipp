@@ -233,9 +233,9 @@ COVEY_INLINE bool call_channel::send(outgoing_call& call, std::uint32_t index, s
     h.kind = wire::frame_kind::call;
     h.slot = index;
     h.generation = generation;
-    if (call.m_deadline != never) {
+    if (call.m_sent_deadline != never) {
         // At least 1: 0 means none.
-        const auto left = std::chrono::duration_cast<std::chrono::microseconds>(call.m_deadline - m_env.now()).count();
+        const auto left = std::chrono::duration_cast<std::chrono::microseconds>(call.m_sent_deadline - m_env.now()).count();
         h.deadline_us = static_cast<std::uint32_t>(std::clamp<std::int64_t>(left, 1, UINT32_MAX));
         if (m_same_table && left > UINT32_MAX) h.further |= wire::call_long_deadline;
     }
@@ -264,7 +264,8 @@ COVEY_INLINE bool call_channel::send(outgoing_call& call, std::uint32_t index, s
             if (call.m_trace) detail::append(out, call.m_trace);
             if ((h.further & wire::call_of_job) != 0) byte_writer(out).number(job);
             if (holder != 0) byte_writer(out).number(holder);
-            if ((h.further & wire::call_long_deadline) != 0) byte_writer(out).number<std::int64_t>((call.m_deadline - m_env.now()).count());
+            if ((h.further & wire::call_long_deadline) != 0)
+                byte_writer(out).number<std::int64_t>((call.m_sent_deadline - m_env.now()).count());
             if (call.m_once) call.m_once.append_to(out);
             if (call.m_needs != nullptr) {
                 byte_writer(out).number(true);  // it waits for its resources

@@ -6,6 +6,7 @@
 #include <covey/call/detail/local_call.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
+#include <covey/call/detail/simulated_time.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/detail/awaited_source.hpp>
@@ -103,6 +104,8 @@ COVEY_INLINE task<void> run_here(call_service& service, const function_entry& en
             const call_mark mark(call.task().ancestry.call);
             run.run(ctx);
         }
+        if (is_simulated()) [[unlikely]]
+            co_await spend_simulated_time(&entry);
     } catch (...) {
         failure = call.failed();
     }

@@ -6,6 +6,7 @@
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/detail/served.hpp>
+#include <covey/call/detail/simulated_time.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
 #include <covey/wire/demangle.hpp>
@@ -88,6 +89,8 @@ COVEY_INLINE task<void> serve_run(served_call& call, std::unique_ptr<function_ru
     } else {
         run->run(call.context());
     }
+    if (is_simulated()) [[unlikely]]
+        co_await spend_simulated_time(&call.function());
     call.ran();
     while (!call.has_room()) co_await call.room();
     if (!run->has_large_result()) co_return call.reply(run.get());
