@@ -51,6 +51,37 @@ private:
 };
 // [/counter]
 
+// [batcher]
+class batcher {
+public:
+    explicit batcher(covey::actor<counter> total) : m_total(std::move(total)) {}
+
+    void on_start(covey::context& ctx) { covey::background<batcher>(ctx).every<&batcher::flush>(std::chrono::milliseconds(50)); }
+    covey::task<void> on_stop() { return flush(); }
+
+    void add(int n) { m_batch += n; }
+    covey::task<void> flush() {
+        if (m_batch != 0) co_await m_total.call<&counter::add>(m_batch);
+        m_batch = 0;
+    }
+
+private:
+    covey::actor<counter> m_total;
+    int m_batch = 0;
+};
+// [/batcher]
+
+covey::task<void> batches() {
+    const covey::actor<counter> total = co_await covey::spawn_actor<counter>(0);
+    const covey::actor<batcher> front = co_await covey::spawn_actor<batcher>(total);
+    co_await front.call<&batcher::add>(3);
+    while (co_await total.call<&counter::add>(0) != 3) co_await covey::schedule_after(std::chrono::milliseconds(10));
+    co_await front.call<&batcher::add>(4);
+    co_await front.stop();
+    const int sum = co_await total.call<&counter::add>(0);
+    expect(sum == 7, "timers");
+}
+
 covey::task<void> actors() {
     // [actor]
     const covey::actor<counter> a = co_await covey::spawn_actor<counter>(10);
@@ -134,6 +165,7 @@ covey::task<model> train(covey::team& team, int steps) {
 covey::task<void> all(covey::peer& self) {
     co_await objects();
     co_await actors();
+    co_await batches();
 
     // [start_group]
     const std::vector<covey::member> peers = self.members();

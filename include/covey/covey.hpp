@@ -59,6 +59,7 @@
 
 #include <covey/actor/actor.hpp>
 #include <covey/actor/actor_mesh.hpp>
+#include <covey/actor/background.hpp>
 #include <covey/actor/lease.hpp>
 #include <covey/actor/names.hpp>
 #include <covey/actor/spawn_actor.hpp>

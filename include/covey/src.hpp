@@ -12,9 +12,11 @@
 #include <covey/actor/impl/actor_handle.ipp>
 #include <covey/actor/impl/actor_maker.ipp>
 #include <covey/actor/impl/actor_mesh.ipp>
+#include <covey/actor/impl/actor_scopes.ipp>
 #include <covey/actor/impl/actor_shutdown.ipp>
 #include <covey/actor/impl/actor_state.ipp>
 #include <covey/actor/impl/actor_waits.ipp>
+#include <covey/actor/impl/actor_work.ipp>
 #include <covey/actor/impl/deadlock_watch.ipp>
 #include <covey/actor/impl/deliveries.ipp>
 #include <covey/actor/impl/find_named.ipp>

@@ -138,16 +138,16 @@ TEST_CASE("a voter keeps the latest copy of an actor until it ends or expires", 
     copies.store("a", {.actor = 7, .stamp = {2, 5}, .state = "new"}, start);
     copies.store("a", {.actor = 7, .stamp = {2, 4}, .state = "overtaken"}, start);
     copies.store("a", {.actor = 7, .stamp = {1, 9}, .state = "of an earlier lease"}, start);
-    copies.erase("a", 1);
-    CHECK(copies.find("a", 7).state == "new");
-    CHECK(copies.find("a", 8).state.empty());
+    copies.erase("a", 1, start);
+    CHECK(copies.find("a").state == "new");
 
     copies.store("b", {.stamp = {1, 1}, .state = "abandoned"}, start);
-    copies.store("a", copies.find("a", 7), start + 23h);
+    copies.store("a", copies.find("a"), start + 23h);
     copies.expire(start + 25h);
-    CHECK(copies.find("b", 0).state.empty());
-    CHECK(copies.erase("a", 2).state == "new");
-    CHECK(copies.find("a", 7).state.empty());
+    CHECK(copies.find("b").state.empty());
+    CHECK(copies.erase("a", 2, start + 25h).state == "new");
+    copies.store("a", {.actor = 7, .stamp = {2, 6}, .state = "late"}, start + 25h);
+    CHECK(copies.find("a").state.empty());
 }
 
 // ---- one peer is lost, or leaves
@@ -159,7 +159,6 @@ std::vector<int> make_table() {
 
 task<int> look_up(std::size_t at, object<std::vector<int>> table) {
     const auto view = co_await table.get();
-    co_await schedule_after(2ms);
     co_return (*view)[at];
 }
 

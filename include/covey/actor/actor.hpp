@@ -90,6 +90,15 @@ public:
         }
     }
 
+    /// These only explain the mistake of passing the method as an argument. @{
+    template <detail::method_pointer Method, class... Args>
+    detail::misplaced_method<Method> call(Method, const Args&...) const;
+    template <detail::method_pointer Method, class... Args>
+    detail::misplaced_method<Method> call_with(call_options, Method, const Args&...) const;
+    template <detail::method_pointer Method, class... Args>
+    detail::misplaced_method<Method> tell(Method, const Args&...) const;
+    /// @}
+
     /// It does what it was told before, runs `on_stop`, and ends, whoever has handles; calls after that throw errc::actor_lost. Ends at once if it has ended.
     task<void> stop() const { return detail::stop_actor(m_handle); }
 

@@ -19,6 +19,7 @@ enum class link_role : std::uint8_t;
 }
 
 namespace detail {
+class actor_state;
 class resource_place;
 std::uint64_t devices_of(const resource_place& place) noexcept;
 std::uint64_t id_of(const resource_place& place) noexcept;
@@ -62,6 +63,10 @@ public:
     const std::shared_ptr<detail::resource_place>& place() const noexcept { return m_taken; }
     /// For the library.
     void use(std::shared_ptr<detail::resource_place> taken) noexcept { m_taken = std::move(taken); }
+    /// For the library: the actor whose method this is, or null. @{
+    detail::actor_state* actor() const noexcept { return m_actor; }
+    void set_actor(detail::actor_state* of_method) noexcept { m_actor = of_method; }
+    /// @}
 
 private:
     peer_id m_caller;
@@ -69,6 +74,7 @@ private:
     const task_context& m_task;
     std::optional<net::link_role> m_role;
     std::shared_ptr<detail::resource_place> m_taken;
+    detail::actor_state* m_actor = nullptr;
 };
 
 }  // namespace covey

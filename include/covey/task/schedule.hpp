@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <optional>
+#include <type_traits>
 
 namespace covey {
 
@@ -14,6 +15,13 @@ namespace detail {
 [[noreturn]] inline void throw_no_scheduler(const char* what) {
     throw error(errc::no_peer, std::string(what) + " needs a scheduler: run the coroutine with sync_wait(...) or on a peer");
 }
+
+template <class T>
+concept plain_number = std::is_arithmetic_v<T>;
+template <class T>
+struct time_without_unit {
+    static_assert(!plain_number<T>, "covey: a time needs a unit: write 5s or std::chrono::milliseconds(5), not 5");
+};
 
 struct schedule_awaiter {
     bool m_give_way = true;  // false: only to get off this thread's stack
@@ -108,6 +116,9 @@ inline detail::schedule_awaiter schedule() noexcept { return {}; }
 
 /// `co_await schedule_after(10ms)`: sleeps without holding a thread. Throws `stopped` as soon as a stop is requested.
 inline detail::sleep_awaiter schedule_after(time_span d) noexcept { return {d}; }
+/// Only explains the mistake of a time without a unit.
+template <detail::plain_number Number>
+detail::time_without_unit<Number> schedule_after(Number);
 
 /// As schedule_after, until a `time_point` on the scheduler's clock, of any precision.
 inline detail::sleep_awaiter schedule_at(detail::any_time_point t) noexcept { return {time_point(t)}; }

@@ -4,6 +4,7 @@
 #include <covey/core/error.hpp>
 #include <covey/task/detail/awaited_source.hpp>
 #include <covey/task/detail/ordered_task.hpp>
+#include <covey/task/detail/scope_tie.hpp>
 #include <covey/task/detail/unjoined.hpp>
 #include <covey/task/future.hpp>
 #include <covey/task/task.hpp>
@@ -11,6 +12,7 @@
 #include <atomic>
 #include <cstdio>
 #include <cstdlib>
+#include <memory>
 #include <mutex>
 #include <optional>
 
@@ -21,10 +23,13 @@ namespace covey {
 /// stop of the others and is rethrown by join(). Destroying a scope whose tasks were not joined ends the program with a
 /// message: nothing runs unseen. spawn and request_stop are thread-safe; join is called once, when nothing more is
 /// spawned but by the scope's own tasks.
+///
+/// The tasks of a scope that is a member of an actor inherit nothing from the method that spawns them. They are stopped and awaited after
+/// the actor's `on_stop`, and stopped if a coroutine is cancelled while it joins them.
 class scope {
 public:
     /// Binds to the running coroutine at the first spawn.
-    scope() noexcept = default;
+    scope() noexcept : m_tie(detail::scope_owner::tie()) {}
     /// Binds to a scheduler, for use outside of coroutines.
     explicit scope(scheduler& on) {
         task_context context;
@@ -81,6 +86,7 @@ private:
             return std::noop_coroutine();
         }
         void failed(std::exception_ptr e) noexcept {
+            if (tie != nullptr && stop.awaiter() == nullptr) tie->report(e);
             {
                 const std::lock_guard lock(mutex);
                 if (!first_failure) first_failure = std::move(e);
@@ -91,6 +97,7 @@ private:
         std::atomic<std::size_t> left{1};  // tasks, and one for join() still to come
         detail::awaited_source stop;
         task_context context;
+        detail::scope_tie* tie = nullptr;
         std::coroutine_handle<> joiner;
         covey::scheduler* join_on = nullptr;  // the joiner's own, which need not be that of the tasks
         std::mutex mutex;
@@ -133,8 +140,15 @@ private:
         static_cast<void>(s);
     }
 
-    void bind(const task_context& context) { m_state.emplace(context); }
+    void bind(task_context context) {
+        if (m_tie == nullptr && context.turn != nullptr && detail::tie_to_turn != nullptr) m_tie = detail::tie_to_turn(*context.turn, this);
+        if (m_tie != nullptr) m_tie->adapt(context);
+        m_state.emplace(context);
+        m_state->tie = m_tie.get();
+        if (m_tie != nullptr) m_tie->attach(m_state->stop, m_state->left);
+    }
     state& bound() {
+        if (!m_state && m_tie != nullptr) bind({});
         if (!m_state) {
             const task_context* running = detail::running_context();
             if (running == nullptr || running->scheduler == nullptr) {
@@ -154,6 +168,7 @@ private:
         COVEY_NOINLINE bool await_suspend(std::coroutine_handle<Promise> self) noexcept {
             m_parent = &detail::context_of(self);
             detail::observed_stop_source::announce_wait(m_parent->stop);
+            if (m_state->tie != nullptr) m_state->tie->set_joiner(m_parent->stop);
             m_state->joiner = self;
             m_state->stop.set_awaiter(m_parent);
             m_state->join_on = m_parent->scheduler != nullptr ? m_parent->scheduler : m_state->context.scheduler;
@@ -162,6 +177,7 @@ private:
         void await_resume() const {
             if (m_state == nullptr) return;
             m_parent->enter();
+            if (m_state->tie != nullptr) m_state->tie->set_joiner({});
             m_state->stop.set_awaiter(nullptr);
             m_state->left.store(1, std::memory_order_relaxed);  // it may be used and joined again
             if (std::exception_ptr e = std::exchange(m_state->first_failure, nullptr)) std::rethrow_exception(e);
@@ -178,6 +194,7 @@ private:
     }
 
     std::optional<state> m_state;
+    std::unique_ptr<detail::scope_tie> m_tie;  // null unless an actor uses the scope
 
 public:
     /// Waits for all tasks; rethrows the first exception that one of them ended with. Does not ask them to stop, unless it

@@ -6,6 +6,7 @@
 #include <covey/task/detail/as_task.hpp>
 #include <covey/task/detail/ordered_task.hpp>
 #include <covey/task/detail/untyped_task.hpp>
+#include <covey/task/schedule.hpp>
 #include <covey/task/task.hpp>
 
 #include <atomic>
@@ -114,6 +115,10 @@ template <detail::awaitable Awaitable>
 task<detail::await_result<Awaitable>> timeout(Awaitable&& wait, time_span limit) {
     return covey::timeout(detail::alternative(std::forward<Awaitable>(wait)), limit);
 }
+
+/// Only explains the mistake of a time without a unit.
+template <detail::awaitable Awaitable, detail::plain_number Number>
+detail::time_without_unit<Number> timeout(Awaitable&&, Number);
 
 }  // namespace covey
 

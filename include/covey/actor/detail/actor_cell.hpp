@@ -3,8 +3,10 @@
 
 #include <covey/actor/detail/actor_state.hpp>
 #include <covey/call/service.hpp>
+#include <covey/task/detail/scope_tie.hpp>
 #include <covey/task/task.hpp>
 
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <type_traits>
@@ -18,7 +20,9 @@ concept takes_context = requires(T& t, context& about) { t.on_start(about); };
 template <class T>
 concept takes_token = requires(T& t, std::uint64_t token) { t.on_start(token); };
 template <class T>
-concept has_on_start = takes_context<T> || takes_token<T> || requires(T& t) { t.on_start(); };
+concept takes_context_and_token = requires(T& t, context& about, std::uint64_t token) { t.on_start(about, token); };
+template <class T>
+concept has_on_start = takes_context_and_token<T> || takes_context<T> || takes_token<T> || requires(T& t) { t.on_start(); };
 template <class T>
 concept has_on_stop = requires(T& t) { t.on_stop(); };
 
@@ -34,14 +38,20 @@ task<void> run_hook(T& instance, Hook hook) {
 }
 /// `about` must outlive it. `token`: of the lease that it runs under; 0: none.
 template <class T>
-task<void> run_on_start(T& instance, [[maybe_unused]] context& about, [[maybe_unused]] std::uint64_t token) {
-    if constexpr (takes_context<T>) {
-        return run_hook(instance, [&about](T& t) { return t.on_start(about); });
-    } else if constexpr (takes_token<T>) {
-        return run_hook(instance, [token](T& t) { return t.on_start(token); });
-    } else {
-        return run_hook(instance, [](T& t) { return t.on_start(); });
-    }
+task<void> run_on_start(T& instance, context& about, std::uint64_t token) {
+    return run_hook(instance, [&about, token](auto& t) {
+        static_cast<void>(token);
+        const scope_owner mark(about.actor());
+        if constexpr (takes_context<T>) {
+            return t.on_start(about);
+        } else if constexpr (takes_token<T>) {
+            return t.on_start(token);
+        } else if constexpr (takes_context_and_token<T>) {
+            return t.on_start(about, token);
+        } else {
+            return t.on_start();
+        }
+    });
 }
 template <class T>
 task<void> run_on_stop(T& instance) {
@@ -63,14 +73,17 @@ public:
     /// The last handle has gone.
     ~actor_cell() override {
         if constexpr (ends_with_user_code) {
-            if (!has_on_stop<T> && !on_standby_thread()) return;  // the destructor can run here
+            std::shared_ptr<actor_work> tasks = take_background();
+            if (!has_on_stop<T> && tasks == nullptr && !on_standby_thread()) return;  // the destructor can run here
             call_service* const calls = home().calls();
-            if (calls != nullptr && m_value) calls->run_detached(end(std::move(m_value), calls, count_stop()), calls->root_context());
+            if (calls == nullptr || !m_value) return;
+            calls->run_detached(end(std::move(m_value), std::move(tasks), calls, count_stop()), calls->root_context());
         }
     }
 
     template <class... Args>
     void construct(Args&&... args) {
+        const scope_owner mark(this);
         if constexpr (ends_with_user_code) {
             m_value = std::make_unique<T>(std::forward<Args>(args)...);
         } else {
@@ -79,7 +92,11 @@ public:
         set_instance(&*m_value);
         if constexpr (has_on_stop<T>) set_has_stop_hook();
     }
+    bool contains(const void* address) const noexcept override {
+        return m_value && reinterpret_cast<std::uintptr_t>(address) - reinterpret_cast<std::uintptr_t>(&*m_value) < sizeof(T);
+    }
     void destroy() noexcept override {
+        abandon_background();
         close_streams();
         set_instance(nullptr);
         m_value.reset();
@@ -96,21 +113,21 @@ public:
                 told_failed();
             }
         }
-        destroy();
-        co_return;
+        co_await retire();
     }
 
 private:
     static constexpr bool ends_with_user_code = has_on_stop<T> || !std::is_trivially_destructible_v<T>;
 
-    static task<void> end(std::unique_ptr<T> last, call_service* calls, [[maybe_unused]] pending_stop pending) {
+    static task<void> end(std::unique_ptr<T> last, std::shared_ptr<actor_work> tasks, call_service* calls,
+                          [[maybe_unused]] pending_stop pending) {
         try {
             if constexpr (has_on_stop<T>) co_await run_on_stop(*last);
         } catch (...) {
             failed_at_end(*calls, typeid(T));
         }
+        if (tasks != nullptr) co_await end_background(std::move(tasks));
         last.reset();
-        co_return;
     }
 
     // One that is to live on for a while when the last handle has gone lies apart.

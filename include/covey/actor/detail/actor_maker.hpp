@@ -86,6 +86,7 @@ struct maker_of {
     }
     static bool restore([[maybe_unused]] actor_cell<T>& cell, [[maybe_unused]] bytes_view state) {
         const reading_handles inner(nullptr);
+        const scope_owner mark(&cell);
         if constexpr (has_snapshot<T>) {
             using kept = std::decay_t<decltype(std::declval<const T&>().snapshot())>;
             cell.construct(T::restore(wire::decode<kept>(state)));

@@ -22,8 +22,11 @@
 namespace covey::detail {
 
 class actor_state;
+class actor_work;
 class method_stream;
 class object_state;
+class scope_link;
+struct turn_scopes;
 
 /// What an actor is linked by to the others of its peer.
 struct actor_link {
@@ -42,14 +45,20 @@ public:
 
     /// False for a turn that a reentrant actor has admitted into another.
     bool is_outermost() const noexcept { return m_next == nullptr; }
+    actor_state& actor() const noexcept { return m_actor; }
+    /// The scope becomes the actor's if it outlives the method. Thread-safe.
+    void add_scope(const std::shared_ptr<scope_link>& link) const;
 
     const actor_turn& turn;
     const task_context& context;
 
 private:
     friend class actor_state;
+    void hand_over_scopes() noexcept;
+
     actor_state& m_actor;
     listed_turn* m_next = nullptr;
+    mutable turn_scopes* m_scopes = nullptr;  // owned; guarded by the actor's lock
 };
 
 /// What all handles at its peer share. The instance is of use to who has the turn only. Thread-safe.
@@ -119,8 +128,17 @@ public:
     /// For who has the turn, and ends the instance: when nobody uses it beside him.
     task<void> wait_for_company();
 
-    /// With the turn: whether a streaming method is suspended between two items.
-    bool has_streams() const noexcept { return m_streams != nullptr; }
+    /// With the turn: whether a streaming method is suspended between two items, or a background task runs.
+    bool is_kept_awake() const noexcept;
+
+    // Background work.
+
+    /// Returns that of the current instance.
+    std::shared_ptr<actor_work> background();
+    /// Returns it for `end_background`, or null if there is none.
+    std::shared_ptr<actor_work> take_background() noexcept;
+    /// Returns whether the address is inside the instance.
+    virtual bool contains(const void* address) const noexcept = 0;
 
     // What is told.
 
@@ -168,7 +186,8 @@ public:
         return std::optional<core_loan>(std::in_place, calls_of(method), caller);
     }
     /// What its methods see.
-    void show_resources(context& to) const noexcept {
+    void show_resources(context& to) noexcept {
+        to.set_actor(this);
         if (m_resources != nullptr) [[unlikely]]
             to.use(m_resources);
     }
@@ -195,6 +214,8 @@ public:
     std::shared_ptr<event> watch_end();
     /// With the turn: `on_stop` runs, and then nothing can call it any more.
     virtual task<void> stop() = 0;
+    /// With the turn: ends the background work, and then destroys the instance.
+    task<void> retire();
     /// With the turn, or when nothing runs any more.
     virtual void destroy() noexcept = 0;
 
@@ -203,6 +224,8 @@ protected:
     pending_stop count_stop() const noexcept;
     /// Destroys the bodies of the streaming methods, which refer to the instance.
     void close_streams() noexcept;
+    /// Stops the background work without waiting for it.
+    void abandon_background() noexcept;
     void set_instance(void* now) noexcept {
         m_instance = now;
         if (now == nullptr && (m_marks.fetch_or(ended, std::memory_order_acq_rel) & watched) != 0) tell_end();
@@ -238,13 +261,14 @@ private:
     actor_link m_link;
     method_stream* m_streams = nullptr;
     std::weak_ptr<object_state> m_object;
+    std::shared_ptr<actor_work> m_background;
     std::atomic<std::int64_t> m_created_at{0};
     std::uint64_t m_job = 0;     // that it was made in, and to which belongs what it is told
     std::uint64_t m_number = 0;  // that it has or had; 0: no other peer has known it yet
     std::unique_ptr<const std::string> m_name;
     std::atomic<listed_turn*> m_listed{nullptr};  // innermost first
     const char* m_message_method = nullptr;
-    mutable spin_lock m_lock;  // of m_object, m_number and m_listed
+    mutable spin_lock m_lock;  // of m_object, m_background, m_number and m_listed
     std::atomic<std::uint8_t> m_marks{0};
     std::atomic<std::uint16_t> m_company{0};
     std::atomic<std::uint64_t> m_turn{0};  // the last that somebody waited in
@@ -292,6 +316,9 @@ public:
 private:
     actor_state& m_of;
 };
+
+/// See actor_work::end.
+task<void> end_background(std::shared_ptr<actor_work> work);
 
 /// Ends an actor without a name, when it has done what it was told.
 task<void> stop_here(std::shared_ptr<actor_state> a);

@@ -3,6 +3,7 @@
 
 #include <covey/core/id.hpp>
 
+#include <atomic>
 #include <cstdint>
 #include <string>
 #include <vector>
@@ -33,6 +34,10 @@ struct actor_turn {
     const std::vector<detail::turn_mark>* before = nullptr;  ///< those at other peers that this is called from, innermost first; null: none
     const task_context* caller = nullptr;                    ///< of the coroutine that awaits the method; null: none does
     const char* method = nullptr;                            ///< see method_title
+    const std::atomic<bool>* has_ended = nullptr;            ///< only for a copy that may outlive the method
+
+    /// Returns false if nothing waits in this turn any more, nor in those before it.
+    bool lasts() const noexcept { return has_ended == nullptr || !has_ended->load(); }
 };
 
 namespace detail {

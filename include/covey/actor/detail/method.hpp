@@ -8,6 +8,7 @@
 #include <covey/call/expose.hpp>
 #include <covey/object/detail/handle.hpp>
 #include <covey/task/detail/outcome.hpp>
+#include <covey/task/detail/scope_tie.hpp>
 #include <covey/task/task.hpp>
 #include <covey/wire/codec.hpp>
 
@@ -65,6 +66,8 @@ struct method_parts {
     template <class Actor, auto M>
     static R thunk(void* instance, [[maybe_unused]] covey::context& about, Ps&&... args) {
         T& object = *static_cast<Actor*>(instance);
+        using owner_mark = std::conditional_t<std::is_trivially_destructible_v<Actor>, actor_state*, scope_owner>;  // that owns no scope
+        [[maybe_unused]] const owner_mark mark(about.actor());
         if constexpr (sliceable_result<R> && TakesContext) {
             return detail::whole_result((object.*M)(about, static_cast<Ps&&>(args)...));
         } else if constexpr (sliceable_result<R>) {
@@ -100,6 +103,13 @@ struct method_parts {
 };
 
 template <class M>
+concept method_pointer = std::is_member_function_pointer_v<M>;
+template <class M>
+struct misplaced_method {
+    static_assert(!method_pointer<M>, "covey: the method is a template argument: write a.call<&T::m>(args...), not a.call(&T::m, args...)");
+};
+
+template <class M>
 struct method_of;
 template <class T, class R, class... Ps>
 struct method_of<R (T::*)(Ps...)> : method_parts<T, false, R, Ps...> {};
@@ -117,7 +127,9 @@ struct method_of<R (T::*)(Ps...) const noexcept> : method_of<R (T::*)(Ps...)> {}
 #ifndef COVEY_COMPILED
 #include <covey/actor/impl/actor_call.ipp>
 #include <covey/actor/impl/actor_handle.ipp>
+#include <covey/actor/impl/actor_scopes.ipp>
 #include <covey/actor/impl/actor_shutdown.ipp>
+#include <covey/actor/impl/actor_work.ipp>
 #include <covey/actor/impl/method.ipp>
 #include <covey/actor/impl/method_run.ipp>
 #include <covey/actor/impl/method_stream.ipp>

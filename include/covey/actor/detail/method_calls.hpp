@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/detail/actor_handle.hpp>
+#include <covey/actor/detail/actor_work.hpp>
 #include <covey/actor/detail/method_run.hpp>
 #include <covey/call/tell.hpp>
 #include <covey/task/timeout.hpp>
@@ -85,6 +86,14 @@ public:
         run one(what->traits, what->invoke, static_cast<Ps&&>(args)...);
         task<void> rest = serve_actor_call(*about, *sent, one, Signature::is_coroutine);
         if (rest) co_await std::move(rest);
+        co_return one.take();
+    }
+
+    /// A call that the actor's background work makes.
+    static task<result> call_own(std::shared_ptr<actor_work> work, const method* what, values arguments) {
+        wire::detail::unshare_each(arguments);
+        run one = bind(*what, arguments);
+        co_await actor_work::call(work, &one, Signature::is_coroutine);
         co_return one.take();
     }
 

@@ -63,10 +63,12 @@ public:
     /// Runs on_stop, and keeps its state as bytes until somebody calls it again.
     task<void> rest();
 
-    // For each item of a stream, in this order. They throw errc::actor_lost.
+    // For each item of a stream and each call of background work, in this order. They throw errc::actor_lost.
 
     /// Waits while the actor is paused, and returns its generation.
     task<std::uint64_t> wait_until_runnable();
+    /// Waits while a lease that has lapsed may still be renewed.
+    task<void> settle_lease();
     /// In a turn.
     void begin_item(bool changes_state);
     /// In the same turn, if the method throws: applies `fails_on_exception`.
@@ -186,8 +188,9 @@ private:
     task<void> give_lease_back();
     /// With the mutex held: it needs none, or has it at this moment.
     bool has_lease() const { return m_record->plan.voters.empty() || m_lease.is_held(); }
-    /// With the lease: continues from the voters' state, unless the keepers had a later one.
-    task<void> recover_state();
+    /// With the lease: continues from the voters' state, unless the keepers had a later one. `known_token` is that of the last lease of
+    /// the name that the keepers know of.
+    task<void> recover_state(std::uint64_t known_token);
     /// Returns the newest copy that a majority has. Throws errc::actor_lost.
     task<voter_copy> read_voters();
     /// Until a majority has reached this version. Throws errc::actor_lost.
@@ -199,7 +202,7 @@ private:
     /// With the mutex held: keeps an idle actor's copies from expiring.
     void refresh_voters(call_service& calls);
     /// Drops the copies if the actor has ended for good.
-    void release_voters(call_service& calls);
+    task<void> release_voters();
     /// What it has taken, when it is over.
     void give_resources_back() noexcept;
     /// In a turn.

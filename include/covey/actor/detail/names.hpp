@@ -69,6 +69,10 @@ public:
     /// Null: it is not at this peer.
     std::shared_ptr<named_actor> find_here(const std::string& name) const;
     std::vector<std::shared_ptr<named_actor>> all_here() const;
+    /// Return whether this peer has ever warned that an actor has lost its state, or that one without voters has lost its name. @{
+    bool has_lost_state() const noexcept { return m_lost_state_count != 0; }
+    bool has_lost_name() const noexcept { return m_has_lost_name; }
+    /// @}
     /// Sets the keepers of an actor of this peer from the current membership, and returns them. Call it with no mutex held.
     std::vector<peer_id> update_keepers(call_service& calls, named_actor& actor);
     /// That member is leaving, so it keeps no more names.
@@ -189,6 +193,7 @@ private:
     time_point m_unsure_until{};  // after it has learnt that it had been declared dead
     bool m_are_members_new = false;
     name_keeper m_keeper;
+    std::atomic<bool> m_has_lost_name{false};
     std::unordered_map<std::string, hosted> m_hosted;
     std::unordered_map<std::string, std::weak_ptr<name_route>> m_handles;
     std::size_t m_handles_alive = 64;             // when it last looked, or some more

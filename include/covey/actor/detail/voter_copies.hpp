@@ -31,6 +31,7 @@ struct voter_copy {
     state_stamp stamp{};
     std::string state{};  ///< these two as in name_record
     saved_objects objects{};
+    std::string maker{};  ///< actor_plan::maker
 };
 
 /// Not thread-safe. The functions return what they drop, so that its objects can be released without the caller's lock.
@@ -41,23 +42,25 @@ public:
 
     /// Keeps the copy, unless a later one is here. Throws errc::overloaded.
     voter_copy store(const std::string& name, voter_copy copy, time_point now) {
-        if (m_all.size() >= process_limits::actor_names_max.get() && !m_all.contains(name))
-            throw error(errc::overloaded, "this peer votes for too many actors" + process_limits::actor_names_max.hint());
+        const auto is_full = [&] { return m_all.size() >= process_limits::actor_names_max.get() && !m_all.contains(name); };
+        if (is_full()) std::erase_if(m_all, [](const auto& each) { return each.second.copy.stamp.version == ended; });
+        if (is_full()) throw error(errc::overloaded, "this peer votes for too many actors" + process_limits::actor_names_max.hint());
         entry& known = m_all[name];
         known.stored_at = now;
         if (known.copy.stamp < copy.stamp) std::swap(known.copy, copy);
         return copy;
     }
-    /// Returns an empty copy if none is of this actor.
-    voter_copy find(const std::string& name, std::uint64_t actor) const {
+    /// Returns the copy of the last actor of this name. Its state is empty if there was none, or it has ended.
+    voter_copy find(const std::string& name) const {
         const auto at = m_all.find(name);
-        return at != m_all.end() && at->second.copy.actor == actor ? at->second.copy : voter_copy{};
+        return at != m_all.end() ? at->second.copy : voter_copy{};
     }
-    /// The actor that ran under this token has ended for good.
-    voter_copy erase(const std::string& name, std::uint64_t token) {
-        const auto at = m_all.find(name);
+    /// The actor that ran under this token has ended for good. Its stamp stays, and outranks the copy of a voter that misses this.
+    voter_copy erase(const std::string& name, std::uint64_t token, time_point now) {
+        const bool has_room = m_all.size() < process_limits::actor_names_max.get();
+        const auto at = has_room ? m_all.try_emplace(name, entry{{}, now}).first : m_all.find(name);
         if (at == m_all.end() || at->second.copy.stamp.token > token) return {};
-        return std::move(m_all.extract(at).mapped().copy);
+        return std::exchange(at->second.copy, {.stamp = {token, ended}});
     }
     voter_copies expire(time_point now) {
         voter_copies expired;
@@ -71,6 +74,8 @@ public:
     }
 
 private:
+    static constexpr std::uint64_t ended = ~std::uint64_t{0};
+
     struct entry {
         voter_copy copy;
         time_point stored_at{};

@@ -163,7 +163,13 @@ COVEY_INLINE actor_state::actor_state(std::shared_ptr<actors> home, const std::t
 
 COVEY_INLINE void actor_state::enlist() noexcept { all_at(*m_home).add(*this); }
 
+COVEY_INLINE task<void> actor_state::retire() {
+    if (std::shared_ptr<actor_work> last = take_background()) co_await end_background(std::move(last));
+    destroy();
+}
+
 COVEY_INLINE actor_state::~actor_state() {
+    abandon_background();
     if ((m_marks.load(std::memory_order_relaxed) & watched) != 0) tell_end();
     all_at(*m_home).remove(*this);
 }
@@ -207,6 +213,8 @@ COVEY_INLINE listed_turn::listed_turn(actor_state& actor, const actor_turn& of, 
 
 COVEY_INLINE listed_turn::~listed_turn() {
     if (turn.number == 0) return;
+    if (m_scopes != nullptr) [[unlikely]]
+        hand_over_scopes();
     const std::lock_guard lock(m_actor.m_lock);
     listed_turn* inner = m_actor.m_listed.load(std::memory_order_relaxed);
     if (inner == this) {
@@ -229,7 +237,7 @@ inline std::string name_in_turn(const actor_state& actor, const char* method) {
 
 COVEY_INLINE std::vector<turn_mark> marks_of(const actor_turn* innermost) {
     std::vector<turn_mark> marks;
-    for (; innermost != nullptr && marks.size() < turn_marks_max; innermost = innermost->outer) {
+    for (; innermost != nullptr && innermost->lasts() && marks.size() < turn_marks_max; innermost = innermost->outer) {
         if (const actor_state* const a = innermost->actor)
             marks.push_back({a->home().self(), simulated_system::identity_of(a), innermost->number, name_in_turn(*a, innermost->method)});
         if (innermost->before == nullptr) continue;
@@ -244,7 +252,7 @@ COVEY_INLINE bool actor_state::is_waited_for_by(const actor_turn* innermost) con
         return m.turn == m_turn.load(std::memory_order_relaxed) && m.actor == simulated_system::identity_of(this) &&
                m.peer == m_home->self();
     };
-    for (; innermost != nullptr; innermost = innermost->outer) {
+    for (; innermost != nullptr && innermost->lasts(); innermost = innermost->outer) {
         if (innermost->actor == this && innermost->number == m_turn.load(std::memory_order_relaxed)) return true;
         if (innermost->before != nullptr && std::any_of(innermost->before->begin(), innermost->before->end(), is_this)) return true;
     }

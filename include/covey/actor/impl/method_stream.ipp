@@ -22,7 +22,7 @@ struct saved_marks final : saved_turn {
         auto& self = static_cast<saved_marks&>(*to);
         self.marks = marks_of(&innermost);
         self.is_reentrant = false;
-        for (const actor_turn* each = &innermost; each != nullptr; each = each->outer) {
+        for (const actor_turn* each = &innermost; each != nullptr && each->lasts(); each = each->outer) {
             if (each->actor != nullptr && each->actor->is_reentrant()) self.is_reentrant = true;
         }
     }

@@ -515,6 +515,10 @@ COVEY_INLINE task<std::uint64_t> named_actor::wait_until_runnable() {
     }
 }
 
+COVEY_INLINE task<void> named_actor::settle_lease() {
+    if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
+}
+
 COVEY_INLINE void named_actor::begin_item(bool changes_state) {
     const std::lock_guard lock(m_mutex);
     check_held();
@@ -528,6 +532,7 @@ COVEY_INLINE task<void> named_actor::fail_item(std::string why) {
 
 COVEY_INLINE task<void> named_actor::commit_item(std::uint64_t generation) {
     std::uint64_t changes = 0;
+    co_await settle_lease();
     {
         const std::lock_guard lock(m_mutex);
         check_lease();
@@ -535,6 +540,7 @@ COVEY_INLINE task<void> named_actor::commit_item(std::uint64_t generation) {
         changes = m_changes;
     }
     co_await keep(changes, nullptr);
+    co_await settle_lease();
     const std::lock_guard lock(m_mutex);
     check_generation(generation);
     check_lease();

@@ -39,7 +39,7 @@ COVEY_INLINE task<void> named_actor::begin(std::shared_ptr<actors> home) {
     co_await spread(about->version, copies);
     if (!about->plan.voters.empty()) {
         co_await take_lease();
-        if (about->plan.replicas != 0) co_await recover_state();
+        if (about->plan.replicas != 0) co_await recover_state(about->held.term >> term_bits);
         about = record();
         co_await spread(about->version, copies);
     }
@@ -59,12 +59,15 @@ COVEY_INLINE task<void> named_actor::begin(std::shared_ptr<actors> home) {
         m_used = around.scheduler->now();
     }
     has_changed();
+    std::exception_ptr failure;
     try {
         co_await start_in_turn();
+        co_return;
     } catch (...) {
-        made->destroy();  // before anybody else has a turn
-        throw;
+        failure = std::current_exception();
     }
+    co_await made->retire();  // before anybody else has a turn
+    std::rethrow_exception(failure);
 }
 
 COVEY_INLINE task<void> named_actor::wait_for_instance() {
@@ -122,9 +125,20 @@ COVEY_INLINE task<void> named_actor::take_lease() {
     calls.run_detached(watch_lease(weak_from_this(), m_lease.lost()), calls.root_context());
 }
 
-COVEY_INLINE task<void> named_actor::recover_state() {
+COVEY_INLINE task<void> named_actor::recover_state(std::uint64_t known_token) {
     voter_copy newest = co_await read_voters();
-    const state_stamp own = load_state(*record()).stamp;
+    const std::shared_ptr<const name_record> about = record();
+    const state_stamp own = load_state(*about).stamp;
+    if (newest.actor != about->identity.id && !newest.state.empty()) {
+        // Another actor has had the name. Unless the keepers know of its end, it was out of their sight, and its calls must not be undone.
+        const bool is_same = newest.stamp.token > known_token && newest.maker == about->plan.maker;
+        if (!is_same) newest = {};
+        call_service& calls = calls_of(co_await get_context());
+        if (is_same && about->starts == 1)
+            calls.env().log(log_level::warning,
+                            concat({"the actor \"", about->name, "\" existed on a peer that is out of reach, and continues from the state ",
+                                    "that its voters have, instead of from its arguments"}));
+    }
     const std::lock_guard lock(m_mutex);
     check_held();
     m_newest_copy.reset();
@@ -133,6 +147,7 @@ COVEY_INLINE task<void> named_actor::recover_state() {
     change([&newest](name_record& r) {
         r.state.swap(newest.state);
         r.objects.swap(newest.objects);
+        if (newest.actor != r.identity.id) r.identity.adopt({newest.actor});
     });
 }
 
@@ -197,7 +212,7 @@ COVEY_INLINE task<void> named_actor::begin_anew(std::string why) {
                 m_calls.restore(std::move(before.calls), calls.env().now());
             }
         }
-        m_instance->destroy();
+        co_await m_instance->retire();
         m_rests = false;
         has_changed();
         const bool is_over = about->vacant != name_record::vacancy::none;
@@ -244,7 +259,7 @@ COVEY_INLINE task<void> named_actor::rest() {
     if (std::shared_ptr<actor_place> place = m_instance->enter()) co_await m_instance->wait(std::move(place));
     const held_turn turn(*m_instance);
     const task_context& context = co_await get_context();
-    if (m_rests || m_instance->has_ended() || m_instance->has_streams() || !may_rest(context.scheduler->now())) co_return;
+    if (m_rests || m_instance->has_ended() || m_instance->is_kept_awake() || !may_rest(context.scheduler->now())) co_return;
     co_await m_instance->wait_for_company();
     encoded_value saved;
     m_maker.save(m_instance->instance(), saved);
@@ -308,7 +323,7 @@ COVEY_INLINE task<void> named_actor::end(std::string why) {
     }
     give_resources_back();
     has_changed();
-    release_voters(calls_of(co_await get_context()));
+    co_await release_voters();
     co_await give_lease_back();
     const call_options soon{.deadline = std::chrono::seconds(2), .retries = 3};
     if (!keepers.empty()) co_await on_every(soon, keepers, control_fn<end_name>(), last->name, last->held, last->why);
@@ -331,10 +346,11 @@ COVEY_INLINE task<bool> named_actor::fail(std::string why) {
     if (instance != nullptr) {
         if (std::shared_ptr<actor_place> place = instance->enter()) co_await instance->wait(std::move(place));
         const held_turn turn(*instance);
-        if (!instance->has_ended()) instance->destroy();
+        if (!instance->has_ended()) co_await instance->retire();
     }
     give_resources_back();
     has_changed();
+    co_await release_voters();
     co_await give_lease_back();
     if (!has_keepers) co_return false;
     try {
@@ -378,7 +394,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
         const held_turn turn(*instance);
         co_await instance->wait_for_company();
         if (m_maker.save != nullptr && !instance->has_ended()) m_maker.save(instance->instance(), saved);
-        instance->destroy();
+        co_await instance->retire();
         version = leave();
     }
     give_resources_back();

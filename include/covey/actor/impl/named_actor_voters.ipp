@@ -6,12 +6,15 @@
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
+#include <covey/task/shield.hpp>
+#include <covey/task/when_all.hpp>
 
 #include <algorithm>
 #include <chrono>
 #include <exception>
 #include <mutex>
 #include <utility>
+#include <vector>
 
 namespace covey::detail {
 
@@ -38,11 +41,11 @@ inline task<void> store_at_voter(std::string name, voter_copy copy) {
     copy = store.copies.store(name, std::move(copy), calls.env().now());
 }
 
-inline task<voter_copy> load_at_voter(std::string name, std::uint64_t actor) {
+inline task<voter_copy> load_at_voter(std::string name) {
     call_service& calls = calls_of(co_await get_context());
     voter_store& store = *calls.services().get<voter_store>();
     const std::lock_guard lock(store.mutex);
-    co_return store.copies.find(name, actor);
+    co_return store.copies.find(name);
 }
 
 inline task<void> erase_at_voter(std::string name, std::uint64_t token) {
@@ -50,7 +53,7 @@ inline task<void> erase_at_voter(std::string name, std::uint64_t token) {
     voter_store& store = *calls.services().get<voter_store>();
     voter_copy erased;
     const std::lock_guard lock(store.mutex);
-    erased = store.copies.erase(name, token);
+    erased = store.copies.erase(name, token, calls.env().now());
 }
 
 // ---- at the holder
@@ -80,9 +83,9 @@ COVEY_INLINE task<void> named_actor::sync_voter(std::shared_ptr<named_actor> sel
     std::uint64_t reached = 0;
     try {
         if (is_reading) {
-            exchanged = co_await remote(there, control_fn<load_at_voter>(), about->name, about->identity.id);
+            exchanged = co_await remote(there, control_fn<load_at_voter>(), about->name);
         } else {
-            exchanged = {about->identity.id, {self->m_lease.token(), about->version}, about->state, about->objects};
+            exchanged = {about->identity.id, {self->m_lease.token(), about->version}, about->state, about->objects, about->plan.maker};
             co_await remote(there, control_fn<store_at_voter>(), about->name, exchanged);
         }
         reached = about->version;
@@ -153,11 +156,17 @@ inline task<void> erase_voter_copy(peer_id who, std::string name, std::uint64_t 
     }
 }
 
-COVEY_INLINE void named_actor::release_voters(call_service& calls) {
-    const std::lock_guard lock(m_mutex);
-    const bool has_failed = m_record->vacant == name_record::vacancy::failed && !m_record->may_go_on();
-    if (!m_is_stopped && !has_failed) return;
-    for (const auto& each : m_voters) calls.services().spawn_control(erase_voter_copy(each.first, m_record->name, m_lease.token()));
+COVEY_INLINE task<void> named_actor::release_voters() {
+    std::vector<task<void>> erasures;
+    {
+        const std::lock_guard lock(m_mutex);
+        const bool has_failed = m_record->vacant == name_record::vacancy::failed && !m_record->may_go_on();
+        // An actor that has not started must leave the state that it has found.
+        if ((!m_is_stopped && !has_failed) || m_voters.empty() || m_instance == nullptr) co_return;
+        erasures.reserve(m_voters.size());
+        for (const auto& each : m_voters) erasures.push_back(erase_voter_copy(each.first, m_record->name, m_lease.token()));
+    }
+    co_await shield(when_all(std::move(erasures)));  // before the lease is free, or the next actor of this name would find the state
 }
 
 }  // namespace covey::detail

@@ -301,6 +301,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             if (last.vacant != name_record::vacancy::left && last.plan.restarts_left != 0) --last.plan.restarts_left;
             calls.env().log(log_level::info,
                             concat({"the actor \"", name, "\" restarts here: peer ", to_string(last.held.holder), " is gone"}));
+            bool is_doubtful = false;
             if (last.plan.replicas == 0 && (last.state.empty() || last.vacant == name_record::vacancy::none)) {
                 std::string cause = concat({"peer ", to_string(last.held.holder), " is gone, and it has no replicas"});
                 const std::shared_ptr<const mesh::view> current = calls.members();
@@ -310,6 +311,18 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
                 } else {
                     self->report_lost_state(calls, name, cause);
                 }
+            }
+            if (last.plan.replicas != 0 && last.plan.voters.empty()) {
+                // The two instances may never meet, because one ends first, so neither would report the other's updates.
+                const std::lock_guard lock(self->m_mutex);
+                const bool was_cut_off = calls.env().now() < self->m_unsure_until;
+                is_doubtful = was_cut_off || (view->is_split_suspected && last.vacant == name_record::vacancy::none);
+            }
+            if (is_doubtful) {
+                self->m_has_lost_name = true;
+                self->m_lost_states.add_line(calls.env(),
+                                             concat({"the actor \"", name, "\" restarts from a copy that a partition may have ",
+                                                     "left behind, so updates may be lost; `voters` prevent that"}));
             }
             last.held = wanted;
             last.version = 1;

@@ -13,7 +13,10 @@
 #include <algorithm>
 #include <chrono>
 #include <exception>
+#include <mutex>
 #include <optional>
+#include <set>
+#include <string>
 #include <utility>
 
 namespace covey::detail {
@@ -117,6 +120,7 @@ COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hoste
         if (each.actor->is_over()) {
             if (each.fails) continue;
             const bool has_lost_its_name = r->vacant == name_record::vacancy::none && !each.actor->is_stopped();
+            if (has_lost_its_name && r->plan.voters.empty()) m_has_lost_name = true;
             if (has_lost_its_name) calls.env().log(log_level::warning, concat({"the actor \"", r->name, "\" ends at this peer: ", r->why}));
             calls.run_detached(end_lost(shared_from_this(), each.actor), calls.root_context());
             continue;
@@ -157,13 +161,26 @@ COVEY_INLINE std::vector<std::string> names::need(const std::vector<std::string>
     return missing;
 }
 
-/// Whose holder has changed.
+/// The names that `find_again` is looking for.
+struct name_searches {
+    std::mutex mutex;  // guards `names`
+    std::set<std::string> names;
+};
+
+/// Whose holder has changed. A search may last for many rounds of the maintenance, so each name has one at a time.
 inline task<void> find_again(std::shared_ptr<named_handle> handle) {
+    const std::shared_ptr<name_searches> searches = calls_of(co_await get_context()).services().get<name_searches>();
+    {
+        const std::lock_guard lock(searches->mutex);
+        if (!searches->names.insert(handle->name()).second) co_return;
+    }
     try {
         co_await named_handle::find_holder(handle, never);
     } catch (const std::exception&) {
         // It has ended.
     } catch (const stopped&) {}
+    const std::lock_guard lock(searches->mutex);
+    searches->names.erase(handle->name());
 }
 
 COVEY_INLINE void names::tell_needs(call_service& calls) {
