@@ -61,10 +61,7 @@ struct tally {
     }
 };
 
-task<void> count(actor<tally> counts, int id) {
-    co_await counts.call<&tally::add>(id);
-    co_await covey::schedule_after(1ms);
-}
+task<void> count(actor<tally> counts, int id) { co_await counts.call<&tally::add>(id); }
 
 task<int> counts_twice(peer* self) {
     const auto counts = co_await covey::spawn_actor<tally>({.target = self->id()});
@@ -80,6 +77,12 @@ TEST_CASE("a retried call that is not idempotent is caught", "[simulate]") {
     CHECK(find_and_fix({counts_twice, {}, verdict::failed}).size() == 1);
 }
 
+int sum_share(int rank, int ranks) {
+    int sum = 0;
+    for (int i = rank; i < 100; i += ranks) sum += i;
+    return sum;
+}
+
 task<covey::object<int>> store_number() { co_return co_await covey::put(7, {.replicas = is_fixed ? 1U : 0U}); }
 
 task<int> loses_an_object(peer* self) {
@@ -89,7 +92,7 @@ task<int> loses_an_object(peer* self) {
     } catch (const covey::error&) {
         co_return 0;
     }
-    for (int i = 0; i < 5; ++i) co_await covey::schedule_after(10ms);
+    for (int i = 0; i < 5; ++i) co_await covey::remote(covey::on(self->id()), fn<sum_share>, 0, 1);
     const auto value = co_await stored.get();
     co_return *value == 7 ? 0 : 1;
 }
@@ -106,16 +109,13 @@ struct mailbox {
     int count() const { return answers; }
 };
 
-task<void> answer_later(actor<mailbox> to) {
-    co_await covey::schedule_after(5ms);
-    co_await to.call<&mailbox::answer>();
-}
+task<void> answer(actor<mailbox> to) { co_await to.call<&mailbox::answer>(); }
 
 task<int> waits_for_the_dead(peer* self) {
     const auto box = co_await covey::spawn_actor<mailbox>({.target = self->id()});
     const covey::time_point limit = self->env().now() + 1s;
     try {
-        co_await covey::tell(covey::on(self->members().back().id()), fn<answer_later>, box);
+        co_await covey::tell(covey::on(self->members().back().id()), fn<answer>, box);
     } catch (const covey::error&) {
         co_return 0;
     }
@@ -130,25 +130,18 @@ TEST_CASE("a wait for a one-way call's answer is caught", "[simulate]") {
     CHECK(find_and_fix({waits_for_the_dead, {.time_limit = 1min}, verdict::hung}).size() == 1);
 }
 
-int sum_share(int rank, int ranks) {
-    int sum = 0;
-    for (int i = rank; i < 100; i += ranks) sum += i;
-    return sum;
-}
-
 task<int> miscounts_members(peer* self) {
     const std::vector<covey::member> first = self->members();
     int sum = 0;
     for (int rank = 0; rank < std::ssize(first); ++rank) {
         const auto ranks = static_cast<int>(is_fixed ? first.size() : self->members().size());
         sum += co_await covey::remote(covey::on(first[static_cast<std::size_t>(rank)].id()), fn<sum_share>, rank, ranks);
-        co_await covey::schedule_after(1s);
     }
     co_return sum == 4950 ? 0 : 1;
 }
 
 TEST_CASE("work that is divided by a changing number of members is caught", "[simulate]") {
-    const auto faults = find_and_fix({miscounts_members, {.faults = {.delays = 1, .joins = 2}}, verdict::failed});
+    const auto faults = find_and_fix({miscounts_members, {.faults = {.delays = 1, .joins = 2}, .max_call_time = 1s}, verdict::failed});
     REQUIRE(faults.size() == 1);
     CHECK(faults.front().kind == job_fault_kind::join);
 }

@@ -8,10 +8,7 @@
 #include <string>
 #include <vector>
 
-covey::task<void> pay(covey::actor<bank> books, payment p) {
-    co_await covey::schedule_after(std::chrono::milliseconds(1));  // stands for computing a payslip
-    co_await books.call<&bank::transfer>(p);
-}
+covey::task<void> pay(covey::actor<bank> books, payment p) { co_await books.call<&bank::transfer>(p); }
 
 covey::task<int> payroll(covey::peer& self) {
     const auto books = co_await covey::spawn_actor<bank>({.target = self.id()});

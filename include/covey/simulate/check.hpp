@@ -26,14 +26,25 @@ enum class verdict : std::uint8_t {
     refused,         ///< the job did something that cannot be simulated
 };
 
+/// The seeds that fail in one way.
+struct failure_group {
+    std::string cause{};                 ///< of the first of them
+    std::vector<std::uint64_t> seeds{};  ///< in ascending order
+    std::string replay{};                ///< of the first of them, with reduced faults
+};
+
 /// The result of check(). It converts to true if the check has passed.
 struct [[nodiscard]] check_result {
-    verdict outcome = verdict::passed;  ///< of the first run that has not passed
-    std::uint64_t seed = 0;             ///< of that run
-    std::vector<job_fault> faults{};    ///< the smallest schedule found that fails in the same way
-    std::string replay{};               ///< for check_options::replay
-    std::string report{};               ///< what was printed, for people
-    std::uint64_t fingerprint = 0;      ///< of the times, hosts and sizes of all events; of the failing run, or else of all runs
+    verdict outcome = verdict::passed;    ///< of the first run that has not passed
+    std::uint64_t seed = 0;               ///< of that run
+    std::vector<job_fault> faults{};      ///< the smallest schedule found that fails in the same way
+    std::string replay{};                 ///< for check_options::replay
+    std::string report{};                 ///< what was printed, for people
+    std::uint64_t fingerprint = 0;        ///< of the times, hosts and sizes of all events; of the failing run, or else of all runs
+    std::uint64_t faults_in_all = 0;      ///< of the runs that have passed
+    std::uint64_t hits = 0;               ///< how many of those have hit a peer that had work or state
+    std::vector<failure_group> groups{};  ///< only with check_options::keeps_going; the members above describe the first
+    std::vector<std::string> warnings{};  ///< about the check itself; they were printed too
 
     explicit operator bool() const noexcept { return outcome == verdict::passed; }
 };

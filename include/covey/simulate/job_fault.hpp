@@ -17,6 +17,10 @@ enum class job_fault_kind : std::uint8_t { kill, lost_host, pause, partition, de
 struct job_fault {
     /// As a target: the serving peer that has run last, or its host.
     static constexpr std::uint64_t active = ~std::uint64_t{0};
+    /// Returns the target that stands for a serving peer with this role, or its host.
+    static constexpr std::uint64_t with_role(peer_role role) noexcept { return active - static_cast<std::uint64_t>(role); }
+    /// Returns whether the target is still to be chosen, when the fault happens.
+    constexpr bool is_aimed() const noexcept { return target >= with_role(peer_role::voter); }
 
     job_fault_kind kind{};        ///< what happens
     std::uint64_t step = 0;       ///< when: after so many resumptions, reads and blocking calls since the main coroutine started

@@ -24,6 +24,14 @@ struct fault_limits {
     unsigned restarts = 0;    ///< the main peer is killed, and the job starts again as under `peerd submit`
 };
 
+/// What a peer does for the job, so that faults can be aimed at it.
+enum class peer_role : std::uint8_t {
+    any,      ///< some faults are aimed at each role, and the others at any peer
+    owner,    ///< it runs an actor, or has or refers to an object
+    replica,  ///< it keeps the name of another peer's actor, and its state if that has replicas
+    voter,    ///< it is among the `voters` of an actor
+};
+
 /// What sim::check runs. It has members with destructors, so name it before using it in a coroutine.
 struct check_options {
     std::uint64_t seeds = 200;                             ///< the number of runs with faults
@@ -47,6 +55,11 @@ struct check_options {
     sim::faults network{};           ///< the healthy network: its latency, loss and bandwidth
     std::string replay{};            ///< runs only this, as a report prints it: "seed=7,faults=kill:2@57"
     std::string trace_file{};        ///< gets a trace for Perfetto of the failing run, or else of a run without faults
+    /// The longest time that a call's function takes, beside its waits. The seed draws each between a tenth of this and all of it.
+    duration max_call_time = std::chrono::milliseconds(2);
+    peer_role aim = peer_role::any;  ///< faults that hit peers hit only those with this role: `owner`, `replica` or `voter`
+    bool keeps_going = false;        ///< run all seeds, and report one failure for each cause
+    bool has_launcher = true;        ///< as under `peerd run`; without one, a worker exits 5 s after it has declared the main peer dead
 
     /// Applies settings as `--covey-simulate` and COVEY_SIMULATE take them: "seeds=500,kills=2". If they name a kind of fault, the kinds
     /// that they do not name are turned off. Throws errc::bad_argument.

@@ -55,6 +55,14 @@ struct run_outcome {
     std::uint64_t output_hash = 0;
     int process = 0;           ///< the id of the child process in which it ran, or 0
     bool has_stalled = false;  ///< it has exceeded `max_blocking` or `max_events`, so another attempt takes as long
+    bool has_padding = false;  ///< a message may have had undefined bytes, so `contents` means nothing
+    bool has_lost_state = false, has_lost_name = false;  ///< an actor has
+    std::uint16_t error_code = 0;                        ///< the errc that the job has thrown
+    std::uint64_t retries = 0;                           ///< of the job's calls
+    std::uint64_t hits = 0;                              ///< faults that have hit a peer with work or state
+    std::uint64_t messages = 0;                          ///< reads from links
+    std::int64_t length_ns = 0;
+    std::string busiest_peer{};
 };
 
 /// What another thread or the parent process can see of a run.

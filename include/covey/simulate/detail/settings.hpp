@@ -35,6 +35,9 @@ inline unsigned hosts_of(const check_options& options) { return (options.peers +
 /// Returns whether a job with these options has anything that this kind of fault can happen to.
 bool can_happen(job_fault_kind kind, const check_options& options);
 
+/// Aims drawn faults at roles: all at that of the options, or some at each.
+void aim_faults(std::vector<job_fault>& faults, std::uint64_t seed, const check_options& options);
+
 /// Throws errc::bad_argument.
 void validate(const check_options& options);
 

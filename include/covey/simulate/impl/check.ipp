@@ -6,6 +6,7 @@
 #include <covey/simulate/detail/run.hpp>
 #include <covey/simulate/detail/settings.hpp>
 #include <covey/simulate/impl/changed_variables.hpp>
+#include <covey/simulate/impl/diagnosis.hpp>
 #include <covey/simulate/impl/report.hpp>
 
 #include <algorithm>
@@ -14,6 +15,7 @@
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <map>
 #include <optional>
 #include <utility>
 
@@ -58,33 +60,93 @@ public:
         const run_outcome first = attempt(calm);
         if (first.end != verdict::passed) return fail(calm, first);
         calibrate(first);
-        std::uint64_t fingerprint = first.fingerprint, faults = 0;
-        for (; m_passed < m_options->seeds; ++m_passed) {
+        std::uint64_t fingerprint = first.fingerprint;
+        for (; m_done < m_options->seeds; ++m_done) {
             constexpr std::uint64_t first_repeated = 4, repeat_period = 32;
-            run_request request = drawn(m_options->first_seed + m_passed);
-            request.keeps_marks = m_passed < first_repeated || m_passed % repeat_period == 0;
+            run_request request = drawn(m_options->first_seed + m_done);
+            request.keeps_marks = m_done < first_repeated || m_done % repeat_period == 0;
             const run_outcome outcome = attempt(request);
+            note_storm(request, first, outcome);
             if (outcome.end != verdict::passed) {
                 // If the run without faults has changed too, earlier runs have left something behind.
                 auto differing = m_options->forks ? std::nullopt : repeat({.keeps_marks = true}, first);
-                return differing ? std::move(*differing) : fail(request, outcome);
+                if (differing) return std::move(*differing);
+                if (!m_options->keeps_going || outcome.end == verdict::refused) return fail(request, outcome);
+                add_failure(request, outcome);
+                continue;
             }
             if (auto differing = request.keeps_marks ? repeat(request, outcome) : std::nullopt) return std::move(*differing);
             fingerprint = hash_combine(fingerprint, outcome.fingerprint);
-            faults += outcome.faults.size();
+            m_faults += outcome.faults.size();
+            m_hits += outcome.hits;
         }
+        if (m_first_failure) return with_totals(summarize_failures());
         // Last, so that a clock with a resolution of seconds has had the most time to change.
         if (auto differing = repeat({.keeps_marks = true}, first)) return std::move(*differing);
         if (!first.warnings.empty()) print(section("without any fault, the peers warn:", first.warnings).substr(1));
-        if (faults == 0 && !drawn(m_options->first_seed).faults.empty())
-            print("warning: no fault has happened, because the main coroutine returns too soon. Let it await the work that it starts");
-        const std::string summary = concat(
-            {counted(m_passed, "seed"), " passed on ", counted(m_options->peers, "peer"), ", with ", counted(faults, "fault"), " in all"});
-        return {.report = print(summary), .fingerprint = fingerprint};
+        warn_of_idle_faults();
+        const std::string summary = concat({counted(m_done, "seed"), " passed on ", counted(m_options->peers, "peer"), ", with ",
+                                            counted(m_faults, "fault"), " in all, of which ", m_hits, " hit a peer with work or state"});
+        return with_totals({.report = print(summary), .fingerprint = fingerprint});
     }
 
 private:
     using clock = std::chrono::steady_clock;
+
+    void warn(const std::string& text) { m_warnings.push_back(print("warning: " + text)); }
+
+    check_result with_totals(check_result result) const {
+        result.faults_in_all = m_faults;
+        result.hits = m_hits;
+        result.warnings = m_warnings;
+        return result;
+    }
+
+    void warn_of_idle_faults() {
+        const fault_limits& asked = m_options->faults;
+        const bool can_hit = asked.kills + asked.lost_hosts + asked.pauses + asked.partitions + asked.delays + asked.leaves != 0;
+        if (m_faults == 0 && m_options->aim != peer_role::any) {
+            warn("no fault has happened, because no serving peer had the role that `aim` names");
+        } else if (m_faults == 0 && !drawn(m_options->first_seed).faults.empty()) {
+            warn("no fault has happened, because the main coroutine returns too soon. Let it await the work that it starts");
+        } else if (m_faults != 0 && m_hits == 0 && can_hit) {
+            warn("no fault has hit a peer with work or state, so this check says little. Give the job more input, or raise max_call_time");
+        }
+    }
+
+    void note_storm(run_request request, const run_outcome& calm, const run_outcome& outcome) {
+        const std::string storm = storm_warning(calm, outcome, m_options->peers);
+        if (storm.empty() || std::exchange(m_has_storm, true)) return;
+        request.faults = outcome.faults;
+        warn(concat({"seed ", request.seed, " has ", storm, ".", replay_advice(*m_command, replay_of(request))}));
+    }
+
+    /// Reduces and reports only the first failure of each cause.
+    void add_failure(const run_request& request, const run_outcome& outcome) {
+        constexpr std::size_t max_reduced = 10;
+        const auto [known, is_new] = m_group_of.try_emplace(cause_key(outcome), m_groups.size());
+        if (is_new) m_groups.push_back({.cause = outcome.cause.substr(0, outcome.cause.find('\n')), .replay = replay_of(request)});
+        m_groups[known->second].seeds.push_back(request.seed);
+        if (!is_new || m_groups.size() > max_reduced) return;
+        check_result reported = fail(request, outcome);
+        m_failing_seed.reset();
+        m_groups.back().replay = reported.replay;
+        if (!m_first_failure) m_first_failure = std::move(reported);
+    }
+
+    check_result summarize_failures() {
+        std::vector<std::string> lines;
+        lines.reserve(m_groups.size());
+        std::size_t failed = 0;
+        for (const failure_group& each : m_groups) {
+            failed += each.seeds.size();
+            lines.push_back(concat({counted(each.seeds.size(), "seed"), ", such as ", each.seeds.front(), ": ", each.cause}));
+        }
+        check_result result = std::move(*m_first_failure);
+        result.report += "\n" + print(concat({failed, " of ", counted(m_done, "seed"), " failed", section("By cause:", lines)}));
+        result.groups = m_groups;
+        return result;
+    }
 
     /// The run without faults says over how many steps faults are spread.
     void calibrate(const run_outcome& calm) {
@@ -92,12 +154,13 @@ private:
         m_max_events = 5'000'000 + (100 * calm.events);
     }
     run_request drawn(std::uint64_t seed) const {
-        return {.seed = seed, .faults = draw_job_faults(seed, *m_options, m_steps), .max_events = m_max_events};
+        run_request request{.seed = seed, .faults = draw_job_faults(seed, *m_options, m_steps), .max_events = m_max_events};
+        aim_faults(request.faults, seed, *m_options);
+        return request;
     }
 
     static std::string replay_of(const run_request& request) {
-        const bool is_resolved =
-            std::ranges::none_of(request.faults, [](const job_fault& each) { return each.target == job_fault::active; });
+        const bool is_resolved = std::ranges::none_of(request.faults, &job_fault::is_aimed);
         return concat({"seed=", request.seed, is_resolved ? ",faults=" + to_string(request.faults) : ""});
     }
 
@@ -113,7 +176,7 @@ private:
         const clock::time_point now = clock::now();
         if (now - m_shown < std::chrono::seconds(5)) return;
         m_shown = now;
-        const progress_snapshot seeds{.label = "seeds", .done = m_passed, .total = m_options->seeds, .elapsed = now - m_start};
+        const progress_snapshot seeds{.label = "seeds", .done = m_done, .total = m_options->seeds, .elapsed = now - m_start};
         print(m_failing_seed ? concat({"seed ", *m_failing_seed, " fails; reducing its faults"}) : format_progress(seeds));
     }
 
@@ -131,11 +194,11 @@ private:
                                 .report = print(difference_report(request.seed, first, second, m_options->forks))};
         }
         // Faults leave addresses in the library's own messages, so only the run without any has its data compared.
-        const bool has_other_data = request.faults.empty() && second.contents != first.contents;
+        const bool has_other_data = request.faults.empty() && !first.has_padding && second.contents != first.contents;
         if (has_other_events) {
-            print(difference_warning(request.seed, "fail after different events"));
+            warn(difference_warning(request.seed, "fail after different events"));
         } else if (has_other_data || (request.faults.empty() && second.output_hash != first.output_hash)) {
-            print(difference_warning(request.seed, has_other_data ? "send different data" : "print different output"));
+            warn(difference_warning(request.seed, has_other_data ? "send different data" : "print different output"));
         }
         return std::nullopt;
     }
@@ -148,12 +211,13 @@ private:
             reduce(request, outcome);
         }
         request.faults = outcome.faults;
-        if (!m_options->trace_file.empty() && outcome.end != verdict::refused) {
+        if (!m_options->trace_file.empty() && outcome.end != verdict::refused && !m_first_failure) {
             request.trace_file = m_options->trace_file;
             attempt(request);
         }
         const std::string advice = outcome.end == verdict::refused ? "" : replay_advice(*m_command, replay_of(request));
-        return result_of(request, outcome, failure_report(request.seed, outcome) + advice);
+        const std::string limits = section("This may be a documented limit of covey:", limits_met(outcome));
+        return with_totals(result_of(request, outcome, failure_report(request.seed, outcome) + limits + advice));
     }
 
     static check_result result_of(const run_request& request, const run_outcome& outcome, const std::string& report) {
@@ -172,7 +236,7 @@ private:
             request.faults = faults;
             run_outcome tried = attempt(request);
             events += tried.has_stalled ? max_events / 2 : tried.events;
-            if (tried.end != outcome.end) return false;
+            if (tried.end != outcome.end || (m_options->keeps_going && cause_key(tried) != cause_key(outcome))) return false;
             outcome = std::move(tried);
             return true;
         };
@@ -187,7 +251,7 @@ private:
             for (job_fault& each : fewer) {
                 each.step = each.step - first + moved;
                 const bool hits_one = each.kind <= job_fault_kind::pause || each.kind == job_fault_kind::leave;
-                if (hits_one && random.chance(0.5)) each.target = job_fault::active;
+                if (hits_one && m_options->aim == peer_role::any && random.chance(0.5)) each.target = job_fault::active;
             }
             fails(fewer);
         }
@@ -220,7 +284,14 @@ private:
     std::string m_folder;
     std::uint64_t m_steps = 0;
     std::uint64_t m_max_events = ~std::uint64_t{0};
-    std::uint64_t m_passed = 0;
+    std::uint64_t m_done = 0;  // seeds
+    std::uint64_t m_faults = 0;
+    std::uint64_t m_hits = 0;
+    std::vector<std::string> m_warnings;
+    bool m_has_storm = false;
+    std::vector<failure_group> m_groups;
+    std::map<std::string, std::size_t> m_group_of;  // by cause_key
+    std::optional<check_result> m_first_failure;
     std::optional<std::uint64_t> m_failing_seed;
     clock::time_point m_start = clock::now();
     clock::time_point m_shown = m_start;

@@ -3,6 +3,7 @@
 
 #include <covey/simulate/detail/settings.hpp>
 #include <covey/simulate/impl/job_cluster.hpp>
+#include <covey/simulate/impl/roles.hpp>
 
 #include <algorithm>
 #include <set>
@@ -15,12 +16,36 @@ class fault_injector {
 public:
     explicit fault_injector(job_cluster& cluster) : m_cluster(&cluster), m_healthy(cluster.sim.net().everywhere()) {}
 
-    /// Resolves `job_fault::active` to `last_serving`. Returns the fault in words, or nothing if its target does not run.
-    std::string inject(job_fault& fault, const job_process* last_serving) {
-        if (fault.target == job_fault::active) {
-            if (last_serving == nullptr) return {};
-            fault.target = fault.kind == job_fault_kind::lost_host ? last_serving->machine : last_serving->index;
-        }
+    /// Chooses the target of an aimed fault: a peer with its role, or else `fallback`, which may be null. Returns false if there is none.
+    bool resolve(job_fault& fault, const job_process* fallback) const {
+        if (!fault.is_aimed()) return true;
+        const auto role = static_cast<peer_role>(job_fault::active - fault.target);
+        const job_process* chosen = role != peer_role::any ? find_with_role(*m_cluster, role, fault.step) : nullptr;
+        if (chosen == nullptr) chosen = fallback;
+        if (chosen == nullptr) return false;
+        fault.target = fault.kind == job_fault_kind::lost_host ? chosen->machine : chosen->index;
+        if (fault.kind == job_fault_kind::partition) fault.target = chosen->machine < max_peers ? std::uint64_t{1} << chosen->machine : 0;
+        return true;
+    }
+
+    /// Before the fault: returns whether it concerns a peer that has work or state. Only a restart concerns the main peer.
+    bool would_hit(const job_fault& fault) const {
+        if (fault.kind == job_fault_kind::restart || fault.kind == job_fault_kind::join) return fault.kind == job_fault_kind::restart;
+        const auto is_hit = [&](const job_process& each) {
+            switch (fault.kind) {
+                case job_fault_kind::lost_host: return each.machine == fault.target;
+                case job_fault_kind::partition: return each.machine < max_peers && ((fault.target >> each.machine) & 1U) != 0;
+                case job_fault_kind::delay: return true;
+                default: return each.index == fault.target;
+            }
+        };
+        return std::ranges::any_of(m_cluster->processes, [&](const job_process& each) {
+            return each.index != 0 && each.runs() && is_hit(each) && has_work_or_state(*m_cluster, each);
+        });
+    }
+
+    /// Returns the fault in words, or nothing if its target does not run.
+    std::string inject(const job_fault& fault) {
         const std::chrono::milliseconds length(fault.length_ms);
         switch (fault.kind) {
             case job_fault_kind::lost_host: return lose_host(fault.target);

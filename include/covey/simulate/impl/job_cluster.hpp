@@ -8,6 +8,7 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/simulated_system.hpp>
 #include <covey/impl/job_end.hpp>
+#include <covey/impl/serve_job.hpp>
 #include <covey/net/link_table.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/sim/simulation.hpp>
@@ -33,13 +34,18 @@ namespace covey::sim::detail {
 
 using covey::detail::concat;
 
+/// Returns false for the library's own functions, unless they stand for one of the job, as templates do.
+inline bool is_of_job(const std::string& function) { return !function.starts_with("covey::") || function.find('<') != std::string::npos; }
+
 struct job_process {
     host* on = nullptr;
     std::size_t index = 0;    ///< among the peers of its start of the job; 0 is the main peer
     std::size_t machine = 0;  ///< among the hosts of that start
     std::unique_ptr<peer> self;
     bool is_leaving = false;
+    std::uint64_t messages = 0;
 
+    bool runs() const { return on->on() && self != nullptr; }
     std::string name() const { return peer_name(index); }
     call_service& calls() const { return self->services().calls(); }
 
@@ -49,7 +55,7 @@ struct job_process {
         const covey::detail::running_calls::snapshot now = calls().records().running.read();
         for (const auto& each : now.calls) {
             std::string function = each.name();
-            if (!function.starts_with("covey::") || function.find('<') != std::string::npos) ++counts[std::move(function)];
+            if (is_of_job(function)) ++counts[std::move(function)];
         }
         constexpr std::size_t max_bytes = 300;
         std::string text;
@@ -86,6 +92,10 @@ public:
         on.set_concurrency(std::max(m_options->peer.threads, 1U));
         added.self = std::make_unique<peer>(on, config_of(index));
         added.self->services().get<covey::detail::job_membership>()->follows_main = index != 0;
+        // Now, because looking for a peer with a role would create them, and a replay does not look.
+        covey::detail::objects::of(added.calls());
+        covey::detail::names::of(added.calls());
+        if (index != 0 && !m_options->has_launcher) added.self->services().spawn_control(follow_main(&added));
         return added;
     }
 
@@ -192,6 +202,18 @@ public:
     void refuse(std::string message) noexcept override {
         if (refusal.empty()) refusal = std::move(message);
     }
+    bool spend_call_time(const function_entry& function, std::coroutine_handle<> waiter) override {
+        const auto [known, is_new] = m_takes_time.try_emplace(&function);
+        if (is_new) known->second = !function.is_control.load() && is_of_job(function.readable_name());
+        const auto longest = static_cast<std::uint64_t>(m_options->max_call_time.count());
+        if (!known->second || longest == 0) return false;
+        host& on = *active->on;
+        const duration time((longest / 10) + m_random.below(longest - (longest / 10)));
+        if (on.concurrency() == 1) on.hold_worker(time);  // a host cannot hold one worker of several
+        later(*active, time, [&on, waiter] { on.control().post(waiter); });
+        return true;
+    }
+    void note_padding() noexcept override { has_padding = true; }
 
 private:
     static constexpr const char* leak_advice = "Look for a handle in a global, in leaked memory, or in a cycle of actors";
@@ -216,6 +238,12 @@ private:
         added.all = &m_delayed;
         added.position = m_delayed.begin();
         process.on->arm_real(added, process.on->real_now() + delay);
+    }
+
+    /// Ends a worker as covey::run does when its main peer is lost.
+    task<void> follow_main(job_process* worker) {
+        const int code = co_await covey::detail::serve_job(*worker->self);
+        if (code != 0) sim.call_after({}, [this, worker] { sim.kill(*worker->on); });
     }
 
     void exit_after_goodbyes(job_process& leaving, time_point limit) {
@@ -252,6 +280,7 @@ public:
     job_process* active = nullptr;      ///< whose code runs
     std::uint64_t steps = 0;
     std::string refusal;
+    bool has_padding = false;
 
 private:
     const check_options* m_options;
@@ -260,6 +289,7 @@ private:
     std::size_t m_first = 0;
     std::shared_ptr<void> m_storage;
     std::map<const void*, std::uint64_t> m_numbers;
+    std::map<const function_entry*, bool> m_takes_time;
     std::vector<std::pair<std::weak_ptr<const void>, std::string>> m_tables;
 };
 

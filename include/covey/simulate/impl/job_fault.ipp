@@ -127,4 +127,16 @@ std::vector<job_fault> draw_job_faults(std::uint64_t seed, const check_options& 
     return faults;
 }
 
+void detail::aim_faults(std::vector<job_fault>& faults, std::uint64_t seed, const check_options& options) {
+    random_source random(hash_combine(seed, 11));
+    for (job_fault& each : faults) {
+        if (each.kind > job_fault_kind::partition && each.kind != job_fault_kind::leave) continue;
+        if (options.aim != peer_role::any) {
+            each.target = job_fault::with_role(options.aim);
+        } else if (random.chance(0.3)) {
+            each.target = job_fault::with_role(static_cast<peer_role>(1 + random.below(3)));
+        }
+    }
+}
+
 }  // namespace covey::sim

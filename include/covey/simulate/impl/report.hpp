@@ -103,7 +103,7 @@ inline std::string difference_report(std::uint64_t seed, const run_outcome& firs
 }
 
 inline std::string difference_warning(std::uint64_t seed, const char* difference) {
-    return concat({"warning: two runs of seed ", seed, " ", difference,
+    return concat({"two runs of seed ", seed, " ", difference,
                    ", so the job is not fully reproducible. Real time, threads, addresses or unseeded randomness cause that"});
 }
 

@@ -138,6 +138,7 @@ private:
         m_pulse->event.store(cluster.sim.events(), std::memory_order_relaxed);
         m_pulse->host.store(event.host, std::memory_order_relaxed);
         m_pulse->peer.store(process->index, std::memory_order_relaxed);
+        if (event.kind == trace_kind::stream_read) ++process->messages;
         if (!is_step) return;
         ++cluster.steps;
         if (process->index != 0) m_last_serving = process;
@@ -165,6 +166,7 @@ private:
     /// Runs one start of the job, until it is over or has to start again.
     void run_start() {
         cluster.start_job();
+        record.outcome.error_code = 0;
         m_last_serving = nullptr;
         m_has_returned = false;
         m_restart_delay.reset();
@@ -200,6 +202,9 @@ private:
                 code = ended->root.result();
                 conclude(code == 0 ? verdict::passed : verdict::failed, code == 0 ? "" : concat({"the job returns ", code}));
             } catch (const std::exception& e) {
+                const auto* const known = dynamic_cast<const error*>(&e);
+                if (known != nullptr && known->code().category() == category())
+                    record.outcome.error_code = static_cast<std::uint16_t>(known->code().value());
                 conclude(verdict::threw, concat({"the job throws: ", e.what()}));
             } catch (...) {
                 conclude(verdict::threw, "the job is stopped, or throws what is not a std::exception, such as a test's failed assertion");
@@ -233,8 +238,13 @@ private:
     }
 
     void inject(job_fault fault) {
-        const std::string words = m_injector.inject(fault, m_last_serving);
+        // A job may have no peer with a role at all. A role that the options name has no substitute.
+        const bool has_substitute = m_options->aim == peer_role::any || fault.target == job_fault::active;
+        if (!m_injector.resolve(fault, has_substitute ? m_last_serving : nullptr)) return;
+        const bool hits = m_injector.would_hit(fault);
+        const std::string words = m_injector.inject(fault);
         if (words.empty()) return;
+        if (hits) ++record.outcome.hits;
         const std::chrono::milliseconds length(fault.length_ms);
         if (fault.kind == job_fault_kind::restart) m_restart_delay = length;
         extend_time_limit(length);

@@ -4,6 +4,7 @@
 #include <covey/call/chrome_trace.hpp>
 #include <covey/simulate/impl/job_cluster.hpp>
 
+#include <algorithm>
 #include <cstdio>
 #include <string>
 #include <utility>
@@ -42,7 +43,9 @@ public:
 
     /// Ignores what happens from now on, and writes the trace.
     void close(const job_cluster& cluster) {
-        if (std::exchange(m_is_closed, true) || m_trace_file.empty()) return;
+        if (std::exchange(m_is_closed, true)) return;
+        add_totals(cluster);
+        if (m_trace_file.empty()) return;
         static_cast<void>(::truncate(m_trace_file.c_str(), 0) == 0);  // writing reports a failure that matters
         for (const job_process& each : cluster.processes) {
             const std::string running = each.on->on() && each.self != nullptr ? each.running() : "";
@@ -59,6 +62,22 @@ public:
     run_outcome outcome;
 
 private:
+    void add_totals(const job_cluster& cluster) {
+        outcome.has_padding = cluster.has_padding;
+        outcome.length_ns = m_start != never ? (cluster.sim.now() - m_start).count() : 0;
+        std::uint64_t most = 0;
+        for (const job_process& each : cluster.processes) {
+            outcome.messages += each.messages;
+            if (each.messages > most) outcome.busiest_peer = each.name();
+            most = std::max(most, each.messages);
+            if (each.self == nullptr) continue;
+            outcome.retries += each.calls().records().retries.load();
+            const covey::detail::names& named = *covey::detail::names::of(each.calls());
+            outcome.has_lost_state = outcome.has_lost_state || named.has_lost_state();
+            outcome.has_lost_name = outcome.has_lost_name || named.has_lost_name();
+        }
+    }
+
     void add_log(const traced_event& event, const job_process* process) {
         if (process == nullptr || m_start == never || event.value < static_cast<std::uint64_t>(log_level::warning)) return;
         const std::string words = concat({process->name(), " warns: ", event.text});

@@ -33,6 +33,13 @@ public:
         return duration(std::min<std::uint64_t>(ns, duration::max().count()));
     }
 
+    peer_role role() const {
+        constexpr std::array<std::string_view, 4> roles{"any", "owner", "replica", "voter"};
+        const auto* const found = std::ranges::find(roles, value);
+        if (found == roles.end()) throw error(errc::bad_argument, "simulation: aim must be any, owner, replica or voter");
+        return static_cast<peer_role>(found - roles.begin());
+    }
+
     std::string name;
     std::string value;
 };
@@ -67,6 +74,14 @@ void apply_other(check_options& options, const setting& given) {
         options.checks_leaks = given.number(1) != 0;
     } else if (name == "checks_reproducibility") {
         options.checks_reproducibility = given.number(1) != 0;
+    } else if (name == "max_call_time") {
+        options.max_call_time = given.length();
+    } else if (name == "aim") {
+        options.aim = given.role();
+    } else if (name == "keeps_going") {
+        options.keeps_going = given.number(1) != 0;
+    } else if (name == "has_launcher") {
+        options.has_launcher = given.number(1) != 0;
     } else if (name == "trace_file" || name == "trace") {
         if (given.value.empty()) throw error(errc::bad_argument, "simulation: trace needs a file, as in trace=run.json");
         options.trace_file = given.value;
@@ -118,6 +133,8 @@ void detail::validate(const check_options& options) {
             "time_limit and max_blocking must be positive");
     require(options.max_fault_length >= std::chrono::milliseconds(1) && options.max_fault_length <= std::chrono::hours(24),
             "max_fault_length must be from 1ms to 24h");
+    require(options.max_call_time >= duration::zero() && options.max_call_time <= std::chrono::hours(1),
+            "max_call_time must be from 0 to 1h");
     bool is_any_asked = false, is_any_possible = false;
     for (std::size_t i = 0; i < fault_kind_forms.size(); ++i) {
         const unsigned limit = options.faults.*fault_kind_forms.at(i).limit;
