@@ -249,11 +249,17 @@ COVEY_INLINE void work_pusher::check_arrivals() {
         channels.swap(m_unconfirmed);
     }
     const std::shared_ptr<const mesh::view> view = m_calls.members();
+    // By peer, because the order of addresses would differ between equal simulations.
+    std::multimap<peer_id, std::shared_ptr<call_channel>> open;
     for (auto each = channels.begin(); each != channels.end();) {
         const std::shared_ptr<call_channel> channel = each->second.channel.lock();
-        const member* const m = channel != nullptr ? view->find(channel->link().peer()) : nullptr;
-        const bool was_new = std::exchange(each->second.is_new, false);
-        each = m != nullptr && (check_pushes(*channel, shares_host(*m, *view)) || was_new) ? std::next(each) : channels.erase(each);
+        if (channel != nullptr) open.emplace(channel->link().peer(), channel);
+        each = channel != nullptr ? std::next(each) : channels.erase(each);
+    }
+    for (const auto& [id, channel] : open) {
+        const member* const m = view->find(id);
+        const bool was_new = std::exchange(channels.at(channel.get()).is_new, false);
+        if (m == nullptr || !(check_pushes(*channel, shares_host(*m, *view)) || was_new)) channels.erase(channel.get());
     }
     if (channels.empty()) return;
     m_timer.schedule(push_check_interval);
