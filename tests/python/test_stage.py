@@ -1,13 +1,17 @@
 """A Python class as a stage of a C++ dataset. The example python_embed_dataset finds each test's own encoder.py."""
 
+import importlib
 import os
 import signal
+import sys
 from pathlib import Path
 
 import numpy as np
+import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+from covey._stage import Stage
 from fake_driver import install_fake_driver
 from support import PYTHON_FOR_CPP, RUN, TOP, first_time, program, run, started, until, write
 
@@ -69,6 +73,65 @@ def test_a_matrix_becomes_a_column_of_lists_also_without_rows():
     assert pq.read_table("out").schema == rows.schema
 
 
+def test_the_types_of_all_batches_are_unified():
+    write_encoder(
+        'ids = [each for each in rows["id"].to_pylist() if each >= 64]',
+        'note = ["late" if each == 700 else None for each in ids]',
+        'return {"id": np.array(ids), "note": note, "tokens": np.zeros((len(ids), max(ids, default=0) % 3), np.int8)}',
+    )
+    embed()
+    rows = pq.read_table("out")
+    assert rows.schema.types == [pa.int64(), pa.string(), pa.list_(pa.int8())]
+    assert rows["id"].to_pylist() == list(range(64, ROWS)) and rows["note"].drop_null().to_pylist() == ["late"]
+
+
+def result_of(value, schema=None):
+    """Returns what a stage makes of its method's result, without C++."""
+    write("fixed.py", "class Fixed:\n    def __call__(self, rows):\n        return self.value\n")
+    sys.path.insert(0, os.getcwd())
+    try:
+        fixed = importlib.import_module("fixed").Fixed
+    finally:
+        del sys.path[0]
+    fixed.value, fixed.output_schema = value, schema
+    sink, rows = pa.BufferOutputStream(), pa.record_batch({"id": [1]})
+    with pa.ipc.new_stream(sink, rows.schema) as writer:
+        writer.write(rows)
+    return pa.ipc.open_stream(pa.py_buffer(Stage("fixed.Fixed").apply(sink.getvalue()))).read_all()
+
+
+@pytest.mark.parametrize("shape", [(2, 3), (2, 0), (0, 3), (2, 0, 3), (2, 3, 0), (1, 2, 3)])
+def test_a_matrix_of_any_shape_keeps_its_values(shape):
+    matrix = np.arange(np.prod(shape)).reshape(shape)
+    assert result_of({"m": matrix})["m"].to_pylist() == matrix.tolist()
+    cells = [matrix, np.ones((1,) * len(shape), int)]
+    assert result_of({"m": cells})["m"].to_pylist() == [each.tolist() for each in cells]
+    assert result_of(pd.DataFrame({"m": pd.Series(cells, dtype=object)}))["m"].to_pylist() == [each.tolist() for each in cells]
+
+
+def test_a_named_index_is_kept():
+    frame = pd.DataFrame({"a": [1, 1, 2], "b": ["x", "y", "y"], "n": [1, 2, 4]})
+    assert result_of(frame.groupby(["a", "b"]).sum()).to_pydict() == frame.to_dict("list")
+    assert result_of(frame.set_index("b", drop=False)).to_pydict() == frame.to_dict("list")
+    assert result_of(frame[1:]).column_names == ["a", "b", "n"]
+    with pytest.warns(UserWarning, match="the index 'a' of a data frame is left out"):
+        result_of(frame.groupby("a").agg(a=("n", "sum")))
+
+
+def test_a_class_declares_its_output():
+    schema = pa.schema({"note": pa.string(), "score": pa.float32(), "box": pa.struct({"x": pa.int8()})})
+    assert result_of({"box": [{"x": 1}], "score": [2], "note": [None]}, schema).schema == schema
+    assert result_of({}, schema).schema == schema
+    assert result_of({"a": [1]}, {"type": "object"}).column_names == ["a"]
+    assert result_of({"m": [{"a": 1}]}, pa.schema({"m": pa.map_(pa.string(), pa.int8())}))["m"].to_pylist() == [[("a", 1)]]
+    good = {"note": ["a"], "score": [0.5], "box": [None]}
+    for name, value, cause in [("more", 1, "'more'"), ("box", {"y": 1}, "'box.y'"), ("box", {"x": 300}, "'box'")]:
+        with pytest.raises(TypeError, match=cause):
+            result_of({**good, name: [value]}, schema)
+    with pytest.raises(TypeError, match="has not returned 'score'"):
+        result_of({"note": ["a"]}, schema)
+
+
 def test_a_stage_whose_cuda_context_is_spoiled_is_replaced():
     """See test_devices.py. Each instance would otherwise fail all later batches."""
     install_fake_driver()
@@ -101,6 +164,20 @@ def test_a_resumed_write_notices_the_arguments_and_the_module():
     assert "changed" not in embed().stderr
     assert "other functions or arguments" in embed("other", code=1).stderr
     write_encoder("return rows[:]")
+    assert "the program has changed" in embed().stderr
+
+
+def test_a_resumed_write_notices_the_modules_that_the_class_imports():
+    Path("parts").mkdir()
+    write("parts/__init__.py", "")
+    write("parts/outer.py", "from . import (  # both (of them)\n    first,\n    second as other,\n)\n")
+    for name in ("parts/first.py", "parts/second.py", "unused.py"):
+        write(name, "VALUE = 1\n")
+    write_encoder("import json, parts.outer", "return rows")
+    embed()
+    write("unused.py", "VALUE = 22\n")
+    assert "changed" not in embed().stderr
+    write("parts/second.py", "VALUE = 22\n")
     assert "the program has changed" in embed().stderr
 
 

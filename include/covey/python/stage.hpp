@@ -15,6 +15,7 @@ namespace covey::python {
 /// `rows.map_batches<python::stage>({.batch_size = 32}, "models.Encoder", arguments...)`: each instance of the pool constructs the Python
 /// class in a process of its own, which sees the instance's GPUs and has threads for its cores. The class is called with a
 /// `pyarrow.RecordBatch`, or its method is if the name ends in one. It returns a record batch, a table, a data frame or a dict of columns.
+/// If the class has a `pyarrow.Schema` as its `output_schema`, the results get those columns.
 ///
 /// What it raises is a python::exception. A process that dies is replaced, and its batch is repeated.
 class stage : public data::foreign_model {

@@ -2,6 +2,8 @@
 
 import importlib
 import inspect
+import math
+import warnings
 from collections.abc import Mapping
 from typing import Any
 
@@ -15,30 +17,106 @@ def _arrow() -> Any:
         raise ImportError(f"a stage of a dataset needs pyarrow; run pip install pyarrow ({error})") from None
 
 
-def _column(values: Any) -> Any:
-    """Each row of a matrix becomes a list of a fixed size."""
-    pyarrow = _arrow()
-    if hasattr(values, "detach"):
-        values = values.detach().cpu().numpy()
-    if getattr(values, "ndim", 1) < 2:
-        return values
-    lists = pyarrow.array(values.reshape(-1))
-    for length in reversed(values.shape[1:]):
-        lists = pyarrow.FixedSizeListArray.from_arrays(lists, length)
+def _without_tensor(value: Any) -> Any:
+    """Returns a tensor of PyTorch as an array of NumPy, which has no bfloat16."""
+    if not hasattr(value, "detach"):
+        return value
+    tensor = value.detach().cpu()
+    return (tensor.float() if str(tensor.dtype) == "torch.bfloat16" else tensor).numpy()
+
+
+def _lists(matrix: Any) -> Any:
+    """Each row becomes a list of a fixed size. Parquet has no such list of the size 0."""
+    import numpy
+
+    pyarrow, matrix = _arrow(), numpy.asanyarray(matrix)
+    lists = pyarrow.array(matrix.reshape(-1) if numpy.ma.isMaskedArray(matrix) else numpy.asarray(matrix).reshape(-1))
+    for axis in reversed(range(1, matrix.ndim)):
+        if matrix.shape[axis] > 0:
+            lists = pyarrow.FixedSizeListArray.from_arrays(lists, matrix.shape[axis])
+        else:
+            lists = pyarrow.ListArray.from_arrays(numpy.zeros(math.prod(matrix.shape[:axis]) + 1, numpy.int32), lists)
     return lists
 
 
-def _table(result: Any, name: str) -> Any:
+def _is_matrix(cell: Any) -> bool:
+    """True for what pyarrow does not take as one value."""
+    return hasattr(cell, "detach") or getattr(cell, "ndim", 1) > 1
+
+
+def _cell(value: Any) -> Any:
+    value = _without_tensor(value)
+    dimensions = getattr(value, "ndim", 1)
+    return [_cell(each) for each in value] if dimensions > 1 else value[()] if dimensions == 0 else value
+
+
+def _has_matrices(values: Any) -> bool:
+    is_objects = isinstance(values, (list, tuple)) or str(getattr(values, "dtype", "")) == "object"
+    return is_objects and any(_is_matrix(each) for each in values)
+
+
+def _column(values: Any) -> Any:
+    values = _without_tensor(values)
+    if getattr(values, "ndim", 1) > 1:
+        return _lists(values)
+    return [_cell(each) for each in values] if _has_matrices(values) else values
+
+
+def _from_pandas(frame: Any) -> Any:
+    """A named index becomes the first columns, as its values are data, unless the frame has them already."""
+    named = [name for name in frame.index.names if name is not None]
+    for name in named:
+        if name in frame.columns and not frame[name].reset_index(drop=True).equals(frame.index.to_frame(index=False)[name]):
+            warnings.warn(f"the index {name!r} of a data frame is left out, because a column has its name; rename one", stacklevel=1)
+    levels = [name for name in named if name not in frame.columns]
+    frame = frame.reset_index(levels) if levels else frame.copy(deep=False)
+    for position in range(frame.shape[1]):
+        if _has_matrices(cells := frame.iloc[:, position]):
+            frame.isetitem(position, cells.map(_cell))
+    return _arrow().Table.from_pandas(frame, preserve_index=False)
+
+
+def _table(result: Any, name: str, schema: Any) -> Any:
     pyarrow = _arrow()
     if isinstance(result, (pyarrow.RecordBatch, pyarrow.Table)):
         return result
     if isinstance(result, Mapping):
-        return pyarrow.table({key: _column(values) for key, values in result.items()})
+        # Without its type, pyarrow takes a dict for a struct.
+        maps = {field.name: field.type for field in schema or () if pyarrow.types.is_map(field.type)}
+        return pyarrow.table({key: pyarrow.array(each, maps[key]) if key in maps else _column(each) for key, each in result.items()})
     if type(result).__module__.partition(".")[0] == "pandas" and hasattr(result, "columns"):
-        return pyarrow.Table.from_pandas(result, preserve_index=False)
+        return _from_pandas(result)
     if hasattr(result, "__arrow_c_stream__") and hasattr(result, "columns"):
         return pyarrow.table(result)
     raise TypeError(f"{name} has returned a {type(result).__name__}; return a record batch, a table, a data frame or a dict of columns")
+
+
+def _members_lost(own: Any, declared: Any) -> list[str]:
+    """Returns the members of structs that a cast would drop without an error."""
+    types = _arrow().types
+    if types.is_struct(own) and types.is_struct(declared):
+        known = {each.name: each.type for each in declared}
+        inner = [f"{each.name}.{name}" for each in own if each.name in known for name in _members_lost(each.type, known[each.name])]
+        return [each.name for each in own if each.name not in known] + inner
+    return _members_lost(own.field(0).type, declared.field(0).type) if own.num_fields == declared.num_fields == 1 else []
+
+
+def _with_schema(rows: Any, schema: Any, name: str) -> Any:
+    pyarrow = _arrow()
+    if len(rows) == 0:
+        return schema.empty_table()
+    if lost := _members_lost(pyarrow.struct(rows.schema), pyarrow.struct(schema)):
+        raise TypeError(f"{name} has returned {lost[0]!r}, which its output_schema lacks; add it there, or leave it out")
+    columns = []
+    for field in schema:
+        if field.name not in rows.schema.names:
+            raise TypeError(f"{name} has not returned {field.name!r}, which its output_schema has; return None in place of its values")
+        values = rows[field.name]
+        try:
+            columns.append(pyarrow.nulls(len(rows), field.type) if values.null_count == len(rows) else values.cast(field.type))
+        except pyarrow.ArrowException as error:
+            raise TypeError(f"{name} has returned {values.type} for {field.name!r}, where its output_schema has {field.type}: {error}") from None
+    return pyarrow.table(columns, names=schema.names)
 
 
 class Stage:
@@ -55,7 +133,10 @@ class Stage:
             raise TypeError(f"{name} is neither a class nor a method of one")
         if not any(method in vars(each) for each in factory.__mro__):
             raise TypeError(f"{name} has no method __call__; add one, or name another as in {name}.predict")
-        self._method = getattr(factory(*_foreign.convert_arguments(factory, name, list(args))), method)
+        instance = factory(*_foreign.convert_arguments(factory, name, list(args)))
+        self._method = getattr(instance, method)
+        declared = getattr(instance, "output_schema", None)  # a language model may have a JSON schema under that name
+        self._schema = declared if isinstance(declared, _arrow().Schema) else None
 
     def apply(self, stream: Any) -> Any:
         pyarrow = _arrow()
@@ -69,7 +150,9 @@ class Stage:
         import numpy
 
         pyarrow = _arrow()
-        rows, sink = _table(result, self._name), pyarrow.BufferOutputStream()
+        rows, sink = _table(result, self._name, self._schema), pyarrow.BufferOutputStream()
+        if self._schema is not None:
+            rows = _with_schema(rows, self._schema, self._name)
         with pyarrow.ipc.new_stream(sink, rows.schema) as writer:
             writer.write(rows)
         return numpy.frombuffer(sink.getvalue(), numpy.uint8)

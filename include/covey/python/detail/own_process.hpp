@@ -25,7 +25,8 @@ private:
     std::shared_ptr<const companion> m_process;
 };
 
-/// Returns the text of the module that has this class, if it is in the working directory or in PYTHONPATH.
+/// Returns the text of the module that has this class, and of all that it imports, as far as they are in the working directory or in
+/// PYTHONPATH.
 std::string source_of(std::string_view type);
 
 }  // namespace covey::python::detail

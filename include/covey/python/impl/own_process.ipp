@@ -1,11 +1,7 @@
 #include <covey/python/detail/own_process.hpp>
 #include <covey/python/impl/companions.hpp>
 
-#include <algorithm>
-#include <cstdlib>
-#include <filesystem>
-#include <fstream>
-#include <sstream>
+#include <utility>
 
 namespace covey::python::detail {
 
@@ -39,27 +35,6 @@ task<void> own_process::stop() {
     } catch (const error&) {
         // The process ends anyway.
     }
-}
-
-std::string source_of(std::string_view type) {
-    const char* const variable = std::getenv("PYTHONPATH");
-    std::istringstream folders(std::string(".:") + (variable != nullptr ? variable : ""));
-    std::string path(type);
-    std::ranges::replace(path, ':', '/');
-    std::ranges::replace(path, '.', '/');
-    for (std::string folder; std::getline(folders, folder, ':');) {
-        for (std::filesystem::path module = std::filesystem::path(path).relative_path().parent_path(); !module.empty();
-             module = module.parent_path()) {
-            for (const char* ending : {".py", "/__init__.py"}) {
-                const std::ifstream file((folder / module).string() + ending);
-                if (!file) continue;
-                std::ostringstream text;
-                text << file.rdbuf();
-                return text.str();
-            }
-        }
-    }
-    return {};
 }
 
 }  // namespace covey::python::detail
