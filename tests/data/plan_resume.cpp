@@ -249,11 +249,15 @@ TEST_CASE_METHOD(fixture, "the extension of a write can be interrupted, and can 
     CHECK(stored(out) == first_numbers(200));
     CHECK(sorted(stored(out + "t")) == first_numbers(201));
 
-    // A new column changes every partition, but their files are still those that were appended.
+    // A new column changes no partition that leaves it out. A new type changes all, but their files are still those that were appended.
     const auto untyped = data::read(folder.file("in")).select("value");
     cost(untyped.write_delta(out + "t", {.resume = true, .append = true}));
     cost(data::from_rows(numbers{201}).write_delta(out + "t", {.append = true}));
     folder.write("in/0.csv", "value,more\n1,2\n");
+    cost(untyped.write_delta(out + "t", {.resume = true, .append = true}));
+    CHECK(stored(out + "t").size() == 403);
+    cost(data::from_rows(numbers{202}).write_delta(out + "t", {.append = true}));
+    folder.write("in/1.csv", "value\n1.5\n");
     CHECK_THAT(failure_of(peers[0], untyped.write_delta(out + "t", {.resume = true, .append = true})), Contains("have changed"));
 }
 

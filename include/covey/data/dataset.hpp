@@ -140,7 +140,7 @@ public:
         return then<batch>(detail::rename_step{std::string(from), std::string(to)});
     }
     /// Replaces each row with one for each element of a list, or each entry of a map, which takes that column's place. A null or empty
-    /// list gives no row.
+    /// list gives no row. A struct counts as a map of its members that are not null.
     dataset<> explode(std::string_view column) const { return then<batch>(detail::explode_step{std::string(column)}); }
     /// Reads the rows as another type, matching columns to fields by name; see `to_rows`.
     template <row_or_batch U>

@@ -3,6 +3,7 @@
 
 #include <covey/core/option_text.hpp>
 #include <covey/core/time.hpp>
+#include <covey/data/detail/arrow_fwd.hpp>
 #include <covey/data/error.hpp>
 #include <covey/data/file_options.hpp>
 
@@ -35,7 +36,8 @@ struct run_statistics {
     duration elapsed{};                            ///< from the start of the run to its end
     std::int64_t broadcast_joins = 0;              ///< joins that sent a small side to every task, and did not shuffle the other
     std::vector<bad_record> ignored{};             ///< files and folders below the input's paths that were not read, such as hidden ones
-    std::int64_t restarted_runs = 0;  ///< how often the whole run began again, because a partition gave other rows when it was repeated
+    std::int64_t restarted_runs =
+        0;  ///< how often the whole run began again, because a repeated partition gave other rows, or a class other types
 
     /// Returns a table with a line for each operator.
     std::string text() const;
@@ -47,6 +49,8 @@ struct run_options {
     std::uint32_t block_kib = 0;           ///< the size of a block; 0: a sixteenth of a worker's budget, at most 32 MiB
     bool show_progress = false;            ///< draws a progress bar for each stage on standard error
     run_statistics* statistics = nullptr;  ///< filled when the run ends. Without it, skipped input is logged as warnings
+    /// Filled when the run ends, with the rows that `skip_errors` has left out: a batch for each function that has thrown, as it got them.
+    std::vector<batch>* skipped_rows = nullptr;
 };
 static_assert(std::is_trivially_destructible_v<run_options>);
 

@@ -79,6 +79,7 @@ struct block {
 struct slice_group {
     std::string schema{};
     std::vector<slice> slices{};
+    std::string wanted{};  ///< saved; if set, a task converts the rows to these columns
 };
 
 /// A block whose memory is not an object yet.

@@ -4,6 +4,7 @@
 #include <covey/actor/pool.hpp>
 #include <covey/core/function.hpp>
 #include <covey/data/detail/input_parts.hpp>
+#include <covey/data/detail/model_columns.hpp>
 #include <covey/data/detail/partitioning.hpp>
 #include <covey/data/detail/stages.hpp>
 #include <covey/task/async_mutex.hpp>
@@ -77,24 +78,44 @@ struct partition_result {
     std::vector<block> blocks{};  ///< if the sink stores them
     std::vector<written_file> files{};
     std::vector<operator_counts> counts{};
-    std::vector<bad_record> skipped{};
+    std::vector<bad_record> skipped{};  ///< bad input
+    std::vector<failed_row> failed{};
+};
+
+/// Some first rows of a stream.
+struct row_prefix {
+    std::int64_t count = 0;
+    std::uint64_t digest = 0;
 };
 
 /// The rows that a stream's consumer has from all attempts of a partition.
 struct delivered_rows {
-    std::int64_t count = 0;
-    std::uint64_t digest = 0;
+    row_prefix all{};
+    /// The last time at which they were exactly the results of some first rows of a user's code. A new attempt starts after those. @{
+    row_prefix complete{};
+    row_prefix pool_input{};                ///< up to the end of the block that a pool was reading
+    std::vector<operator_counts> counts{};  ///< of that code and what follows it
+    std::vector<failed_row> failed{};       ///< the same
+    /// @}
+};
+
+/// What a run takes over from its earlier starts.
+struct run_history {
+    int divergences = 0;
+    int type_changes = 0;
+    std::shared_ptr<model_columns> columns = std::make_shared<model_columns>();
 };
 
 /// What all stages of a run share. Thread-safe.
 class execution {
 public:
     /// Derives the limits from the peers that are there now.
-    execution(const task_context& here, physical_plan what, const run_options& options, int earlier_runs);
+    execution(const task_context& here, physical_plan what, const run_options& options, const run_history& history);
 
     const physical_plan what;
     const std::vector<member> members;
     const bool shows_progress;
+    const bool saves_failed_rows;
     std::int64_t workers = 0;
     std::int64_t budget = 0;  ///< bytes on each peer
     run_layout layout;
@@ -106,9 +127,15 @@ public:
     std::optional<input_parts> parts;
     pool_set pools;
     bool needs_columns = false;  ///< also of an empty result, because it is written
+    bool is_iterated = false;    ///< the program gets the rows while it runs, so it cannot start again
+    const std::shared_ptr<model_columns> columns_of_models;
 
     /// Counts a partition's work. Throws data_error if too much input was skipped.
     void record(environment& env, const partition_result& result);
+    /// The same for another try of rows that are missing from committed output. They count against no limit.
+    void record_repeated(environment& env, partition_result result);
+    /// Returns true if a user's code has skipped a row so far.
+    bool has_failed_rows();
     /// Warns of what a listing has left out.
     void record(environment& env, const listing& found);
     /// Counts the rows that were skipped in the finished partitions of a resumed write.
@@ -117,17 +144,24 @@ public:
     std::optional<bad_record> total_failure();
     /// Fails the run, because two attempts of a partition do not agree.
     [[noreturn]] void diverge(std::size_t stage, std::size_t partition);
-    /// Returns true, and warns, if the run has failed in that way and another should begin.
-    bool should_start_again(environment& env);
+    /// Throws data_error if the columns of a pool have changed after rows were passed on.
+    void check_model_columns() const;
+    /// Returns true, and warns, if the run has failed in one of those ways and another should begin.
+    bool should_start_again(environment& env, run_history& history);
     void update(function_ref<void(run_statistics&)> change);
     /// Gives the statistics to the caller, once.
     void report();
 
 private:
+    void keep_values(const failed_row& row);
+
     std::mutex m_mutex;
     run_statistics m_statistics;
     run_statistics* m_report_to;
+    std::vector<batch>* m_report_rows_to;
+    std::map<std::uint32_t, std::vector<batch>> m_failed_rows;  // by operator
     std::size_t m_skipped_count = 0;
+    bool m_has_failed_rows = false;
     std::map<std::uint32_t, row_outcomes> m_outcomes;     // by operator
     std::map<std::uint32_t, std::int64_t> m_skip_limits;  // the same
     std::string m_divergence;
@@ -169,7 +203,7 @@ class partition_consumer {
 public:
     virtual ~partition_consumer() = default;
     /// Returns the path for a new attempt.
-    virtual std::string new_path(std::size_t /*partition*/) { return {}; }
+    virtual std::string new_path() { return {}; }
     /// Takes each row once, in order. The partition pauses until this returns.
     virtual task<void> take(std::size_t /*partition*/, std::vector<batch> /*rows*/, std::int64_t /*bytes*/) { co_return; }
 };
@@ -189,15 +223,15 @@ public:
 
     /// Notes the columns of the rows that a pool would get, if there were any.
     void report_pool_input(const bound_branch* of, std::size_t segment, const std::string& saved);
-    /// If all partitions have run and none has columns, asks a pool for those that it gives for no rows.
+    /// If all partitions have run and none has columns, takes those that a pool gives for no rows.
     task<void> find_columns();
     [[noreturn]] void diverge(std::size_t partition) const { m_run->diverge(m_number, partition); }
 
     /// Frees the blocks of the earlier stages that it reads.
     void release_inputs();
 
-    /// Runs a partition. If a peer is lost, it recomputes the lost input and starts again.
-    task<partition_result> run_partition(std::size_t index, partition_consumer* to);
+    /// Runs a partition, or `only` some of its rows. If a peer is lost, it recomputes the lost input and starts again.
+    task<partition_result> run_partition(std::size_t index, partition_consumer* to, const retried_rows* only = nullptr);
     /// Calls `work(index)` for the partitions from `begin` up to `end`, as many at a time as keep the workers busy, and shows the progress.
     task<void> for_partitions(std::size_t begin, std::size_t end, function_ref<task<void>(std::size_t)> work);
 

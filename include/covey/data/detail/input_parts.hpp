@@ -86,6 +86,8 @@ struct arrangement {
 struct input_parts {
     std::vector<input_part> earlier{};  ///< the finished partitions of earlier runs
     part_names current{};               ///< of the last stage of this run
+    std::size_t irreplaceable = 0;      ///< so many at the start of `earlier` are committed, and the write may not redo them
+    int engine = 0;                     ///< that began the write. Its way to cut and name the partitions stays
 
     /// Returns the size at which earlier runs have cut the files of a scan, or 0.
     std::int64_t split_bytes_of(std::uint32_t scan) const noexcept {
@@ -94,9 +96,10 @@ struct input_parts {
     }
 
     /// Changes a scan's partitions, which have these `ends`, so that each earlier one whose splits are unchanged is a partition again.
-    /// Splits that were added within one come after it. `context` covers what all splits depend on.
+    /// Splits that were added within one come after it. `context` covers what all splits depend on. An irreplaceable partition may
+    /// also have one of the `former_contexts`.
     arrangement arrange(std::uint32_t scan, std::uint64_t context, const std::vector<split_identity>& splits, std::int64_t split_bytes,
-                        const std::vector<std::size_t>& ends) const {
+                        const std::vector<std::size_t>& ends, std::span<const std::uint64_t> former_contexts = {}) const {
         std::multimap<std::uint64_t, const input_part*> by_first;
         for (const input_part& each : earlier) {
             if (each.scan == scan && each.splits != 0) by_first.emplace(each.first, &each);
@@ -117,7 +120,9 @@ struct input_parts {
             const auto [begin, end] = by_first.equal_range(splits[i].hash);
             if (begin != end) add_pending();  // even if that part has changed, the name shows that its first split is read again
             for (auto each = begin; each != end && !finder.is_taken(i); ++each) {
-                const std::vector<std::size_t> members = finder.take(*each->second, i);
+                const bool must_stay = each->second < earlier.data() + irreplaceable;
+                const std::vector<std::size_t> members =
+                    finder.take(*each->second, i, former_contexts.first(must_stay ? former_contexts.size() : 0));
                 if (!members.empty()) add(members, *each->second);
             }
             if (!finder.is_taken(i)) pending.push_back(i);
@@ -154,7 +159,7 @@ private:
         }
 
         /// Returns the splits of a part that begins here, or nothing if they have changed.
-        std::vector<std::size_t> take(const input_part& part, std::size_t begin) {
+        std::vector<std::size_t> take(const input_part& part, std::size_t begin, std::span<const std::uint64_t> other_contexts) {
             std::size_t end = begin + std::min(part.splits, m_splits.size() - begin);
             if (part.within) {
                 const auto last = std::ranges::lower_bound(m_places, std::pair(part.within->last, end - 1));
@@ -167,7 +172,11 @@ private:
                 if (!m_is_taken[i] && (!part.within || (modified >= part.within->oldest && modified <= part.within->newest)))
                     members.push_back(i);
             }
-            if (members.size() != part.splits || part_of(members).all != part.all) return {};
+            const auto matches = [&](std::uint64_t hash) {
+                for (const std::size_t index : members) hash = hash_combine(hash, m_splits[index].hash);
+                return hash == part.all;
+            };
+            if (members.size() != part.splits || !(matches(m_empty.all) || std::ranges::any_of(other_contexts, matches))) return {};
             for (const std::size_t index : members) m_is_taken[index] = true;
             return members;
         }

@@ -86,5 +86,6 @@ std::unique_ptr<batch_operator> make_group_splitter(const group_step& how);
 std::unique_ptr<batch_operator> make_permuter(const permute_step& how, size_limits sizes);
 std::unique_ptr<batch_operator> make_clusterer(const cluster_step& how, size_limits sizes);
 std::unique_ptr<batch_operator> make_exploder(const explode_step& how, size_limits sizes);
+std::unique_ptr<batch_operator> make_picker(const pick_step& how);
 
 }  // namespace covey::data::detail

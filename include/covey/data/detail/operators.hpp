@@ -26,8 +26,22 @@ public:
     virtual ~input_origins() = default;
     /// Returns the file and position of a row of the batch that was pushed last. Either may be empty.
     virtual bad_record place_of(std::int64_t row) = 0;
-    virtual void list_skipped(bad_record record) = 0;
+    /// Lists a failed_row of the operator. `row` has its values, or is null.
+    virtual void list_failed(std::uint64_t hash, bad_record record, const batch& row) = 0;
 };
+
+/// A row for which a user's function has thrown.
+struct failed_row {
+    std::uint32_t id = 0;    ///< of the operator
+    std::uint64_t hash = 0;  ///< of its values in that operator's input, by which another attempt finds it
+    bad_record record{};
+    std::string values{};  ///< saved, if the program has asked for them
+};
+
+/// Returns that hash.
+std::uint64_t hash_row(const batch& rows, std::int64_t row);
+/// Returns an IPC stream, which `from_ipc` reads.
+std::string save_rows(const batch& rows);
 
 /// The input rows of a function or a scan.
 struct row_outcomes {

@@ -60,10 +60,26 @@ struct code_identity {
 /// The rows that were skipped, by the id of their operator.
 using skipped_counts = std::map<std::uint32_t, std::int64_t>;
 
+/// The hashes of the rows for which users' code has thrown, by the id of their operator.
+using failed_hashes = std::map<std::uint32_t, std::vector<std::uint64_t>>;
+
 struct partition_errors {
     skipped_counts skipped{};
-    bool is_total = false;  ///< an operator has skipped all its rows, so a resumed write tries them again
+    bool is_total = false;  ///< an operator has skipped all its rows, so it does not count as finished
+    failed_hashes failed{};
 };
+
+/// A further partition of a resumed write, which tries the rows again that have failed in one operator of a finished one.
+struct retried_rows {
+    std::size_t partition = 0;  ///< its own number
+    std::size_t original = 0;   ///< the partition whose input it reads
+    std::uint32_t id = 0;       ///< of the operator
+    std::vector<std::uint64_t> hashes{};
+    bool is_committed = false;  ///< the output lacks these rows already
+};
+
+/// For each source of a plan, a hash of the resolved path of each file.
+using source_files = std::vector<std::vector<std::uint64_t>>;
 
 /// What to write, and where.
 struct output_request {
@@ -79,7 +95,9 @@ struct output_request {
     std::optional<expression> replaces{};  ///< an append to a Delta table removes the partitions that meet this condition
     std::string appended_columns{};        ///< saved; of the output that an append adds to
     code_identity code{};
-    bool has_hidden_arguments = false;  ///< that `code` does not cover
+    bool has_hidden_arguments = false;       ///< that `code` does not cover
+    std::string shape{};                     ///< as `fingerprint`, but for any paths of the sources
+    std::vector<std::string> respellings{};  ///< the fingerprints of the plan with other spellings of its paths
 };
 
 /// The caller's side of a write. Tasks write to staged paths, and readers see nothing until `commit`. Thread-safe.
@@ -99,16 +117,27 @@ public:
     virtual void start_over() = 0;
     /// Takes the fingerprint of the input files by each engine. Afterwards `is_committed` tells whether any earlier run has written that
     /// input. If the committed output has other input, the write goes on to extend or replace it, or this throws.
-    virtual void compare_inputs(const std::vector<std::string>& fingerprints) = 0;
+    /// An append finds by `files` the earlier ones that have named the same input in another way.
+    virtual void compare_inputs(const std::vector<std::string>& fingerprints, const source_files& files = {}) = 0;
     /// Records the fingerprint of the input files. Throws if an earlier run had another.
     virtual void set_inputs(const std::string& fingerprint) = 0;
     /// Returns what each finished partition has read, or nothing if the write is not resumable or one of them does not tell.
     virtual std::optional<std::vector<std::string>> finished_parts() const = 0;
+    /// Returns how many of those, from the first on, are committed and may not be replaced.
+    virtual std::size_t irreplaceable_parts() const = 0;
     /// Replaces the fingerprint of the input files, and records what each partition reads. A finished partition gets the number of the
     /// one that reads the same, and is discarded if there is none. Throws if that one is committed and may not be replaced.
     /// `staged_suffix` covers what matters only to files that are not committed yet.
     virtual void set_parts(const std::string& fingerprint, std::vector<std::string> parts, const std::string& staged_suffix = {}) = 0;
-    /// Returns what the finished partitions that are not committed have skipped.
+    /// Returns the partitions that follow those of `set_parts`, unless they are finished.
+    virtual std::vector<retried_rows> retries() const = 0;
+    /// Records that rows have failed in a stage before the last.
+    virtual void note_failed_rows() = 0;
+    /// The saved columns of each pool in the finished partitions; see model_columns. Set them before `set_columns`. @{
+    virtual std::map<std::uint32_t, std::string> pool_columns() const = 0;
+    virtual void set_pool_columns(std::map<std::uint32_t, std::string> columns) = 0;
+    /// @}
+    /// Returns what the finished partitions that are not committed have skipped, apart from the rows that are tried again.
     virtual skipped_counts skipped_earlier() const = 0;
     /// Returns what the user should know about the work of earlier runs, once.
     virtual std::vector<std::string> take_warnings() = 0;
@@ -128,6 +157,8 @@ public:
     }
     /// Publishes the accepted files, and removes all other attempts. Files without rows are left out, unless none has any.
     virtual void commit() = 0;
+    /// Makes `abort` remove the accepted files too.
+    virtual void discard_staged() noexcept = 0;
     /// Removes the staged files, except the accepted ones of a resumable write.
     virtual void abort() noexcept = 0;
 };

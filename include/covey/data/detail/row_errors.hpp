@@ -49,9 +49,14 @@ inline bool is_worth_retrying() {
     }
 }
 
+/// Follows the cause of the last row.
+inline std::string too_many_errors(std::int64_t rows_max) {
+    return "; the function has thrown for more rows than the " + std::to_string(rows_max) + " that skip_errors allows";
+}
+
 /// `last` is one of the rows.
 [[noreturn]] inline void throw_too_many_errors(bad_record last, std::int64_t rows_max) {
-    last.cause += "; the function has thrown for more rows than the " + std::to_string(rows_max) + " that skip_errors allows";
+    last.cause += too_many_errors(rows_max);
     throw data_error(std::move(last));
 }
 

@@ -78,6 +78,8 @@ struct split {
     std::string details{};       ///< private to the format
     /// If it was asked for: how early one of its rows comes in an order, and none comes earlier. A larger value is earlier.
     std::optional<double> best{};
+    /// Set if it is only some of the rows of a Parquet row group: how many of those come before `first_row`.
+    std::optional<std::int64_t> leading_rows{};
 };
 
 /// An order of rows by one column, whose final type the row type or the listing gives.
@@ -138,9 +140,11 @@ inspection inspect_files(const source& from, const listing& files, std::int64_t 
 /// `json_chunks` returns nothing if the start is all there is, and `infer_json_chunk` returns a saved schema. @{
 std::vector<split> json_chunks(const input_file& file);
 std::string infer_json_chunk(const source& from, const split& chunk);
-/// Merges the saved schemas of a file's chunks, in order.
-std::string merge_json_chunks(const std::vector<std::string>& schemas);
-/// Makes a split use the result of that.
+/// Merges the saved schemas of a file's chunks, in order. If they disagree, it reads the file to find the majority.
+std::string merge_json_chunks(const source& from, const std::vector<split>& chunks, const std::vector<std::string>& schemas);
+/// Returns the saved schema that inspection has found, without the types that the whole file has outvoted.
+std::string correct_json_sample(const std::string& sample, const std::string& whole);
+/// Makes a split use the merged schema.
 void set_json_columns(split& part, const std::string& schema);
 /// @}
 

@@ -1,6 +1,7 @@
 // The physical plan: stages of fused steps, with columns and predicates pushed down. No I/O.
 #pragma once
 
+#include <covey/core/function.hpp>
 #include <covey/data/detail/worker.hpp>
 
 #include <cstdint>
@@ -61,7 +62,7 @@ struct stage_plan {
 
 /// Raise this when a plan gets other stages, partitions or values, and keep the optimizer able to describe the earlier stages. A write
 /// that an earlier engine began is then still recognized, and starts over.
-constexpr int engine_version = 8;
+constexpr int engine_version = 9;
 
 struct physical_plan {
     std::vector<stage_plan> stages{};              ///< each reads only earlier ones, and the last gives the result
@@ -69,10 +70,13 @@ struct physical_plan {
     std::vector<std::string> explanations{};       ///< of a result that is written or stored: `explain` by each engine, the first one first
     user_code code{};                              ///< also that which made the stored inputs
     bool is_clustered = false;                     ///< each task of a write sorts by itself, where earlier engines had a shuffle
+    std::string shape{};                           ///< the last explanation, without the paths of the sources
 };
 
 physical_plan optimize(const plan& what, const sink& output, const std::string& output_name);
 std::string explain(const physical_plan& what);
+/// The same as if the user had given each source these paths in place of its own.
+std::string explain_with_paths(const physical_plan& what, function_ref<std::vector<std::string>(std::vector<std::string>)> paths_for);
 
 /// Returns true if the list has this name, in any letter case.
 bool mentions(const std::vector<std::string>& names, std::string_view name);

@@ -153,6 +153,17 @@ struct explode_step {
     std::string column{};
 };
 
+/// Selects rows of a partition that runs again. It is in no plan.
+struct pick_step {
+    /// `matching` keeps a row for each of the hashes, and lists as failed those that have none. `places` lists the rows instead of keeping
+    /// them. `rest` drops the first rows.
+    enum class kind : std::uint8_t { matching, places, rest };
+
+    kind what = kind::matching;
+    std::vector<std::uint64_t> hashes{};  ///< of the rows' values
+    std::int64_t dropped_rows = 0;
+};
+
 /// The first `build_rows` rows of the input are one side, and the rest is the other.
 struct join_step {
     /// Which rows of the result a task produces. `unmatched` are those of the probe side, for which it keeps only the other side's keys.
@@ -183,8 +194,9 @@ struct join_step {
 constexpr std::uint32_t not_counted = ~std::uint32_t{0};
 
 struct step {
-    using operation = std::variant<function_step, filter_step, column_step, select_step, conform_step, aggregate_step, sort_step,
-                                   permute_step, join_step, drop_step, rename_step, top_step, group_step, cluster_step, explode_step>;
+    using operation =
+        std::variant<function_step, filter_step, column_step, select_step, conform_step, aggregate_step, sort_step, permute_step, join_step,
+                     drop_step, rename_step, top_step, group_step, cluster_step, explode_step, pick_step>;
 
     operation what{};
     std::uint32_t id = 0;  ///< its index in run_statistics::operators

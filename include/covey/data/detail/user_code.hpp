@@ -21,6 +21,7 @@ struct error_policy {
     std::int64_t skipped_max = -1;  ///< rows in a run; negative: only the limit on all skipped input
     std::int32_t retries = 0;
     duration first_pause{};
+    bool saves_rows = false;  ///< that a pool skips; the run sets it
 
     /// The first retry is number 0.
     duration pause_before(std::int32_t retry) const noexcept {

@@ -14,6 +14,7 @@
 #include <covey/task/on.hpp>
 
 #include <cstdint>
+#include <exception>
 #include <memory>
 #include <optional>
 #include <string>
@@ -56,7 +57,8 @@ struct sink {
     std::int64_t resident_max = 0;
     output_format format{};
     std::string path{};
-    bool has_digests = false;  ///< its blocks may be compared with those of another attempt
+    bool has_digests = false;    ///< its blocks may be compared with those of another attempt
+    std::int64_t first_row = 0;  ///< the position of its first row in those digests
 };
 
 /// Fused steps, with their input and output. The input is the scan, the range, and then whatever is fed to the task.
@@ -69,6 +71,9 @@ struct task_spec {
     size_limits sizes{};
     std::uint64_t partition = 0;
     std::vector<sort_round> rounds{};  ///< if there are any, the first step is a sort that runs in these
+    /// The index of a function. A block of a stream then ends, if it can, with all results of the rows that this function has taken.
+    std::optional<std::uint64_t> drained_step{};
+    bool saves_failed_rows = false;
 };
 
 struct task_feed {
@@ -101,9 +106,16 @@ struct task_output {
     std::int64_t rows = 0;
     std::vector<block> blocks{};
     std::vector<operator_counts> counts{};
-    std::vector<bad_record> skipped{};
+    std::vector<bad_record> skipped{};  ///< bad input
+    std::vector<failed_row> failed{};   ///< the rows that users' code has skipped
     std::vector<written_file> files{};
     std::optional<captured_error> failure{};  ///< of a user's function, with its row's place. If set, the rest is empty
+    /// From a pool, which does not know the places: the first of the rows that fail the run. It has the cause unless `failure` is set. @{
+    std::optional<failed_row> culprit{};
+    std::int64_t culprit_rows = 1;
+    /// @}
+    std::string shown{};      ///< from a pool; see `unify_batches`
+    bool is_drained = false;  ///< see `task_spec::drained_step`
 };
 
 /// Returns true for an error that running the work again may cure.
@@ -188,9 +200,16 @@ public:
     }
 
 private:
+    struct call_result {
+        batch rows{};
+        std::exception_ptr thrown{};  // the last exception of the method, if it has no retry left
+        std::string loss{};           // set if the rows have lost the model too often
+    };
+
     task<task_output> run_batches(context* about, slice_group input, size_limits sizes, error_policy on_error);
     task<task_output> find_columns(context* about, std::string schema);
-    task<batch> call_model(context* about, batch rows, error_policy on_error, std::exception_ptr* thrown);
+    task<call_result> call_model(context* about, batch rows, error_policy on_error, int losses_allowed);
+    task<task_output> find_fatal_row(context* about, batch rows, std::string loss);
     task<void> replace_model(context* about);
 
     model_factory m_make;
@@ -199,9 +218,12 @@ private:
     double m_cores;
     std::unique_ptr<batch_model> m_model;  // null while it cannot be replaced
     bool m_is_broken = false;
+    int m_fatal_rows = 0;  // skipped since the last call that has returned, because they lost the model
 };
 
-/// Returns the output of a task whose function has thrown. The exception keeps its type, and its message gains the place.
-task_output failed_output(const std::exception_ptr& thrown, const std::string& place, const task_context& here);
+/// Returns the output of a task whose function has thrown. The exception keeps its type.
+task_output failed_output(const std::exception_ptr& thrown, const task_context& here);
+/// Adds the place to the message.
+void add_place(captured_error& failure, const std::string& place);
 
 }  // namespace covey::data::detail

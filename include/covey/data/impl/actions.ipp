@@ -42,12 +42,12 @@ template <class T>
 task<T> run_plan(plan what, sink::kind output, run_options options, task<T> (*work)(std::shared_ptr<execution>)) {
     const task_context& here = co_await get_context();
     const char* const name = output == sink::kind::count ? "count" : "store";
-    for (int earlier_runs = 0;; ++earlier_runs) {
-        const auto run = std::make_shared<execution>(here, optimize(what, {.what = output}, name), options, earlier_runs);
+    for (run_history history;;) {
+        const auto run = std::make_shared<execution>(here, optimize(what, {.what = output}, name), options, history);
         try {
             co_return co_await coordinate(run, work(run));
         } catch (const data_error&) {
-            if (!run->should_start_again(service_host::of(here).calls().env())) throw;
+            if (!run->should_start_again(service_host::of(here).calls().env(), history)) throw;
         }
     }
 }

@@ -3,6 +3,7 @@
 #include <covey/core/simulated_system.hpp>
 #include <covey/data/detail/execution.hpp>
 #include <covey/data/detail/row_errors.hpp>
+#include <covey/data/ipc.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/sched/machine.hpp>
 
@@ -24,13 +25,16 @@ COVEY_INLINE std::vector<member> members_of_program(const task_context& here) {
     return all;
 }
 
-COVEY_INLINE execution::execution(const task_context& here, physical_plan planned, const run_options& options, int earlier_runs)
+COVEY_INLINE execution::execution(const task_context& here, physical_plan planned, const run_options& options, const run_history& history)
     : what(std::move(planned)),
       members(members_of_program(here)),
       shows_progress(options.show_progress),
+      saves_failed_rows(options.skipped_rows != nullptr),
       pools(what, members),
-      m_statistics{.operators = what.operators, .restarted_runs = earlier_runs},
-      m_report_to(options.statistics) {
+      columns_of_models(history.columns),
+      m_statistics{.operators = what.operators, .restarted_runs = history.divergences + history.type_changes},
+      m_report_to(options.statistics),
+      m_report_rows_to(options.skipped_rows) {
     refuse_if_simulated("run a dataset, which uses real files and Arrow's threads");
     constexpr std::int64_t mib = 1 << 20;
     std::int64_t threads_max = 1;
@@ -65,7 +69,7 @@ COVEY_INLINE void execution::record(environment& env, const partition_result& re
         row_outcomes& outcomes = m_outcomes[each.id];
         outcomes.add(each.outcomes);
         if (const auto limit = m_skip_limits.find(each.id); limit != m_skip_limits.end() && each.outcomes.skipped != 0) {
-            if (limit->second >= 0 && outcomes.skipped > limit->second) throw_too_many_errors(result.skipped.back(), limit->second);
+            if (limit->second >= 0 && outcomes.skipped > limit->second) throw_too_many_errors(result.failed.back().record, limit->second);
         }
         operator_statistics& total = m_statistics.operators[each.id];
         ++total.partitions;
@@ -74,13 +78,43 @@ COVEY_INLINE void execution::record(environment& env, const partition_result& re
         total.busy += each.busy;
     }
     for (const block& each : result.blocks) m_statistics.spilled_bytes += each.is_spilled ? each.bytes() : 0;
-    for (const bad_record& each : result.skipped) {
+    std::vector<bad_record> skipped = result.skipped;
+    for (const failed_row& each : result.failed) {
+        skipped.push_back(each.record);
+        keep_values(each);
+    }
+    m_has_failed_rows = m_has_failed_rows || !result.failed.empty();
+    for (const bad_record& each : skipped) {
         if (++m_skipped_count > skipped_max) {
             throw data_error(bad_record{each.file, each.position, each.cause + "; the limit of 100,000 skipped records is reached"});
         }
         if (m_report_to == nullptr) env.log(log_level::warning, "skipped " + each.text());
         m_statistics.skipped.push_back(each);
     }
+}
+
+COVEY_INLINE void execution::record_repeated(environment& env, partition_result result) {
+    const std::vector<failed_row> failed = std::exchange(result.failed, {});
+    for (operator_counts& each : result.counts) each.outcomes.skipped = 0;
+    record(env, result);
+    const std::lock_guard lock(m_mutex);
+    for (const failed_row& each : failed) {
+        if (m_report_to == nullptr) env.log(log_level::warning, "skipped again " + each.record.text());
+        if (m_statistics.skipped.size() >= skipped_max) continue;
+        m_statistics.skipped.push_back(each.record);
+        keep_values(each);
+    }
+}
+
+COVEY_INLINE void execution::keep_values(const failed_row& row) {
+    if (row.values.empty()) return;
+    const auto bytes = std::make_shared<const std::vector<std::uint8_t>>(row.values.begin(), row.values.end());
+    m_failed_rows[row.id].push_back(from_ipc(*bytes, bytes));
+}
+
+COVEY_INLINE bool execution::has_failed_rows() {
+    const std::lock_guard lock(m_mutex);
+    return m_has_failed_rows;
 }
 
 COVEY_INLINE void execution::record(environment& env, const listing& found) {
@@ -132,11 +166,27 @@ COVEY_INLINE void execution::diverge(std::size_t stage, std::size_t partition) {
     throw data_error(cause + "; make the dataset's functions deterministic, or write their results to a folder first");
 }
 
-COVEY_INLINE bool execution::should_start_again(environment& env) {
-    constexpr std::int64_t restarts_max = 3;
-    const std::lock_guard lock(m_mutex);
-    if (m_divergence.empty() || m_statistics.restarted_runs == restarts_max) return false;
-    env.log(log_level::warning, "a dataset's run starts again, because " + m_divergence);
+COVEY_INLINE void execution::check_model_columns() const {
+    if (const std::string change = columns_of_models->change(); !change.empty())
+        throw data_error(change + "; " + std::string(declare_columns));
+}
+
+COVEY_INLINE bool execution::should_start_again(environment& env, run_history& history) {
+    constexpr int divergences_max = 3;
+    constexpr int type_changes_max = 16;
+    std::string cause = columns_of_models->change();
+    if (!cause.empty()) {
+        if (history.type_changes == type_changes_max) return false;
+        ++history.type_changes;
+        cause.append("; to avoid that, ").append(declare_columns);
+        columns_of_models->forget_change();
+    } else {
+        const std::lock_guard lock(m_mutex);
+        if (m_divergence.empty() || history.divergences == divergences_max) return false;
+        ++history.divergences;
+        cause = m_divergence;
+    }
+    env.log(log_level::warning, "a dataset's run starts again, because " + cause);
     return true;
 }
 
@@ -147,6 +197,17 @@ COVEY_INLINE void execution::update(function_ref<void(run_statistics&)> change) 
 
 COVEY_INLINE void execution::report() {
     const std::lock_guard lock(m_mutex);
+    if (std::vector<batch>* const rows = std::exchange(m_report_rows_to, nullptr)) {
+        rows->clear();
+        for (auto& each : std::exchange(m_failed_rows, {})) {
+            try {
+                unify_batches(each.second);
+                rows->push_back(concatenate(each.second));
+            } catch (const data_error&) {
+                rows->insert(rows->end(), each.second.begin(), each.second.end());  // they do not fit one batch
+            }
+        }
+    }
     run_statistics* const to = std::exchange(m_report_to, nullptr);
     if (to == nullptr) return;
     *to = m_statistics;

@@ -68,7 +68,7 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
         fingerprint_list& hashes = run->fingerprints;
         const bool is_kept = !run->what.explanations.empty();
         for (std::size_t i = 0; is_kept && i < hashes.size(); ++i) {
-            hashes[i] = fnv1a(run->what.explanations[i]);
+            hashes[i] = fnv1a(i < 8 ? run->what.explanations[i] : run->what.shape);
             // The sixth engine differs from the fifth only in the partitions before a pool, and the seventh in Hive keys and
             // in the blocks of its shuffles.
             if (i != 0 && depends_on_engine(run->what)) hashes[i] = hash_combine(hashes[i], std::min<std::size_t>(i + 1, 5));
@@ -96,9 +96,9 @@ COVEY_INLINE task<void> list_inputs(execution* run) {
                 } else if (const auto* const stored = std::get_if<stored_node>(&each.input)) {
                     std::ranges::transform(hashes, stored->blocks->fingerprints(), hashes.begin(),
                                            [](std::uint64_t a, std::uint64_t b) { return hash_combine(a, b); });
-                    const std::uint64_t for_any_layout = hashes[7];
+                    const fingerprint_list for_any_layout = hashes;
                     for (const row_ranges& ranges : stored->blocks->partitions()) add(total_rows(ranges));
-                    hashes[7] = for_any_layout;
+                    std::copy(for_any_layout.begin() + 7, for_any_layout.end(), hashes.begin() + 7);
                 }
             }
         }
@@ -191,11 +191,16 @@ inline task<void> infer_whole_json(execution* run, const source* from, const lis
 
     auto merge = [&] {
         std::map<std::string, std::string> by_path;
+        const std::size_t samples = found->schemas.size();
         for (std::size_t i = 0; i < chunks.size(); ++i) {
-            std::string merged = merge_json_chunks(schemas[i]);
+            std::string merged = merge_json_chunks(*from, chunks[i], schemas[i]);
             if (merged.empty()) continue;
             found->schemas.emplace_back(all->files[i].path, merged);
             by_path.emplace(all->files[i].path, std::move(merged));
+        }
+        for (auto& entry : std::span(found->schemas).first(samples)) {
+            if (const auto at = by_path.find(entry.first); at != by_path.end())
+                entry.second = correct_json_sample(entry.second, at->second);
         }
         for (split& each : found->splits) {
             if (const auto at = by_path.find(each.file.path); at != by_path.end()) set_json_columns(each, at->second);
@@ -260,6 +265,7 @@ struct scan_hints {
     const top_step* top = nullptr;    ///< gets every row of the scan, with its first key unchanged
     bool prefers_few_tasks = false;   ///< each task fills a hash table with about the same keys
     std::int64_t batch_size = 0;      ///< of the first pool that gets the rows, if there is one
+    bool is_resumed_work = false;     ///< its tasks call users' code and write, so a resumed write keeps their work
 };
 
 inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* top) noexcept {
@@ -274,9 +280,56 @@ inline std::vector<split_identity> identify_splits(const std::vector<split>& spl
     for (const split& each : splits) {
         byte_buffer bytes;
         wire::encode(bytes, hash_file(each.file), each.file.partition_values, each.begin, each.end, each.details);
+        if (each.leading_rows) wire::encode(bytes, each.first_row, each.rows);
         all.push_back({fnv1a(as_text(bytes.view())), each.file.modified});
     }
     return all;
+}
+
+/// Cuts the Parquet row groups that are larger than a split. Each piece decodes the rows before it too, which bounds their number.
+inline std::vector<split> cut_row_groups(std::vector<split> splits, std::int64_t split_bytes, bool feeds_pool) {
+    const std::int64_t pieces_max = feeds_pool ? 32 : 4;
+    std::vector<split> all;
+    for (split& whole : splits) {
+        const auto count = static_cast<std::size_t>(std::min({divide_up(whole.bytes, split_bytes), pieces_max, whole.rows}));
+        if (count <= 1 || whole.end != whole.begin + 1) {
+            all.push_back(std::move(whole));
+            continue;
+        }
+        for (std::size_t i = 0; i < count; ++i) {
+            split& piece = all.emplace_back(whole);
+            piece.leading_rows = even_border(whole.rows, i, count);
+            piece.first_row += *piece.leading_rows;
+            piece.rows = even_border(whole.rows, i + 1, count) - *piece.leading_rows;
+            piece.bytes /= static_cast<std::int64_t>(count);
+        }
+    }
+    return all;
+}
+
+/// Returns what all partitions of a scan depend on: its options, and the columns that the plan reads. If it has to cover all
+/// columns, further values follow for the source as it was before its last ones appeared, unless those are certain to change the result.
+inline std::vector<std::uint64_t> scan_contexts(const input_parts& parts, const scan_plan& scan, const scan_input& input,
+                                                arrow::FieldVector read, const schema_ptr& keys, bool calls_user) {
+    constexpr std::size_t new_columns_max = 64;
+    const auto context_of = [&input](const std::string& saved) { return hash_combine(hash_options(input.from), fnv1a(saved)); };
+    if (!scan.columns.wants_all && parts.engine >= 9) {
+        std::ranges::sort(read, {}, [](const auto& field) { return field->name(); });
+        return {context_of(save_schema(arrow::schema(std::move(read))))};
+    }
+    std::vector<std::uint64_t> contexts{context_of(input.schema)};
+    if (parts.irreplaceable == 0 || (scan.columns.wants_all && !calls_user)) return contexts;
+    arrow::FieldVector fields = load_schema(input.schema)->fields();
+    const auto is_in_files = [&](const auto& field) {
+        return field->name() != input.from.path_column && (keys == nullptr || keys->GetFieldIndex(field->name()) < 0);
+    };
+    for (auto i = std::ssize(fields) - 1; i > 0 && contexts.size() <= new_columns_max; --i) {
+        if (!is_in_files(fields.begin()[i])) continue;
+        if (!scan.columns.wants_all && mentions(scan.columns.wanted, fields.begin()[i]->name())) break;
+        fields.erase(fields.begin() + i);
+        contexts.push_back(context_of(save_schema(arrow::schema(fields))));
+    }
+    return contexts;
 }
 
 inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_hints* hints) {
@@ -325,6 +378,8 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
         std::ranges::move(pruned.skipped, std::back_inserter(found.skipped));
     }
     std::vector<split> splits = std::move(found.splits);
+    if (run->parts && run->parts->engine >= 9 && hints->is_resumed_work && all.format == file_format::parquet)
+        splits = cut_row_groups(std::move(splits), split_bytes, hints->batch_size != 0);
     const partition_result skipped_files{.skipped = std::move(found.skipped)};
     run->record(env, skipped_files);
 
@@ -348,8 +403,10 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     std::vector<std::size_t> ends = hints->prefers_few_tasks ? plan_equal_tasks(sizes, run->layout.workers, 8 * run->layout.sizes.block)
                                                              : plan_tasks(sizes, run->layout.workers, size_max);
     if (run->parts) {
-        const std::uint64_t context = hash_combine(hash_options(shared.from), fnv1a(shared.schema));
-        arrangement arranged = run->parts->arrange(scan->id, context, identify_splits(splits), split_bytes, ends);
+        const std::vector<std::uint64_t> contexts =
+            scan_contexts(*run->parts, *scan, shared, fields, load_schema(all.partition_schema), hints->is_resumed_work);
+        arrangement arranged =
+            run->parts->arrange(scan->id, contexts[0], identify_splits(splits), split_bytes, ends, std::span(contexts).subspan(1));
         std::vector<split> listed = std::exchange(splits, {});
         for (const std::size_t index : arranged.order) splits.push_back(std::move(listed[index]));
         ends = std::move(arranged.ends);

@@ -136,8 +136,9 @@ inline task<void> produce_rows(std::shared_ptr<execution> run, std::shared_ptr<o
     }
 }
 
-inline std::shared_ptr<execution> plan_stream(const task_context& here, const plan& what, const run_options& options, int earlier_runs) {
-    return std::make_shared<execution>(here, optimize(what, {}, "deliver in order"), options, earlier_runs);
+inline std::shared_ptr<execution> plan_stream(const task_context& here, const plan& what, const run_options& options,
+                                              const run_history& history) {
+    return std::make_shared<execution>(here, optimize(what, {}, "deliver in order"), options, history);
 }
 
 /// Yields the rows in order, or one empty batch with their columns.
@@ -166,8 +167,9 @@ inline stream<batch> stream_run(std::shared_ptr<execution> run) {
 COVEY_INLINE stream<batch> stream_rows(plan what, run_options options) {
     const task_context& here = co_await get_context();
     bool has_yielded = false;
-    for (int earlier_runs = 0;; ++earlier_runs) {
-        const std::shared_ptr<execution> run = plan_stream(here, what, options, earlier_runs);
+    for (run_history history;;) {
+        const std::shared_ptr<execution> run = plan_stream(here, what, options, history);
+        run->is_iterated = true;
         try {
             stream<batch> from = stream_run(run);
             while (std::optional<batch> rows = co_await from.next()) {
@@ -175,8 +177,11 @@ COVEY_INLINE stream<batch> stream_rows(plan what, run_options options) {
                 co_yield std::move(*rows);
             }
             co_return;
-        } catch (const data_error&) {
-            if (has_yielded || !run->should_start_again(service_host::of(here).calls().env())) throw;
+        } catch (const data_error& failure) {
+            if (!has_yielded && run->should_start_again(service_host::of(here).calls().env(), history)) continue;
+            const std::string change = run->columns_of_models->change();
+            if (change.empty() || !failure.where().file.empty()) throw;
+            throw data_error(failure.what() + ("; before that, " + change + ", so ").append(declare_columns));
         }
     }
 }
@@ -202,15 +207,15 @@ COVEY_INLINE stream<batch> rebatch(stream<batch> from, std::size_t size) {
 
 COVEY_INLINE task<batch> collect_rows(plan what, run_options options) {
     const task_context& here = co_await get_context();
-    for (int earlier_runs = 0;; ++earlier_runs) {
-        const std::shared_ptr<execution> run = plan_stream(here, what, options, earlier_runs);
+    for (run_history history;;) {
+        const std::shared_ptr<execution> run = plan_stream(here, what, options, history);
         try {
             std::vector<batch> all;
             stream<batch> from = stream_run(run);
             while (const std::optional<batch> rows = co_await from.next()) all.push_back(*rows);
             co_return concatenate(all);
         } catch (const data_error&) {
-            if (!run->should_start_again(service_host::of(here).calls().env())) throw;
+            if (!run->should_start_again(service_host::of(here).calls().env(), history)) throw;
         }
     }
 }

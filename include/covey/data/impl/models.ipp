@@ -23,10 +23,19 @@ COVEY_INLINE task<void> model_instance::replace_model(context* about) {
     m_is_broken = false;
 }
 
-/// Sets `thrown` to the last exception of the method if it has no retry left. Other failures are thrown.
-COVEY_INLINE task<batch> model_instance::call_model(context* about, batch rows, error_policy on_error, std::exception_ptr* thrown) {
-    constexpr int losses_max = 8;
+constexpr int model_losses_max = 8;
+
+inline failed_row first_row_of(const batch& rows, std::string cause) {
+    failed_row row{.hash = hash_row(rows, 0), .record = stated_place(*rows, 0)};
+    row.record.cause = std::move(cause);
+    return row;
+}
+
+/// Throws the failures that say nothing about the rows.
+COVEY_INLINE task<model_instance::call_result> model_instance::call_model(context* about, batch rows, error_policy on_error,
+                                                                          int losses_allowed) {
     environment& env = service_host::of(co_await get_context()).calls().env();
+    call_result result;
     for (std::int32_t retries = 0, losses = 0;;) {
         duration pause{};
         bool is_called = false;
@@ -34,29 +43,51 @@ COVEY_INLINE task<batch> model_instance::call_model(context* about, batch rows, 
             if (m_is_broken) co_await replace_model(about);
             task<batch> applying = m_model->apply(rows, about);  // throws if the rows do not fit the method
             is_called = true;
-            co_return co_await std::move(applying);
+            result.rows = co_await std::move(applying);
+            m_fatal_rows = 0;
+            co_return result;
         } catch (const std::exception& failure) {
             const auto* const own = dynamic_cast<const error*>(&failure);
             if (own != nullptr && own->code() != errc::shut_down && is_transient(*own)) {
                 m_is_broken = true;
-                bad_record place = stated_place(*rows, 0);
-                place.cause = "one batch has lost its model " + std::to_string(++losses) + " times, last with: " + own->what();
-                if (losses == losses_max) throw data_error(std::move(place));
+                const std::string cause = "has lost its model " + std::to_string(++losses) + " times, last with: " + own->what();
+                if (is_called && losses >= losses_allowed) {
+                    result.loss = cause;
+                    co_return result;
+                }
+                if (losses == model_losses_max) throw data_error("one batch " + cause);
                 env.log(log_level::warning, std::string("a model is constructed again, and repeats its batch: ") + own->what());
                 pause = std::chrono::milliseconds(10 << losses);
             } else if (!is_called) {
                 throw;
             } else {
-                *thrown = std::current_exception();
-                if (retries == on_error.retries || !is_worth_retrying()) co_return nullptr;
+                result.thrown = std::current_exception();
+                if (retries == on_error.retries || !is_worth_retrying()) co_return result;
             }
         } catch (...) {
-            *thrown = std::current_exception();
-            if (!is_called || retries == on_error.retries || !is_worth_retrying()) co_return nullptr;
+            result.thrown = std::current_exception();
+            if (!is_called || retries == on_error.retries || !is_worth_retrying()) co_return result;
         }
-        if (std::exchange(*thrown, nullptr) != nullptr) pause = on_error.pause_before(retries++);
+        if (std::exchange(result.thrown, nullptr) != nullptr) pause = on_error.pause_before(retries++);
         co_await schedule_after(pause);
     }
+}
+
+/// For a batch that keeps losing the model. Returns the failure of the run, which names the first row that does so alone.
+COVEY_INLINE task<task_output> model_instance::find_fatal_row(context* about, batch rows, std::string loss) {
+    const error_policy no_retries;
+    task_output output;
+    for (std::int64_t row = 0; row < rows->num_rows(); ++row) {
+        if (about->stop_token().stop_requested()) throw stopped{};
+        const batch one = slice_rows(rows, row, 1);
+        const call_result alone = co_await call_model(about, one, no_retries, 1);
+        if (alone.loss.empty()) continue;
+        output.culprit =
+            first_row_of(one, "the batch with this row " + loss + "; so does the row alone, which `skip_errors` would leave out");
+        co_return output;
+    }
+    output.culprit = first_row_of(rows, "the batch that starts with this row " + loss + "; no row does that alone, so lower `batch_size`");
+    co_return output;
 }
 
 COVEY_INLINE task<task_output> model_instance::find_columns(context* about, std::string schema) {
@@ -73,6 +104,7 @@ COVEY_INLINE task<task_output> model_instance::find_columns(context* about, std:
 }
 
 COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice_group input, size_limits sizes, error_policy on_error) {
+    constexpr int losses_before_skip = 3;
     const task_context& here = co_await get_context();
     task_output output;
     const schema_ptr schema = load_schema(input.schema);
@@ -92,31 +124,51 @@ COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice
         if (about->stop_token().stop_requested()) throw stopped{};
         const stopwatch timing(counts);
         const batch some = slice_rows(rows, at, at < singly_until ? 1 : m_batch_size);
-        std::exception_ptr thrown;
-        const batch returned = co_await call_model(about, some, on_error, &thrown);
+        const call_result called = co_await call_model(about, some, on_error, on_error.skips ? losses_before_skip : model_losses_max);
+        if (!called.loss.empty() && !on_error.skips) co_return co_await find_fatal_row(about, some, called.loss);
+        std::optional<std::string> cause;
+        if (!called.loss.empty()) cause = "the row " + called.loss;
         try {
-            if (thrown != nullptr) std::rethrow_exception(thrown);
-            counts.outcomes.passed += some->num_rows();
+            if (called.thrown != nullptr) std::rethrow_exception(called.thrown);
         } catch (...) {
-            std::string cause = cause_of_row_error();
-            bad_record place = stated_place(*some, 0);
-            if (!on_error.skips && place.file.empty()) throw;
-            if (!on_error.skips) co_return failed_output(thrown, describe_place(place, some->num_rows()), here);
-            if (some->num_rows() > 1) {
-                singly_until = at + some->num_rows();
-                continue;
-            }
-            place.cause = std::move(cause);
-            if (counts.outcomes.skipped++ == on_error.skipped_max) throw_too_many_errors(std::move(place), on_error.skipped_max);
-            output.skipped.push_back(std::move(place));
+            cause = cause_of_row_error();
+        }
+        if (cause && !on_error.skips) {
+            output = failed_output(called.thrown, here);
+            output.culprit = first_row_of(some, {});
+            output.culprit_rows = some->num_rows();
+            co_return output;
+        }
+        if (cause && some->num_rows() > 1) {
+            singly_until = at + some->num_rows();
+            continue;
         }
         at += some->num_rows();
-        if (returned == nullptr) continue;
-        check(returned->Validate(), "a class has returned an invalid batch");
-        results.push_back(counted(plain_batch(returned), counts));
-        check_same_columns(*results.front()->schema(), *results.back()->schema());
+        if (cause) {
+            const bool is_too_many = counts.outcomes.skipped++ == on_error.skipped_max;
+            const bool is_hopeless = !called.loss.empty() && ++m_fatal_rows >= model_losses_max;
+            if (is_too_many || is_hopeless) {
+                output.culprit = first_row_of(some, *cause + (is_too_many ? too_many_errors(on_error.skipped_max)
+                                                                          : "; so have the rows before it, so repair the model"));
+                co_return output;
+            }
+            output.failed.push_back(first_row_of(some, *cause));
+            if (on_error.saves_rows) output.failed.back().values = save_rows(some);
+            continue;
+        }
+        counts.outcomes.passed += some->num_rows();
+        if (called.rows == nullptr) continue;
+        check(called.rows->Validate(), "a class has returned an invalid batch");
+        if (called.rows->num_rows() != 0) {
+            results.push_back(counted(plain_batch(called.rows), counts));
+        } else if (output.schema.empty()) {
+            output.schema = save_schema(plain_schema(*called.rows->schema()));
+        }
     }
-    if (!results.empty()) output.schema = save_schema(results.front()->schema());
+    if (!results.empty()) {
+        output.shown = unify_batches(results);
+        output.schema = save_schema(results.front()->schema());
+    }
     output.counts.push_back(counts);
     if (counts.rows == 0) co_return output;
     const ordering unordered;

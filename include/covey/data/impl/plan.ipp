@@ -43,6 +43,20 @@ inline ordering join_order(const std::vector<std::string>& keys) {
     return {.what = ordering::kind::hash, .keys = {keys.begin(), keys.end()}, .spreads_nulls = true};
 }
 
+inline std::string scan_name(const scan_plan& scan, const std::vector<std::string>& paths) {
+    constexpr std::size_t paths_shown = 3;
+    std::vector<std::string> shown;
+    for (std::size_t i = 0; i < std::min(paths.size(), paths_shown); ++i) {
+        const std::string& path = paths[i];
+        const std::size_t secret_end = path.starts_with("s3://") ? path.rfind('@') : std::string::npos;
+        shown.push_back(secret_end == std::string::npos ? path : "s3://..." + path.substr(secret_end));
+    }
+    std::string name = "read " + listed(shown) + (paths.size() > paths_shown ? ", ..." : "");
+    if (!scan.columns.wants_all) name += scan.columns.wanted.empty() ? "; no columns" : "; columns " + listed(scan.columns.wanted);
+    if (scan.filter) name += "; skipping by " + scan.filter->text();
+    return name;
+}
+
 /// Walks the tree from the result to the sources. For an earlier engine, only the names in the result are of use.
 class optimizer {
     using branches = std::vector<branch>;
@@ -134,21 +148,12 @@ private:
     }
 
     branches lower(const source& from, const request& asked) {
-        constexpr std::size_t paths_shown = 3;
         scan_plan scan{from, asked.columns};
         scan.id = static_cast<std::uint32_t>(m_plan.operators.size());
         scan.from.text_operands = m_texts.operands;
         scan.from.text_fields = m_texts.fields;
         for (const expression& each : asked.pruning) scan.filter = scan.filter ? each && *scan.filter : each;
-        std::vector<std::string> shown;
-        for (std::size_t i = 0; i < std::min(from.paths.size(), paths_shown); ++i) {
-            const std::string& path = from.paths[i];
-            const std::size_t secret_end = path.starts_with("s3://") ? path.rfind('@') : std::string::npos;
-            shown.push_back(secret_end == std::string::npos ? path : "s3://..." + path.substr(secret_end));
-        }
-        std::string name = "read " + listed(shown) + (from.paths.size() > paths_shown ? ", ..." : "");
-        if (!scan.columns.wants_all) name += scan.columns.wanted.empty() ? "; no columns" : "; columns " + listed(scan.columns.wanted);
-        if (scan.filter) name += "; skipping by " + scan.filter->text();
+        std::string name = scan_name(scan, from.paths);
         return begin_branch(std::move(scan), std::move(name));
     }
     branches lower(const range_node& range, const request&) { return begin_branch(range, "range " + std::to_string(range.rows)); }
@@ -186,6 +191,7 @@ private:
         forget(asked, how.column);
         return append(lower(asked.at->inputs[0], also(asked.columns, {how.column}), asked.pruning), how, "explode " + how.column);
     }
+    branches lower(const pick_step&, const request&) { throw std::logic_error("only a run adds a step that picks rows"); }
     branches lower(const conform_step& how, const request& asked) {
         return append(lower(asked.at->inputs[0], columns_of(how.type), {}), how, "convert to the row type");
     }
@@ -373,7 +379,21 @@ COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const 
     for (int engine = 1; engine < engine_version; ++engine)
         current.explanations.push_back(explain(optimizer(engine).run(what, output, output_name)));
     current.explanations.push_back(explain(current));
+    const auto no_paths = [](const std::vector<std::string>&) { return std::vector<std::string>(); };
+    current.shape = explain_with_paths(current, no_paths);
     return current;
+}
+
+COVEY_INLINE std::string explain_with_paths(const physical_plan& what,
+                                            function_ref<std::vector<std::string>(std::vector<std::string>)> paths_for) {
+    physical_plan renamed = what;
+    for (const stage_plan& each_stage : what.stages) {
+        for (const branch& each : each_stage.branches) {
+            if (const auto* const scan = std::get_if<scan_plan>(&each.input))
+                renamed.operators[scan->id].name = scan_name(*scan, paths_for(scan->from.paths));
+        }
+    }
+    return explain(renamed);
 }
 
 COVEY_INLINE std::string explain(const physical_plan& what) {

@@ -183,7 +183,8 @@ private:
     std::uint64_t hash_input(const branch& what) const {
         std::uint64_t hash = what.input_id;
         if (const auto* const stored = std::get_if<stored_node>(&what.input)) {
-            hash = hash_combine(hash_combine(hash, stored->blocks->fingerprints().back()), hash_layout(*stored->blocks));
+            hash = hash_combine(hash_combine(hash, stored->blocks->fingerprints()[m_run->parts->engine < 9 ? 7 : 8]),
+                                hash_layout(*stored->blocks));
         } else if (const auto* const memory = std::get_if<memory_node>(&what.input)) {
             for (const batch& rows : memory->batches) hash = hash_combine(hash, hash_contents(rows));
         } else if (const auto* const from = std::get_if<exchange>(&what.input)) {
@@ -263,6 +264,7 @@ private:
         if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
             const bool is_hashed = output->order.what == ordering::kind::hash;
             scan_hints hints{input_conditions(*what), top_of_input(*what), is_hashed && !calls_user(m_run->what), batch_size};
+            hints.is_resumed_work = output->what == sink::kind::file && calls_user(*what);
             co_return co_await bind_scan(m_run.get(), scan, &hints);
         }
         if (const auto* const range = std::get_if<range_node>(&what->input)) co_return bind_range(layout, range->rows, batch_size);

@@ -2,6 +2,7 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/data/detail/arrow.hpp>
+#include <covey/data/detail/model_columns.hpp>
 #include <covey/data/detail/row_errors.hpp>
 #include <covey/data/detail/worker.hpp>
 #include <covey/data/rows.hpp>
@@ -77,16 +78,18 @@ inline batch counted(batch rows, operator_counts& counts) {
     return rows;
 }
 
-COVEY_INLINE task_output failed_output(const std::exception_ptr& thrown, const std::string& place, const task_context& here) {
+COVEY_INLINE task_output failed_output(const std::exception_ptr& thrown, const task_context& here) {
     task_output output;
     try {
         std::rethrow_exception(thrown);
     } catch (...) {
         output.failure = captured_error::current(service_host::of(here).calls().self());
     }
-    std::string& record = output.failure->record;
-    record.insert(std::min(record.find('\0'), record.size()), " (" + place + ")");
     return output;
+}
+
+COVEY_INLINE void add_place(captured_error& failure, const std::string& place) {
+    failure.record.insert(std::min(failure.record.find('\0'), failure.record.size()), " (" + place + ")");
 }
 
 /// A task's input. Each source begins with a batch without rows, which carries its columns.
@@ -103,8 +106,9 @@ public:
     void add(task_feed feed) {
         for (slice_group& group : feed.groups) {
             const schema_ptr schema = load_schema(group.schema);
-            if (schema != nullptr) m_slices.emplace_back(schema, std::nullopt);
-            for (slice& each : group.slices) m_slices.emplace_back(schema, std::move(each));
+            const schema_ptr wanted = load_schema(group.wanted);
+            if (schema != nullptr) m_slices.push_back({schema, wanted, std::nullopt});
+            for (slice& each : group.slices) m_slices.push_back({schema, wanted, std::move(each)});
         }
         m_is_closed = m_is_closed || feed.is_last;
     }
@@ -141,14 +145,18 @@ public:
     task<void> fetch() {
         constexpr std::size_t fetches_max = 64;
         std::vector<task<std::vector<batch>>> fetches;
+        std::vector<schema_ptr> wanted;
         for (std::int64_t bytes = 0; can_fetch() && bytes < m_spec.sizes.block && fetches.size() < fetches_max; m_slices.pop_front()) {
-            const std::optional<slice>& next = m_slices.front().second;
+            const std::optional<slice>& next = m_slices.front().part;
             if (next) bytes += next->is_spilled ? 2 * next->size : next->size;  // it is read and then copied
             has_read_disk = has_read_disk || (next && next->is_spilled);
-            fetches.push_back(fetch_one(m_slices.front().first, std::move(m_slices.front().second)));
+            wanted.push_back(m_slices.front().wanted);
+            fetches.push_back(fetch_one(m_slices.front().schema, std::move(m_slices.front().part)));
         }
         const std::vector<std::vector<batch>> all = co_await when_all(std::move(fetches));
-        for (const std::vector<batch>& each : all) m_ready.insert(m_ready.end(), each.begin(), each.end());
+        for (std::size_t i = 0; i < all.size(); ++i) {
+            for (const batch& rows : all[i]) m_ready.push_back(wanted[i] == nullptr ? rows : with_columns(rows, wanted[i]));
+        }
     }
 
     peer_id lost_owner() const noexcept { return {m_lost_owner.load()}; }
@@ -168,6 +176,12 @@ public:
     bool has_read_disk = false;
 
 private:
+    struct pending_slice {
+        schema_ptr schema;
+        schema_ptr wanted;  // null: as they are
+        std::optional<slice> part;
+    };
+
     /// Expressions, joins and aggregates are faster on batches that fit the processor's cache. Users' functions and S3 prefer large ones.
     std::int64_t scan_batch_bytes() const {
         constexpr std::int64_t column_bytes = 128 << 10;
@@ -195,7 +209,7 @@ private:
     scan_request m_request;
     std::size_t m_next_split = 0;
     std::unique_ptr<batch_reader> m_reader;
-    std::deque<std::pair<schema_ptr, std::optional<slice>>> m_slices;
+    std::deque<pending_slice> m_slices;
     bool m_is_closed = false;
     std::atomic<std::uint64_t> m_lost_owner{0};
 };
@@ -228,7 +242,9 @@ public:
             if (!broadcast.empty()) co_await fill_joins(&broadcast);
             output.then = co_await fill(service.get(), &output);
         } catch (const located_error& failure) {
-            co_return failed_output(failure.thrown, failure.place, here);
+            output = failed_output(failure.thrown, here);
+            add_place(*output.failure, failure.place);
+            co_return output;
         } catch (const error& e) {
             if (e.code() == errc::out_of_memory) throw data_error(e.what());
             if (!is_transient(e)) throw;
@@ -239,8 +255,9 @@ public:
         output.schema = save_schema(m_schema);
         output.rows = m_counts.back().rows;
         output.skipped = std::exchange(m_input.skipped, {});
+        output.failed = std::exchange(m_failed, {});
         m_counts.front().rows += std::exchange(m_input.tests.failed_rows, 0);
-        m_counts.front().outcomes = {m_counts.front().rows, std::ssize(output.skipped) - std::exchange(m_skipped_by_steps, 0)};
+        m_counts.front().outcomes = {m_counts.front().rows, std::ssize(output.skipped)};
         for (std::size_t i = 0; i < m_operators.size(); ++i) m_counts[i + 1].outcomes = m_operators[i]->take_outcomes();
         for (operator_counts& each : m_counts) output.counts.push_back(std::exchange(each, {each.id}));
         co_return output;
@@ -259,10 +276,10 @@ private:
             }
             return runner->m_input.place_of(row);
         }
-        void list_skipped(bad_record record) override {
-            if (runner->m_input.skipped.size() > skipped_max) return;  // that many fail the run
-            runner->m_input.skipped.push_back(std::move(record));
-            ++runner->m_skipped_by_steps;
+        void list_failed(std::uint64_t hash, bad_record record, const batch& row) override {
+            if (runner->m_failed.size() > skipped_max) return;  // that many fail the run
+            const bool has_values = runner->m_spec.saves_failed_rows && row != nullptr;
+            runner->m_failed.push_back({runner->m_spec.steps[steps].id, hash, std::move(record), has_values ? save_rows(row) : ""});
         }
 
         task_runner* runner;
@@ -276,6 +293,7 @@ private:
             const stopwatch timing(counts);
             return counted(m_input.next(), counts);
         }
+        if (m_is_draining && m_spec.drained_step == steps - 1) return nullptr;
         batch_operator& op = *m_operators[steps - 1];
         for (;;) {
             if (m_stop.stop_requested()) throw stopped{};
@@ -288,13 +306,26 @@ private:
             const stopwatch timing(counts);
             if (rows != nullptr) {
                 op.push(std::move(rows));
-            } else if (m_input.is_at_end()) {
+            } else if (m_input.is_at_end() && !m_is_draining) {
                 op.finish();
                 m_finished = steps;
             } else {
                 return nullptr;
             }
         }
+    }
+
+    /// Adds what the operators after `drained_step` still hold. Returns false if that is too much.
+    bool drain(std::int64_t bytes_max) {
+        m_is_draining = true;
+        bool is_drained = false;
+        while (!is_drained && m_buffered_bytes < bytes_max) {
+            batch rows = pull(m_operators.size());
+            is_drained = rows == nullptr;
+            if (!is_drained) add(std::move(rows));
+        }
+        m_is_draining = false;
+        return is_drained;
     }
 
     /// Gives each broadcast join its build side.
@@ -325,6 +356,7 @@ private:
             if (batch rows = pull(m_operators.size())) {
                 add(std::move(rows));
                 if (m_buffered_bytes < block_bytes) continue;
+                output->is_drained = m_spec.drained_step && drain(m_buffered_bytes + block_bytes);
                 co_await flush(service, output);
                 if (streams) co_return task_output::state::has_more;
             } else if (m_input.can_fetch()) {
@@ -337,6 +369,7 @@ private:
                 co_return task_output::state::needs_input;
             }
         }
+        output->is_drained = m_spec.drained_step.has_value();
         co_await flush(service, output);
         const stopwatch timing(m_counts.back());
         if (m_writer != nullptr) {
@@ -358,7 +391,7 @@ private:
         if (to.rows_max >= 0) rows = slice_rows(rows, 0, to.rows_max - m_rows);
         if (rows->num_rows() == 0) return;
         const std::int64_t bytes = bytes_of(*rows);
-        if (to.has_digests) m_buffered_digest += digest_rows(*rows, m_rows);
+        if (to.has_digests) m_buffered_digest += digest_rows(*rows, to.first_row + m_rows);
         m_rows += rows->num_rows();
         m_counts.back().rows += rows->num_rows();
         m_counts.back().bytes += bytes;
@@ -402,7 +435,8 @@ private:
     std::vector<std::unique_ptr<batch_operator>> m_operators;
     std::size_t m_finished = 0;             // operators whose input has ended
     std::vector<operator_counts> m_counts;  // of the input, the operators and the sink, since the last output
-    std::int64_t m_skipped_by_steps = 0;    // of the records that the input lists
+    std::vector<failed_row> m_failed;       // since the last output
+    bool m_is_draining = false;
     stop_token m_stop;
 
     schema_ptr m_schema;

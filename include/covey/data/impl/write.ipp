@@ -4,8 +4,10 @@
 #include <covey/call/build.hpp>
 #include <covey/core/hash.hpp>
 #include <covey/data/detail/missing_column.hpp>
+#include <covey/data/detail/untyped_column.hpp>
 #include <covey/data/impl/actions.ipp>
 #include <covey/data/impl/iterate.ipp>
+#include <covey/data/impl/write_identity.ipp>
 #include <covey/sched/blocking.hpp>
 
 #include <arrow/util/string.h>
@@ -38,9 +40,10 @@ inline task<void> write_one_file(std::shared_ptr<execution> run, std::int64_t me
 }
 
 struct staged_paths final : partition_consumer {
-    explicit staged_paths(output_transaction* output) noexcept : to(output) {}
-    std::string new_path(std::size_t partition) override { return to->stage(partition); }
+    staged_paths(output_transaction* output, std::size_t number) noexcept : to(output), partition(number) {}
+    std::string new_path() override { return to->stage(partition); }
     output_transaction* to;
+    std::size_t partition;
 };
 
 /// A write stores its layout as "workers block engine". The first two engines left out their number.
@@ -66,23 +69,26 @@ inline bool follows_user_code(const physical_plan& what) {
 
 /// Adopts the layout of an earlier run. If its partitions are recognized by their input, it sets `run.parts`. Those of the first engines
 /// have only numbers, and are kept only if this one would compute the same.
-inline void continue_write(execution& run, output_transaction& to) {
+inline void continue_write(execution& run, output_transaction& to, bool appends) {
     constexpr int first_engine_with_names = 7;
     std::vector<std::string> fingerprints;
     for (const std::uint64_t each : run.fingerprints) fingerprints.push_back(std::to_string(each));
-    to.compare_inputs(fingerprints);
+    to.compare_inputs(fingerprints, appends ? resolved_files(run) : source_files());
     if (to.is_committed()) return;
     run_layout first_layout;
-    if (parse_layout(to.layout(), first_layout) < first_engine_with_names || !to.finished_parts()) {
-        if (to.inputs() == fingerprints.back() && !follows_user_code(run.what)) {
+    const int first_engine = parse_layout(to.layout(), first_layout);
+    if (first_engine < first_engine_with_names || !to.finished_parts()) {
+        if (to.inputs() == fingerprints[7] && !follows_user_code(run.what)) {
             run.layout = first_layout;
             return;
         }
         to.start_over();
+    } else if (first_engine < engine_version && to.finished_parts()->empty()) {
+        to.start_over();
     }
-    parse_layout(to.layout(), run.layout);
+    const int engine = parse_layout(to.layout(), run.layout);
     const std::vector<std::string> finished = to.finished_parts().value();
-    run.parts.emplace();
+    run.parts = input_parts{.irreplaceable = to.irreplaceable_parts(), .engine = engine};
     for (const std::string& text : finished) run.parts->earlier.push_back(input_part::parse(text));
 }
 
@@ -90,18 +96,50 @@ inline partition_errors errors_of(const partition_result& result) {
     partition_errors errors;
     for (const operator_counts& each : result.counts) {
         if (each.outcomes.skipped > 0) errors.skipped[each.id] = each.outcomes.skipped;
-        errors.is_total = errors.is_total || each.outcomes.has_only_failures();
+        errors.is_total = errors.is_total || (each.outcomes.has_only_failures() && result.rows == 0);
+    }
+    for (const failed_row& each : result.failed) errors.failed[each.id].push_back(each.hash);
+    return errors;
+}
+
+/// Counts a retry, without what the steps before its operator have skipped, for which the original partition has accounted. The rows that
+/// those have not given again stay failed.
+inline partition_errors record_retry(execution& run, environment& env, partition_result result, const retried_rows& only) {
+    std::vector<std::uint64_t> absent;
+    for (const failed_row& each : result.failed) {
+        if (each.id == not_counted) absent.push_back(each.hash);
+    }
+    result.skipped.clear();
+    std::erase_if(result.failed, [&only](const failed_row& each) { return each.id < only.id || each.id == not_counted; });
+    for (operator_counts& each : result.counts) {
+        if (each.id < only.id) each.outcomes.skipped = 0;
+    }
+    partition_errors errors = errors_of(result);
+    errors.is_total = errors.is_total || absent.size() == only.hashes.size();
+    if (!absent.empty()) {
+        env.log(log_level::warning, "the output lacks " + std::to_string(absent.size()) +
+                                        " rows that have failed in an earlier run, because the steps before \"" +
+                                        run.what.operators[only.id].name +
+                                        "\" have not given them again; run again, or write without `resume` to compute all rows");
+        std::ranges::copy(absent, std::back_inserter(errors.failed[only.id]));
+    }
+    if (only.is_committed) {
+        run.record_repeated(env, std::move(result));
+    } else {
+        run.record(env, result);
     }
     return errors;
 }
 
-inline task<void> write_partitions(std::shared_ptr<execution> run, output_transaction* to, bool resumes) {
+inline task<void> write_partitions(std::shared_ptr<execution> run, output_transaction* to, const output_request* request) {
     environment& env = service_host::of(co_await get_context()).calls().env();
     const auto warn = [&] {
         for (const std::string& each : to->take_warnings()) env.log(log_level::warning, each);
     };
     co_await list_inputs(run.get());
-    auto look_back = [&] { resumes ? continue_write(*run, *to) : to->set_inputs(std::to_string(run->fingerprints.back())); };
+    auto look_back = [&] {
+        request->resume ? continue_write(*run, *to, request->append) : to->set_inputs(std::to_string(run->fingerprints.back()));
+    };
     co_await blocking(look_back);
     warn();
     if (to->is_committed()) co_return;
@@ -115,19 +153,27 @@ inline task<void> write_partitions(std::shared_ptr<execution> run, output_transa
     warn();
     const std::map<std::size_t, std::int64_t> finished = to->finished();
     run->record(to->skipped_earlier());
-    staged_paths paths(to);
+    run->columns_of_models->prefer(to->pool_columns());
+    if (run->has_failed_rows()) to->note_failed_rows();
+    const std::vector<retried_rows> retries = to->retries();
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-capturing-lambda-coroutines): it outlives its calls
     const auto write = [&](std::size_t index) -> task<void> {
-        if (finished.contains(index)) co_return run->update([](run_statistics& all) { ++all.resumed_partitions; });
-        const partition_result result = co_await last->run_partition(index, &paths);
-        run->record(env, result);
+        const retried_rows* const only = index < last->partitions() ? nullptr : &retries[index - last->partitions()];
+        if (only == nullptr && finished.contains(index)) co_return run->update([](run_statistics& all) { ++all.resumed_partitions; });
+        staged_paths paths(to, only == nullptr ? index : only->partition);
+        const std::size_t original = only == nullptr ? index : only->original;
+        const partition_result result = co_await last->run_partition(original, &paths, only);
+        if (only == nullptr) run->record(env, result);
+        const partition_errors errors = only == nullptr ? errors_of(result) : record_retry(*run, env, result, *only);
         auto accept = [&] {
+            run->check_model_columns();
+            to->set_pool_columns(run->columns_of_models->in_use());
             to->set_columns(last->schema());
-            to->accept_files(index, result.files, errors_of(result));
+            to->accept_files(paths.partition, result.files, errors);
         };
         co_await blocking(accept);
     };
-    co_await last->for_partitions(0, last->partitions(), write);
+    co_await last->for_partitions(0, last->partitions() + retries.size(), write);
     if (finished.empty()) co_await last->find_columns();
     auto set_columns = [&] { to->set_columns(last->schema()); };
     co_await blocking(set_columns);
@@ -148,6 +194,8 @@ inline void identify(const execution& run, output_request& request) {
     request.earlier_fingerprints.clear();
     for (const std::string& text : run.what.explanations) request.earlier_fingerprints.push_back(std::to_string(fnv1a(text)));
     request.fingerprint = request.earlier_fingerprints.back();
+    request.shape = std::to_string(fnv1a(run.what.shape));
+    if (request.append && request.resume) request.respellings = respelled_fingerprints(run.what);
     request.layout = layout_text(run.layout);
     request.has_hidden_arguments = code.has_hidden_arguments;
     if (code.names == 0) return;
@@ -168,32 +216,53 @@ inline void commit_unless_all_failed(execution& run, output_transaction& to, con
     to.commit();
 }
 
+/// For output that needs a type where a class has returned only nulls so far. Runs the plan without writing, and returns true as soon as
+/// the class shows more.
+inline task<bool> find_types(physical_plan what, run_options options, run_history* history) {
+    const task_context& here = co_await get_context();
+    what.stages.back().output.what = sink::kind::count;
+    const auto run = std::make_shared<execution>(here, std::move(what), options, *history);
+    try {
+        co_await coordinate(run, count_partitions(run));
+    } catch (const data_error&) {
+        if (!run->should_start_again(service_host::of(here).calls().env(), *history)) throw;
+        co_return true;
+    }
+    co_return false;
+}
+
 /// Returns false if it must start again.
-inline task<bool> try_write(plan what, output_request request, run_options options, int earlier_runs) {
+inline task<bool> try_write(plan what, output_request request, run_options options, run_history* history) {
     const task_context& here = co_await get_context();
     environment& env = service_host::of(here).calls().env();
     const sink output{.what = sink::kind::file, .format = request.how};
-    auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request)), options, earlier_runs);
+    auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request)), options, *history);
     identify(*run, request);
     auto begin = [&request] { return begin_output(request); };
     const std::unique_ptr<output_transaction> to = co_await blocking(begin);
+    std::exception_ptr untyped;
     try {
-        if (to->is_single_file()) run = plan_stream(here, what, options, earlier_runs);
+        if (to->is_single_file()) run = plan_stream(here, what, options, *history);
         run->appended_columns = request.appended_columns;
         run->needs_columns = request.appended_columns.empty();
         task<void> writing = to->is_single_file() ? write_one_file(run, options.memory_mib, to.get(), &request.how)
-                                                  : coordinate(run, write_partitions(run, to.get(), request.resume));
+                                                  : coordinate(run, write_partitions(run, to.get(), &request));
         co_await std::move(writing);
         auto commit = [&] { commit_unless_all_failed(*run, *to, request.path, env); };
         co_await blocking(commit);
         co_return true;
-    } catch (const data_error&) {
+    } catch (const data_error& failure) {
+        if (!run->columns_of_models->change().empty()) to->discard_staged();
         to->abort();
-        if (!run->should_start_again(env)) throw;
+        if (run->should_start_again(env, *history)) co_return false;
+        if (dynamic_cast<const untyped_column*>(&failure) == nullptr || !run->columns_of_models->has_untyped()) throw;
+        untyped = std::current_exception();
     } catch (...) {
         to->abort();  // here, because a cancelled coroutine cannot await the blocking pool
         throw;
     }
+    const bool has_more_types = co_await find_types(run->what, options, history);
+    if (!has_more_types) std::rethrow_exception(untyped);
     co_return false;
 }
 
@@ -206,7 +275,7 @@ inline task<void> write_output(plan what, output_request request, run_options op
     if (!keys.empty()) what = make_plan(request.resume ? step::operation(cluster_step{order}) : step::operation(sort_step{order}), {what});
     try {
         bool is_written = false;
-        for (int earlier_runs = 0; !is_written; ++earlier_runs) is_written = co_await try_write(what, request, options, earlier_runs);
+        for (run_history history; !is_written;) is_written = co_await try_write(what, request, options, &history);
     } catch (const missing_column& error) {
         if (has_own_keys || !request.overwrite || std::ranges::find(keys, error.name()) == keys.end()) throw;
         throw data_error(error.where().cause +

@@ -15,9 +15,11 @@
 namespace covey::data::detail {
 
 inline bool counts_distinct(const aggregation& result) noexcept { return result.function() == aggregation::kind::count_distinct; }
+inline bool collects(const aggregation& result) noexcept { return result.function() == aggregation::kind::list; }
 
 /// Yields each batch once for every `count_distinct`, with nulls in place of the others' values. The first copy also has the values of
 /// the other results. A shuffle by the keys and the counted values then spreads even one group over all tasks.
+/// Lists get a last copy without counted values, so that the rows of each group stay together, and in order.
 class expander final : public batch_operator {
 public:
     explicit expander(aggregate_step how) : m_how(std::move(how)) {}
@@ -30,8 +32,11 @@ public:
     batch pull() override {
         const bool is_first = m_next == 0;
         while (m_next < m_how.results.size() && !counts_distinct(m_how.results[m_next])) ++m_next;
-        if (m_rows == nullptr || m_next == m_how.results.size()) return nullptr;
-        const aggregation* const counted = &m_how.results[m_next++];
+        const bool is_last = m_next == m_how.results.size();
+        if (m_rows == nullptr || m_next > m_how.results.size() || (is_last && std::ranges::none_of(m_how.results, collects)))
+            return nullptr;
+        const aggregation* const counted = is_last ? nullptr : &m_how.results[m_next];
+        ++m_next;
         const std::int64_t length = m_rows->num_rows();
         arrow::FieldVector fields;
         arrow::ArrayVector columns;
@@ -44,7 +49,9 @@ public:
         for (const aggregation& each : m_how.results) {
             add(each.name(),
                 each.function() == aggregation::kind::count_rows ? repeat(arrow::BooleanScalar(true), length) : input(each.column()),
-                counts_distinct(each) ? &each == counted : is_first);
+                counts_distinct(each) ? &each == counted
+                : collects(each)      ? is_last
+                                      : is_first);
         }
         return arrow::RecordBatch::Make(arrow::schema(std::move(fields)), length, std::move(columns));
     }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/impl/compute/accumulators.ipp>
+#include <covey/data/impl/compute/struct_entries.ipp>
 
 #include <arrow/array/concatenate.h>
 
@@ -18,11 +19,13 @@ public:
     void push(batch rows) override {
         m_index = column_index(*rows->schema(), m_how.column);
         m_lists = rows->column(m_index);
+        if (m_lists->type_id() == arrow::Type::STRUCT)
+            m_lists = struct_entries(static_cast<const arrow::StructArray&>(*m_lists), m_how.column);
         m_elements = m_lists;  // a column of nulls has no type yet
         const bool has_lists = visit_lists(*m_lists, [this](const auto& lists) { m_elements = lists.values(); });
         if (!has_lists && m_lists->type_id() != arrow::Type::NA) {
             throw data_error("cannot explode \"" + m_how.column + "\", which has the type " + m_lists->type()->ToString() +
-                             "; it needs a list or a map, such as the result of split");
+                             "; it needs a map, a struct or a list, such as the result of split");
         }
         m_others = value_of(rows->RemoveColumn(m_index));
         m_field = arrow::field(rows->column_name(m_index), m_elements->type());

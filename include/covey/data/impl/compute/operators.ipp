@@ -258,7 +258,7 @@ private:
         place.cause = std::move(cause);
         ++m_outcomes.skipped;
         if (m_skipped_rows++ == m_policy.skipped_max) throw_too_many_errors(std::move(place), m_policy.skipped_max);
-        m_origins->list_skipped(std::move(place));
+        m_origins->list_failed(hash_row(m_input, row), std::move(place), m_input->Slice(row, 1));
     }
 
     std::unique_ptr<batch_function> m_function;
@@ -299,6 +299,7 @@ struct operator_factory {
     result operator()(const permute_step& how) const { return make_permuter(how, sizes); }
     result operator()(const cluster_step& how) const { return make_clusterer(how, sizes); }
     result operator()(const explode_step& how) const { return make_exploder(how, sizes); }
+    result operator()(const pick_step& how) const { return make_picker(how); }
     result operator()(const join_step& how) const { return make_joiner(how, sizes); }
 
     size_limits sizes;

@@ -8,6 +8,7 @@
 #include <arrow/array/concatenate.h>
 #include <arrow/array/util.h>
 #include <arrow/compute/api_scalar.h>
+#include <arrow/compute/api_vector.h>
 #include <arrow/compute/cast.h>
 #include <arrow/util/decimal.h>
 #include <arrow/util/value_parsing.h>
@@ -364,7 +365,7 @@ inline array_ptr convert_uuids(const array_ptr& values, const type_ptr& type, lo
 }
 
 inline bool has_own_conversion(const arrow::DataType& type) {
-    return arrow::is_decimal(type.id()) || is_uuid(type) ||
+    return arrow::is_decimal(type.id()) || is_uuid(type) || type.id() == arrow::Type::DICTIONARY ||
            std::ranges::any_of(type.fields(), [](const auto& each) { return has_own_conversion(*each->type()); });
 }
 
@@ -373,8 +374,8 @@ inline bool has_member(const arrow::DataType& type, bool (*is_wanted)(arrow::Typ
            std::ranges::any_of(type.fields(), [&](const auto& each) { return has_member(*each->type(), is_wanted); });
 }
 
-/// Converts the members of lists and structs that are or become decimals or UUIDs, or that are parsed as integers, and leaves the rest to
-/// Arrow.
+/// Converts the members of lists and structs that are dictionaries, that are or become decimals or UUIDs, or that are parsed as integers,
+/// and leaves the rest to Arrow.
 inline array_ptr convert_members(const array_ptr& values, const arrow::DataType& type, lost_digits policy) {
     const arrow::Type::type id = values->type_id();
     const bool are_structs = id == arrow::Type::STRUCT && type.id() == id;
@@ -397,11 +398,20 @@ inline array_ptr convert_members(const array_ptr& values, const arrow::DataType&
     return arrow::MakeArray(copy);
 }
 
+/// Arrow cannot look up the entries of a dictionary of views.
+inline array_ptr decode_dictionary(const arrow::DictionaryArray& values) {
+    initialize_arrow();
+    const array_ptr entries = convert(values.dictionary(), plain_type(values.dictionary()->type()), lost_digits::refuse);
+    return value_of(arrow::compute::Take(*entries, *values.indices()));
+}
+
 COVEY_INLINE array_ptr convert(const array_ptr& values, const type_ptr& type, lost_digits policy) {
     const arrow::Type::type from = values->type_id();
     const arrow::Type::type to = type->id();
     if (values->type()->Equals(*type)) return values;
     if (from == arrow::Type::NA) return value_of(arrow::MakeArrayOfNull(type, values->length()));
+    if (from == arrow::Type::DICTIONARY)
+        return convert(decode_dictionary(static_cast<const arrow::DictionaryArray&>(*values)), type, policy);
     if (is_uuid(*values->type()) || is_uuid(*type)) return convert_uuids(values, type, policy);
     if (to == arrow::Type::DECIMAL128) {
         if (is_exact_number(*values->type())) return exact_to_decimal(values, type, policy);

@@ -2,6 +2,7 @@
 
 #include <covey/data/detail/missing_column.hpp>
 #include <covey/data/detail/types.hpp>
+#include <covey/data/detail/untyped_column.hpp>
 
 #include <arrow/array/util.h>
 #include <arrow/buffer.h>
@@ -21,6 +22,7 @@
 
 template struct covey::expose_exception<covey::data::data_error>;
 template struct covey::expose_exception<covey::data::detail::missing_column>;
+template struct covey::expose_exception<covey::data::detail::untyped_column>;
 
 namespace covey::data::detail {
 

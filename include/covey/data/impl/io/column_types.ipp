@@ -59,6 +59,10 @@ inline type_ptr parse_type(std::string_view text) {
     std::string written(text);
     std::erase(written, ' ');
     const std::string name = arrow::internal::AsciiToLower(written);
+    if (constexpr std::string_view start = "map<string,"; name.starts_with(start) && name.ends_with('>')) {
+        const type_ptr values = parse_type(written.substr(start.size(), name.size() - start.size() - 1));
+        return values == nullptr ? nullptr : arrow::map(arrow::utf8(), values);
+    }
     if (const std::size_t zone = name.find(",tz="); zone != std::string::npos && name.ends_with(']')) {
         return with_zone(parse_type(name.substr(0, zone) + "]"), written.substr(zone + 4, name.size() - zone - 5));
     }
@@ -75,8 +79,8 @@ inline arrow::FieldVector parse_column_types(std::string_view text) {
         }
         std::size_t end = equals;
         for (int depth = 0; end < text.size() && (text[end] != ',' || depth > 0); ++end) {
-            if (text[end] == '(' || text[end] == '[') ++depth;
-            if (text[end] == ')' || text[end] == ']') --depth;
+            if (text[end] == '(' || text[end] == '[' || text[end] == '<') ++depth;
+            if (text[end] == ')' || text[end] == ']' || text[end] == '>') --depth;
         }
         const std::string name = arrow::internal::TrimString(std::string(text.substr(0, equals)));
         const std::string_view type_name = text.substr(equals + 1, end - equals - 1);
@@ -98,7 +102,7 @@ COVEY_INLINE type_ptr type_named(std::string_view name, const std::string& subje
     if (type_ptr type = io::parse_type(name)) return type;
     throw data_error(subject + " has the unknown type \"" + std::string(name) +
                      "\"; use bool, int8 to int64, uint8 to uint64, float, double, decimal(P,S), string, binary, uuid, date, time, "
-                     "timestamp, timestamp[ms] or timestamp[ms,tz=Europe/Paris]");
+                     "timestamp, timestamp[ms], timestamp[ms,tz=Europe/Paris] or map<string,TYPE>");
 }
 
 COVEY_INLINE type_ptr merged_type(const type_ptr& left, const type_ptr& right) {

@@ -1,7 +1,7 @@
 // How staged files become a version of a Delta table: they get names of their own, and a commit in the log adds them.
 #pragma once
 
-#include <covey/data/impl/io/delta.ipp>
+#include <covey/data/impl/io/delta_history.ipp>
 #include <covey/data/impl/io/delta_partitions.ipp>
 #include <covey/data/impl/io/delta_rows.ipp>
 #include <covey/data/impl/io/destination.ipp>
@@ -97,6 +97,10 @@ public:
     std::optional<manifest> committed() const override { return find_commit({}); }
     std::optional<manifest> published(const std::string& id) const override { return find_commit(id); }
 
+    output_changes changes_since(const std::string& id, const std::vector<std::string>& keys) const override {
+        return delta_changes(target(), id, keys);
+    }
+
     void check_writable() override {
         if (target().info().IsFile()) fail(target().path, "a Delta table is a folder, but this is a file; choose another path");
         const writable_table table(target());
@@ -172,10 +176,9 @@ private:
 
     /// Searches the latest commits for the write with this id, or for any write of covey's if it is empty.
     std::optional<manifest> find_commit(const std::string& id) const {
-        constexpr int commits_max = 1000;
         const delta_log log(target() / delta_log_name);
-        int read = 0;
-        for (auto commit = log.commits.rbegin(); commit != log.commits.rend() && read < commits_max; ++commit, ++read) {
+        std::size_t read = 0;
+        for (auto commit = log.commits.rbegin(); commit != log.commits.rend() && read < delta_commits_max; ++commit, ++read) {
             const std::string text = location_of(commit->second).read();
             const nlohmann::json first = nlohmann::json::parse(text.substr(0, text.find('\n')), nullptr, false);
             const nlohmann::json& write = json_member(json_member(first, "commitInfo"), "coveyWrite");

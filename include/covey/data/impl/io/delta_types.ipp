@@ -1,6 +1,7 @@
 // Delta Lake's types and their serialization.
 #pragma once
 
+#include <covey/data/detail/untyped_column.hpp>
 #include <covey/data/impl/io/column_mapping.ipp>
 #include <covey/data/impl/io/column_types.ipp>
 
@@ -119,8 +120,10 @@ inline type_ptr nearest_delta_type(const type_ptr& type, const std::string& colu
         scale_of(*type) <= precision_of(*type)) {
         return arrow::decimal128(precision_of(*type), scale_of(*type));
     }
-    throw data_error("cannot write column " + in_quotes(column) + " to Delta Lake, which lacks the type " + type->ToString() +
-                     "; cast it or drop it");
+    const std::string cause =
+        "cannot write column " + in_quotes(column) + " to Delta Lake, which lacks the type " + type->ToString() + "; cast it or drop it";
+    if (id == arrow::Type::NA) throw untyped_column(cause);
+    throw data_error(cause);
 }
 
 /// The inverse of `delta_type`, for a result of `nearest_delta_type`.

@@ -60,6 +60,12 @@ private:
     std::set<std::string> m_folders;
 };
 
+/// How an output differs from what a write has left.
+struct output_changes {
+    bool has_lost_rows = false;
+    bool has_other_rows = false;
+};
+
 /// The final place of a write, and its staging folder.
 class destination {
 public:
@@ -93,6 +99,22 @@ public:
     virtual std::optional<manifest> committed() const { return m_single_file ? std::nullopt : find_manifest(m_target); }
 
     virtual std::vector<std::string> receipts() const { return committed().value_or(manifest{}).receipts; }
+
+    /// Compares the output with the last commit of a write, which has this id or a receipt that starts with one of the keys.
+    virtual output_changes changes_since(const std::string& /*id*/, const std::vector<std::string>& /*keys*/) const {
+        const std::optional<manifest> last = committed();
+        if (!last) return {};
+        std::map<std::string, arrow::fs::FileInfo> found = entries(!last->write.partition_by.empty());
+        output_changes changes;
+        for (const partition_file& file : last->files) {
+            const auto entry = found.extract(file.name);
+            changes.has_lost_rows = changes.has_lost_rows || entry.empty() || entry.mapped().size() != file.bytes;
+        }
+        changes.has_other_rows = std::ranges::any_of(found, [this](const auto& each) {
+            return each.second.IsFile() && !is_hidden(base_name(each.first)) && format_of(each.first) == m_how.format;
+        });
+        return changes;
+    }
 
     /// Returns true if there is output from any writer.
     bool has_output() const { return m_single_file ? m_target.exists() : !entries(false).empty(); }

@@ -9,6 +9,7 @@
 #include <nlohmann/json.hpp>
 
 #include <deque>
+#include <map>
 #include <span>
 #include <unordered_set>
 
@@ -16,6 +17,8 @@ namespace covey::data::detail::io {
 
 /// Objects with more distinct keys are a map if each has few of them, and their values have one type.
 inline constexpr std::size_t sparse_keys_max = 1000;
+/// The same, whatever types their values have.
+inline constexpr std::size_t mixed_keys_max = 5000;
 /// With more, they are a map in any case.
 inline constexpr std::size_t struct_keys_max = 10'000;
 
@@ -59,6 +62,19 @@ inline type_ptr json_map_of(const arrow::FieldVector& members, bool always) {
     return arrow::map(arrow::utf8(), common);
 }
 
+/// Returns the map for members that may disagree. Those of the most common kind decide, and the others are left to the reader.
+inline type_ptr json_map_of_most(arrow::FieldVector members) {
+    const auto kind_of = [](const auto& each) { return is_number(*each->type()) ? arrow::Type::DOUBLE : each->type()->id(); };
+    std::map<arrow::Type::type, std::size_t> counts;
+    arrow::Type::type most = arrow::Type::NA;
+    for (const auto& each : members) {
+        if (kind_of(each) != arrow::Type::NA && ++counts[kind_of(each)] > counts[most]) most = kind_of(each);
+    }
+    const auto first = std::ranges::find(members, most, kind_of);
+    if (first != members.end()) members.insert(members.begin(), std::shared_ptr(*first));
+    return json_map_of(members, true);
+}
+
 inline type_ptr merged_json_structs(const arrow::StructType& left, const arrow::StructType& right) {
     arrow::FieldVector fields = left.fields();
     for (const auto& field : right.fields()) {
@@ -69,8 +85,8 @@ inline type_ptr merged_json_structs(const arrow::StructType& left, const arrow::
     }
     const std::size_t fewer = std::min(left.fields().size(), right.fields().size());
     const bool keeps_growing = fields.size() > std::max({left.fields().size(), right.fields().size(), sparse_keys_max, 8 * fewer});
-    const bool is_too_wide = fields.size() > struct_keys_max;
-    const type_ptr map = keeps_growing || is_too_wide ? json_map_of(fields, is_too_wide) : nullptr;
+    if (fields.size() > (keeps_growing ? mixed_keys_max : struct_keys_max)) return json_map_of_most(std::move(fields));
+    const type_ptr map = keeps_growing ? json_map_of(fields, false) : nullptr;
     return map != nullptr ? map : arrow::struct_(fields);
 }
 
@@ -88,7 +104,7 @@ inline type_ptr merged_json_type(const type_ptr& left, const type_ptr& right) {
     for (const type_ptr& side : {left, right}) {
         const bool is_empty = side->id() == arrow::Type::NA || side->Equals(*arrow::list(arrow::null()));
         if (const type_ptr values = entry_value_type(*side)) {
-            members.push_back(arrow::field("", values));
+            members.insert(left->id() == arrow::Type::STRUCT ? members.begin() : members.end(), arrow::field("", values));
         } else if (side->id() == arrow::Type::STRUCT) {
             members.insert(members.end(), side->fields().begin(), side->fields().end());
         } else if (!is_empty) {

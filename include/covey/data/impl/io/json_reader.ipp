@@ -210,8 +210,10 @@ private:
         for (const std::string_view name : arrow::internal::SplitString(path, '/'))
             field.append(field.empty() || name == "[]" ? "" : ".").append(name);
         if (message.ends_with("twice")) return "the field " + in_quotes(field) + " occurs twice in one object; remove or rename one";
+        const std::string column = path.substr(0, path.find('/'));
         return "the type of the field " + in_quotes(field) + message.substr(end + 1) + "; give it one type, or declare " +
-               in_quotes(path.substr(0, path.find('/')) + "=string") + " in column_types to read it as JSON text";
+               in_quotes(column + "=string") + (path == column + "/[]/value" ? " or " + in_quotes(column + "=map<string,string>") : "") +
+               " in column_types to read it as JSON text";
     }
 
     std::string explain(std::span<const text_line> record, const arrow::Status& status) const {

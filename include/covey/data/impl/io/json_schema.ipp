@@ -2,7 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/types.hpp>
-#include <covey/data/impl/io/json_maps.ipp>
+#include <covey/data/impl/io/json_votes.ipp>
 #include <covey/data/impl/io/text_reader.ipp>
 
 #include <arrow/json/parser.h>
@@ -94,7 +94,7 @@ inline type_ptr json_type(const arrow::Field& field, const arrow::Array& parsed,
                 fields.push_back(arrow::field(
                     member.name(), json_type(member, *arrow::MakeArray(parsed.data()->child_data[static_cast<std::size_t>(i)]))));
             }
-            return fields.size() > struct_keys_max && !is_row ? json_map_of(fields, true) : arrow::struct_(fields);
+            return fields.size() > struct_keys_max && !is_row ? json_map_of_most(fields) : arrow::struct_(fields);
         }
         default: return parsed.type();
     }
@@ -110,47 +110,50 @@ inline schema_ptr json_columns(std::span<const text_line> records) {
     return arrow::schema(json_type(arrow::Field("", parsed->type()), *parsed, true)->fields());
 }
 
-/// Adds columns to `columns`. A type that disagrees with an earlier one is left to the reader.
-inline void merge_json_columns(const arrow::Schema& found, schema_ptr& columns) {
+/// Adds columns to `columns`. Returns false if a type disagrees with an earlier one, which stays.
+inline bool merge_json_columns(const arrow::Schema& found, schema_ptr& columns) {
     arrow::FieldVector fields = columns->fields();
+    bool agrees = true;
     for (const auto& field : found.fields()) {
         const int index = columns->GetFieldIndex(field->name());
         if (index < 0) {
             fields.push_back(field);
         } else if (const type_ptr merged = merged_json_type(columns->field(index)->type(), field->type())) {
             fields[static_cast<std::size_t>(index)] = field->WithType(merged);
+        } else {
+            agrees = false;
         }
     }
     columns = arrow::schema(std::move(fields));
+    return agrees;
 }
 
-/// Adds the columns of the records to `columns`. Records that are malformed are left to the reader.
-inline void infer_json(std::span<const text_line> records, schema_ptr& columns) {
-    if (const schema_ptr found = json_columns(records)) {
-        merge_json_columns(*found, columns);
-    } else if (records.size() > 1) {
-        infer_json(records.first(records.size() / 2), columns);
-        infer_json(records.subspan(records.size() / 2), columns);
-    }
+/// The same for the columns of the records. Those that are malformed are left to the reader.
+inline bool infer_json(std::span<const text_line> records, schema_ptr& columns) {
+    if (const schema_ptr found = json_columns(records)) return merge_json_columns(*found, columns);
+    if (records.size() <= 1) return true;
+    const bool first_agrees = infer_json(records.first(records.size() / 2), columns);
+    return infer_json(records.subspan(records.size() / 2), columns) && first_agrees;
 }
 
 /// As infer_json, in time that is proportional to the text however many keys it has. `declared` is null, or has the only columns in use.
-inline void infer_json_with_maps(std::span<text_line> records, const schema_ptr& declared, schema_ptr& columns) {
+inline bool infer_json_with_maps(std::span<text_line> records, const schema_ptr& declared, schema_ptr& columns) {
     constexpr int sparse_columns_max = 5000;
     json_map_rewriter rewriter;
+    bool agrees = true;
     for (std::size_t pieces = 0; !records.empty();) {
         rewriter.apply(columns->fields(), records);
-        if (!has_sparse_keys(records)) return infer_json(records, columns);
+        if (!has_sparse_keys(records)) return infer_json(records, columns) && agrees;
         // Small pieces show which objects keep gaining keys.
         const int maps = count_maps(columns->fields());
         for (bool has_new_map = false; !records.empty() && !has_new_map; has_new_map = count_maps(columns->fields()) > maps) {
             const std::size_t count = std::min(1 + pieces++ / 64, records.size());
             schema_ptr found = arrow::schema(arrow::FieldVector{});
-            infer_json(records.first(count), found);
+            agrees = infer_json(records.first(count), found) && agrees;
             records = records.subspan(count);
             arrow::FieldVector fields = found->fields();
             if (declared != nullptr) std::erase_if(fields, [&](const auto& each) { return find_column(*declared, each->name()) < 0; });
-            merge_json_columns(arrow::Schema(fields), columns);
+            agrees = merge_json_columns(arrow::Schema(fields), columns) && agrees;
             if (columns->num_fields() > std::max(sparse_columns_max, 16 * found->num_fields()) && declared == nullptr) {
                 throw data_error("the records keep having new fields, such as " + in_quotes(columns->fields().back()->name()) +
                                  ", so their names are data and not columns; put each record in a field, as `jq -c '{record: .}'` "
@@ -158,6 +161,7 @@ inline void infer_json_with_maps(std::span<text_line> records, const schema_ptr&
             }
         }
     }
+    return agrees;
 }
 
 /// Returns a record with its long strings emptied, which has the same types.
@@ -174,12 +178,15 @@ inline std::string without_long_strings(std::string_view line) {
     return text.append(line, copied);
 }
 
-/// Turns the values of the columns that the user has declared as text into JSON strings, whatever they are.
+/// Turns the values of the columns and maps that the user has declared as text into JSON strings, whatever they are.
 class json_quoter {
 public:
     explicit json_quoter(const source& from) {
         arrow::FieldVector fields = declared_types(from)->fields();
-        std::erase_if(fields, [](const auto& field) { return !arrow::is_string(field->type()->id()); });
+        std::erase_if(fields, [](const auto& field) {
+            const arrow::DataType& type = *field->type();
+            return !arrow::is_string(type.id() == arrow::Type::MAP ? entry_value_type(type)->id() : type.id());
+        });
         m_columns = arrow::schema(std::move(fields));
     }
 
@@ -188,25 +195,35 @@ public:
         m_changed.clear();
         if (m_columns->num_fields() == 0) return;
         for (text_line& record : records) {
-            std::string text = quoted(record.text);
+            std::string text = quoted(record.text, false);
             if (!text.empty()) record.text = m_changed.emplace_back(std::move(text));
         }
     }
 
 private:
-    /// The name is as the line has it, perhaps with escapes.
-    bool is_text_column(std::string_view name) const {
-        if (name.find('\\') == std::string_view::npos) return find_column(*m_columns, name) >= 0;
+    /// Returns the index of a declared column, or -1. The name is as the line has it, perhaps with escapes.
+    int column_named(std::string_view name) const {
+        if (name.find('\\') == std::string_view::npos) return find_column(*m_columns, name);
         const nlohmann::json plain = nlohmann::json::parse('"' + std::string(name) + '"', nullptr, false);
-        return plain.is_string() && find_column(*m_columns, plain.get_ref<const std::string&>()) >= 0;
+        return plain.is_string() ? find_column(*m_columns, plain.get_ref<const std::string&>()) : -1;
+    }
+
+    /// Returns what replaces the value of a member, or an empty string.
+    std::string replacement(std::string_view name, std::string_view value, bool is_entry) const {
+        if (value.starts_with('"') || value == "null") return {};
+        const int index = is_entry ? 0 : column_named(name);
+        if (index < 0) return {};
+        if (!is_entry && m_columns->field(index)->type()->id() == arrow::Type::MAP)
+            return value.starts_with('{') ? quoted(value, true) : "";
+        return is_value(value) ? nlohmann::json(value).dump() : "";
     }
 
     static bool is_value(std::string_view text) {
         return text == "NaN" || text == "Infinity" || text == "-Infinity" || nlohmann::json::accept(text);
     }
 
-    /// Returns an empty string if nothing changes.
-    std::string quoted(std::string_view line) const {
+    /// Takes a record or the object of a map. Returns an empty string if nothing changes.
+    std::string quoted(std::string_view line, bool is_map) const {
         std::string text;
         std::size_t copied = 0;
         std::size_t value = 0;  // where the value of the current member begins, once its colon is seen
@@ -222,8 +239,8 @@ private:
                 value = std::min(line.find_first_not_of(" \t\r", i + 1), line.size());
             } else if (depth == 1 && (c == ',' || c == '}') && value != 0) {
                 const std::string_view given = line.substr(value, line.find_last_not_of(" \t\r", i - 1) + 1 - value);
-                if (!given.starts_with('"') && given != "null" && is_text_column(name) && is_value(given)) {
-                    text.append(line, copied, value - copied) += nlohmann::json(given).dump();
+                if (const std::string changed = replacement(name, given, is_map); !changed.empty()) {
+                    text.append(line, copied, value - copied) += changed;
                     copied = value + given.size();
                 }
                 value = 0;
@@ -238,12 +255,13 @@ private:
     std::deque<std::string> m_changed;
 };
 
-/// Returns the columns of the records in the first `bytes` of a split, not counting those before the first column.
-inline schema_ptr infer_json_split(const source& from, const split& part, std::int64_t bytes) {
+/// Calls `take` with the well-formed records in the first `bytes` of a split, not counting those for which it returns false.
+template <class Take>
+void visit_json_records(const source& from, const split& part, std::int64_t bytes, Take take) {
     line_reader reader(part);
     json_quoter quoter(from);
-    const schema_ptr declared = from.row_schema.empty() ? nullptr : declared_types(from);
-    schema_ptr columns = arrow::schema(arrow::FieldVector{});
+    arrow::FieldVector maps = declared_types(from)->fields();
+    std::erase_if(maps, [](const auto& field) { return field->type()->id() != arrow::Type::MAP; });
     while (bytes > 0) {
         const std::vector<text_line> lines = reader.next(std::min(bytes, json_sample_bytes));
         if (lines.empty()) break;
@@ -254,10 +272,46 @@ inline schema_ptr infer_json_split(const source& from, const split& part, std::i
             if (std::ssize(record.text) > json_sample_bytes) record.text = shortened.emplace_back(without_long_strings(record.text));
         }
         quoter.apply(records);
-        infer_json_with_maps(records, declared, columns);
-        if (columns->num_fields() > 0) bytes -= lines.back().text.end() - lines.front().text.begin() + 1;
+        json_map_rewriter rewriter;
+        rewriter.apply(maps, records);
+        if (take(records)) bytes -= lines.back().text.end() - lines.front().text.begin() + 1;
     }
-    return columns;
+}
+
+/// Gives the columns whose types disagree with those of `others` the type that they have there.
+inline schema_ptr with_types_of(const arrow::Schema& columns, const arrow::Schema& others) {
+    arrow::FieldVector fields = columns.fields();
+    for (auto& field : fields) {
+        const auto other = others.GetFieldByName(field->name());
+        if (other != nullptr && merged_json_type(field->type(), other->type()) == nullptr) field = other;
+    }
+    return arrow::schema(std::move(fields));
+}
+
+/// Returns the columns of the records in the first `bytes` of a split, not counting those before the first column. Where the records
+/// disagree, it reads them again to find the majority.
+inline schema_ptr infer_json_split(const source& from, const split& part, std::int64_t bytes) {
+    const schema_ptr declared = from.row_schema.empty() ? nullptr : declared_types(from);
+    schema_ptr columns = arrow::schema(arrow::FieldVector{});
+    bool agrees = true;
+    visit_json_records(from, part, bytes, [&](std::vector<text_line>& records) {
+        agrees = infer_json_with_maps(records, declared, columns) && agrees;
+        return columns->num_fields() > 0;
+    });
+    if (agrees) return columns;
+    json_votes votes;
+    visit_json_records(from, part, bytes, [&votes](const std::vector<text_line>& records) {
+        for (const text_line& each : records) votes.add(each.text);
+        return !records.empty();
+    });
+    schema_ptr of_most = arrow::schema(arrow::FieldVector{});
+    visit_json_records(from, part, bytes, [&](std::vector<text_line>& records) {
+        const bool has_records = !records.empty();
+        std::erase_if(records, [&votes](const text_line& each) { return votes.is_outvoted(each.text); });
+        infer_json_with_maps(records, declared, of_most);
+        return has_records;
+    });
+    return with_types_of(*columns, *of_most);
 }
 
 /// The details of each split are the line terminator and the saved schema of the sample.
@@ -305,16 +359,25 @@ COVEY_INLINE std::string infer_json_chunk(const source& from, const split& chunk
     }
 }
 
-COVEY_INLINE std::string merge_json_chunks(const std::vector<std::string>& schemas) {
+COVEY_INLINE std::string merge_json_chunks(const source& from, const std::vector<split>& chunks, const std::vector<std::string>& schemas) {
     schema_ptr columns;
+    bool agrees = true;
     for (const std::string& saved : schemas) {
         if (columns == nullptr) {
             columns = load_schema(saved);
         } else if (!saved.empty()) {
-            io::merge_json_columns(*load_schema(saved), columns);
+            agrees = io::merge_json_columns(*load_schema(saved), columns) && agrees;
         }
     }
-    return save_schema(columns);
+    if (agrees) return save_schema(columns);
+    split whole = chunks.front();
+    whole.end = chunks.back().end;
+    const schema_ptr of_most = load_schema(infer_json_chunk(from, whole));
+    return save_schema(of_most == nullptr ? columns : io::with_types_of(*columns, *of_most));
+}
+
+COVEY_INLINE std::string correct_json_sample(const std::string& sample, const std::string& whole) {
+    return save_schema(io::with_types_of(*load_schema(sample), *load_schema(whole)));
 }
 
 COVEY_INLINE void set_json_columns(split& part, const std::string& schema) { part.details.replace(1, std::string::npos, schema); }

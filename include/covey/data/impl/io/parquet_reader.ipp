@@ -1,4 +1,4 @@
-// Reading Parquet. A split is a range of row groups.
+// Reading Parquet. A split is a range of row groups, or some rows of one.
 #pragma once
 
 #include <covey/data/detail/columns.hpp>
@@ -165,7 +165,11 @@ inline file_layout inspect_parquet(const input_file& file, std::int64_t split_by
 class parquet_reader final : public file_reader {
 public:
     parquet_reader(const split& part, file_request request)
-        : m_part(part), m_request(std::move(request)), m_next_group(part.begin), m_next_row(part.first_row), m_run_end(part.first_row) {
+        : m_part(part),
+          m_request(std::move(request)),
+          m_next_group(part.begin),
+          m_next_row(part.first_row - part.leading_rows.value_or(0)),
+          m_run_end(m_next_row) {
         if (part.file.deleted) m_deleted.emplace(part.file, part.first_row, part.rows);
         const int columns = m_request.columns->num_fields();
         if (columns == 0) {
@@ -199,7 +203,7 @@ public:
             return asked != nullptr && asked->type()->Equals(*field->type());
         };
         const bool tests =
-            m_request.tests != nullptr && !m_deleted && part.details.empty() && std::ranges::all_of(m_schema->fields(), is_final);
+            m_request.tests != nullptr && !omits_rows() && part.details.empty() && std::ranges::all_of(m_schema->fields(), is_final);
         m_selective.emplace(tests ? std::span<const row_test>(m_request.tests->all) : std::span<const row_test>(), m_schema);
     }
 
@@ -208,7 +212,7 @@ public:
             const std::int64_t count = std::min(m_part.first_row + m_part.rows - m_next_row, batch_rows_max);
             return count > 0 ? advance(rows_without_columns(count)) : nullptr;
         }
-        while (m_next_row < m_run_end || m_next_group < m_part.end) {
+        while ((m_next_row < m_run_end || m_next_group < m_part.end) && !is_past_cut()) {
             try {
                 if (m_next_row >= m_run_end) start_run();
                 const batch rows = m_flat.empty() ? value_of(m_batches->Next()) : read_flat();
@@ -228,12 +232,15 @@ public:
     }
 
     std::string position(std::int64_t row) const override {
-        if (m_deleted) row = m_kept_rows.at(static_cast<std::size_t>(row));
+        if (omits_rows()) row = m_kept_rows.at(static_cast<std::size_t>(row));
         if (!m_flat.empty()) row = m_selective->origin_of(row);
         return "row " + std::to_string(m_batch_row + row + 1);
     }
 
 private:
+    bool omits_rows() const noexcept { return m_deleted || m_part.leading_rows; }
+    bool is_past_cut() const noexcept { return m_part.leading_rows && m_next_row >= m_part.first_row + m_part.rows; }
+
     void add_leaves(const parquet::arrow::SchemaField& column) {
         if (column.is_leaf()) m_leaves.push_back(column.column_index);
         if (!arrow::is_primitive(column.field->type()->id())) m_has_variable_size = true;
@@ -261,14 +268,17 @@ private:
         return arrow::RecordBatch::Make(m_schema, rows.num_rows(), std::move(columns));
     }
 
-    /// Returns the rows that are not deleted.
+    /// Returns the rows that belong to the split, and are not deleted.
     batch advance(batch rows) {
         m_batch_row = std::exchange(m_next_row, m_next_row + rows->num_rows() + std::exchange(m_failed_rows, 0));
-        if (!m_deleted) return rows;
+        if (!omits_rows()) return rows;
         m_kept_rows.clear();
+        if (m_next_row <= m_part.first_row) return rows->Slice(0, 0);
         std::string keep;
         for (std::int64_t row = 0; row < rows->num_rows(); ++row) {
-            keep.push_back(m_deleted->contains(m_batch_row + row) ? '\0' : '\1');
+            const std::int64_t number = m_batch_row + row;
+            const bool is_own = number >= m_part.first_row && number < m_part.first_row + m_part.rows;
+            keep.push_back(is_own && !(m_deleted && m_deleted->contains(number)) ? '\1' : '\0');
             if (keep.back() != 0) m_kept_rows.push_back(row);
         }
         return rows->num_columns() == 0 ? rows_without_columns(std::ssize(m_kept_rows)) : filter_rows(rows, keep);
@@ -330,7 +340,7 @@ private:
     std::int64_t m_batch_rows = 1;
     schema_ptr m_schema;  // the columns that are read, by the table's names
     std::optional<deleted_rows> m_deleted;
-    std::vector<std::int64_t> m_kept_rows;  // of the last batch, if some rows are deleted
+    std::vector<std::int64_t> m_kept_rows;  // of the last batch, if it omits some
     bool m_has_variable_size = false;
     std::int64_t m_next_group;
     std::int64_t m_next_row;

@@ -1,9 +1,14 @@
 // Receipts: what resumable writes have committed. They stay with the output, in a folder's manifest or as the transaction ids of a Delta
 // table, which its checkpoints keep. A later run of the same write finds them even after other writes.
 //   covey PLAN by PROGRAM FUNCTIONS ORIGIN    a program that has appended with this plan and these arguments
-//   covey WRITE inputs FINGERPRINT            all input of one run; WRITE covers PLAN and ORIGIN
-//   covey WRITE layout TEXT
+//   covey SHAPE plan PLAN                     a plan that has appended; SHAPE is the same for any paths of its sources
+//   covey WRITE files SOURCE HASHES           files that it has read; WRITE covers PLAN and ORIGIN
+//   covey WRITE inputs FINGERPRINT            all input of one run, unless it has rows left that can be tried again
+//   covey WRITE open                          a run has left such rows
+//   covey WRITE gaps FINGERPRINT              that run lacks rows that cannot be tried again
+//   covey WRITE layout TEXT                   the partitions of this write read files, and have receipts
 //   covey WRITE part NUMBER NAME              a partition of one run, and its input
+//   covey WRITE failed PART OPERATOR HASHES   its rows that have failed; PART covers NUMBER and NAME
 #pragma once
 
 #include <covey/core/hash.hpp>
@@ -18,32 +23,125 @@ namespace covey::data::detail::io {
 
 inline constexpr std::string_view receipt_start = "covey ";
 
+/// A partition that a commit has finished.
+struct part_receipt {
+    std::string name{};
+    failed_hashes failed{};
+};
+
 /// The receipts of one write. No I/O.
 class receipt_book {
 public:
     /// `fingerprints` are those of the plan by each engine.
     receipt_book(const std::vector<std::string>& all, const std::vector<std::string>& fingerprints, code_identity code)
         : m_all(all.begin(), all.end()), m_code(std::move(code)) {
-        for (const std::string& each : fingerprints) m_plans.push_back(fnv1a(each + " " + m_code.arguments));
+        for (const std::string& each : fingerprints) m_plans.push_back(with_arguments(each));
     }
 
     /// Selects the receipts of a write and of those that have extended it.
     void set_origin(std::string origin) {
         m_origin = std::move(origin);
-        const auto has_receipts = [this](std::uint64_t plan) { return !values_after(write_key(plan) + "inputs ").empty(); };
-        const auto found = std::find_if(m_plans.rbegin(), m_plans.rend(), has_receipts);
+        const auto is_used = [this](std::uint64_t plan) { return has_any(write_key(plan, m_origin)); };
+        const auto found = std::find_if(m_plans.rbegin(), m_plans.rend(), is_used);
         m_plan = found == m_plans.rend() ? m_plans.back() : *found;
+        m_keys = {write_key(m_plan, m_origin)};
     }
 
-    /// The same for an append, which is known by its functions. Their names may change with the program, so a new program continues an
-    /// earlier one's append. Returns the code of a program that has added to it, another than this one if possible.
-    code_identity find_append() {
-        struct appender {
-            code_identity code;
-            std::string origin;
-        };
+    /// The same for an append. It also selects the appends that differ only in their paths, and have read a file of each of its sources.
+    /// Returns the code of a program that has added to those, another than this one if possible.
+    code_identity find_append(const output_request& request, source_files files) {
+        appender found = find_appender({m_plans.begin(), m_plans.end()});
+        set_origin(found.origin);
+        m_files = std::move(files);
+        for (std::vector<std::uint64_t>& each : m_files) std::ranges::sort(each);
+        if (request.shape.empty() || m_files.empty()) return found.code;
+        m_shape_key = key_of(with_arguments("shape " + request.shape));
+        std::set<std::uint64_t> respelled;  // earlier releases have not recorded the files
+        for (const std::string& each : request.respellings) respelled.insert(with_arguments(each));
+        std::set<std::uint64_t> others = respelled;
+        for (const std::string& each : values_after(m_shape_key + "plan ")) others.insert(util::from_hex(each).value_or(0));
+        for (const std::uint64_t plan : m_plans) others.erase(plan);
+        for (const std::uint64_t plan : others) {
+            const appender other = find_appender({plan});
+            const std::string key = write_key(plan, other.origin);
+            if (!has_any(key) || !(respelled.contains(plan) || shares_files(key))) continue;
+            m_keys.push_back(key);
+            if (other.code.program != m_code.program) found.code = other.code;
+        }
+        return found.code;
+    }
+
+    const std::string& origin() const noexcept { return m_origin; }
+    /// Returns how the selected receipts start.
+    const std::vector<std::string>& keys() const noexcept { return m_keys; }
+    bool has_other_paths() const noexcept { return m_keys.size() > 1; }
+    std::vector<std::string> inputs() const { return selected("inputs "); }
+    std::vector<std::string> gaps() const { return selected("gaps "); }
+    std::vector<std::string> layouts() const { return selected("layout "); }
+
+    /// Returns the number of each committed partition in its run, by its name.
+    std::multimap<std::string, std::size_t> parts() const {
+        std::multimap<std::string, std::size_t> found;
+        for (const std::string& text : selected("part ")) {
+            std::size_t number = 0;
+            std::istringstream(text) >> number;
+            found.emplace(text.substr(text.find(' ') + 1), number);
+        }
+        return found;
+    }
+
+    failed_hashes failed_in(std::size_t number, const std::string& name) const {
+        failed_hashes found;
+        for (const std::string& text : selected(failed_start(number, name))) {
+            std::uint32_t id = 0;
+            std::istringstream(text) >> id;
+            found[id] = parse_hashes(std::string_view(text).substr(text.find(' ') + 1));
+        }
+        return found;
+    }
+
+    /// Returns the receipts of a commit with these partitions, or with nothing if they read no files. With `keeps_old`, those that the
+    /// output has are left out.
+    std::vector<std::string> issue(const write_identity& write, const std::optional<std::map<std::size_t, part_receipt>>& parts,
+                                   bool appends, bool keeps_old) const {
+        const std::string& key = m_keys.front();
+        std::vector<std::string> made;
+        made.push_back(key + (write.has_gaps && parts ? "open" : "inputs " + write.inputs.value_or("")));
+        if (write.has_gaps && !parts) made.push_back(key + "gaps " + write.inputs.value_or(""));
+        if (appends && !m_code.program.empty())
+            made.push_back(key_of(m_plan) + "by " + m_code.program + " " + m_code.functions + " " + m_origin);
+        if (!m_shape_key.empty()) add_files(made);
+        if (parts) {
+            made.push_back(key + "layout " + write.layout);
+            for (const auto& [number, part] : *parts) {
+                made.push_back(key + "part " + std::to_string(number).append(" ").append(part.name));
+                for (const auto& [id, hashes] : part.failed)
+                    made.push_back(key +
+                                   failed_start(number, part.name).append(std::to_string(id)).append(" ").append(hashes_text(hashes)));
+            }
+        }
+        if (keeps_old) std::erase_if(made, [this](const std::string& each) { return m_all.contains(each); });
+        return made;
+    }
+
+private:
+    struct appender {
+        code_identity code;
+        std::string origin;
+    };
+
+    static std::string key_of(std::uint64_t hash) { return std::string(receipt_start) + util::to_hex(hash) + " "; }
+    static std::string write_key(std::uint64_t plan, const std::string& origin) { return key_of(hash_combine(plan, fnv1a(origin))); }
+    static std::string files_start(std::size_t source) { return "files " + std::to_string(source) + " "; }
+    static std::string failed_start(std::size_t number, const std::string& name) {
+        return "failed " + util::to_hex(hash_combine(number, fnv1a(name))) + " ";
+    }
+    std::uint64_t with_arguments(const std::string& fingerprint) const { return fnv1a(fingerprint + " " + m_code.arguments); }
+
+    /// An append is known by its functions. Their names may change with the program, so a new program continues an earlier one's append.
+    appender find_appender(const std::set<std::uint64_t>& plans) const {
         std::vector<appender> all;
-        for (const std::uint64_t plan : std::set<std::uint64_t>(m_plans.begin(), m_plans.end())) {
+        for (const std::uint64_t plan : plans) {
             for (const std::string& text : values_after(key_of(plan) + "by ")) {
                 appender& added = all.emplace_back(appender{m_code, {}});
                 std::istringstream(text) >> added.code.program >> added.code.functions >> added.origin;
@@ -52,43 +150,57 @@ public:
         auto same = std::ranges::find_if(all, [this](const appender& each) { return each.code.functions == m_code.functions; });
         const bool is_known = std::ranges::any_of(all, [this](const appender& each) { return each.code.program == m_code.program; });
         if (same == all.end() && !is_known) same = all.begin();
-        set_origin(same == all.end() ? m_code.functions : same->origin);
-        const auto other = std::ranges::find_if(
-            all, [this](const appender& each) { return each.origin == m_origin && each.code.program != m_code.program; });
-        return other == all.end() ? m_code : other->code;
+        const std::string origin = same == all.end() ? m_code.functions : same->origin;
+        const auto other =
+            std::ranges::find_if(all, [&](const appender& each) { return each.origin == origin && each.code.program != m_code.program; });
+        return {other == all.end() ? m_code : other->code, origin};
     }
 
-    const std::string& origin() const noexcept { return m_origin; }
-    std::vector<std::string> inputs() const { return values_after(write_key(m_plan) + "inputs "); }
-    std::vector<std::string> layouts() const { return values_after(write_key(m_plan) + "layout "); }
-
-    /// Returns the number of each committed partition in its run, by its name.
-    std::multimap<std::string, std::size_t> parts() const {
-        std::multimap<std::string, std::size_t> found;
-        for (const std::string& text : values_after(write_key(m_plan) + "part ")) {
-            std::size_t number = 0;
-            std::istringstream(text) >> number;
-            found.emplace(text.substr(text.find(' ') + 1), number);
+    std::set<std::uint64_t> files_of(const std::string& key, std::size_t source) const {
+        std::set<std::uint64_t> found;
+        for (const std::string& text : values_after(key + files_start(source))) {
+            const std::vector<std::uint64_t> some = parse_hashes(text);
+            found.insert(some.begin(), some.end());
         }
         return found;
     }
 
-    /// Returns the receipts of a commit with these partitions. With `keeps_old`, those that the output has are left out.
-    std::vector<std::string> issue(const write_identity& write, const std::map<std::size_t, std::string>& parts, bool appends,
-                                   bool keeps_old) const {
-        const std::string key = write_key(m_plan);
-        std::vector<std::string> made{key + "inputs " + write.inputs.value_or("")};
-        if (appends && !m_code.program.empty())
-            made.push_back(key_of(m_plan) + "by " + m_code.program + " " + m_code.functions + " " + m_origin);
-        if (!parts.empty()) made.push_back(key + "layout " + write.layout);
-        for (const auto& [number, name] : parts) made.push_back(key + "part " + std::to_string(number).append(" ").append(name));
-        if (keeps_old) std::erase_if(made, [this](const std::string& each) { return m_all.contains(each); });
-        return made;
+    bool shares_files(const std::string& key) const {
+        for (std::size_t source = 0; source < m_files.size(); ++source) {
+            const auto is_read = [&](std::uint64_t file) { return std::ranges::binary_search(m_files[source], file); };
+            if (std::ranges::none_of(files_of(key, source), is_read)) return false;
+        }
+        return true;
     }
 
-private:
-    static std::string key_of(std::uint64_t hash) { return std::string(receipt_start) + util::to_hex(hash) + " "; }
-    std::string write_key(std::uint64_t plan) const { return key_of(hash_combine(plan, fnv1a(m_origin))); }
+    /// A commit names the files that are new, or a sample of them. A source without any names its old ones once. Files that another
+    /// append has named are new too if that has left rows, because this one may have added them.
+    void add_files(std::vector<std::string>& made) const {
+        constexpr std::size_t files_max = 4096;
+        made.push_back(m_shape_key + "plan " + util::to_hex(m_plan));
+        for (std::size_t source = 0; source < m_files.size(); ++source) {
+            std::set<std::uint64_t> known;
+            for (const std::string& key : m_keys) {
+                if (key == m_keys.front() || !has_any(key + "open")) known.merge(files_of(key, source));
+            }
+            std::vector<std::uint64_t> added;
+            std::ranges::set_difference(m_files[source], known, std::back_inserter(added));
+            if (added.empty() && m_files.size() > 1 && !has_any(m_keys.front() + files_start(source))) added = m_files[source];
+            added.resize(std::min(added.size(), files_max));
+            if (!added.empty()) made.push_back(m_keys.front() + files_start(source) + hashes_text(added));
+        }
+    }
+
+    bool has_any(const std::string& start) const {
+        const auto first = m_all.lower_bound(start);
+        return first != m_all.end() && first->starts_with(start);
+    }
+
+    std::vector<std::string> selected(const std::string& kind) const {
+        std::vector<std::string> found;
+        for (const std::string& key : m_keys) std::ranges::move(values_after(key + kind), std::back_inserter(found));
+        return found;
+    }
 
     std::vector<std::string> values_after(const std::string& start) const {
         std::vector<std::string> found;
@@ -102,6 +214,9 @@ private:
     std::vector<std::uint64_t> m_plans;  // with the arguments
     std::uint64_t m_plan = 0;
     std::string m_origin;
+    std::vector<std::string> m_keys;  // its own first
+    std::string m_shape_key;          // of an append that reads files
+    source_files m_files;             // sorted
 };
 
 }  // namespace covey::data::detail::io

@@ -2,12 +2,14 @@
 #pragma once
 
 #include <covey/data/impl/io/partitions.ipp>
+#include <covey/util/hex.hpp>
 #include <covey/wire/json.hpp>
 
 #include <arrow/util/base64.h>
 #include <nlohmann/json.hpp>
 
 #include <optional>
+#include <span>
 
 namespace covey::data::detail::io {
 
@@ -29,6 +31,9 @@ struct write_identity {
     std::vector<std::string> partition_by{};
     code_identity code{};
     std::string origin{};  ///< shared by the writes that extend each other
+    std::string shape{};   ///< see output_request
+    std::map<std::uint32_t, std::string> pool_columns{};
+    bool has_gaps = false;  ///< the commit lacks rows that have failed
 };
 
 /// A file of one partition.
@@ -46,6 +51,7 @@ struct accepted_files {
     std::vector<partition_file> files{};
     std::string input{};  ///< what the partition has read, if that identifies it
     skipped_counts skipped{};
+    failed_hashes failed{};
 };
 
 /// The files of a committed folder.
@@ -65,6 +71,25 @@ struct write_record {
     std::vector<std::string> receipts{};  ///< that the commit adds; not stored
 };
 
+/// Writes hashes as 16 digits each.
+inline std::string hashes_text(std::span<const std::uint64_t> hashes) {
+    std::string text;
+    for (const std::uint64_t each : hashes) text += util::to_hex(each);
+    return text;
+}
+
+/// Throws data_error for other text.
+inline std::vector<std::uint64_t> parse_hashes(std::string_view text) {
+    constexpr std::size_t digits = 16;
+    std::vector<std::uint64_t> hashes;
+    for (; !text.empty(); text.remove_prefix(digits)) {
+        const std::optional<std::uint64_t> hash = text.size() < digits ? std::nullopt : util::from_hex(text.substr(0, digits));
+        if (!hash) throw data_error("a list of hashes in the records of an earlier run is damaged; write again without `resume`");
+        hashes.push_back(*hash);
+    }
+    return hashes;
+}
+
 // The caller's texts are percent-encoded, because JSON cannot hold arbitrary bytes.
 inline nlohmann::json encode(const write_identity& write) {
     nlohmann::json json{{"id", write.id},
@@ -78,6 +103,10 @@ inline nlohmann::json encode(const write_identity& write) {
         json["code"] = {{"program", write.code.program}, {"functions", write.code.functions}, {"arguments", write.code.arguments}};
     }
     if (!write.origin.empty()) json["origin"] = write.origin;
+    if (!write.shape.empty()) json["shape"] = write.shape;
+    for (const auto& each : write.pool_columns)
+        json["pools"].push_back({{"id", each.first}, {"schema", arrow::util::base64_encode(each.second)}});
+    if (write.has_gaps) json["gaps"] = true;
     return json;
 }
 
@@ -92,6 +121,7 @@ inline nlohmann::json encode(const accepted_files& accepted) {
     nlohmann::json json;
     if (!accepted.input.empty()) json["input"] = accepted.input;
     if (!accepted.skipped.empty()) json["skipped"] = accepted.skipped;
+    for (const auto& each : accepted.failed) json["failed"].push_back({{"id", each.first}, {"rows", hashes_text(each.second)}});
     for (const partition_file& file : accepted.files) json["parts"].push_back(encode(file));
     return json;
 }
@@ -125,16 +155,19 @@ inline std::string decode_name(const nlohmann::json& json) {
     return name;
 }
 
+inline std::string decode_schema(const nlohmann::json& json) {
+    std::string saved = value_of(arrow::Result<std::string>(arrow::util::base64_decode(json.get<std::string>())));
+    load_schema(saved);  // throws if it is damaged
+    return saved;
+}
+
 inline void decode(const nlohmann::json& json, write_identity& write) {
     write.id = decode_name(json.at("id"));
     write.extension = json.at("extension").get<std::string>();
     write.fingerprint = arrow::util::UriUnescape(json.at("fingerprint").get<std::string>());
     write.layout = arrow::util::UriUnescape(json.at("layout").get<std::string>());
     if (json.contains("inputs")) write.inputs = arrow::util::UriUnescape(json.at("inputs").get<std::string>());
-    if (json.contains("schema")) {
-        write.schema = value_of(arrow::Result<std::string>(arrow::util::base64_decode(json.at("schema").get<std::string>())));
-        load_schema(write.schema);  // throws if it is damaged
-    }
+    if (json.contains("schema")) write.schema = decode_schema(json.at("schema"));
     for (const nlohmann::json& name : json.value("partition_by", nlohmann::json::array())) {
         write.partition_by.push_back(arrow::util::UriUnescape(name.get<std::string>()));
     }
@@ -143,6 +176,12 @@ inline void decode(const nlohmann::json& json, write_identity& write) {
                       code->at("arguments").get<std::string>()};
     }
     write.origin = json.value("origin", "");
+    write.shape = json.value("shape", "");
+    for (const nlohmann::json& pool : json.value("pools", nlohmann::json::array())) {
+        std::string saved = decode_schema(pool.at("schema"));
+        if (!saved.empty()) write.pool_columns[wire::from_json<std::uint32_t>(pool.at("id"))] = std::move(saved);
+    }
+    write.has_gaps = json.value("gaps", false);
 }
 
 inline void decode(const nlohmann::json& json, partition_file& file) {
@@ -156,6 +195,8 @@ inline void decode(const nlohmann::json& json, accepted_files& accepted) {
     for (const nlohmann::json& file : json.at("parts")) decode(file, accepted.files.emplace_back());
     accepted.input = json.value("input", "");
     accepted.skipped = json.value("skipped", skipped_counts());
+    for (const nlohmann::json& each : json.value("failed", nlohmann::json::array()))
+        accepted.failed[wire::from_json<std::uint32_t>(each.at("id"))] = parse_hashes(each.at("rows").get<std::string>());
     const auto is_count = [](const auto& each) { return each.second >= 0 && each.second <= INT32_MAX; };
     if (!std::ranges::all_of(accepted.skipped, is_count)) throw std::invalid_argument("a number of skipped rows is invalid");
     if (accepted.files.empty()) throw std::invalid_argument("it names no file");

@@ -23,13 +23,14 @@ public:
           m_resume(request.resume),
           m_adds_rows(request.append && !request.replaces),
           m_may_replace(request.overwrite || request.replaces),
-          m_has_hidden_arguments(request.has_hidden_arguments),
+          m_request(request),
           m_own{.id = random_id(),
                 .extension = std::move(extension),
                 .fingerprint = request.fingerprint,
                 .layout = request.layout,
                 .partition_by = request.how.partition_by,
-                .code = request.code},
+                .code = request.code,
+                .shape = request.shape},
           m_earlier_fingerprints(request.earlier_fingerprints),
           m_record{.write = m_own, .run = random_id(), .is_resumable = m_resume} {
         std::optional<write_record> earlier = find_record<write_record>(m_destination->record_file());
@@ -41,7 +42,12 @@ public:
         // An unfinished append may follow a committed one of the same plan.
         const bool may_be_done = m_resume && !(request.append && earlier);
         m_unfinished = std::move(earlier);
-        if (may_be_done && adopt_committed(settled ? settled : m_destination->committed(), request.overwrite || request.append)) return;
+        const std::optional<manifest> committed = !may_be_done ? std::nullopt : settled ? settled : m_destination->committed();
+        if (m_resume && !request.append) {
+            m_has_other_paths = m_unfinished && adopt_paths(m_unfinished->write);
+            if (committed) adopt_paths(committed->write);
+        }
+        if (adopt_committed(committed, request.overwrite || request.append)) return;
         open();
     }
 
@@ -59,35 +65,47 @@ public:
         check_owner();
         m_accepted.clear();
         m_finished.clear();
+        m_recorded.clear();
         remove_unaccepted();
         sync_path(staging());  // the new record must never be found with the old partitions
         m_record.write = m_own;
         store(m_destination->record_file(), record_text(m_record));
     }
 
-    void compare_inputs(const std::vector<std::string>& fingerprints) override {
+    void compare_inputs(const std::vector<std::string>& fingerprints, const source_files& files) override {
         const std::lock_guard lock(m_mutex);
         COVEY_ASSERT(m_resume);
         const auto is_current = [&fingerprints](const std::string& each) { return std::ranges::count(fingerprints, each) != 0; };
-        if (m_was_committed) m_kept_code = m_committed.write.code;
-        if (m_was_committed && is_current(m_committed.write.inputs.value_or(fingerprints.back()))) return warn_of_kept_work();
-        read_receipts();
+        const bool is_repeated = m_was_committed && is_current(m_committed.write.inputs.value_or(fingerprints.back()));
+        if (m_adds_rows) read_receipts(files);
+        if (is_repeated || (m_was_committed && !m_adds_rows)) m_kept_code = m_committed.write.code;
+        m_must_repair = check_output();
+        if (is_repeated && !m_committed.write.has_gaps && !m_must_repair) return warn_of_kept_work();
+        if (!m_adds_rows) read_receipts(files);
         if (m_adds_rows && std::ranges::any_of(m_receipts->inputs(), is_current)) {
             warn("nothing is appended, because an earlier run of this write has appended the same input");
+            if (std::ranges::any_of(m_receipts->gaps(), is_current)) warn_of_gaps();
             close();
             m_was_committed = true;
             return warn_of_kept_work();
         }
-        m_published = m_receipts->parts();
-        if (m_was_committed && m_published.empty() && !m_may_replace) fail_changed_input();
-        m_destination->set_extends(!m_published.empty());
+        const std::vector<std::string> layouts = m_receipts->layouts();
+        if (m_was_committed && layouts.empty() && !m_may_replace) {
+            if (!is_repeated) fail_changed_input();
+            if (m_must_repair)
+                fail(path(), "files of the output are missing or changed; restore them, or set `overwrite` to write it again");
+            warn_of_gaps();
+            return warn_of_kept_work();
+        }
+        const bool keeps_parts = !layouts.empty() && (!m_must_repair || m_destination->copies_files());
+        if (keeps_parts) m_published = m_receipts->parts();
+        m_destination->set_extends(keeps_parts);
         if (std::exchange(m_was_committed, false)) {
             m_finished.clear();
             m_record.write = m_own;
             open();
         }
-        const std::vector<std::string> layouts = m_receipts->layouts();
-        if (!layouts.empty() && m_accepted.empty()) m_record.write.layout = layouts.front();
+        if (keeps_parts && m_accepted.empty()) m_record.write.layout = layouts.front();
     }
 
     void set_inputs(const std::string& fingerprint) override {
@@ -109,6 +127,8 @@ public:
         return m_resume && std::ranges::count(parts, std::string()) == 0 ? std::optional(std::move(parts)) : std::nullopt;
     }
 
+    std::size_t irreplaceable_parts() const override { return m_may_replace ? 0 : m_published.size(); }
+
     // After a crash in between, a partition may have two records or none. The next run matches them again.
     void set_parts(const std::string& fingerprint, std::vector<std::string> parts, const std::string& staged_suffix) override {
         const std::lock_guard lock(m_mutex);
@@ -116,32 +136,57 @@ public:
         check_owner();
         m_parts = std::move(parts);
         m_staged_suffix = staged_suffix;
-        match_published();
         std::map<std::string, accepted_files> by_input;
-        for (auto& entry : std::exchange(m_accepted, {})) by_input.emplace(entry.second.input, entry.second);
+        for (const auto& entry : m_accepted) by_input.emplace(entry.second.input, entry.second);
+        const auto is_staged = [&](const std::string& name) { return by_input.contains(name + m_staged_suffix); };
+        if (m_has_other_paths && m_published.empty() && !m_accepted.empty() && std::ranges::none_of(m_parts, is_staged)) fail_other_plan();
+        std::multimap<std::string, std::size_t> published = match_published();
+        m_accepted.clear();
         m_finished.clear();
-        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
+        m_recorded.clear();
+        m_retries.clear();
+        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {  // each may add retries
+            const auto retry = m_retries.find(partition);
+            if (retry == m_retries.end() || retry->second.is_committed) keep_published(partition, published);
             if (m_kept.contains(partition)) {
                 m_finished[partition] = 0;
-                continue;
+            } else if (auto found = by_input.extract(m_parts[partition] + m_staged_suffix)) {
+                keep_staged(partition, std::move(found.mapped()));
             }
-            auto found = by_input.extract(m_parts[partition] + m_staged_suffix);
-            if (found.empty()) continue;
-            accepted_files& accepted = m_accepted[partition] = std::move(found.mapped());
-            const bool has_moved = accepted.files[0].partition != partition;
-            for (partition_file& file : accepted.files) {
-                file.partition = partition;
-                m_finished[partition] += file.rows;
-            }
-            if (has_moved) store(staging() / accepted_name(partition), record_text(accepted));
+            if (m_recorded.contains(partition)) add_retries(partition);
         }
         remove_unaccepted();
         if (!m_accepted.empty() && (m_kept.empty() || m_record.write.code.program != m_own.code.program)) m_kept_code = m_record.write.code;
         if (!m_finished.empty()) warn_of_kept_work();
+        if (!m_kept.empty() && m_receipts->has_other_paths())
+            warn("an append with other paths has added some of this input, which is not added again");
         m_record.write.code = m_finished.empty() || m_kept_code.program.empty() ? m_own.code : m_kept_code;
-        if (!m_kept.empty() && m_destination->copies_files()) m_record.write.schema = m_committed.write.schema;
+        if (!m_kept.empty() && m_accepted.empty() && m_destination->copies_files()) m_record.write.schema = m_committed.write.schema;
+        if (m_accepted.empty()) m_record.write.pool_columns = m_kept.empty() ? m_own.pool_columns : m_committed.write.pool_columns;
         m_record.write.inputs = fingerprint;
         store(m_destination->record_file(), record_text(m_record));
+    }
+
+    std::vector<retried_rows> retries() const override {
+        std::vector<retried_rows> all;
+        for (const auto& entry : m_retries) {
+            if (!m_finished.contains(entry.first)) all.push_back(entry.second);
+        }
+        return all;
+    }
+
+    void note_failed_rows() override {
+        const std::lock_guard lock(m_mutex);
+        m_has_failed_rows = true;
+    }
+
+    std::map<std::uint32_t, std::string> pool_columns() const override {
+        return m_finished.empty() ? m_own.pool_columns : m_record.write.pool_columns;
+    }
+
+    void set_pool_columns(std::map<std::uint32_t, std::string> columns) override {
+        const std::lock_guard lock(m_mutex);
+        if (m_resume && !m_has_columns) m_record.write.pool_columns = std::move(columns);
     }
 
     std::map<std::size_t, std::int64_t> finished() const override { return m_finished; }
@@ -149,7 +194,9 @@ public:
     skipped_counts skipped_earlier() const override {
         skipped_counts total;
         for (const auto& entry : m_accepted) {
-            for (const auto& [id, rows] : entry.second.skipped) total[id] += rows;
+            for (const auto& [id, rows] : entry.second.skipped) {
+                if (!entry.second.failed.contains(id)) total[id] += rows;
+            }
         }
         return total;
     }
@@ -167,7 +214,7 @@ public:
         check_open();
         std::string columns = m_destination->columns_with(schema);
         const schema_ptr finished = m_finished.empty() || m_parts.empty() ? nullptr : load_schema(m_record.write.schema);
-        if (finished != nullptr && !finished->Equals(*load_schema(columns))) {
+        if (finished != nullptr && !finished->Equals(*load_schema(columns)) && !fills_in_types(finished, columns)) {
             fail(path(), "cannot resume, because the finished partitions have the columns (" + describe(*finished) + ") and others (" +
                              describe(*load_schema(columns)) + "); make them agree with select, cast or as, or write without `resume`");
         }
@@ -183,11 +230,15 @@ public:
         check_open();
         if (m_single_file && partition != 0) fail(path(), "a single file has only partition 0; write to a folder");
         if (m_resume) check_owner();
-        accepted_files accepted{.skipped = errors.skipped};
+        accepted_files accepted{.skipped = errors.skipped, .failed = errors.failed};
         for (const written_file& each : staged) accepted.files.push_back(take_file(partition, each));
         if (staged.empty()) accepted.files.push_back({.partition = partition});
         if (partition < m_parts.size()) accepted.input = m_parts[partition] + m_staged_suffix;
-        if (m_resume && !errors.is_total) store(staging() / accepted_name(partition), record_text(accepted));
+        m_has_failed_rows = m_has_failed_rows || !errors.failed.empty();
+        if (m_resume && !errors.is_total) {
+            store(staging() / accepted_name(partition), record_text(accepted));
+            m_recorded[partition] = errors.failed;
+        }
         m_accepted[partition] = std::move(accepted);
     }
 
@@ -196,6 +247,11 @@ public:
         if (m_was_committed) return;
         check_open();
         check_owner();
+        m_record.write.has_gaps = m_resume && (m_has_failed_rows || m_recorded.size() < m_parts.size());
+        if (m_record.write.has_gaps && !m_kept.empty() && m_recorded.size() == m_kept.size() && !m_must_repair) {
+            m_accepted.clear();  // all that was tried has failed, so the output stays as it is
+            return close();
+        }
         std::map<std::size_t, std::vector<partition_file>> by_partition = m_kept;
         for (const auto& [partition, accepted] : m_accepted) by_partition[partition] = accepted.files;
         std::vector<partition_file> files;
@@ -228,20 +284,23 @@ public:
         }
     }
 
+    void discard_staged() noexcept override {
+        const std::lock_guard lock(m_mutex);
+        m_accepted.clear();
+    }
+
     void abort() noexcept override {
         const std::lock_guard lock(m_mutex);
         close();
     }
 
 private:
+    static constexpr std::string_view retry_start = "again ";
+
     /// Takes over the staging folder, with the partitions of the unfinished write if it is the same.
     void open() {
         m_destination->check_writable();
-        if (m_resume && m_unfinished && !is_same_plan(m_unfinished->write)) {
-            fail(path(),
-                 "cannot resume, because the unfinished write has a different plan or format; run the original plan to finish "
-                 "it, or write without `resume` to discard it");
-        }
+        if (m_resume && m_unfinished && !is_same_plan(m_unfinished->write)) fail_other_plan();
         if (m_resume && m_unfinished && has_same_code(m_unfinished->write)) {
             m_record.write = m_unfinished->write;
             load_accepted();
@@ -306,6 +365,24 @@ private:
         return is_known && other.extension == m_own.extension;
     }
 
+    /// A write that differs only in the paths of its sources is the same, because its partitions tell which files they have read. Returns
+    /// true if that makes a difference.
+    bool adopt_paths(const write_identity& other) {
+        if (other.shape.empty() || other.shape != m_own.shape || other.extension != m_own.extension || is_same_plan(other)) return false;
+        m_earlier_fingerprints.push_back(other.fingerprint);
+        m_record.write.fingerprint = m_own.fingerprint = other.fingerprint;
+        return true;
+    }
+
+    /// Committed files may have a column without a type that the new ones have with one, as after an append. Changes `columns` to hold both.
+    bool fills_in_types(const schema_ptr& finished, std::string& columns) const {
+        const type_ptr before = arrow::struct_(finished->fields());
+        const type_ptr added = arrow::struct_(load_schema(columns)->fields());
+        const type_ptr both = m_recorded.size() == m_kept.size() && is_same_type(*before, *added) ? merged_type(before, added) : nullptr;
+        if (both != nullptr) columns = save_schema(arrow::schema(both->fields()));
+        return both != nullptr;
+    }
+
     /// A changed program gets only a warning, because it is usually the repair of what interrupted the write.
     bool has_same_code(const write_identity& other) const {
         const bool has_same_functions = other.code.program != m_own.code.program || other.code.functions == m_own.code.functions;
@@ -319,65 +396,137 @@ private:
         if (m_own.code.program.empty()) return;
         if (m_kept_code.program.empty()) return warn("an earlier release did not record the program and its arguments" + effect);
         if (m_kept_code.program != m_own.code.program) warn("the program has changed" + effect);
-        if (m_has_hidden_arguments) warn("an argument is an object, an actor or an address, whose contents cannot be compared" + effect);
+        if (m_request.has_hidden_arguments)
+            warn("an argument is an object, an actor or an address, whose contents cannot be compared" + effect);
+    }
+
+    void warn_of_gaps() {
+        warn("the output lacks the rows that have failed in an earlier run, and this plan cannot try them alone; " + way_to_start_again());
+    }
+
+    std::string way_to_start_again() const {
+        if (m_adds_rows) return "write without `resume` to append all input again";
+        return std::string("write without `resume`") + (m_committed.write.id.empty() ? "" : " and with `overwrite`") + " to start again";
+    }
+
+    [[noreturn]] void fail_other_plan() const {
+        fail(path(),
+             "cannot resume, because the unfinished write has a different plan or format; run the original plan to finish it, or write "
+             "without `resume` to discard it");
     }
 
     [[noreturn]] void fail_changed_input() const {
-        const bool is_complete = !m_committed.write.id.empty();
-        fail(path(), std::string("cannot resume, because the input files have changed since the earlier run, or the options for "
-                                 "reading them; restore them, or write without `resume`") +
-                         (is_complete && !m_adds_rows ? " and with `overwrite`" : "") + " to start again");
+        if (m_receipts && m_receipts->has_other_paths()) {
+            fail(path(),
+                 "cannot resume, because an append with other paths has read some of these files, and its partitions do not match this "
+                 "input; add the new paths to that append's, name only the new files, or " +
+                     way_to_start_again());
+        }
+        fail(path(),
+             "cannot resume, because the input files have changed since the earlier run, or their columns, or the options for "
+             "reading them; restore them, or " +
+                 way_to_start_again());
     }
 
-    void read_receipts() {
+    void read_receipts(const source_files& files) {
         std::vector<std::string> fingerprints = m_earlier_fingerprints;
         fingerprints.push_back(m_own.fingerprint);
         const bool follows_commit = m_adds_rows || (m_was_committed && !m_committed.write.origin.empty());
         m_receipts.emplace(follows_commit ? m_destination->receipts() : std::vector<std::string>(), fingerprints, m_own.code);
         if (m_adds_rows) {
-            m_kept_code = m_receipts->find_append();
+            m_kept_code = m_receipts->find_append(m_request, files);
         } else {
             m_receipts->set_origin(m_committed.write.origin);
         }
     }
 
-    /// Finds the partitions that are in the output already.
-    void match_published() {
-        if (!m_receipts) return;
-        std::multimap<std::string, std::size_t> missing = m_published;
-        std::map<std::size_t, std::size_t> numbers;  // in the earlier run
-        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
-            if (const auto found = missing.extract(m_parts[partition])) numbers[partition] = found.mapped();
+    /// Warns of what has happened to the output since an earlier run's commit. Returns true if this run is to write lost rows again.
+    bool check_output() {
+        if (!m_was_committed && !(m_adds_rows && (!m_receipts->inputs().empty() || !m_receipts->layouts().empty()))) return false;
+        const output_changes changes =
+            m_destination->changes_since(m_committed.write.id, m_adds_rows ? m_receipts->keys() : std::vector<std::string>());
+        const std::string cause = "rows have been removed from the output or changed since this write's last commit";
+        if (changes.has_lost_rows && (m_may_replace || m_destination->copies_files())) {
+            warn(cause + ", so it writes them again");
+            return true;
         }
+        if (changes.has_lost_rows) {
+            warn(cause + ", and it does not write them again; " + way_to_start_again());
+        } else if (changes.has_other_rows && !m_adds_rows) {
+            warn("another writer has added rows to the output since this write's last commit, and they stay; " + way_to_start_again());
+        }
+        return false;
+    }
+
+    /// Returns the committed partitions that may be kept, each with its number in the earlier run. Throws if one that the input no longer
+    /// has may not be replaced.
+    std::multimap<std::string, std::size_t> match_published() {
+        if (!m_receipts) return {};
+        std::multimap<std::string, std::size_t> missing = m_published;
+        bool has_match = false;
+        for (const std::string& name : m_parts) has_match = !missing.extract(name).empty() || has_match;
         std::erase_if(missing, [](const auto& each) {
             const input_part part = input_part::parse(each.first);
-            return part.reads_files() && part.splits == 0;
+            return (part.reads_files() && part.splits == 0) || each.first.starts_with(retry_start);
         });
         std::set<std::uint64_t> first_splits;
         for (const std::string& each : m_parts) first_splits.insert(input_part::parse(each).first);
         first_splits.erase(0);
         const auto is_read_again = [&](const auto& each) { return first_splits.contains(input_part::parse(each.first).first); };
-        if (m_adds_rows && numbers.empty() && m_committed.write.id.empty() && std::ranges::none_of(missing, is_read_again)) {
-            if (!m_receipts->inputs().empty()) warn("this write has appended other input before, and now appends all of its current input");
-            return;
+        const bool may_overlap = m_receipts->has_other_paths() ? !missing.empty() : std::ranges::any_of(missing, is_read_again);
+        if (m_adds_rows && !has_match && m_committed.write.id.empty() && !may_overlap) {
+            if (!m_receipts->inputs().empty() || !missing.empty())
+                warn("this write has appended other input before, and now appends all of its current input");
+            return {};
         }
         if (!missing.empty() && !m_may_replace) fail_changed_input();
-        if (!missing.empty() && !m_destination->copies_files()) numbers.clear();
-        if (numbers.empty() && m_may_replace && m_destination->extends()) {
-            m_destination->set_extends(false);
-            m_destination->check_writable();
+        m_must_repair = m_must_repair || !missing.empty();
+        if (m_may_replace && (!has_match || (!missing.empty() && !m_destination->copies_files()))) {
+            if (m_destination->extends()) {
+                m_destination->set_extends(false);
+                m_destination->check_writable();
+            }
+            return {};
         }
-        std::map<std::size_t, std::vector<partition_file>> files;
         if (m_destination->copies_files()) {
-            for (const partition_file& file : m_committed.files) files[file.partition].push_back(file);
+            for (const partition_file& file : m_committed.files) m_committed_files[file.partition].push_back(file);
         }
+        return m_published;
+    }
+
+    void keep_published(std::size_t partition, std::multimap<std::string, std::size_t>& published) {
+        const auto found = published.extract(m_parts[partition]);
+        if (found.empty()) return;
+        std::vector<partition_file>& files = m_committed_files[found.mapped()];
         const auto is_intact = [this](const partition_file& file) {
             return (m_destination->target() / file.name).info().size() == file.bytes;
         };
-        for (const auto& [partition, number] : numbers) {
-            if (!std::ranges::all_of(files[number], is_intact)) continue;
-            for (partition_file& file : m_kept[partition] = std::move(files[number]))
-                file = {partition, file.name, file.rows, file.bytes, parse_hive_path(file.name), true};
+        if (!std::ranges::all_of(files, is_intact)) return;
+        for (partition_file& file : m_kept[partition] = std::exchange(files, {}))
+            file = {partition, file.name, file.rows, file.bytes, parse_hive_path(file.name), true};
+        m_recorded[partition] = m_receipts->failed_in(found.mapped(), found.key());
+    }
+
+    void keep_staged(std::size_t partition, accepted_files staged) {
+        accepted_files& accepted = m_accepted[partition] = std::move(staged);
+        const bool has_moved = accepted.files[0].partition != partition;
+        for (partition_file& file : accepted.files) {
+            file.partition = partition;
+            m_finished[partition] += file.rows;
+        }
+        if (has_moved) store(staging() / accepted_name(partition), record_text(accepted));
+        m_recorded[partition] = accepted.failed;
+    }
+
+    /// Adds a partition for each operator in which rows of a finished one have failed. Its name covers those rows.
+    void add_retries(std::size_t partition) {
+        const auto parent = m_retries.find(partition);
+        const std::size_t original = parent == m_retries.end() ? partition : parent->second.original;
+        for (const auto& [id, hashes] : m_recorded.at(partition)) {
+            std::uint64_t hash = hash_combine(fnv1a(m_parts[partition]), id);
+            for (const std::uint64_t each : hashes) hash = hash_combine(hash, each);
+            m_retries[m_parts.size()] = {m_parts.size(), original, id, hashes, m_kept.contains(partition)};
+            m_parts.push_back(std::string(retry_start) + util::to_hex(hash));
         }
     }
 
@@ -386,11 +535,12 @@ private:
         const bool keeps_old = m_destination->appends();
         if (!keeps_old) m_receipts->set_origin(m_record.write.id);
         m_record.write.origin = m_receipts->origin();
-        const bool reads_files =
-            std::ranges::any_of(m_parts, [](const std::string& each) { return input_part::parse(each).reads_files(); });
-        std::map<std::size_t, std::string> parts;
-        for (std::size_t partition = 0; reads_files && partition < m_parts.size(); ++partition) {
-            if (!keeps_old || !m_kept.contains(partition)) parts[partition] = m_parts[partition];
+        std::optional<std::map<std::size_t, part_receipt>> parts;
+        if (std::ranges::any_of(m_parts, [](const std::string& each) { return input_part::parse(each).reads_files(); })) {
+            parts.emplace();
+            for (const auto& [partition, failed] : m_recorded) {
+                if (!keeps_old || !m_kept.contains(partition)) (*parts)[partition] = {m_parts.at(partition), failed};
+            }
         }
         m_record.receipts = m_receipts->issue(m_record.write, parts, m_adds_rows, keeps_old);
     }
@@ -457,9 +607,10 @@ private:
     const bool m_resume;
     const bool m_adds_rows;
     const bool m_may_replace;
-    const bool m_has_hidden_arguments;
-    const write_identity m_own;  // unless it resumes another
-    const std::vector<std::string> m_earlier_fingerprints;
+    const output_request m_request;
+    write_identity m_own;  // unless it resumes another; only the constructor changes it
+    std::vector<std::string> m_earlier_fingerprints;
+    bool m_has_other_paths = false;  // than the unfinished write
     bool m_was_committed = false;
     std::map<std::size_t, std::int64_t> m_finished;
     std::atomic<std::uint64_t> m_attempts{0};
@@ -472,10 +623,15 @@ private:
     std::optional<write_record> m_unfinished;  // that was in the staging folder at the start
     manifest m_committed;                      // if the last commit is of this write
     std::optional<receipt_book> m_receipts;
-    std::multimap<std::string, std::size_t> m_published;        // the parts that those name
-    std::map<std::size_t, std::vector<partition_file>> m_kept;  // the partitions among them, with the files to publish again
-    code_identity m_kept_code;                                  // that has made the rows of earlier runs
+    std::multimap<std::string, std::size_t> m_published;                   // the parts that those name
+    std::map<std::size_t, std::vector<partition_file>> m_kept;             // the partitions among them, with the files to publish again
+    std::map<std::size_t, std::vector<partition_file>> m_committed_files;  // by their partitions in the earlier run
+    std::map<std::size_t, failed_hashes> m_recorded;  // the partitions that no later run repeats, with their failed rows
+    std::map<std::size_t, retried_rows> m_retries;    // the partitions that try those of earlier runs again
+    code_identity m_kept_code;                        // that has made the rows of earlier runs
     std::vector<std::string> m_warnings;
+    bool m_must_repair = false;      // the output has lost rows, or has some that the commit removes
+    bool m_has_failed_rows = false;  // in this run
     bool m_has_columns = false;
     bool m_has_published = false;  // or tried to
     bool m_open = false;

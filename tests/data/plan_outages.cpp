@@ -1,0 +1,461 @@
+// Resumed writes after outages, with other spellings of their paths, and after other writers. The oracle is the list of the input's values.
+// COVEY_SIM_SEEDS sets the number of seeds, and COVEY_SIM_SEED picks one.
+#include <covey/core/random.hpp>
+#include <covey/data/detail/operators.hpp>
+
+#include <data/io_support.hpp>
+#include <data/support.hpp>
+#include <support/bin_dir.hpp>
+#include <support/seeds.hpp>
+#include <support/stderr.hpp>
+
+#include <nlohmann/json.hpp>
+
+#include <atomic>
+#include <map>
+
+namespace covey_test_data_outages {
+
+using namespace covey_test_data;
+namespace io = covey_test::io;
+namespace fs = std::filesystem;
+using Catch::Contains;
+using covey_test::stderr_of;
+using io::strings;
+using values = std::set<std::int64_t>;
+
+/// The services that the functions call: two that may be down for some values, and one that interrupts the run.
+struct services {
+    std::mutex mutex;
+    std::array<values, 3> down;
+    std::int64_t answers = 0;  // of the second
+
+    void reset() {
+        const std::lock_guard lock(mutex);
+        down = {};
+        answers = 0;
+    }
+} current;
+
+std::int64_t ask(std::int64_t value, std::size_t service) {
+    const std::lock_guard lock(current.mutex);
+    if (current.down.at(service).contains(value)) throw std::runtime_error(service == 2 ? "interrupted" : "the service is down");
+    if (service == 1) ++current.answers;
+    return value;
+}
+
+struct model {
+    numbers operator()(std::span<const std::int64_t> rows) const {
+        const std::lock_guard lock(current.mutex);
+        if (std::ranges::any_of(rows, [](std::int64_t each) { return current.down[1].contains(each); }))
+            throw std::runtime_error("the service is down");
+        current.answers += std::ssize(rows);
+        return {rows.begin(), rows.end()};
+    }
+};
+
+/// Does to a Delta table what other tools do.
+class other_writer {
+public:
+    other_writer(const temporary_directory& folder, std::string table) : m_folder(folder), m_table(std::move(table)) {}
+
+    int versions() const {
+        int count = 0;
+        while (fs::exists(m_folder.file(commit_name(count)))) ++count;
+        return count;
+    }
+
+    void append(std::int64_t value) const {
+        const std::string name = "other" + std::to_string(versions()) + ".parquet";
+        const std::string file = io::write_file(m_folder.file(m_table + "/" + name), data::to_batch(numbers{value}));
+        const nlohmann::json add{{"path", name}, {"size", fs::file_size(file)}, {"dataChange", true}};
+        commit(nlohmann::json{{"add", add}}.dump() + "\n");
+    }
+
+    void restore(int version) const {
+        const auto wanted = files_at(version);
+        const auto live = files_at(versions() - 1);
+        std::string actions = R"({"commitInfo":{"operation":"RESTORE"}})"
+                              "\n";
+        for (const auto& each : wanted) {
+            if (!live.contains(each.first)) actions += nlohmann::json{{"add", each.second}}.dump() + "\n";
+        }
+        for (const auto& each : live) {
+            if (!wanted.contains(each.first))
+                actions += nlohmann::json{{"remove", {{"path", each.first}, {"dataChange", true}}}}.dump() + "\n";
+        }
+        commit(actions);
+    }
+
+private:
+    std::string commit_name(int version) const {
+        const std::string number = std::to_string(version);
+        return m_table + "/_delta_log/" + std::string(20 - number.size(), '0') + number + ".json";
+    }
+    void commit(const std::string& actions) const { m_folder.write(commit_name(versions()), actions); }
+
+    std::map<std::string, nlohmann::json> files_at(int version) const {
+        std::map<std::string, nlohmann::json> files;
+        for (int each = 0; each <= version; ++each) {
+            std::istringstream lines(covey_test::read_file(m_folder.file(commit_name(each))));
+            for (std::string line; std::getline(lines, line);) {
+                const nlohmann::json action = nlohmann::json::parse(line);
+                if (action.contains("add")) files[action["add"]["path"].get<std::string>()] = action["add"];
+                if (action.contains("remove")) files.erase(action["remove"]["path"].get<std::string>());
+            }
+        }
+        return files;
+    }
+
+    const temporary_directory& m_folder;
+    std::string m_table;
+};
+
+struct outcome {
+    std::string failure;
+    std::string warnings;
+};
+
+struct fixture {
+    fixture() { current.reset(); }
+
+    /// Writes a file with values from `100 * number` on. Its time is later than those of all earlier ones.
+    void write_input(int number, int rows, const std::string& more = {}) {
+        std::string text;
+        values& own = files[number];
+        own.clear();
+        for (int i = 0; i < rows; ++i) text += "{\"value\":" + std::to_string(*own.insert(100 * number + i).first) + more + "}\n";
+        fs::last_write_time(folder.write(name_of(number), text), time += std::chrono::seconds(1));
+    }
+    static std::string name_of(int number) { return "in/" + std::to_string(1000 + number) + ".jsonl"; }
+
+    outcome run(covey::task<void> write) {
+        outcome result;
+        result.warnings = stderr_of([&] {
+            try {
+                peers[0].run(std::move(write));
+            } catch (const std::exception& error) {
+                result.failure = error.what();
+            }
+        });
+        return result;
+    }
+    numbers stored() { return sorted(peers[0].run(data::read<std::int64_t>(out).collect())); }
+
+    group peers{1};
+    temporary_directory folder;
+    std::string in = folder.file("in");
+    std::string out = folder.file("out");
+    std::map<int, values> files;
+    fs::file_time_type time = fs::file_time_type::clock::now();
+};
+
+/// One write, and what happens between its runs.
+class history : fixture {
+public:
+    explicit history(std::uint64_t seed)
+        : m_random(seed),
+          m_is_delta(seed % 2 == 0),
+          m_overwrites(seed % 3 == 0),
+          m_appends(seed % 3 == 1),
+          m_uses_pool(m_random.chance(0.4)) {
+        for (std::uint64_t i = m_random.below(4); i < 4; ++i) add_file();
+        fs::create_directory_symlink(in, folder.file("link"));
+    }
+
+    /// Returns what is wrong, or an empty string.
+    std::string check() {
+        constexpr int runs = 5;
+        for (int number = 0; number < runs; ++number) {
+            if (number > 0) change_something();
+            const bool is_last = number + 1 == runs;
+            current.reset();
+            if (!is_last && m_random.chance(0.6)) begin_outage();
+            const outcome result = run(write());
+            m_log += "; ran" + (result.failure.empty() ? "" : ": " + result.failure);
+            if (result.failure.find("interrupted") != std::string::npos) {
+                m_is_cost_known = false;
+                peers[0].run(data::range(1).count());  // the cancelled tasks end first
+                continue;
+            }
+            if (const std::string problem = judge(result); !problem.empty()) return problem + m_log + "\n" + result.warnings;
+            if (m_has_ended) break;
+        }
+        return {};
+    }
+
+private:
+    values expected() const {
+        values all;
+        for (const auto& each : files) all.insert(each.second.begin(), each.second.end());
+        return all;
+    }
+    int any_file() { return std::next(files.begin(), static_cast<std::ptrdiff_t>(m_random.below(files.size())))->first; }
+
+    void add_file() { write_input(++m_files_made, 1 + static_cast<int>(m_random.below(6)), m_random.chance(0.2) ? R"(,"more":1)" : ""); }
+
+    void change_something() {
+        const other_writer other(folder, "out");
+        const std::uint64_t choice = m_random.below(12);
+        m_log += "; change " + std::to_string(choice);
+        if (choice < 6) return add_file();
+        if (choice == 6) {
+            const int number = any_file();
+            write_input(number, static_cast<int>(files[number].size()) + 1);
+        } else if (choice == 7 && files.size() > 1) {
+            const int number = any_file();
+            fs::remove(folder.file(name_of(number)));
+            m_removed.merge(files.extract(number).mapped());
+        } else if (choice == 8 && m_is_delta && other.versions() > 0) {
+            return other.append(-1);
+        } else if (choice == 9 && m_is_delta && other.versions() > 1) {
+            other.restore(static_cast<int>(m_random.below(static_cast<std::uint64_t>(other.versions() - 1))));
+        } else if (choice == 9 && !m_is_delta && !m_appends && fs::exists(out)) {
+            fs::remove(out + "/part-00000.parquet");
+            m_is_cost_known = false;
+            return;
+        } else {
+            return;
+        }
+        m_is_cost_known = false;
+        m_may_refuse = true;
+    }
+
+    void begin_outage() {
+        const std::size_t service = m_random.below(3);
+        const std::int64_t first = 100 * any_file() + static_cast<std::int64_t>(m_random.below(3));
+        const double share = m_random.chance(0.5) ? 1 : 0.4;
+        const std::lock_guard lock(current.mutex);
+        for (const std::int64_t each : expected()) {
+            if (each >= first && m_random.chance(share)) current.down.at(service).insert(each);
+            if (service < 2 && m_random.chance(0.1)) current.down.at(1 - service).insert(each);
+        }
+        m_log += "; outage of " + std::to_string(service) + " from " + std::to_string(first);
+    }
+
+    strings paths() {
+        const std::uint64_t choice = m_random.below(16);
+        m_log += "; paths " + std::to_string(choice);
+        if (choice == 0) {
+            m_may_refuse = true;
+            m_is_cost_known = false;
+            return {folder.file("link")};
+        }
+        if (choice < 3) return {in + "/"};
+        if (choice < 5) return {in + "/../in/*.jsonl"};
+        if (choice > 7) return {in};
+        strings all;
+        for (const auto& each : files) all.push_back(folder.file(name_of(each.first)));
+        return all;
+    }
+
+    covey::task<void> write() {
+        const auto first = data::read(paths()).select("value").as<std::int64_t>().map(covey::fn<ask>, std::size_t{0}).skip_errors();
+        const auto second = m_uses_pool ? first.map_batches<model>({.batch_size = 2}) : first.map(covey::fn<ask>, std::size_t{1});
+        const auto plan = second.skip_errors().map(covey::fn<ask>, std::size_t{2});
+        const data::write_options options{.overwrite = m_overwrites, .resume = true, .append = m_appends};
+        return m_is_delta ? plan.write_delta(out, options) : plan.write_parquet(out, options);
+    }
+
+    std::string judge(const outcome& result) {
+        const auto says = [](const std::string& text, const char* words) { return text.find(words) != std::string::npos; };
+        if (!result.failure.empty()) {
+            const bool follows_interruption = !m_is_cost_known && says(result.failure, "unfinished write");
+            const bool is_refusal = says(result.failure, "cannot resume") && (follows_interruption || (m_may_refuse && !m_overwrites));
+            m_is_cost_known = false;
+            return is_refusal || says(result.failure, "every row was skipped") ? "" : "the run has failed";
+        }
+        // The user has been told, and the output is no longer that of one run.
+        m_has_ended = m_may_refuse && (says(result.warnings, "does not write them again") || says(result.warnings, "now appends all"));
+        if (m_has_ended) return {};
+        numbers found = stored();
+        std::erase(found, -1);
+        if (std::ranges::adjacent_find(found) != found.end()) return "a row is there twice";
+        const values all = expected();
+        for (const std::int64_t each : found) {
+            if (!all.contains(each) && !(m_appends && m_removed.contains(each))) return std::to_string(each) + " is not in the input";
+        }
+        for (const std::int64_t each : all) {
+            const bool has_failed = current.down[0].contains(each) || current.down[1].contains(each);
+            if (!std::ranges::binary_search(found, each) && (!has_failed || (m_is_cost_known && m_written.contains(each))))
+                return std::to_string(each) + " is missing";
+        }
+        if (m_is_cost_known && current.answers != std::ssize(found) - std::ssize(m_written)) return "it has computed finished rows again";
+        m_written = {found.begin(), found.end()};
+        return {};
+    }
+
+    covey::random_source m_random;
+    bool m_is_delta;
+    bool m_overwrites;
+    bool m_appends;
+    bool m_uses_pool;
+    int m_files_made = 0;
+    values m_removed;
+    values m_written;
+    bool m_may_refuse = false;
+    bool m_is_cost_known = true;
+    bool m_has_ended = false;
+    std::string m_log;
+};
+
+TEST_CASE("a resumed write gives the rows of one clean run, or says why not", "[data][busy]") {
+    covey_test::run_seeds(12, [](std::uint64_t seed) {
+        const std::string problem = history(seed).check();
+        if (!problem.empty()) FAIL_CHECK("COVEY_SIM_SEED=" << seed << ": " << problem);
+    });
+}
+
+TEST_CASE_METHOD(fixture, "rows that keep failing change nothing, and count against no limit", "[data]") {
+    const auto plan = data::read<std::int64_t>(in).map(covey::fn<ask>, std::size_t{1}).skip_errors(1);
+    data::run_statistics statistics;
+    const auto write = [&] { return run(plan.write_delta(out, {.resume = true, .run = {.statistics = &statistics}, .append = true})); };
+    current.down[1] = {100, 201, 300};
+    for (int number = 1; number <= 3; ++number) {
+        write_input(number, 2);
+        CHECK(write().failure.empty());
+    }
+    CHECK(write().failure.empty());
+    CHECK(statistics.skipped.size() == 3);
+    CHECK(other_writer(folder, "out").versions() == 3);
+    current.reset();
+    CHECK(write().failure.empty());
+    CHECK(current.answers == 3);
+    CHECK(stored() == numbers{100, 101, 200, 201, 300, 301});
+}
+
+std::atomic<std::int64_t> draws{0};
+
+TEST_CASE_METHOD(fixture, "failed rows that cannot be tried alone are computed with all others, or reported", "[data]") {
+    write_input(1, 3);
+    const auto rows = data::read<std::int64_t>(in);
+    const auto ordered = rows.map(covey::fn<ask>, std::size_t{1}).skip_errors().sort("value");
+    for (const data::write_options& options : {data::write_options{.resume = true, .append = true}, {.resume = true}, {true, true}}) {
+        fs::remove_all(out);
+        current.down[1] = {101};
+        run(ordered.write_parquet(out, options));
+        current.reset();
+        const outcome again = run(ordered.write_parquet(out, options));
+        CHECK(again.failure.empty());
+        CHECK(stored().size() == (options.overwrite ? 3U : 2U));
+        if (!options.overwrite) CHECK_THAT(again.warnings, Contains("lacks the rows that have failed"));
+    }
+
+    const auto varying = rows.map([](std::int64_t) { return ++draws; }).map(covey::fn<ask>, std::size_t{1}).skip_errors();
+    current.down[1] = {draws + 2};
+    run(varying.write_parquet(out + "2", {.resume = true}));
+    CHECK_THAT(run(varying.write_parquet(out + "2", {.resume = true})).warnings, Contains("lacks 1 rows"));
+}
+
+TEST_CASE_METHOD(fixture, "an append adds each file once under any paths, and other files as before", "[data]") {
+    for (int number = 1; number <= 6; ++number) write_input(number, 1);
+    const auto append = [&](const std::vector<int>& wanted) {
+        strings paths;
+        for (const int number : wanted) paths.push_back(folder.file(name_of(number)));
+        return run(data::read(paths).write_parquet(out, {.resume = true, .append = true}));
+    };
+    CHECK(append({1}).warnings.empty());
+    CHECK(append({2}).warnings.empty());
+    CHECK_THAT(append({1, 2, 3}).warnings, Contains("not added again"));
+    CHECK(append({1, 4, 5}).failure.empty());
+    CHECK_THAT(append({5, 6}).failure, Contains("other paths") && Contains("name only the new files"));
+    CHECK(stored() == numbers{100, 200, 300, 400, 500});
+
+    // Joins that share only one side are different writes, and an aggregate is known by all of its files.
+    fs::remove_all(out);
+    const auto all = data::read(in);
+    for (const int number : {1, 2}) {
+        const outcome joined =
+            run(data::read(folder.file(name_of(number))).join(all, "value").write_parquet(out, {.resume = true, .append = true}));
+        CHECK((joined.failure + joined.warnings).empty());
+    }
+    for (const std::string& path : {in, in + "/"})
+        run(data::read(path).aggregate(data::max("value").as("value")).write_parquet(out, {.resume = true, .append = true}));
+    CHECK(stored() == numbers{100, 200, 600});
+}
+
+TEST_CASE_METHOD(fixture, "a repeated write looks at what other writers have done", "[data]") {
+    write_input(1, 2);
+    const other_writer other(folder, "out");
+    const auto overwrite = [&] { return run(data::read(in).write_delta(out, {.overwrite = true, .resume = true})).warnings; };
+    run(data::range(1).write_delta(out));
+    overwrite();
+    other.restore(0);
+    other.restore(1);
+    CHECK(overwrite().empty());
+    other.append(7);
+    CHECK_THAT(overwrite(), Contains("has added rows"));
+    CHECK(stored() == numbers{7, 100, 101});
+    other.restore(0);
+    CHECK_THAT(overwrite(), Contains("writes them again"));
+    CHECK(stored() == numbers{100, 101});
+    CHECK(overwrite().empty());
+
+    const auto ordered = data::read(in).sort("value");
+    run(ordered.write_parquet(out + "2", {.resume = true}));
+    fs::remove(out + "2/part-00000.parquet");
+    CHECK_THAT(run(ordered.write_parquet(out + "2", {.resume = true})).failure, Contains("missing") && Contains("overwrite"));
+}
+
+data::batch only_values(const data::batch& rows) {
+    numbers all = data::to_rows<std::int64_t>(io::value_of(rows->SelectColumns({0})));
+    for (const std::int64_t each : all) ask(each, 1);
+    return data::to_batch(all);
+}
+
+TEST_CASE_METHOD(fixture, "a new field does not stop a function of whole batches, unless it changes the result's columns", "[data]") {
+    write_input(1, 2);
+    const auto unchanged = [](const data::batch& rows) { return rows; };
+    const auto narrow = [&] { return run(data::read(in).map_batches(covey::fn<only_values>).write_parquet(out, {.resume = true})); };
+    const auto wide = [&] { return run(data::read(in).map_batches(unchanged).write_parquet(out + "2", {.resume = true})); };
+    narrow();
+    wide();
+    write_input(2, 1, R"(,"more":"x")");
+    CHECK(narrow().failure.empty());
+    CHECK(current.answers == 3);
+    CHECK(stored() == numbers{100, 101, 200});
+    CHECK_THAT(wide().failure, Contains("more: string"));
+}
+
+TEST_CASE_METHOD(fixture, "a large row group is resumed in parts, and its rows keep their places", "[data]") {
+    constexpr std::int64_t count = 5000;
+    const std::string file = io::write_file(folder.file("in.parquet"), data::to_batch(first_numbers(count)));
+    const auto plan = data::read<std::int64_t>(file).map_batches<model>({.batch_size = 50});
+    current.down[1] = {count - 50};
+    CHECK_THAT(run(plan.write_parquet(out, {.resume = true})).failure, Contains("starts with " + file + ", row 49"));
+    current.reset();
+    CHECK(run(plan.write_parquet(out, {.resume = true})).failure.empty());
+    CHECK(current.answers < count / 2);
+    CHECK((peers[0].run(data::read<std::int64_t>(out).collect()) == first_numbers(count)));
+}
+
+TEST_CASE("the records of failed rows are read", "[data]") {
+    const temporary_directory folder;
+    const std::string samples = covey_test::in_bin_dir("../corpus/samples");
+    fs::copy(samples + "/committed_gaps", folder.file("out"), fs::copy_options::recursive);
+    fs::copy(samples + "/staging_gaps", folder.file(".out_covey_staging"));
+    const auto resumed = io::begin_output({.path = folder.file("out"),
+                                           .how = {.format = data::file_format::json_lines},
+                                           .resume = true,
+                                           .fingerprint = "other paths",
+                                           .shape = "shape"});
+    resumed->compare_inputs({"more inputs"});
+    resumed->set_parts("more inputs", {"1024 1 5 6 0", "1024 1 7 8 0"}, " 0");
+    CHECK(resumed->finished().size() == 2);
+    CHECK(io::describe(*io::load_schema(resumed->pool_columns().at(2))) == "id: int64");
+    const std::vector<io::retried_rows> retries = resumed->retries();
+    REQUIRE(retries.size() == 2);
+    for (std::size_t i = 0; i < retries.size(); ++i) {
+        CHECK((retries[i].original == i && retries[i].id == 2 && retries[i].is_committed == (i == 0)));
+        CHECK(retries[i].hashes == std::vector<std::uint64_t>{10 + i, 20 + i});
+        io::write_partition(*resumed, retries[i].partition, io::ids({static_cast<std::int64_t>(3 + i)}));
+    }
+    resumed->commit();
+    CHECK(io::rows_at(folder.file("out")) == strings{"1", "2", "3", "4"});
+
+    // The hashes of rows are in those records.
+    const data::batch row = io::make_batch({arrow::field("a", arrow::int64()), arrow::field("b", arrow::utf8())}, R"([[1, "x"]])");
+    CHECK(io::hash_row(row, 0) == 0x6992'2dfb'7142'da68U);
+}
+
+}  // namespace covey_test_data_outages
