@@ -223,7 +223,7 @@ private:
 
     void begin_outage() {
         const std::size_t service = m_random.below(3);
-        const std::int64_t first = 100 * any_file() + static_cast<std::int64_t>(m_random.below(3));
+        const std::int64_t first = std::int64_t{100} * any_file() + static_cast<std::int64_t>(m_random.below(3));
         const double share = m_random.chance(0.5) ? 1 : 0.4;
         const std::lock_guard lock(current.mutex);
         for (const std::int64_t each : expected()) {
@@ -302,7 +302,8 @@ private:
 TEST_CASE("a resumed write gives the rows of one clean run, or says why not", "[data][busy]") {
     covey_test::run_seeds(12, [](std::uint64_t seed) {
         const std::string problem = history(seed).check();
-        if (!problem.empty()) FAIL_CHECK("COVEY_SIM_SEED=" << seed << ": " << problem);
+        INFO("COVEY_SIM_SEED=" << seed << ": " << problem);
+        CHECK(problem.empty());
     });
 }
 

@@ -105,6 +105,7 @@ COVEY_INLINE task<task_output> model_instance::find_columns(context* about, std:
 
 COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice_group input, size_limits sizes, error_policy on_error) {
     constexpr int losses_before_skip = 3;
+    const int losses_allowed = on_error.skips ? losses_before_skip : model_losses_max;
     const task_context& here = co_await get_context();
     task_output output;
     const schema_ptr schema = load_schema(input.schema);
@@ -124,7 +125,7 @@ COVEY_INLINE task<task_output> model_instance::run_batches(context* about, slice
         if (about->stop_token().stop_requested()) throw stopped{};
         const stopwatch timing(counts);
         const batch some = slice_rows(rows, at, at < singly_until ? 1 : m_batch_size);
-        const call_result called = co_await call_model(about, some, on_error, on_error.skips ? losses_before_skip : model_losses_max);
+        const call_result called = co_await call_model(about, some, on_error, losses_allowed);
         if (!called.loss.empty() && !on_error.skips) co_return co_await find_fatal_row(about, some, called.loss);
         std::optional<std::string> cause;
         if (!called.loss.empty()) cause = "the row " + called.loss;

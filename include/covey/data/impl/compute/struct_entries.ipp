@@ -9,17 +9,19 @@
 
 namespace covey::data::detail {
 
+[[noreturn]] inline void throw_mixed_members(const std::string& column, const arrow::Field& member, const arrow::DataType& others) {
+    throw data_error("cannot explode \"" + column + "\", because its member \"" + member.name() + "\" has the type " +
+                     member.type()->ToString() + " and others " + others.ToString() + "; declare \"" + column +
+                     "=map<string,string>\" in column_types, or take the members with `field`");
+}
+
 /// Returns a list for each row, with a `{key, value}` for each member that is not null. Throws data_error unless the members have a common
 /// type.
 inline array_ptr struct_entries(const arrow::StructArray& structs, const std::string& column) {
     type_ptr common = arrow::null();
     for (const auto& field : structs.type()->fields()) {
         const type_ptr merged = merged_type(common, field->type());
-        if (merged == nullptr) {
-            throw data_error("cannot explode \"" + column + "\", because its member \"" + field->name() + "\" has the type " +
-                             field->type()->ToString() + " and others " + common->ToString() + "; declare \"" + column +
-                             "=map<string,string>\" in column_types, or take the members with `field`");
-        }
+        if (merged == nullptr) throw_mixed_members(column, *field, *common);
         common = merged;
     }
     struct entry {
