@@ -19,7 +19,8 @@ namespace covey::data::detail {
 /// type.
 inline array_ptr struct_entries(const arrow::StructArray& structs, const std::string& column) {
     type_ptr common = arrow::null();
-    for (const auto& field : structs.type()->fields()) {
+    const arrow::FieldVector& members = structs.type()->fields();
+    for (const auto& field : members) {
         const type_ptr merged = merged_type(common, field->type());
         if (merged == nullptr) throw_mixed_members(column, *field, *common);
         common = merged;
