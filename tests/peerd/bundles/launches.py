@@ -139,7 +139,7 @@ def check_all(kind):
     options = prepare(kind)
 
     def run(*more):
-        return lambda rest: start_command(PEERD, "run", *more, *rest)
+        return lambda rest: start_command(PEERD, "run", "--stop-grace", "1min", *more, *rest)
 
     ways = {"run": run(), "run with ranks": run("--ranks", "1"), "run on daemons": run("--address", address, "--ranks", "1"),
             "job": start_job, "ranks": lambda rest: start_job(["--ranks", "1", *rest]), "schedule": start_schedule,

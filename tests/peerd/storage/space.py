@@ -71,7 +71,8 @@ def culprit():
           "-d", "--id", "small", "--volume", "v=v", "--commit-every", "1")
     until(lambda: "log" in fetch("v"))
     write_tree("project", {"input": b""})
-    script = f"until [ $(stat -f -c %a .) -lt 1300 ]; do head -c 500000 /dev/zero >> scratch; done; {gate('never')}"
+    # It also takes the space that the daemon frees first.
+    script = "while :; do if [ $(stat -f -c %a .) -lt 1300 ]; then sleep 0.2; touch scratch; else head -c 500000 /dev/zero >> scratch; fi; done"
     assert "have left only" in shell(script, "--working-dir", "project", code=137)
     Path("end").touch()
     peerd("wait", "small")
