@@ -13,6 +13,7 @@
 
 #include <atomic>
 #include <map>
+#include <numeric>
 
 namespace covey_test_data_outages {
 
@@ -325,6 +326,23 @@ TEST_CASE_METHOD(fixture, "rows that keep failing change nothing, and count agai
     CHECK(stored() == numbers{100, 101, 200, 201, 300, 301});
 }
 
+TEST_CASE_METHOD(fixture, "too many failures on the way to a failed row fail the run, and lose nothing", "[data]") {
+    constexpr std::int64_t count = 100'005;
+    write_input(1, 1);
+    const auto rows = data::read<std::int64_t>(in).flat_map([](std::int64_t) { return first_numbers(count); });
+    const auto plan = rows.map(covey::fn<ask>, std::size_t{0}).skip_errors().map(covey::fn<ask>, std::size_t{1}).skip_errors();
+    const auto write = [&] { return run(plan.write_parquet(out, {.resume = true})).failure; };
+    current.down[1] = {5, count - 1};
+    CHECK(write().empty());
+    current.reset();
+    for (std::int64_t each = 0; each < count; ++each) current.down[0].insert(each);
+    current.down[0].erase(5);
+    CHECK_THAT(write(), Contains("service is down") && Contains("limit of 100,000"));
+    current.reset();
+    CHECK(write().empty());
+    CHECK((stored() == first_numbers(count)));
+}
+
 std::atomic<std::int64_t> draws{0};
 
 TEST_CASE_METHOD(fixture, "failed rows that cannot be tried alone are computed with all others, or reported", "[data]") {
@@ -348,6 +366,103 @@ TEST_CASE_METHOD(fixture, "failed rows that cannot be tried alone are computed w
     CHECK_THAT(run(varying.write_parquet(out + "2", {.resume = true})).warnings, Contains("lacks 1 rows"));
 }
 
+TEST_CASE_METHOD(fixture, "a resumed write keeps a sorted order although rows have failed", "[data]") {
+    const auto ordered = data::range(40).sort("value").repartition(8).as<std::int64_t>();
+    const auto plain = data::range(600).sort("value").as<std::int64_t>();
+    const auto asking = [](const data::dataset<std::int64_t>& rows) {
+        return rows.map(covey::fn<ask>, std::size_t{1}).skip_errors().map(covey::fn<ask>, std::size_t{2});
+    };
+    const auto in_order = [&] { return peers[0].run(data::read<std::int64_t>(out).collect()); };
+    for (const auto& [rows, count] : {std::pair(ordered, 40), std::pair(plain, 600)}) {
+        fs::remove_all(out);
+        data::run_statistics statistics;
+        const data::write_options options{.resume = true, .run = {.block_kib = 1, .statistics = &statistics}};
+        current.down[1] = {1};
+        current.down[2] = {count - 1};
+        CHECK_THAT(run(asking(rows).write_parquet(out, options)).failure, Contains("interrupted"));
+        peers[0].run(data::range(1).count());  // the cancelled tasks end first
+        current.reset();
+        CHECK(run(asking(rows).write_parquet(out, options)).failure.empty());
+        CHECK(statistics.resumed_partitions > 0);
+        CHECK((in_order() == first_numbers(static_cast<std::size_t>(count))));
+    }
+
+    // The partitions of a union with files are known after the commit. The first one lacks one row, or all.
+    write_input(1, 1);
+    const auto both = asking(ordered.union_with(data::read<std::int64_t>(in)));
+    for (const values& failing : {values{1}, values{0, 1, 2, 3, 4}}) {
+        for (const bool overwrites : {false, true}) {
+            for (const bool is_delta : {false, true}) {
+                CAPTURE(failing.size(), overwrites, is_delta);
+                const data::write_options options{.overwrite = overwrites, .resume = true};
+                const auto write = [&] { return run(is_delta ? both.write_delta(out, options) : both.write_parquet(out, options)); };
+                fs::remove_all(out);
+                current.down[1] = failing;
+                write();
+                current.reset();
+                const outcome again = write();
+                const bool is_redone = overwrites || (!is_delta && failing.size() > 1);
+                numbers expected = first_numbers(40);
+                expected.push_back(100);
+                std::erase_if(expected, [&](std::int64_t each) { return !is_redone && failing.contains(each); });
+                CHECK(again.failure.empty());
+                CHECK((again.warnings.find("lacks the rows that have failed") == std::string::npos) == is_redone);
+                CHECK(in_order() == expected);
+            }
+        }
+    }
+}
+
+TEST_CASE_METHOD(fixture, "a repeated write warns of the rows that the small side of its join has lacked", "[data]") {
+    write_input(1, 20);
+    const std::string side = folder.write("side.jsonl", "{\"value\":100}\n{\"value\":101}\n");
+    const auto plan = data::read(in).join(data::read<std::int64_t>(side).map(covey::fn<ask>, std::size_t{1}).skip_errors(), "value");
+    for (const int round : {0, 1, 2}) {  // a write, an append, and an append that another has followed
+        CAPTURE(round);
+        fs::remove_all(out);
+        data::run_statistics statistics;
+        const data::write_options options{.resume = true, .run = {.statistics = &statistics}, .append = round > 0};
+        current.down[1] = {101};
+        run(plan.write_parquet(out, options));
+        CHECK(statistics.broadcast_joins == 1);
+        if (round == 2) run(data::range(1).write_parquet(out, {.append = true}));
+        current.reset();
+        const outcome again = run(plan.write_parquet(out, options));
+        CHECK(again.failure.empty());
+        CHECK_THAT(again.warnings, Contains("lacks the rows that have failed"));
+        CHECK(stored() == (round == 2 ? numbers{0, 100} : numbers{100}));
+    }
+    fs::remove_all(out);
+    current.down[1] = {101};
+    run(plan.write_parquet(out, {.resume = true}));
+    current.reset();
+    CHECK(run(plan.write_parquet(out, {.overwrite = true, .resume = true})).failure.empty());
+    CHECK(stored() == numbers{100, 101});
+}
+
+TEST_CASE_METHOD(fixture, "an append may leave out files of earlier ones, unless they share a partition with its own", "[data]") {
+    for (int number = 1; number <= 101; ++number) write_input(number, 1);
+    fs::create_directory_symlink(in, folder.file("link"));
+    const auto append = [&](const std::vector<int>& wanted, std::uint32_t block_kib, const std::string& through = "in") {
+        strings paths;
+        for (const int number : wanted) paths.push_back(folder.file(through + name_of(number).substr(2)));
+        return run(data::read(paths).write_parquet(out, {.resume = true, .run = {.block_kib = block_kib}, .append = true})).failure;
+    };
+    for (const std::vector<int>& wanted : {std::vector{1, 2}, {1, 3}, {3, 4, 5}, {5, 6}}) CHECK(append(wanted, 1).empty());
+    CHECK_THAT(append({6, 7}, 1, "link"), Contains("other paths"));
+    write_input(5, 2);
+    CHECK_THAT(append({5, 7}, 1), Contains("other paths"));
+    CHECK(stored() == numbers{100, 200, 300, 400, 500, 600});
+
+    fs::remove_all(out);
+    write_input(5, 1);
+    std::vector<int> many(100);
+    std::iota(many.begin(), many.end(), 1);
+    CHECK(append(many, 0).empty());  // the first ones share a partition
+    for (const int number : {1, 2, 3}) CHECK_THAT(append({number, 101}, 0), Contains("other paths") && Contains("name only the new files"));
+    CHECK(stored().size() == many.size());
+}
+
 TEST_CASE_METHOD(fixture, "an append adds each file once under any paths, and other files as before", "[data]") {
     for (int number = 1; number <= 6; ++number) write_input(number, 1);
     const auto append = [&](const std::vector<int>& wanted) {
@@ -359,8 +474,8 @@ TEST_CASE_METHOD(fixture, "an append adds each file once under any paths, and ot
     CHECK(append({2}).warnings.empty());
     CHECK_THAT(append({1, 2, 3}).warnings, Contains("not added again"));
     CHECK(append({1, 4, 5}).failure.empty());
-    CHECK_THAT(append({5, 6}).failure, Contains("other paths") && Contains("name only the new files"));
-    CHECK(stored() == numbers{100, 200, 300, 400, 500});
+    CHECK(append({5, 6}).failure.empty());
+    CHECK(stored() == numbers{100, 200, 300, 400, 500, 600});
 
     // Joins that share only one side are different writes, and an aggregate is known by all of its files.
     fs::remove_all(out);

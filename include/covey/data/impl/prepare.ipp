@@ -369,7 +369,26 @@ private:
     std::optional<join_survey> m_survey;
 };
 
-COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
+/// The paths of the files that each partition reads, if it reads files.
+using partition_paths = std::map<std::size_t, std::vector<std::string>>;
+
+inline partition_paths paths_of(const bound_branches& branches) {
+    partition_paths all;
+    std::size_t partition = 0;
+    for (const bound_branch& each : branches) {
+        for (std::size_t i = 0; i < each.partitions; ++i, ++partition) {
+            if (!input_part::parse(each.parts.at(i)).reads_files()) continue;
+            std::vector<std::string>& paths = all[partition];
+            const partition_input input = each.input_of(i);
+            if (!input.scan) continue;
+            for (const split& one : input.scan->splits) paths.push_back(one.file.path);
+        }
+    }
+    return all;
+}
+
+/// A resumable write also gets the `paths`, unless that is null.
+inline task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run, partition_paths* paths) {
     environment& env = service_host::of(co_await get_context()).calls().env();
     co_await run->pools.start();
     stage_preparer preparer(run, env);
@@ -378,8 +397,13 @@ COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<exe
     bound_branches branches = co_await preparer.bind_stage(last);
     if (run->parts) {
         for (const bound_branch& each : branches) std::ranges::copy(each.parts, std::back_inserter(run->parts->current));
+        if (paths != nullptr) *paths = paths_of(branches);
     }
     co_return preparer.make_stage(last, std::move(branches));
+}
+
+COVEY_INLINE task<std::shared_ptr<stage>> prepare_last_stage(std::shared_ptr<execution> run) {
+    return prepare_last_stage(std::move(run), nullptr);
 }
 
 }  // namespace covey::data::detail

@@ -105,6 +105,12 @@ inline partition_errors errors_of(const partition_result& result) {
 /// Counts a retry, without what the steps before its operator have skipped, for which the original partition has accounted. The rows that
 /// those have not given again stay failed.
 inline partition_errors record_retry(execution& run, environment& env, partition_result result, const retried_rows& only) {
+    if (result.failed.size() > skipped_max) {  // a task lists no more, so some that are still missing would count as written
+        const auto first = std::ranges::find_if(result.failed, [](const failed_row& each) { return each.id != not_counted; });
+        bad_record cause = first == result.failed.end() ? bad_record() : first->record;
+        cause.cause += "; the limit of 100,000 skipped records is reached while the failed rows of an earlier run are tried again";
+        throw data_error(std::move(cause));
+    }
     std::vector<std::uint64_t> absent;
     for (const failed_row& each : result.failed) {
         if (each.id == not_counted) absent.push_back(each.hash);
@@ -144,13 +150,20 @@ inline task<void> write_partitions(std::shared_ptr<execution> run, output_transa
     warn();
     if (to->is_committed()) co_return;
 
-    const std::shared_ptr<stage> last = co_await prepare_last_stage(run);
+    partition_paths read_paths;
+    partition_paths* const wanted_paths = request->append ? &read_paths : nullptr;
+    const std::shared_ptr<stage> last = co_await prepare_last_stage(run, wanted_paths);
     auto match = [&] {
+        dynamic_cast<informed_transaction&>(*to).set_facts(facts_of(run->what, run->parts->current, read_paths));
         const std::string table = " " + std::to_string(fnv1a(last->output().format.table_schema));
         to->set_parts(std::to_string(run->fingerprints.back()), run->parts->current, table);
     };
     if (run->parts) co_await blocking(match);
     warn();
+    if (to->is_committed()) {
+        co_await run->pools.stop();
+        co_return;
+    }
     const std::map<std::size_t, std::int64_t> finished = to->finished();
     run->record(to->skipped_earlier());
     run->columns_of_models->prefer(to->pool_columns());

@@ -3,34 +3,78 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/data/detail/execution.hpp>
+#include <covey/data/impl/io/partition_facts.ipp>
+#include <covey/data/impl/prepare.ipp>
+#include <covey/util/assert.hpp>
 
 #include <filesystem>
 #include <set>
 
 namespace covey::data::detail {
 
-/// Returns the files of each source, through whichever links to folders they were found.
-inline source_files resolved_files(const execution& run) {
-    std::map<std::string, std::uint64_t> folders;
-    source_files all;
-    for (const stage_plan& each_stage : run.what.stages) {
+/// Hashes the paths of files, through whichever links to folders they were found.
+class path_resolver {
+public:
+    std::uint64_t hash_of(const std::string& path) {
+        const std::size_t name = path.rfind('/') + 1;
+        const auto [folder, is_new] = m_folders.try_emplace(path.substr(0, name));
+        if (is_new) {
+            std::error_code error;
+            const std::string real = path.starts_with('/') ? std::filesystem::canonical(folder->first, error).string() : "";
+            folder->second = fnv1a(real.empty() ? folder->first : real);
+        }
+        return hash_combine(folder->second, fnv1a(std::string_view(path).substr(name)));
+    }
+
+private:
+    std::map<std::string, std::uint64_t> m_folders;
+};
+
+inline std::vector<const scan_plan*> scans_of(const physical_plan& what) {
+    std::vector<const scan_plan*> all;
+    for (const stage_plan& each_stage : what.stages) {
         for (const branch& each : each_stage.branches) {
-            const auto* const scan = std::get_if<scan_plan>(&each.input);
-            if (scan == nullptr) continue;
-            std::vector<std::uint64_t>& hashes = all.emplace_back();
-            for (const input_file& file : run.listings.at(scan).files) {
-                const std::size_t name = file.path.rfind('/') + 1;
-                const auto [folder, is_new] = folders.try_emplace(file.path.substr(0, name));
-                if (is_new) {
-                    std::error_code error;
-                    const std::string real = file.path.starts_with('/') ? std::filesystem::canonical(folder->first, error).string() : "";
-                    folder->second = fnv1a(real.empty() ? folder->first : real);
-                }
-                hashes.push_back(hash_combine(folder->second, fnv1a(std::string_view(file.path).substr(name))));
-            }
+            if (const auto* const scan = std::get_if<scan_plan>(&each.input)) all.push_back(scan);
         }
     }
     return all;
+}
+
+/// Returns the files of each source.
+inline source_files resolved_files(const execution& run) {
+    path_resolver resolver;
+    source_files all;
+    for (const scan_plan* const scan : scans_of(run.what)) {
+        std::vector<std::uint64_t>& hashes = all.emplace_back();
+        for (const input_file& file : run.listings.at(scan).files) hashes.push_back(resolver.hash_of(file.path));
+    }
+    return all;
+}
+
+/// Returns true if rows of a stage may have their order from `sort` or `random_shuffle`. A materialized dataset does not tell.
+inline bool may_be_ordered(const physical_plan& what, std::size_t number) {
+    return std::ranges::any_of(what.stages[number].branches, [&what](const branch& each) {
+        const auto* const from = std::get_if<exchange>(&each.input);
+        if (from == nullptr) return std::holds_alternative<stored_node>(each.input);
+        const ordering::kind order = what.stages[from->stages[0]].output.order.what;
+        if (from->stages.size() != 1 || order == ordering::kind::hash) return false;
+        return order != ordering::kind::none || may_be_ordered(what, from->stages[0]);
+    });
+}
+
+/// `names` and `paths` are those of the last stage's partitions.
+inline partition_facts facts_of(const physical_plan& what, const part_names& names, const partition_paths& paths) {
+    partition_facts facts{.is_ordered = may_be_ordered(what, what.stages.size() - 1)};
+    const std::vector<const scan_plan*> scans = scans_of(what);
+    path_resolver resolver;
+    for (const auto& each : paths) {
+        const auto scan = std::ranges::find(scans, input_part::parse(names.at(each.first)).scan, &scan_plan::id);
+        COVEY_ASSERT(scan != scans.end());
+        part_files& files = facts.files[each.first];
+        files.source = static_cast<std::size_t>(scan - scans.begin());
+        for (const std::string& path : each.second) files.hashes.push_back(resolver.hash_of(path));
+    }
+    return facts;
 }
 
 /// Returns the fingerprints of the plan with the usual other spellings of its paths: absolute or relative, and with or without a final slash.

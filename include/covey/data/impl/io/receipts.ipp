@@ -4,7 +4,7 @@
 //   covey SHAPE plan PLAN                     a plan that has appended; SHAPE is the same for any paths of its sources
 //   covey WRITE files SOURCE HASHES           files that it has read; WRITE covers PLAN and ORIGIN
 //   covey WRITE inputs FINGERPRINT            all input of one run, unless it has rows left that can be tried again
-//   covey WRITE open                          a run has left such rows
+//   covey WRITE open FINGERPRINT              all input of a run that has left such rows
 //   covey WRITE gaps FINGERPRINT              that run lacks rows that cannot be tried again
 //   covey WRITE layout TEXT                   the partitions of this write read files, and have receipts
 //   covey WRITE part NUMBER NAME              a partition of one run, and its input
@@ -27,6 +27,12 @@ inline constexpr std::string_view receipt_start = "covey ";
 struct part_receipt {
     std::string name{};
     failed_hashes failed{};
+};
+
+/// The files of one source that appends have read.
+struct known_files {
+    std::set<std::uint64_t> hashes{};
+    std::uint64_t complete_up_to = UINT64_MAX;  ///< larger hashes may be left out
 };
 
 /// The receipts of one write. No I/O.
@@ -76,6 +82,7 @@ public:
     const std::vector<std::string>& keys() const noexcept { return m_keys; }
     bool has_other_paths() const noexcept { return m_keys.size() > 1; }
     std::vector<std::string> inputs() const { return selected("inputs "); }
+    std::vector<std::string> open_inputs() const { return selected("open "); }
     std::vector<std::string> gaps() const { return selected("gaps "); }
     std::vector<std::string> layouts() const { return selected("layout "); }
 
@@ -88,6 +95,22 @@ public:
             found.emplace(text.substr(text.find(' ') + 1), number);
         }
         return found;
+    }
+
+    /// Returns the files of each source of an append.
+    std::vector<known_files> read_files() const {
+        std::vector<known_files> all(m_files.size());
+        for (std::size_t source = 0; source < all.size(); ++source) {
+            known_files& known = all[source];
+            for (const std::string& text : selected(files_start(source))) {
+                const std::vector<std::uint64_t> some = parse_hashes(text);
+                known.hashes.insert(some.begin(), some.end());
+                if (some.size() >= files_max) known.complete_up_to = std::min(known.complete_up_to, some.back());
+            }
+            const auto names_no_files = [this](const std::string& key) { return has_any(key + "part ") && !has_any(key + "files "); };
+            if (std::ranges::any_of(m_keys, names_no_files)) known.complete_up_to = 0;  // as in earlier releases
+        }
+        return all;
     }
 
     failed_hashes failed_in(std::size_t number, const std::string& name) const {
@@ -106,7 +129,7 @@ public:
                                    bool appends, bool keeps_old) const {
         const std::string& key = m_keys.front();
         std::vector<std::string> made;
-        made.push_back(key + (write.has_gaps && parts ? "open" : "inputs " + write.inputs.value_or("")));
+        made.push_back(key + (write.has_gaps && parts ? "open " : "inputs ") + write.inputs.value_or(""));
         if (write.has_gaps && !parts) made.push_back(key + "gaps " + write.inputs.value_or(""));
         if (appends && !m_code.program.empty())
             made.push_back(key_of(m_plan) + "by " + m_code.program + " " + m_code.functions + " " + m_origin);
@@ -125,6 +148,8 @@ public:
     }
 
 private:
+    static constexpr std::size_t files_max = 4096;  // in one receipt, which then has the smallest hashes
+
     struct appender {
         code_identity code;
         std::string origin;
@@ -176,7 +201,6 @@ private:
     /// A commit names the files that are new, or a sample of them. A source without any names its old ones once. Files that another
     /// append has named are new too if that has left rows, because this one may have added them.
     void add_files(std::vector<std::string>& made) const {
-        constexpr std::size_t files_max = 4096;
         made.push_back(m_shape_key + "plan " + util::to_hex(m_plan));
         for (std::size_t source = 0; source < m_files.size(); ++source) {
             std::set<std::uint64_t> known;

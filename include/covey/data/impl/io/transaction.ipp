@@ -7,6 +7,7 @@
 
 #include <covey/data/detail/input_parts.hpp>
 #include <covey/data/impl/io/delta_destination.ipp>
+#include <covey/data/impl/io/partition_facts.ipp>
 #include <covey/data/impl/io/partitioned_writer.ipp>
 #include <covey/util/assert.hpp>
 
@@ -15,7 +16,7 @@
 
 namespace covey::data::detail::io {
 
-class staged_output final : public output_transaction {
+class staged_output final : public informed_transaction {
 public:
     staged_output(const output_request& request, std::unique_ptr<destination> to, bool single_file, std::string extension)
         : m_destination(std::move(to)),
@@ -76,11 +77,11 @@ public:
         const std::lock_guard lock(m_mutex);
         COVEY_ASSERT(m_resume);
         const auto is_current = [&fingerprints](const std::string& each) { return std::ranges::count(fingerprints, each) != 0; };
-        const bool is_repeated = m_was_committed && is_current(m_committed.write.inputs.value_or(fingerprints.back()));
+        m_is_repeated = m_was_committed && is_current(m_committed.write.inputs.value_or(fingerprints.back()));
         if (m_adds_rows) read_receipts(files);
-        if (is_repeated || (m_was_committed && !m_adds_rows)) m_kept_code = m_committed.write.code;
+        if (m_is_repeated || (m_was_committed && !m_adds_rows)) m_kept_code = m_committed.write.code;
         m_must_repair = check_output();
-        if (is_repeated && !m_committed.write.has_gaps && !m_must_repair) return warn_of_kept_work();
+        if (m_is_repeated && !m_committed.write.has_gaps && !m_must_repair) return warn_of_kept_work();
         if (!m_adds_rows) read_receipts(files);
         if (m_adds_rows && std::ranges::any_of(m_receipts->inputs(), is_current)) {
             warn("nothing is appended, because an earlier run of this write has appended the same input");
@@ -89,13 +90,11 @@ public:
             m_was_committed = true;
             return warn_of_kept_work();
         }
+        m_is_repeated = m_is_repeated || (m_adds_rows && std::ranges::any_of(m_receipts->open_inputs(), is_current));
         const std::vector<std::string> layouts = m_receipts->layouts();
         if (m_was_committed && layouts.empty() && !m_may_replace) {
-            if (!is_repeated) fail_changed_input();
-            if (m_must_repair)
-                fail(path(), "files of the output are missing or changed; restore them, or set `overwrite` to write it again");
-            warn_of_gaps();
-            return warn_of_kept_work();
+            if (!m_is_repeated) fail_changed_input();
+            return leave_committed();
         }
         const bool keeps_parts = !layouts.empty() && (!m_must_repair || m_destination->copies_files());
         if (keeps_parts) m_published = m_receipts->parts();
@@ -129,6 +128,11 @@ public:
 
     std::size_t irreplaceable_parts() const override { return m_may_replace ? 0 : m_published.size(); }
 
+    void set_facts(partition_facts facts) override {
+        const std::lock_guard lock(m_mutex);
+        m_facts = std::move(facts);
+    }
+
     // After a crash in between, a partition may have two records or none. The next run matches them again.
     void set_parts(const std::string& fingerprint, std::vector<std::string> parts, const std::string& staged_suffix) override {
         const std::lock_guard lock(m_mutex);
@@ -141,6 +145,10 @@ public:
         const auto is_staged = [&](const std::string& name) { return by_input.contains(name + m_staged_suffix); };
         if (m_has_other_paths && m_published.empty() && !m_accepted.empty() && std::ranges::none_of(m_parts, is_staged)) fail_other_plan();
         std::multimap<std::string, std::size_t> published = match_published();
+        if (m_was_committed) return;
+        const auto is_fixed = [&](const std::string& name) { return is_ordered(name) && published.contains(name); };
+        const bool is_order_fixed = !m_destination->copies_files() && std::ranges::any_of(m_parts, is_fixed);
+        bool leaves_gaps = false;
         m_accepted.clear();
         m_finished.clear();
         m_recorded.clear();
@@ -148,13 +156,20 @@ public:
         for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {  // each may add retries
             const auto retry = m_retries.find(partition);
             if (retry == m_retries.end() || retry->second.is_committed) keep_published(partition, published);
+            const bool has_order = is_ordered(m_parts[partition]);
             if (m_kept.contains(partition)) {
                 m_finished[partition] = 0;
+                leaves_gaps = leaves_gaps || (has_order && !m_recorded.at(partition).empty());
+            } else if (has_order && is_order_fixed) {
+                m_finished[partition] = 0;  // its file would come last
+                leaves_gaps = true;
             } else if (auto found = by_input.extract(m_parts[partition] + m_staged_suffix)) {
-                keep_staged(partition, std::move(found.mapped()));
+                if (!has_order || found.mapped().failed.empty()) keep_staged(partition, std::move(found.mapped()));
             }
-            if (m_recorded.contains(partition)) add_retries(partition);
+            if (m_recorded.contains(partition) && !has_order) add_retries(partition);
         }
+        if (leaves_gaps) warn_of_gaps();
+        m_has_failed_rows = m_has_failed_rows || leaves_gaps;
         remove_unaccepted();
         if (!m_accepted.empty() && (m_kept.empty() || m_record.write.code.program != m_own.code.program)) m_kept_code = m_record.write.code;
         if (!m_finished.empty()) warn_of_kept_work();
@@ -404,6 +419,15 @@ private:
         warn("the output lacks the rows that have failed in an earlier run, and this plan cannot try them alone; " + way_to_start_again());
     }
 
+    /// Ends a run whose input is committed already, and which can add nothing to that.
+    void leave_committed() {
+        if (m_must_repair) fail(path(), "files of the output are missing or changed; restore them, or set `overwrite` to write it again");
+        warn_of_gaps();
+        warn_of_kept_work();
+        close();
+        m_was_committed = true;
+    }
+
     std::string way_to_start_again() const {
         if (m_adds_rows) return "write without `resume` to append all input again";
         return std::string("write without `resume`") + (m_committed.write.id.empty() ? "" : " and with `overwrite`") + " to start again";
@@ -458,22 +482,60 @@ private:
         return false;
     }
 
-    /// Returns the committed partitions that may be kept, each with its number in the earlier run. Throws if one that the input no longer
-    /// has may not be replaced.
+    /// Returns true if the partition's rows must stay in their place, so that those that have failed cannot follow in a file of their own.
+    bool is_ordered(const std::string& name) const {
+        return m_facts.is_ordered && !input_part::parse(name).reads_files() && !name.starts_with(retry_start);
+    }
+
+    /// Returns true if the partition is ordered, and the committed output lacks rows of it.
+    bool has_ordered_gap(const std::string& name) const {
+        if (!is_ordered(name)) return false;
+        const auto found = m_published.find(name);
+        return found == m_published.end() || !m_receipts->failed_in(found->second, name).empty();
+    }
+
+    /// Returns true if one of the partitions that are not committed may read a file of the `missing` ones, which appends have committed.
+    bool rereads_files(const std::vector<std::size_t>& partitions, const std::multimap<std::string, std::size_t>& missing) const {
+        // A partition of one split is known by its name, even if the receipts leave out its file.
+        const bool hides_files = std::ranges::any_of(missing, [](const auto& each) { return input_part::parse(each.first).splits != 1; });
+        const std::vector<known_files> known = m_receipts->read_files();
+        return std::ranges::any_of(partitions, [&](std::size_t partition) {
+            const auto found = m_facts.files.find(partition);
+            if (found == m_facts.files.end()) return true;
+            const known_files& earlier = known.at(found->second.source);
+            return std::ranges::any_of(found->second.hashes, [&](std::uint64_t file) {
+                return earlier.hashes.contains(file) || (hides_files && file > earlier.complete_up_to);
+            });
+        });
+    }
+
+    /// Returns the committed partitions that may be kept, each with its number in the earlier run. If one that the input no longer has may
+    /// not be replaced, it throws, or ends the write if the files are unchanged.
     std::multimap<std::string, std::size_t> match_published() {
         if (!m_receipts) return {};
         std::multimap<std::string, std::size_t> missing = m_published;
-        bool has_match = false;
-        for (const std::string& name : m_parts) has_match = !missing.extract(name).empty() || has_match;
+        std::vector<std::size_t> unmatched;
+        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
+            if (missing.extract(m_parts[partition]).empty()) unmatched.push_back(partition);
+        }
+        const bool has_match = unmatched.size() < m_parts.size();
         std::erase_if(missing, [](const auto& each) {
             const input_part part = input_part::parse(each.first);
             return (part.reads_files() && part.splits == 0) || each.first.starts_with(retry_start);
         });
         std::set<std::uint64_t> first_splits;
-        for (const std::string& each : m_parts) first_splits.insert(input_part::parse(each).first);
+        for (const std::size_t each : unmatched) first_splits.insert(input_part::parse(m_parts[each]).first);
         first_splits.erase(0);
         const auto is_read_again = [&](const auto& each) { return first_splits.contains(input_part::parse(each.first).first); };
-        const bool may_overlap = m_receipts->has_other_paths() ? !missing.empty() : std::ranges::any_of(missing, is_read_again);
+        bool may_overlap = std::ranges::any_of(missing, is_read_again);
+        if (m_receipts->has_other_paths() && !missing.empty()) {
+            may_overlap = may_overlap || rereads_files(unmatched, missing);
+            if (!may_overlap) missing.clear();
+        }
+        if (m_is_repeated && !missing.empty() && !m_may_replace) {  // an earlier stage has given other rows
+            leave_committed();
+            return {};
+        }
         if (m_adds_rows && !has_match && m_committed.write.id.empty() && !may_overlap) {
             if (!m_receipts->inputs().empty() || !missing.empty())
                 warn("this write has appended other input before, and now appends all of its current input");
@@ -481,7 +543,9 @@ private:
         }
         if (!missing.empty() && !m_may_replace) fail_changed_input();
         m_must_repair = m_must_repair || !missing.empty();
-        if (m_may_replace && (!has_match || (!missing.empty() && !m_destination->copies_files()))) {
+        const bool redoes_some =
+            !missing.empty() || std::ranges::any_of(m_parts, [this](const std::string& name) { return has_ordered_gap(name); });
+        if (m_may_replace && (!has_match || (redoes_some && !m_destination->copies_files()))) {
             if (m_destination->extends()) {
                 m_destination->set_extends(false);
                 m_destination->check_writable();
@@ -496,7 +560,7 @@ private:
 
     void keep_published(std::size_t partition, std::multimap<std::string, std::size_t>& published) {
         const auto found = published.extract(m_parts[partition]);
-        if (found.empty()) return;
+        if (found.empty() || (m_may_replace && has_ordered_gap(found.key()))) return;
         std::vector<partition_file>& files = m_committed_files[found.mapped()];
         const auto is_intact = [this](const partition_file& file) {
             return (m_destination->target() / file.name).info().size() == file.bytes;
@@ -619,6 +683,7 @@ private:
     write_record m_record;
     std::map<std::size_t, accepted_files> m_accepted;
     std::vector<std::string> m_parts;
+    partition_facts m_facts;
     std::string m_staged_suffix;
     std::optional<write_record> m_unfinished;  // that was in the staging folder at the start
     manifest m_committed;                      // if the last commit is of this write
@@ -630,6 +695,7 @@ private:
     std::map<std::size_t, retried_rows> m_retries;    // the partitions that try those of earlier runs again
     code_identity m_kept_code;                        // that has made the rows of earlier runs
     std::vector<std::string> m_warnings;
+    bool m_is_repeated = false;      // a commit has had the same input files
     bool m_must_repair = false;      // the output has lost rows, or has some that the commit removes
     bool m_has_failed_rows = false;  // in this run
     bool m_has_columns = false;
