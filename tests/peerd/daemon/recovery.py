@@ -48,7 +48,7 @@ def without_authority():
     for person in (alice, bob):
         assert person("submit", PEERD, "submit", "sh", "-c", "echo $USER") == person.name + "\n"
     assert "not allowed" in alice("submit", PEERD, "accounts", code=1)
-    script = f'"$0" accounts --address {cluster.daemons["two"].address} || exit 1'
+    script = '"$0" accounts || exit 1'  # the harness would repeat the command for its own exit code
     assert "needs the daemon with the authority's key" in admin("submit", "sh", "-c", script, PEERD, code=1)
     assert alice("run", "--address", first.address, "--ranks", "1", "echo", "ran") == "ran\n"
     assert b"PRIVATE KEY" not in b"".join(each.read_bytes() for each in Path("two").glob("state.db*"))
