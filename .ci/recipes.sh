@@ -170,6 +170,21 @@ python_tutorial() {
     return "$status"
 }
 
+# wheel_on_debian13 PYTHON: its libcurl needs a newer OpenSSL than the wheel has. PYTHON is one of conda, which runs on any system.
+wheel_on_debian13() {
+    local root=$top/build/tools/debian13 package=$top/build/dist/unpacked
+    need mmdebstrap "makes a root file system of Debian 13" have mmdebstrap
+    need bubblewrap "runs the wheel there" have bwrap
+    install_missing
+    if [[ ! -e $root/installed ]]; then
+        rm -rf "$root"
+        mmdebstrap --quiet --variant=essential --include=libcurl4t64,libexpat1,libstdc++6 trixie "$root" && touch "$root/installed" || return
+    fi
+    "$1" -m pip install --quiet --root-user-action ignore --upgrade --target "$package" build/dist/covey-*.whl || return
+    bwrap --bind "$root" / --dev /dev --proc /proc --tmpfs /tmp --ro-bind "$top" "$top" --unshare-net --setenv PYTHONPATH "$package" \
+        "$1" -B "$top/tests/python/wheel_s3.py"
+}
+
 # Installing the package would start a registry that listens on every address.
 unpack_registry() {
     local folder=$top/build/tools/registry

@@ -17,6 +17,8 @@ from pathlib import Path
 # GCC 12 added a version of this function through which pthread_cancel can unwind. covey cancels no thread, and RHEL 9 has only the old one.
 WAIT = "_ZNSt18condition_variable4waitERSt11unique_lockISt5mutexE"
 NEW_WAIT, OLD_WAIT = "GLIBCXX_3.4.30", "GLIBCXX_3.4.11"
+OPENSSL = ("libcrypto.so.3", "libssl.so.3")
+SYSTEM_LIBRARIES = "/usr/$LIB"  # the loader expands it, for example to /usr/lib64
 # The headers of these packages belong to libraries that the wheel takes from the system.
 SYSTEM_PACKAGES = re.compile(r"libc6|linux-libc|libstdc\+\+|libgcc|libclang|libpython|python3")
 
@@ -70,6 +72,22 @@ def restore_openssl_names(root: Path) -> None:
                 output_of("patchelf", "--replace-needed", library.name, name, file)
 
 
+def prefer_system_openssl(root: Path) -> None:
+    """Makes the bundled OpenSSL the programs' last choice. S3 loads the system's libcurl, which may need the system's newer OpenSSL."""
+    for program in elf_files(root / "covey" / "bin"):
+        bundled = output_of("patchelf", "--print-rpath", program).strip()
+        if not bundled:
+            continue
+        # Otherwise a bundled library could load one half of OpenSSL through its own run path.
+        needed = output_of("patchelf", "--print-needed", program).split()
+        for name in OPENSSL:
+            if name not in needed:
+                output_of("patchelf", "--add-needed", name, program)
+        # Deployments send the sidecar with its libraries, and the system's OpenSSL may need a newer glibc than their hosts have.
+        folders = bundled if program.name == "covey-sidecar" else f"{SYSTEM_LIBRARIES}:{bundled}"
+        output_of("patchelf", "--set-rpath", folders, program)  # as DT_RUNPATH, which LD_LIBRARY_PATH precedes
+
+
 def elf_files(root: Path) -> list[Path]:
     return [each for each in root.rglob("*") if each.is_file() and is_elf(each)]
 
@@ -110,6 +128,7 @@ def main(plain: Path, build: Path, output: Path) -> None:
         with zipfile.ZipFile(plain) as original:
             original.extract(f"{info.name}/WHEEL", root)  # without the first tag
         restore_openssl_names(root)
+        prefer_system_openssl(root)
         for file in elf_files(root):
             use_old_wait(file)
         add_licenses(info, build)

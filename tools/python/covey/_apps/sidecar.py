@@ -40,6 +40,13 @@ def values_of(reply: list[bytes]) -> list[bytes]:
     return reply[1:]
 
 
+def _environment() -> dict[str, str]:
+    """Lets the wheel's sidecar use the system's OpenSSL, which the system's libcurl may need for S3."""
+    if not os.path.isdir(f"{PACKAGE}.libs"):
+        return dict(os.environ)
+    return {**os.environ, "LD_LIBRARY_PATH": ":".join(filter(None, [os.environ.get("LD_LIBRARY_PATH"), "/usr/$LIB"]))}
+
+
 class Operation:
     """`messages` gets what the sidecar sends for it, each without the id."""
 
@@ -75,7 +82,7 @@ class Sidecar:
         else:
             self._socket, other = socket.socketpair()
             with other:
-                self._process = subprocess.Popen([find_sidecar()], stdin=other.fileno(), stdout=subprocess.DEVNULL)
+                self._process = subprocess.Popen([find_sidecar()], stdin=other.fileno(), stdout=subprocess.DEVNULL, env=_environment())
         self._socket.settimeout(None)
         self._outgoing: queue.SimpleQueue[bytes] = queue.SimpleQueue()
         self._operations: dict[bytes, Operation] = {}
