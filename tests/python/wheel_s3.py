@@ -41,7 +41,7 @@ def check_durable():
 
 
 def check_peerd(folder):
-    peerd = Path(covey.__file__).with_name("bin") / "peerd"
+    peerd = str(Path(covey.__file__).with_name("bin") / "peerd")
     with socket.create_server(("127.0.0.1", 0)) as probe:
         address = f"127.0.0.1:{probe.getsockname()[1]}"
     os.environ["COVEY_KEY_FILE"] = f"{folder}/key"
