@@ -116,9 +116,6 @@ inline detail::schedule_awaiter schedule() noexcept { return {}; }
 
 /// `co_await schedule_after(10ms)`: sleeps without holding a thread. Throws `stopped` as soon as a stop is requested.
 inline detail::sleep_awaiter schedule_after(time_span d) noexcept { return {d}; }
-/// Only explains the mistake of a time without a unit.
-template <detail::plain_number Number>
-detail::time_without_unit<Number> schedule_after(Number);
 
 /// As schedule_after, until a `time_point` on the scheduler's clock, of any precision.
 inline detail::sleep_awaiter schedule_at(detail::any_time_point t) noexcept { return {time_point(t)}; }
