@@ -237,6 +237,38 @@ def stream():
     assert ask() == "one" and "stopped with streams open" in subprocess.getoutput(f"'{PEERD}' app logs web")
 
 
+LATE_SAVER = """import http.server, os, pathlib, signal, sys, time
+saved = pathlib.Path("v/count")
+count = int(saved.read_text()) if saved.exists() else 0
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        global count
+        count += self.path == "/count"
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"%d" % count)
+def stop(*_):
+    if count:
+        pathlib.Path(sys.argv[1]).touch()
+        time.sleep(2)
+        saved.write_text(str(count))
+    os._exit(0)
+signal.signal(signal.SIGTERM, stop)
+http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
+"""
+
+
+def idle():
+    """A request arrives while an idle replica, which has not written before, saves its state."""
+    start("a")
+    Path("saver.py").write_text(LATE_SAVER)
+    peerd("deploy", "--name", "web", "--volume", "v=v", "--idle", "3s", "--stop-grace", "1min", "--health", "none", "--ready-limit", "4m",
+          PYTHON, "saver.py", os.path.abspath("stopping"))
+    assert ask("count") == "1"
+    until(Path("stopping").exists, pause=0.05)
+    assert ask("count") == "2"
+
+
 WRITER = """import mmap, os, signal, sys, threading, time
 signal.signal(signal.SIGCONT, lambda *_: os._exit(3))
 with open("v/file", "w+b") as file:

@@ -17,7 +17,7 @@ set(moments_cases programs programs_unprivileged mappings signals confined failu
 set(handover_cases writer reader late_writer cut_off cut_off_at_first)
 set(space_cases too_large records culprit image memory full_storage)
 set(reloads_cases in_place open_file)
-set(state_cases restore migration uploads retention killed together path stream pauses samples)
+set(state_cases idle restore migration uploads retention killed together path stream pauses samples)
 foreach(script moments handover space reloads state)
   covey_add_peerd_script(${script} storage/${script}.py test_manage ${${script}_cases})
   list(TRANSFORM ${script}_cases PREPEND ${script}.)

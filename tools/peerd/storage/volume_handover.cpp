@@ -170,8 +170,9 @@ covey::task<void> job_volumes::share::release(const release_request& request, re
             if (!writes && m_replica.is_sole && request.is_sole) each.store().overlap_with(request.token);
         }
     }
-    // A reader that ends is about to show whether it was one.
-    if (!writes && m_has_ended.is_set()) co_await m_result->is_done.wait();
+    // A reader that ends is about to show whether it was one. A program may save its state only when it is asked to end.
+    const bool is_asked_to_end = !m_result->processes.expired() && roots().is_ending;
+    if (!writes && (m_has_ended.is_set() || is_asked_to_end)) co_await m_result->is_done.wait();
     if (writes) retire();
     if (writes || !is_done()) (writes ? answer.has_writer : answer.has_reader) = true;
 }
