@@ -1,4 +1,4 @@
-// Tells whoever commits to a volume of the apps that may write it too, and go on without that commit.
+// Tells the writer of a commit about the apps that may write the volume too, and go on without that commit.
 #pragma once
 
 #include <peerd/storage/volume_mounts.hpp>

@@ -18,7 +18,7 @@ struct edited_file {
 };
 
 /// Returns the first pieces of the file. Those that the earlier version has are complete, and the others have only a size. Returns none
-/// for a file that was written anew. Arguments must outlive the task.
+/// for a file that was rewritten. Arguments must outlive the task.
 task<std::vector<file_piece>> match_earlier_pieces(const volume_store* volume, const file_entry* earlier, const edited_file* file);
 
 }  // namespace covey::durable::detail
