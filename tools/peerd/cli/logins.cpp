@@ -6,6 +6,7 @@
 
 #include <covey/process/detail/image_files.hpp>
 #include <covey/util/files.hpp>
+#include <covey/wire/frame.hpp>
 
 #include <nlohmann/json.hpp>
 
@@ -67,8 +68,8 @@ std::vector<std::string> read_lines(const std::string& path) {
 
 std::string name_of_option(const std::string& argument) { return argument.substr(0, argument.find('=')); }
 
-/// Returns an invalid descriptor if nothing listens. Each operation on the socket takes at most a second.
-covey::util::descriptor connect_probe(const std::string& address) {
+/// Returns an invalid descriptor if nothing listens. Each operation on the socket takes at most `limit`.
+covey::util::descriptor connect_probe(const std::string& address, timeval limit = {1, 0}) {
     const std::size_t colon = address.rfind(':');
     std::string host = address.substr(0, colon);
     std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
@@ -80,7 +81,6 @@ covey::util::descriptor connect_probe(const std::string& address) {
     const std::unique_ptr<addrinfo, void (*)(addrinfo*)> found(first, freeaddrinfo);
     for (const addrinfo* each = first; each != nullptr; each = each->ai_next) {
         covey::util::descriptor probe(socket(each->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
-        const timeval limit{1, 0};
         setsockopt(probe.get(), SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
         setsockopt(probe.get(), SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
         if (connect(probe.get(), each->ai_addr, each->ai_addrlen) == 0) return probe;
@@ -88,13 +88,13 @@ covey::util::descriptor connect_probe(const std::string& address) {
     return covey::util::descriptor();
 }
 
-/// A TLS server answers a record header that is invalid with an alert.
+/// A TLS server answers zeros with an alert, and a peer without a key refuses them as a frame's header.
+/// The socket stays open for writing, because a peer that sees its end may close it before it has answered.
 bool expects_tls(const std::string& address) {
     constexpr char alert = 21;
-    constexpr std::array<char, 5> header{};
-    const covey::util::descriptor probe = connect_probe(address);
+    constexpr std::array<char, covey::wire::frame_header::bytes> header{};
+    const covey::util::descriptor probe = connect_probe(address, {10, 0});
     if (probe.get() < 0 || send(probe.get(), header.data(), header.size(), MSG_NOSIGNAL) < 0) return false;
-    shutdown(probe.get(), SHUT_WR);
     std::array<char, 2> answer{};
     return recv(probe.get(), answer.data(), answer.size(), MSG_WAITALL) == 2 && answer == std::array<char, 2>{alert, 3};
 }
