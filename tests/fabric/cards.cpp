@@ -3,6 +3,7 @@
 
 #include <covey/fabric/detail/card_choice.hpp>
 #include <covey/fabric/port.hpp>
+#include <covey/fabric/provider.hpp>
 #include <covey/object/object.hpp>
 #include <covey/sched/default_pool.hpp>
 #include <covey/task/timeout.hpp>
@@ -11,11 +12,16 @@
 #include <call/support.hpp>
 #include <cluster/process.hpp>
 
+#include <sys/mman.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include <cstdlib>
 #include <deque>
 #include <future>
+#include <optional>
 #include <set>
+#include <string>
 
 namespace covey_test_fabric_cards {
 
@@ -110,6 +116,115 @@ TEST_CASE("a card shares read-only memory and enforces access rights", "[fabric]
     CHECK((here == there));
     CHECK_THROWS_WITH(finish(a.read(mine->where(), shared)), Contains("read-only region"));
     CHECK_THROWS_AS(finish(b.write(mine, shared->where())), error);
+}
+
+/// Sets a variable for its lifetime, or removes it if the value is null. Only covey and the fake cards see the change.
+class fabric_setting {
+public:
+    fabric_setting(const char* name, const char* value) : m_name(name) {
+        static_cast<void>(fabric::providers());  // libfabric reads its settings once
+        if (const char* const before = std::getenv(name); before != nullptr) m_before = before;
+        assign(value);
+    }
+    fabric_setting(const fabric_setting&) = delete;
+    fabric_setting& operator=(const fabric_setting&) = delete;
+    ~fabric_setting() { assign(m_before ? m_before->c_str() : nullptr); }
+
+private:
+    void assign(const char* value) const {
+        if (value != nullptr) {
+            ::setenv(m_name, value, 1);
+        } else {
+            ::unsetenv(m_name);
+        }
+    }
+
+    const char* m_name;
+    std::optional<std::string> m_before;
+};
+
+/// Collects standard error for its lifetime.
+class captured_errors {
+public:
+    captured_errors() { ::dup2(m_file.get(), STDERR_FILENO); }
+    captured_errors(const captured_errors&) = delete;
+    captured_errors& operator=(const captured_errors&) = delete;
+    ~captured_errors() { ::dup2(m_original.get(), STDERR_FILENO); }
+
+    std::string text() const {
+        std::string all(4096, '\0');
+        const ssize_t size = ::pread(m_file.get(), all.data(), all.size(), 0);
+        all.resize(size > 0 ? static_cast<std::size_t>(size) : 0);
+        return all;
+    }
+
+private:
+    detail::descriptor m_original{::dup(STDERR_FILENO)};
+    detail::descriptor m_file{::memfd_create("errors", MFD_CLOEXEC)};
+};
+
+// Source: vrb_mr_cache_add_region in libfabric's prov/verbs/src/verbs_mr.c.
+TEST_CASE("a host that needs the registration cache avoids verbs, and says why", "[fabric]") {
+    fake_cards::host host({verbs, {"opx", "hfi1_0"}});
+    const fabric_setting monitor("FI_MR_CACHE_MONITOR", nullptr);
+    host.has_hfi1_driver = true;
+    const port opened;
+    CHECK(opened.provider() == "opx");
+    CHECK_THAT(opened.open_errors(), Contains("FI_MR_CACHE_MONITOR=disabled"));
+    const std::vector<fabric::provider> listed = fabric::providers();
+    CHECK_THAT(listed.at(0).refused, Contains("registration cache"));
+}
+
+TEST_CASE("verbs with its cache is refused for a peer's own choice, and opens with a warning for the user's", "[fabric]") {
+    fake_cards::host host({verbs});
+    const fabric_setting monitor("FI_MR_CACHE_MONITOR", nullptr);
+    host.has_hfi1_driver = true;
+    fabric::port_options options{.provider = {}, .address = {}, .device = {}, .hardware_only = true};
+    CHECK_THROWS_WITH(port(options).provider(), Contains("registration cache is on"));
+    options.device = "mlx5_0";
+    const captured_errors errors;
+    const port named(options);
+    CHECK(named.provider() == "verbs;ofi_rxm");
+    CHECK_THAT(errors.text(), Contains("registration cache is on"));
+}
+
+TEST_CASE("the user's settings of the registration cache keep verbs, with a warning if the cache is on", "[fabric]") {
+    const std::string value = GENERATE("userfaultfd", "disabled", "0");
+    CAPTURE(value);
+    fake_cards::host host({verbs, {"opx", "hfi1_0"}});
+    const fabric_setting monitor("FI_MR_CACHE_MONITOR", nullptr);
+    host.has_hfi1_driver = true;
+    const fabric_setting chosen(value == "0" ? "FI_MR_CACHE_MAX_COUNT" : "FI_MR_CACHE_MONITOR", value.c_str());
+    const captured_errors errors;
+    const port opened;
+    CHECK(opened.provider() == "verbs;ofi_rxm");
+    const bool has_warned = errors.text().find("registration cache is on") != std::string::npos;
+    CHECK(has_warned == (value == "userfaultfd"));
+}
+
+// Source: fi_rxm(7), "Known issues".
+TEST_CASE("a verbs port warns once when it has more peers than its completion queue is sized for", "[fabric]") {
+    const fake_cards::host host({verbs});
+    const fabric_setting universe("FI_UNIVERSE_SIZE", "1");
+    memory there(8), here(8);
+    const port reader, first, second;
+    const auto one = first.share(there, access::read), two = second.share(there, access::read), mine = reader.share(here, access::none);
+    const captured_errors errors;
+    finish(reader.read(one->where(), mine));
+    CHECK_THAT(errors.text(), !Contains("FI_UNIVERSE_SIZE"));
+    finish(reader.read(two->where(), mine));
+    const std::string warning = errors.text();
+    CHECK_THAT(warning, Contains("more than 1 peers"));
+    finish(reader.read(two->where(), mine));
+    CHECK(errors.text() == warning);
+}
+
+TEST_CASE("a card that does not reach GPUs refuses their read-only memory with the reason", "[fabric]") {
+    const fake_cards::host host({verbs});
+    const port opened;
+    const device_memory nothing{};
+    REQUIRE_FALSE(opened.why_no_gpus().empty());
+    CHECK_THROWS_WITH(opened.share_device_read_only(nothing), Contains(opened.why_no_gpus()));
 }
 
 TEST_CASE("transfers take turns in a full queue and do not time out there", "[fabric]") {

@@ -187,6 +187,7 @@ int fake_glob(const char* pattern, int flags, int (*on_error)(const char*, int),
     const std::string_view path = pattern;
     if (g_host == nullptr || !(path.starts_with("/sys/") || path.starts_with("/dev/"))) return real_glob(pattern, flags, on_error, found);
     if (path == "/sys/bus/pci/drivers/efa/*:*" && g_host->has_efa_driver) return 0;
+    if (path == "/sys/bus/pci/drivers/hfi1/*:*" && g_host->has_hfi1_driver) return 0;
     return path == "/sys/class/infiniband/*" && !g_host->cards.empty() ? 0 : GLOB_NOMATCH;
 }
 

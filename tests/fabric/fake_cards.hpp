@@ -40,7 +40,7 @@ struct host {
     std::atomic<std::chrono::milliseconds> read_interval{};  ///< between two completions of reads
     std::atomic<int> generation{0}, open_endpoints{0}, regions{0};
     int named_services = 0;
-    bool has_efa_driver = false;
+    bool has_efa_driver = false, has_hfi1_driver = false;
     std::uint32_t newest_api = 18, asked_api = 0;  ///< minor versions of libfabric 1
 };
 

@@ -27,6 +27,7 @@ struct remote_memory {
 };
 
 /// What others may do with memory. Read and write goes here and there in any case.
+/// On iWARP, others can write to every region that can be the destination of `read`; `share_read_only` prevents that.
 enum class access : std::uint8_t { none, read, write };
 
 class port;
@@ -97,6 +98,8 @@ public:
     std::shared_ptr<const region> share_read_only(std::span<const std::byte> memory, std::shared_ptr<const void> keeper = nullptr) const;
     /// GPUDirect: the same of memory of a GPU, which the host must not touch. Throws errc::unreachable where `why_no_gpus` says why.
     std::shared_ptr<const region> share(const device_memory& memory, access others, std::shared_ptr<const void> keeper = nullptr) const;
+    /// Shares memory of a GPU for reading only. The region cannot be the destination of `read`. Throws as `share` does.
+    std::shared_ptr<const region> share_device_read_only(const device_memory& memory, std::shared_ptr<const void> keeper = nullptr) const;
     /// Why its device does not reach the memory of GPUs. Empty: it says that it does.
     const std::string& why_no_gpus() const noexcept;
 
@@ -104,7 +107,8 @@ public:
     task<void> read(remote_memory from, std::shared_ptr<const region> to, std::size_t at = 0) const;
     /// The same, with limits.
     task<void> read(remote_memory from, std::shared_ptr<const region> to, std::size_t at, read_limits limits) const;
-    /// All of `to` gets what is in `from`, from `at` on. When it ends that is there.
+    /// All of `to` gets what is in `from`, from `at` on. When it ends the other side has received the bytes, but on verbs they may
+    /// still be in its card. To tell the owner that they are in memory, write the last part with `write_with_immediate`.
     task<void> write(std::shared_ptr<const region> from, remote_memory to, std::size_t at = 0) const;
     /// The same of at most a MiB; when the bytes are there the other port gets the number.
     /// Throws errc::unreachable if the provider has no such operation, as on cxi.

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <cstdlib>
 #include <optional>
 
 namespace covey::detail {
@@ -21,6 +22,14 @@ struct verbs_tuning {
 constexpr verbs_tuning tune_verbs(std::optional<std::uint64_t> locked_memory_limit, bool has_soft_roce) noexcept {
     if (locked_memory_limit && *locked_memory_limit < (std::uint64_t{128} << 20)) return {rxm_small_buffer, "16"};
     return {nullptr, has_soft_roce ? "64" : nullptr};  // its queues have at most 32,767 entries
+}
+
+/// Returns the number of peers that an endpoint's completion queue is sized for. More can overrun it: fi_rxm(7), "Known issues".
+inline std::uint64_t rxm_max_peers() noexcept {
+    constexpr std::uint64_t default_peers = 1024;  // ofi_universe_size in libfabric's src/common.c
+    const char* const size = std::getenv("FI_UNIVERSE_SIZE");
+    const std::uint64_t peers = size != nullptr ? std::strtoull(size, nullptr, 0) : 0;
+    return peers != 0 ? peers : default_peers;
 }
 
 /// Returns the locked memory of a port's first connections: three pools of 1,024 buffers, which libfabric pins only when it connects.

@@ -26,7 +26,7 @@ public:
     std::string name() const override { return m_name; }
     std::size_t least_bytes() const override { return (m_over->is_hardware() ? 1 : 8) * detail::rdma_min_bytes; }
     shared share(std::span<std::byte> memory) override { return tell(m_over->share_read_only(memory)); }
-    shared share_device(const device_memory& memory) override { return tell(m_over->share(memory, access::read)); }
+    shared share_device(const device_memory& memory) override { return tell(m_over->share_device_read_only(memory)); }
     task<void> read(std::vector<std::byte> where, std::span<std::byte> to, std::shared_ptr<const void> keeper) override {
         remote_memory from;
         wire::decode_into(where, from);

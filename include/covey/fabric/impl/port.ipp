@@ -11,6 +11,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <cstdio>
 #include <mutex>
 #include <thread>
 #include <utility>
@@ -64,6 +65,18 @@ inline void take_turns(std::vector<const fi_info*>& candidates, detail::card_tic
     std::rotate(candidates.begin(), chosen, chosen + 1);
 }
 
+/// Returns true if verbs must not open, because of its registration cache. It still opens if the user has chosen a monitor, or if no
+/// other hardware matches a port or a card that the user has asked for.
+inline bool avoids_verbs(const std::vector<const fi_info*>& candidates, const port_options& options) {
+    if (!detail::has_default_registration_cache()) return false;
+    if (options.hardware_only && options.provider.empty() && options.device.empty()) return true;
+    for (const fi_info* each : candidates) {
+        const std::string_view name = each->fabric_attr->prov_name;
+        if (name != "verbs;ofi_rxm" && name != "tcp;ofi_rxm") return true;
+    }
+    return false;
+}
+
 COVEY_INLINE void port::state::open(const port_options& options) {
     infos = find_infos(options.provider, options.address);
     std::vector<const fi_info*> candidates = candidates_of(infos.get(), options);
@@ -75,12 +88,17 @@ COVEY_INLINE void port::state::open(const port_options& options) {
         description = detail::concat({p.name, " on ", p.device, p.address.empty() ? "" : ", ", p.address});
         why_no_gpus.clear();
         try {
+            if (is_verbs() && avoids_verbs(candidates, options))
+                throw error(errc::unreachable, detail::concat({"verbs;ofi_rxm is not used: ", detail::verbs_cache_problem}));
             if (!open_for_gpus(options)) open_endpoint();
         } catch (const error& e) {
             close_endpoint();
             if (open_errors.find(e.what()) == std::string::npos) open_errors += detail::concat({open_errors.empty() ? "" : "; ", e.what()});
             continue;
         }
+        if (is_verbs() && detail::has_registration_cache())
+            static_cast<void>(std::fprintf(stderr, "covey: warning: %s: %s\n", description.c_str(), detail::verbs_cache_problem));
+        if (is_verbs()) max_peers = detail::rxm_max_peers();
         thread = std::thread([this] { run(); });
         ::pthread_setname_np(thread.native_handle(), "covey-fabric");
         return;
@@ -217,9 +235,15 @@ COVEY_INLINE std::shared_ptr<const region> port::share(const device_memory& memo
     if (!m_state->why_no_gpus.empty()) throw error(errc::unreachable, m_state->why_no_gpus);
     return share(memory.bytes, &memory, others, std::move(keeper));
 }
+COVEY_INLINE std::shared_ptr<const region> port::share_device_read_only(const device_memory& memory,
+                                                                        std::shared_ptr<const void> keeper) const {
+    if (!m_state->why_no_gpus.empty()) throw error(errc::unreachable, m_state->why_no_gpus);
+    return share(memory.bytes, &memory, access::read, std::move(keeper), false);
+}
 
 COVEY_INLINE std::shared_ptr<const region> port::share(std::span<std::byte> memory, const device_memory* on_gpu, access others,
                                                        std::shared_ptr<const void> keeper, bool is_writable) const {
+    // On iWARP, FI_READ also grants remote writes. Source: vrb_mr_ofi2ibv_access in libfabric's prov/verbs/src/verbs_mr.c.
     std::uint64_t may = FI_WRITE | (is_writable ? FI_READ : 0);  // the source of writes, and the destination of reads
     if (others == access::read) may |= FI_REMOTE_READ;
     if (others == access::write) may |= FI_REMOTE_READ | FI_REMOTE_WRITE;
@@ -233,7 +257,10 @@ COVEY_INLINE std::shared_ptr<const region> port::share(std::span<std::byte> memo
     fid_mr* made = nullptr;
     fid_domain* const domain = m_state->domain.get();
     if (on_gpu != nullptr) {
-        check_fabric(register_on_gpu(domain, *on_gpu, may, key, &made), "libfabric cannot register GPU memory; it must be built with CUDA",
+        // verbs returns FI_ENOSYS for each of these. Source: vrb_reg_dmabuf and vrb_mr_reg_common in the same file.
+        check_fabric(register_on_gpu(domain, *on_gpu, may, key, &made),
+                     "libfabric cannot register GPU memory; it must be built with CUDA and dma-buf, the kernel must support dma-buf "
+                     "for RDMA, and FI_VERBS_USE_DMABUF must not be off",
                      errc::out_of_memory);
     } else if (const int outcome = fi_mr_reg(domain, memory.data(), memory.size(), may, 0, key, 0, &made, nullptr); outcome != 0) {
         // A card cannot pin a read-only mapping for writing.

@@ -5,6 +5,7 @@
 #include <covey/util/assert.hpp>
 
 #include <algorithm>
+#include <cstdio>
 #include <memory>
 #include <mutex>
 #include <vector>
@@ -24,6 +25,13 @@ COVEY_INLINE route* port::state::route_for(transfer& t) {
     }
     route* const found = sender->route_to(t.remote.address);
     if (found == nullptr) fail(t, errc::bad_argument, "invalid fabric address");
+    if (max_peers != 0 && sender->routes.size() > max_peers) {
+        const std::string text =
+            detail::concat({"covey: warning: ", description, " has more than ", max_peers,
+                            " peers, which can overrun its completion queue and break connections; raise FI_UNIVERSE_SIZE on all hosts\n"});
+        static_cast<void>(std::fputs(text.c_str(), stderr));
+        max_peers = 0;
+    }
     return found;
 }
 

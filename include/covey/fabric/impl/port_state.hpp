@@ -144,7 +144,8 @@ struct port::state {
     static constexpr duration tick_period = std::chrono::milliseconds(100);
     std::uint64_t tick = 1;
     transfer::clock::time_point next_tick{};
-    bool has_backlog = false;  // some transfer has pieces to post
+    bool has_backlog = false;     // some transfer has pieces to post
+    std::uint64_t max_peers = 0;  // more routes cause a warning; 0: no limit, or the warning has been given
     static constexpr std::size_t given_up_max = 4096;
     std::set<std::vector<std::byte>> given_up;
     std::deque<std::vector<std::byte>> given_up_order;

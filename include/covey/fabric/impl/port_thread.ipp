@@ -190,7 +190,8 @@ COVEY_INLINE ssize_t port::state::give(transfer& t, transfer::piece& p, const ro
     void* known_as = t.local->m_registered->descriptor();
     const std::uint64_t there = t.remote.first + p.first;
     if (t.what == transfer::kind::read) return fi_read(ep, at, p.bytes, known_as, via.to, there, t.remote.key, &p.context);
-    // When it is done the bytes are there, not only on their way.
+    // FI_DELIVERY_COMPLETE asks for a completion once the bytes are in the other memory. verbs ignores it, and completes when the other
+    // card has them. Sources: fi_verbs(7), "Operation flags", and vrb_msg_ep_rma_writemsg in libfabric's prov/verbs/src/verbs_rma.c.
     iovec mine{at, p.bytes};
     fi_rma_iov theirs{there, p.bytes, t.remote.key};
     fi_msg_rma message{};

@@ -4,6 +4,7 @@
 #include <covey/core/error.hpp>
 #include <covey/fabric/detail/host.hpp>
 #include <covey/fabric/detail/libfabric.hpp>
+#include <covey/fabric/detail/registration_cache.hpp>
 #include <covey/fabric/detail/tuning.hpp>
 #include <covey/fabric/provider.hpp>
 
@@ -27,7 +28,7 @@ struct info_deleter {
 using info_list = std::unique_ptr<fi_info, info_deleter>;
 
 /// Returns true if libfabric may reach a card through verbs.
-inline bool has_verbs_device() noexcept { return detail::any_path_matches("/dev/infiniband/uverbs*") && !detail::needs_memory_monitor(); }
+inline bool has_verbs_device() noexcept { return detail::any_path_matches("/dev/infiniband/uverbs*"); }
 
 /// Sizes libfabric for this host's cards, unless the user has. Only the first call counts, because libfabric reads its settings once.
 inline void tune_libfabric(const std::string& provider_name) {
@@ -36,6 +37,7 @@ inline void tune_libfabric(const std::string& provider_name) {
         if (provider_name.starts_with("tcp")) return;
         if (detail::has_rdma_card()) detail::raise_locked_memory_limit();
         if (!has_verbs_device()) return;
+        if (detail::needs_memory_monitor() && detail::has_registration_cache()) return;  // efa or opx is preferred
         const auto tuning = detail::tune_verbs(detail::locked_memory_limit(), detail::any_path_matches("/sys/class/infiniband/*/parent"));
         if (tuning.buffer_size != nullptr) ::setenv(detail::rxm_buffer_variable, tuning.buffer_size, 0);
         if (tuning.universe_size != nullptr) ::setenv("FI_UNIVERSE_SIZE", tuning.universe_size, 0);
@@ -61,7 +63,7 @@ inline void check_locked_memory() {
 inline info_list find_infos(const std::string& name, const std::string& address, bool reaches_gpus = false) {
     tune_libfabric(name);
     // Turns the registration cache off. That of verbs grants remote writes to every region, and keeps closed regions accessible.
-    if (!detail::needs_memory_monitor()) ::setenv("FI_MR_CACHE_MONITOR", "disabled", 0);
+    if (!detail::needs_memory_monitor()) ::setenv(detail::cache_monitor_variable, "disabled", 0);
     const info_list hints(fi_allocinfo());
     if (hints == nullptr) throw std::bad_alloc();
     hints->caps = FI_MSG | FI_RMA;
@@ -144,6 +146,7 @@ COVEY_INLINE std::vector<provider> providers() {
     const info_list infos = find_infos({}, {});
     for (const fi_info* each = infos.get(); each != nullptr; each = each->next) {
         provider p = describe(*each);
+        if (p.name == "verbs;ofi_rxm" && detail::has_default_registration_cache()) p.refused = detail::verbs_cache_problem;
         const bool is_known = std::any_of(all.begin(), all.end(), [&](const provider& other) {
             return other.name == p.name && other.device == p.device && other.address == p.address;
         });
