@@ -1,6 +1,9 @@
 """PyTorch's tensors and Arrow's tables as objects and as arguments of C++."""
 
+import os
 import random
+import subprocess
+import sys
 
 import covey
 import numpy as np
@@ -10,7 +13,7 @@ import torch
 from app_support import home  # noqa: F401
 from covey._apps.values import dump_pickle, load_pickle
 from hosts import on_hosts
-from support import script
+from support import PEERD, TOP, script
 from test_cluster import EIGHT_ACTORS, EIGHT_DEVICES, FOUR_GPUS_EACH, address  # noqa: F401
 from test_objects import apply, is_shared
 
@@ -159,3 +162,18 @@ def test_the_gradients_of_a_global_model_do_not_add_up():
         assert [gradient.remote(1.0).result() for _ in range(3)] + gradient.map([1.0] * 3) == [1.0] * 6
     """)
     assert "'model' in place" in done.stderr
+
+
+@pytest.mark.usefixtures("home")
+@pytest.mark.parametrize(
+    ("check", "line", "count"),
+    [(each, "has returned a tensor on cpu", 4) for each in ("task", "actor", "function")]
+    + [(each, "has trained on cpu", 2) for each in ("gang", "ranks")],
+)
+def test_the_checks_for_gpu_hosts_pass_without_cuda(check, line, count):
+    """The variables and the time limit are those of `tools/gpu-check --cpu`. Each of a check's processes imports PyTorch."""
+    path = os.pathsep.join([os.path.dirname(PEERD), os.environ["PATH"]])
+    variables = os.environ | {"CUDA_VISIBLE_DEVICES": "0,1", "COVEY_GPUS": "2", "PATH": path}
+    command = [sys.executable, TOP / "tools/gpu_check.py", check, "cpu"]
+    done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=900, check=False)
+    assert (done.returncode, done.stdout.count(line)) == (0, count), done.stdout + done.stderr
