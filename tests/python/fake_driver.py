@@ -15,7 +15,7 @@ def install_fake_driver():
     library = Path("libcuda.so.1").absolute()
     run(compiler, "-shared", "-fPIC", "-Wl,-soname,libcuda.so.1", "-o", library, Path(__file__).with_suffix(".c"))
     text = f"""
-        import ctypes, os
+        import ctypes, os, signal, subprocess
 
         def launch(result):
             return ctypes.CDLL({str(library)!r}).fake_launch(result)
@@ -30,5 +30,10 @@ def install_fake_driver():
         class Model:
             def work(self, how="good"):
                 return work(how)
+
+            def delay_kills(self):
+                forker = os.getppid()
+                os.kill(forker, signal.SIGSTOP)
+                subprocess.Popen(["sh", "-c", f"sleep 1; kill -CONT {{forker}}"])
     """
     write("cuda.py", text)

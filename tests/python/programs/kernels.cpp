@@ -204,6 +204,7 @@ covey::task<void> devices() {
     expect(co_await python::call<int>("cuda.work") != 0, "a function gets a new process after a fault");
     const python::actor model = co_await python::spawn_actor({.restarts = 1}, "cuda.Model");
     const int first = co_await model.call<int>("work");
+    co_await model.call("delay_kills");  // so the next call after the fault still reaches the process
     expect_text(co_await failure_of(model.call("work", "fault")), "python RuntimeError", "INTERNAL");
     const int second = co_await model.call<int>("work");
     expect(second != first, "so does an actor");

@@ -148,6 +148,8 @@ async def _close(generator: Any) -> None:
 class _Runner:
     """Runs jobs on one thread. Between them, that runs the event loop of their coroutines."""
 
+    _is_spoiled = False  # the worker has been asked to kill this process
+
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
         self._loop: Any = None
@@ -189,6 +191,8 @@ class _Runner:
     def run(self, job: Job) -> None:
         if self._coroutines:
             self._run_loop(is_brief=True)  # methods start in the order of their calls
+        if _Runner._is_spoiled:
+            return  # the job fails with the process
         _channel.current.set(job)
         try:
             job.actor = self._actor
@@ -356,6 +360,7 @@ class _Runner:
         if payload[1]:
             _proxy.request("attach", payload[1], [])
         job.is_done, job.data, job.inputs, self._must_end = True, None, None, must_end or status == STALE
+        _Runner._is_spoiled |= must_end
         self._channel.unfinished.pop(job.number, None)
         self._channel.send(job, status, payload[0], must_end)
         if job.actor is None:
