@@ -32,7 +32,7 @@ FIGURES = [
     ("start of an actor", "actor start", "ms", "ray", 0.2),
     ("start to the first result", "start", "s", "ray", 0.1),
     ("CPU time per task", "cpu", "us", "ray", None),
-    ("tasks, against the pool", "rate", "tasks/s", "pool", None),
+    ("tasks, against the pool", "rate", "tasks/s", "pool", 5.0),
     ("task round trip, against the pool", "round trip", "us", "pool", None),
     ("start to the first result, against the pool", "start", "s", "pool", None),
     ("CPU time per task, against the pool", "cpu", "us", "pool", 0.5),
