@@ -136,3 +136,30 @@ def test_a_class_has_an_instance_for_each_set_of_parameters():
             pytest.raises(TypeError, Model.history.call).match("bind")
     """
     script(text)
+
+
+def test_an_item_of_a_failed_batch_runs_again_unchanged():
+    text = """
+        import covey
+        app = covey.App("again")
+
+        @app.cls()
+        class Model:
+            @covey.batched(max_size=4, max_wait=60)
+            def halve(self, rows):
+                for each in rows:
+                    each[0] /= 2
+                return [each[0] / each[1] for each in rows]
+
+            @covey.batched(max_size=1)
+            def columns(self, rows):
+                return {"label": rows}
+
+        if __name__ == "__main__":
+            import pytest
+            with app.run():
+                *good, bad = Model.halve.map([[8, 1], [8, 2], [8, 4], [8, 0]], return_exceptions=True)
+                assert good == [4, 2, 1] and type(bad) is ZeroDivisionError, (good, bad)
+                pytest.raises(TypeError, Model.columns.call, 1).match("not a dict")
+    """
+    script(text)

@@ -30,7 +30,7 @@ def test_functions_commit_and_reload_in_place_and_an_outcome_includes_its_files(
                 act.spawn("b").result()
                 assert volume.read("b") == b"b"
                 act.map("c")
-                assert "c" in volume.list()
+                assert volume.read("c") == b"c"
                 volume.write("d", b"")
                 assert act.call("", "reload") == (pid, list("abcd"))
                 volume.write("e", b"")

@@ -39,6 +39,48 @@ def test_settings_that_replicas_lack_are_reported_before_any_call():
     assert before == ["$MODEL", "config.MODEL", "helper's defaults", "options.rate"] and after == ["LATER"] and "private" not in errors
 
 
+def test_settings_of_late_imports_and_of_libraries_are_reported():
+    write("late.py", "RATE, SAME = 1, 2")
+    write("never.py", "import os\nMODEL = os.getenv('MODEL')")
+    text = """
+        import decimal
+        import covey
+        app = covey.App("late")
+
+        @app.function()
+        def train():
+            import never
+            from late import RATE, SAME
+
+        if __name__ == "__main__":
+            import late
+            late.RATE = decimal.getcontext().prec = 50
+            with app.run():
+                pass
+    """
+    named = re.findall("train (?:uses|reads) (.*?),", script(text, MODEL="large").stderr)
+    assert sorted(named) == ["$MODEL", "decimal's precision", "late.RATE"]
+
+
+def test_a_deployment_names_the_modules_that_it_does_not_send():
+    write("elsewhere/editable.py", "")
+    write("beside.py", "")
+    text = """
+        import json, sys
+        import beside, covey, numpy
+        app = covey.App("live")
+
+        @app.function()
+        def use():
+            import editable
+
+        if __name__ == "__main__":
+            sys.path.append("elsewhere")
+            app.deploy()
+    """
+    assert re.findall(r"imports (\w+) from", script(text).stderr) == ["editable"]
+
+
 def test_a_file_in_a_package_imports_its_neighbours_and_runs_at_a_period():
     write("service/__init__.py", "")
     write("service/pricing.py", "RATE = 7")

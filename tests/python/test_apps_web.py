@@ -45,7 +45,7 @@ def test_an_endpoint_converts_streams_and_hides_the_text_of_libraries():
                 return int("hidden") if how == "builtin" else Level("hidden")
 
             @covey.method
-            def lines(self, fails: bool = False):
+            def lines(self, fails: bool = False, count=2):
                 yield from ({"a": 1}, 2)
                 assert not fails
 
@@ -69,7 +69,8 @@ def test_an_endpoint_converts_streams_and_hides_the_text_of_libraries():
             assert fetch(query, iter([b'{"level": 1,', b'"price": 1}'])).read() == b'[true, "3", null, "a"]'
     """
     errors = script(text, **PYTHON_FOR_CPP).stderr
-    assert "script.py:17: Site cannot convert other to Unknown" in errors and ("\n" + errors).count("\ncovey: warning") == 1
+    assert "script.py:17: Site cannot convert other to Unknown" in errors and ("\n" + errors).count("\ncovey: warning") == 2
+    assert "Site gets count from a URL's query as text; annotate it as int" in errors
 
 
 def test_an_annotated_list_is_a_list_in_a_batch_and_in_a_union():

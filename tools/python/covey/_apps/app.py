@@ -119,6 +119,9 @@ class Definition:
             raise Error(f"only the script of `app.run()` can give {self.name} other replicas; define a second function", "bad_argument")
         return route_to(f"{prefix}.{self.name}")
 
+    def all_routes(self) -> list[Route]:
+        return self.app._run.routes_of(self.name) if self.app._run is not None else [self.route()]
+
     def token(self) -> str:
         return token_in(self.serving.token_secret or "") or token_in()
 

@@ -2,7 +2,6 @@
 
 import dataclasses
 import functools
-import itertools
 import json
 import sys
 import time
@@ -98,34 +97,38 @@ class Calls:
             poll: Is called while it waits, with whether this is the first attempt. An exception cancels the call.
             send: Gets what arrives in the channel of an attempt. Such a call is not repeated.
         """
-        last = None
-        for attempt in itertools.count():
+        last, attempt, is_alone = None, 0, False
+        while True:
             work = prepare()
+            work.is_alone, is_first = is_alone, attempt == 0 and not is_alone
             if work.ended.is_set():
                 break
             self._workers.add(work)
             try:
                 while work.items is not None and send is not None and (some := work.items.take(_POLL_S)) is not None:
-                    send(some) if some else poll(work, attempt == 0)
+                    send(some) if some else poll(work, is_first)
                 while not work.ended.wait(_POLL_S):
-                    poll(work, attempt == 0)
+                    poll(work, is_first)
             except BaseException:
                 self._workers.cancel(work)
                 raise
             if last is not None and work.is_refused and not self._workers.is_stopping:
                 return last  # the next replica would begin to count anew, and a call that spoils each would never end
+            if is_alone := work.has_failed_in_batch:
+                continue
             if not work.may_repeat or attempt >= work.policy.retries or (work.items is not None and work.items.has_had_items):
                 break
             last, due = work, time.monotonic() + work.policy.delay_after(attempt)
             while (left := due - time.monotonic()) > 0:
                 time.sleep(min(left, _POLL_S))
                 poll(work, False)
+            attempt += 1
         return work
 
-    def commit(self, work: Work) -> None:
-        """Makes its outcome a failure unless the volumes get its files."""
+    def commit(self, work: Work, only_flushes: bool = False) -> None:
+        """Makes its outcome a failure unless the volumes get its files, or with `only_flushes`, the folders of the volumes."""
         try:
-            host.commit_for_outcome()
+            host.flush_for_outcome() if only_flushes else host.commit_for_outcome()
         except CommitError as error:
             if work.outcome is not None and work.outcome["status"] == 200:
                 work.outcome = work.encode(None, error)

@@ -1,6 +1,5 @@
 """Commits the volumes of a function, and tells the script what was lost."""
 
-import contextlib
 import time
 from collections.abc import Iterable
 from typing import Literal
@@ -36,13 +35,16 @@ def report_losses(losses: Iterable[tuple[Route, Loss]], may_raise: bool = True) 
 
 
 def commit_after_map(route: Route, token: str) -> None:
-    """Several replicas may have written, so a map succeeds only with its files. Without the login, nobody can be asked."""
+    """Several replicas may have written, so a map succeeds only with its files. Without the login, each call has committed."""
+    if not route.has_cluster():
+        return
     if route.has_lost_replica:
         route.has_lost_replica = False
         warn(f"app {route.name} has lost a replica, so its volumes may lack the files of calls that had returned; spawn commits each call")
-    if route.has_cluster():
-        with contextlib.suppress(UpgradeRequiredError):
-            commit(route.cluster("commit"), route, "app.commit", token)
+    try:
+        commit(route.cluster("commit"), route, "app.commit", token)
+    except UpgradeRequiredError as error:
+        warn(f"app {route.name}: the files of a map are committed only later: {error}")
 
 
 def commit(client: Client, route: Route, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"], token: str) -> None:

@@ -316,6 +316,8 @@ class Parameters:
         """Names the parameters that would not get their type. Only a replica can tell that a name in an annotation stays undefined."""
         for name, each in self._signature.parameters.items():
             hint = self._hints.get(name, None if each.annotation is each.empty else str(each.annotation))
+            if each.annotation is each.empty and type(each.default) in (bool, int, float):
+                yield f"gets {name} from a URL's query as text; annotate it as {type(each.default).__name__}"
             for part in _unconverted(hint, set()):
                 if is_final or not isinstance(part, str):
                     shown = getattr(part, "__name__", part)

@@ -25,12 +25,13 @@ class Deadlines:
         self._armed_for: float | None = None
         self._has_thread = self._has_timer = False
 
-    def add(self, execution: Execution, timeout: float | None) -> None:
+    def add(self, execution: Execution, timeout: float | None, name: str, option: str) -> None:
         if timeout is None and self._armed_for is None:
             return
         with self._mutex:
             if timeout is not None:
                 self._watched[execution] = execution.deadline = time.monotonic() + timeout
+                execution.lateness = f"{name} has not ended within its {option} of {timeout:g} s"
             self._arm()
             if not self._has_thread:
                 self._has_thread = True
@@ -75,8 +76,7 @@ class Deadlines:
                 if each.claim():
                     each.interrupt()
                     for work in each.batch:
-                        cause = f"{work.handler.name} has not ended within its timeout of {work.policy.timeout:g} s"
-                        work.settle(None, TimedOutError(cause, "timed_out"))
+                        work.settle(None, TimedOutError(each.lateness, "timed_out"))
                         work.end()
                 elif by > CLEANUP_S:
                     self.remove(each)

@@ -26,14 +26,16 @@ from .own_daemon import count_gpus
 from .routes import Route, routes
 from .settings import Settings
 from .sidecar import find_sidecar
-from .sources import RUNTIME, copy_modules, root_of, uses_durable, write_runtime
+from .sources import RUNTIME, copy_modules, live_imports, root_of, uses_durable, write_runtime
 from .storage import KEY_SECRET
 from .stored_calls import report_unfetched
 
 if TYPE_CHECKING:
     from .app import Definition
 
+_SERVING_FACTS = ("min_replicas", "max_replicas", "concurrency", "max_instances", "listen", "start_timeout")
 _DRAIN_S = 3600
+_MAX_SPAWN_DEPTH = 100
 
 
 @contextlib.contextmanager
@@ -63,13 +65,13 @@ class _Plan:
         return {
             "name": self.name,
             "place": self.definition.place,
-            "serving": {
-                name: getattr(serving, name) for name in ("min_replicas", "max_replicas", "concurrency", "max_instances", "listen")
-            },
+            "serving": {name: getattr(serving, name) for name in _SERVING_FACTS},
             "policy": {name: getattr(policy, name) for name in ("timeout", "retries", "retry_delay")},
             "settings": self.settings.digests(self.key),
+            "late_modules": sorted(self.settings.late_modules),
             "variables": [*needs.pairs["env"], *(each.rpartition("~")[2] for each in needs.secrets)],
             "volumes": [each.partition("/")[0].partition("@")[0] for each in needs.volumes.values()],
+            "latest_volumes": sorted(needs.latest_volumes()),
             "writes_volumes": bool(needs.written_volumes()),
             "uses_durable": uses_durable(self._folder),
             "is_isolated": self.is_isolated,
@@ -190,6 +192,12 @@ def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition], 
                 if not folders[each.path].exists():
                     copy_modules(each.module, each.path, folders[each.path])
                     os.link(Path(top, RUNTIME), folders[each.path] / RUNTIME)
+                if prefix == each.app.name and not each.needs.image._options():
+                    advice = "move it beside the file, or install it in an image"
+                    warn_once(
+                        f"{each.path.name} imports {name} from {place}, which is not sent, so an edit there changes the deployed app; {advice}"
+                        for name, place in live_imports(folders[each.path])
+                    )
         shared = _shared_volumes(definitions)
         new = [name for name in sorted(shared.keys() - cluster.volumes()) if "~" not in name] if shared else []  # another owner's exists
         if new and not dry_run:
@@ -256,6 +264,10 @@ class Run:
             warn_once(f"{definition.place}: {definition.name} {each}" for each in changes)
         return route
 
+    def routes_of(self, name: str) -> list[Route]:
+        """Returns those of a definition and of its variants."""
+        return [route for plan, route in list(self._started.values()) if plan.definition.name == name]
+
     def route_for_state(self) -> tuple[Route, str]:
         """Returns the route and token of the function that is cheapest to start."""
         able = [(plan.definition, route) for plan, route in list(self._started.values()) if not plan.definition.serving.asgi]
@@ -269,9 +281,12 @@ class Run:
             return
         has_succeeded = failure is None or (isinstance(error, SystemExit) and not error.code)
         own = [route for _, route in self._started.values()]
-        for plan, route in self._started.values():
-            if has_succeeded:
+        for _depth in range(_MAX_SPAWN_DEPTH if has_succeeded else 0):  # the outcome of a call names those that it has spawned
+            for plan, route in self._started.values():
                 report_unfetched(route, plan.definition.token())
+        for route in own:
+            if has_succeeded and route.unfetched:
+                warn(f"app {route.name}: a chain of its spawned calls may end unfinished with this run; deploy the app")
             routes.pop(route.name, route).close()
         try:
             with self._mutex:

@@ -4,12 +4,13 @@ import contextlib
 import inspect
 import signal
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import wait
 from typing import Any
 
 from .._control import warn
 from .._running import Interrupted, cancel_other_tasks
+from .instances import Choice
 from .work import Work
 
 CANCEL_SIGNAL = signal.SIGRTMIN + 5
@@ -66,6 +67,7 @@ class Execution:
         self.is_on_main = self._thread == threading.main_thread().ident
         self.is_interrupted = self.is_stuck = False
         self.deadline: float | None = None
+        self.lateness = ""  # the error's text, should it pass the deadline
         self._mutex = threading.Lock()  # guards the next two
         self._is_inside = False
         self._task: Any = None
@@ -121,10 +123,16 @@ class Execution:
             with self._mutex:
                 self._task = None
 
+    def construct(self, kind: type, choice: Choice) -> Any:
+        return self._call(kind, choice.args, choice.kwargs)
+
     def results_of(self, function: Callable[..., Any]) -> list[Any]:
         work = self.batch[0]
         if work.handler.max_size:
-            return list(self._call(function, ([each.args[0] for each in self.batch],), {}))
+            results = self._call(function, ([each.args[0] for each in self.batch],), {})
+            if isinstance(results, Mapping) or hasattr(results, "columns"):  # iterating would give its keys or columns
+                raise TypeError(f"{work.handler.name} must return a list with a result for each item, not a {type(results).__name__}")
+            return list(results)
         value = self._call(function, work.args, work.kwargs)
         if work.adapt is not None:
             value = self._call(work.adapt, (value,), {})

@@ -20,6 +20,7 @@ from . import host, mapping, stored_calls
 from .channel import Channel
 from .cluster import is_replica, shared_cluster
 from .commits import commit, commit_after_map
+from .freshness import check_copies
 from .loading import main_name
 from .notices import warn_once
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
@@ -34,7 +35,6 @@ L = TypeVar("L")
 
 CANCELLED = 499
 _MAX_IN_FLIGHT = 240  # `peerd forward` carries 256 connections
-_MAX_UNFETCHED = 100_000
 _NAME = r"[A-Za-z0-9_][A-Za-z0-9._-]*"
 
 
@@ -45,6 +45,7 @@ class Target(Protocol):
     retries: int
 
     def route(self) -> Route: ...
+    def all_routes(self) -> list[Route]: ...  # with those of its variants
     def token(self) -> str: ...
     def capacity(self) -> int: ...
     def web_path(self, name: str) -> str: ...
@@ -69,6 +70,7 @@ def _value_of(route: Route, outcome: Any, token: str) -> Any:
             warn_once(outcome["warnings"])
         if "writes" in outcome:
             route.writes_volumes = True
+        stored_calls.take_over(outcome)
         if status == 200:
             try:
                 return load_pickle(outcome["pickle"])
@@ -208,10 +210,13 @@ class Function(Generic[P, R]):
         return {"function": self._name, "arguments": args}
 
     def _send(self, route: Route, token: str, body: bytes, stopper: Stopper | None, items: Channel | None = None) -> Any:
-        retries = self._overrides.get("retries", self._target.retries)
+        retries, sent_at = (self._overrides.get("retries", self._target.retries), time.monotonic())
         while True:
             try:
-                return route.request("POST", "/call" if items is None else "/stream", token, body, stopper)
+                outcome = route.request("POST", "/call" if items is None else "/stream", token, body, stopper)
+                if isinstance(outcome, dict):
+                    check_copies(route.name, outcome, sent_at, route.reloaded_at)
+                return outcome
             except WorkerLostError:
                 route.has_lost_replica = True
                 if retries == 0 or (items is not None and items.has_had_items):
@@ -272,11 +277,13 @@ class Function(Generic[P, R]):
 
     def _mapper(self, kwargs: Mapping[str, Any] | None, ordered: bool, returns_exceptions: bool, progress: bool) -> mapping.Mapper:
         token, common = self._target.token(), dict(kwargs or {})
+        then = {"then": "flush" if self._target.route().has_cluster() else "commit"}  # only a login can commit all replicas at the end
 
         def prepare(args: tuple[Any, ...]) -> Callable[[Stopper], mapping.Ended]:
             route = self._target.route()
             try:
-                return functools.partial(call, route, dump_json(self._encode(route, args, common)))
+                request = self._encode(route, args, common)
+                return functools.partial(call, route, dump_json(request | then if self._target.is_python else request))
             except Exception as error:  # noqa: BLE001
                 refused = mapping.Ended(None, error, is_fatal=isinstance(error, Error))
                 return lambda _: refused
@@ -364,7 +371,12 @@ class Function(Generic[P, R]):
         mapper = self._mapper(kwargs, ordered, return_exceptions, progress)
         with contextlib.closing(mapper.run((iterable, *iterables))) as calls:
             for _, ended in calls:
-                yield mapper.value_of(ended)
+                value = mapper.value_of(ended)
+                if mapper.is_exhausted:  # `zip` would not ask for more
+                    self._finish_map()
+                    yield value
+                    return
+                yield value
         self._finish_map()
 
     async def imap_async(
@@ -391,8 +403,7 @@ class Function(Generic[P, R]):
         route, token = self._target.route(), self._target.token()
         call = self._encode(route, args, kwargs)
         handle = stored_calls.spawn(route, token, call, dump_json(call))
-        if route.unfetched is not None and len(route.unfetched) < _MAX_UNFETCHED:
-            route.unfetched.add(handle)
+        stored_calls.remember(route, handle)
         return SpawnedCall(f"{route.name}/{handle}", token=token)
 
     def commit(self, *, restart: bool = True) -> None:
@@ -417,10 +428,12 @@ class Function(Generic[P, R]):
     def _commit(self, verb: str, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"]) -> None:
         if not self._target.is_python:
             raise TypeError(f"{verb} is for Python's functions, and {self._name} is not one")
-        route = self._target.route()
         if not is_replica():
-            commit(route.cluster(f"{verb} the volumes of {self._name}"), route, op, self._target.token())
-        elif route.name in (os.environ["COVEY_APP"], host.this.function):
+            for route in self._target.all_routes():
+                began = time.monotonic()
+                commit(route.cluster(f"{verb} the volumes of {self._name}"), route, op, self._target.token())
+                route.reloaded_at = began if verb == "reload" else route.reloaded_at
+        elif self._target.route().name in (os.environ["COVEY_APP"], host.this.function):
             host.order_volumes(verb)
         else:
             cause = f"cannot {verb} the volumes of {self._name}: the replica of a function has no login"
@@ -550,6 +563,9 @@ class _Deployed:
 
     def route(self) -> Route:
         return route_to(self._app)
+
+    def all_routes(self) -> list[Route]:
+        return [self.route()]
 
     def variant(self, options: Mapping[str, Any]) -> Target:
         raise TypeError(f"the {min(options)} of a deployed function cannot be overridden; deploy a second function with that option")

@@ -27,7 +27,10 @@ class Replica:
     log: int = 2  # a descriptor that leads only to the log
     folder: str = ""  # of the app's own files
     function: str = ""  # its app of peerd, unless a call has overridden its options
+    run_prefix: str = ""  # what the names of its run's apps start with; empty in a deployment
     volumes: set[str] | None = None
+    latest_volumes: list[str] = dataclasses.field(default_factory=list)  # those without a fixed version
+    loaded_at: float = dataclasses.field(default_factory=time.monotonic)  # when it has got their files
     writes_volumes: bool = False
     is_isolated: bool = False  # its run has its own durable state
     shadows_deployment: bool = False  # it belongs to a run of an app that is also deployed
@@ -100,14 +103,25 @@ def warn_of_unshared_storage(app: str) -> None:
         tell_everyone(f"each daemon has its own queues, dictionaries and workflows of the app {app}: {obstacle}")
 
 
+def _flush(is_frequent: bool) -> None:
+    try:
+        flush_files(is_frequent=is_frequent)
+    except OSError as error:
+        raise error_for("commit_failed", f"cannot write an open file: {error}", "free some space") from None
+
+
+def flush_for_outcome() -> None:
+    """Lets a commit that the daemon makes have what Python's files have buffered. Raises CommitError."""
+    if this.writes_volumes:
+        _flush(is_frequent=True)
+
+
 def order_volumes(verb: str) -> None:
     """The verb is "commit" or "reload". Raises CommitError or ConflictError, and reports replaced files to the calls in progress."""
     if verb == "reload":
         order_volumes("commit")
-    try:
-        flush_files()
-    except OSError as error:
-        raise error_for("commit_failed", f"cannot write an open file: {error}", "free some space") from None
+    _flush(is_frequent=False)
+    began = time.monotonic()
     done = ask({"verb": verb}, "commit_failed", _VOLUMES_S)
     for loss in done["losses"]:
         if loss["id"] not in _seen_losses:
@@ -115,6 +129,8 @@ def order_volumes(verb: str) -> None:
             _warnings.append((time.monotonic(), f"app {os.environ['COVEY_APP']}: {loss['cause']}"))
     if done["failure"]:
         raise error_for("commit_failed" if verb == "commit" else "conflict", done["failure"], f"{verb} again once that is resolved")
+    if verb == "reload":
+        this.loaded_at = began
 
 
 def commit_for_outcome() -> None:

@@ -106,12 +106,12 @@ class Instances:
             return kept
 
     @contextlib.contextmanager
-    def using(self, choice: Choice) -> Iterator[Any]:
+    def using(self, choice: Choice, construct: Callable[[type, Choice], Any]) -> Iterator[Any]:
         if (kept := self._find(choice.key)) is None:
             with self._making:
                 if (kept := self._find(choice.key)) is None:
                     self._evict()
-                    kept = _Kept(self._kind(*choice.args, **choice.kwargs), 1)
+                    kept = _Kept(construct(self._kind, choice), 1)
                     with self._mutex:
                         self._kept[choice.key] = kept
         try:

@@ -58,6 +58,7 @@ class Mapper:
         self._stopper = Stopper()
         self._wake: Callable[[], None] = lambda: None
         self._bar: Bar | None = None
+        self.is_exhausted = False  # `run` has yielded its last result
 
     def _keep_calling(self) -> None:
         while (item := self._inputs.get()) is not None and not self._stopper.stopped.is_set():
@@ -130,6 +131,7 @@ class Mapper:
                 elif found is None:
                     changed.wait(REDRAW_S)
                 if found is not None:
+                    self.is_exhausted = not has_inputs and self._given == self._submitted
                     yield found
 
     async def run_async(self, iterables: tuple[Iterable[Any] | AsyncIterable[Any], ...]) -> AsyncGenerator[Ended, None]:

@@ -1,7 +1,9 @@
 """The program of a replica, which loads the user's file and serves one definition, or of a schedule's job."""
 
 import atexit
+import contextlib
 import dataclasses
+import importlib
 import json
 import os
 import signal
@@ -43,6 +45,9 @@ def _abort() -> None:
 
 def _report_doubts(definition: Definition, start: dict[str, Any]) -> None:
     doubts = list(definition.web_doubts(is_final=True))
+    for name in start["late_modules"]:
+        with contextlib.suppress(Exception):  # the call that imports it gets the error
+            importlib.import_module(name)
     if start["settings"]:
         doubts += Settings(definition.value, host.this.folder).differences(os.environ[KEY_SECRET], start["settings"], start["variables"])
     for each in doubts:
@@ -74,7 +79,7 @@ def _serve_asgi(definition: Definition) -> None:
 def _serve(definition: Definition, app: str, output: Output | None, is_run: bool) -> None:
     serving, loop = definition.serving, Loop()
     instances = Instances(definition.value, serving.max_instances, loop.finish) if definition.is_class else None
-    workers = Workers(serving.concurrency, loop, instances)
+    workers = Workers(serving.concurrency, loop, instances, serving.start_timeout)
     calls = Calls(definition.handlers(), workers, definition.policy)
     spawned = SpawnedCalls(calls, workers, definition.slots, output if is_run else None)
     paths = {name: definition.web_path(name) for name in calls.handlers if serving.listen is not None}
@@ -120,9 +125,10 @@ def main() -> None:
         sys.path.append(os.path.join(folder, os.path.dirname(file)))  # as a script, it can import its neighbours
     replica_prefixes[app] = prefix
     this = host.this
-    this.log, this.folder, this.volumes, this.writes_volumes = os.dup(2), folder, set(start["volumes"]), start["writes_volumes"]
-    this.is_isolated, this.shadows_deployment = start["is_isolated"], start["shadows_deployment"]
-    this.function = f"{prefix}.{name}"
+    this.log, this.folder, this.volumes, this.writes_volumes = (os.dup(2), folder, set(start["volumes"]), start["writes_volumes"])
+    this.is_isolated, this.shadows_deployment = (start["is_isolated"], start["shadows_deployment"])
+    this.function, this.run_prefix = (f"{prefix}.{name}", f"{prefix}." if mode == "run" else "")
+    this.latest_volumes = start["latest_volumes"]
     atexit.register(_flush_last)  # the first runs last
     output = Output() if mode == "run" else None
     try:

@@ -16,9 +16,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from . import app_state, host
+from . import app_state, host, stored_calls
 from .calls import Calls, Refusal
 from .channel import Channel
+from .freshness import describe_copies
 from .output import Output
 from .routes import is_readable, token_in
 from .spawned import SpawnedCalls
@@ -134,8 +135,10 @@ class _Request(http.server.BaseHTTPRequestHandler):
                 self._run_firing(body, int(fired[1]))
             case (("POST" | "PUT"), ["call"]):
                 call = self._admitted(body)
-                is_pickled = "pickle" in call
-                self._run_call(lambda: service.calls.prepare(call if is_pickled else copy.deepcopy(call)), service.is_run and is_pickled)
+                is_pickled, then = "pickle" in call, str(body.get("then"))
+                self._run_call(
+                    lambda: service.calls.prepare(call if is_pickled else copy.deepcopy(call)), service.is_run and is_pickled, then
+                )
             case "POST", ["stream"]:
                 self._run_stream(self._admitted(body))
             case "POST", ["state"]:
@@ -221,7 +224,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
 
         if service.output is not None:
             service.output.take()  # that of earlier calls
-        self._run_call(prepare, True, commits=True)
+        self._run_call(prepare, True, "commit")
 
     def _run_stream(self, call: dict[str, Any]) -> None:
         service = self.server.service
@@ -233,8 +236,8 @@ class _Request(http.server.BaseHTTPRequestHandler):
 
         self._run_call(lambda: dataclasses.replace(service.calls.prepare(call), items=Channel(), encode_item=encode_item), service.is_run)
 
-    def _run_call(self, prepare: Callable[[], Work], sends_output: bool, commits: bool = False) -> None:
-        """The replica's output and a generator's items precede the outcome, as lines of JSON."""
+    def _run_call(self, prepare: Callable[[], Work], sends_output: bool, then: str = "") -> None:
+        """The replica's output and a generator's items precede the outcome, as lines of JSON. `then` is "commit", "flush" or other."""
         service, began = self.server.service, time.monotonic()
         output = service.output if sends_output else None
         is_streaming = False
@@ -258,13 +261,15 @@ class _Request(http.server.BaseHTTPRequestHandler):
         work = service.calls.run(prepare, poll, lambda items: send_chunk(b"".join([output.take() if output else b"", *items])))
         if is_streaming and work.outcome is None:
             raise ConnectionAbortedError
-        if commits and work.outcome is not None:
-            service.calls.commit(work)
+        if then in ("commit", "flush") and work.outcome is not None:
+            service.calls.commit(work, only_flushes=then == "flush")
         outcome = self._signed(_outcome_of(work))
         if "pickle" in outcome and (warnings := host.warnings_since(began)):
             outcome["warnings"] = warnings
         if "pickle" in outcome and host.this.writes_volumes:
             outcome["writes"] = True
+        if "pickle" in outcome:
+            outcome |= stored_calls.hand_over() | describe_copies()
         text = output.take() if output is not None and not self._has_left() else b""
         if is_streaming or text:
             send_chunk(text + json.dumps(outcome).encode() + b"\n", b"0\r\n\r\n")
@@ -282,7 +287,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
         has_head = has_chunks = False
 
         def prepare() -> Work:
-            return prepare_web(service.calls, handler, query, copy.deepcopy(body) if service.retries else body)
+            return prepare_web(service.calls, handler, query, copy.deepcopy(body) if service.retries or handler.max_size else body)
 
         def poll(work: Work, _: bool) -> None:
             if self._has_left() and (has_head or service.workers.withdraw(work)):

@@ -16,6 +16,7 @@ import sys
 import time
 import types
 from collections.abc import Callable, Collection, Iterator, Mapping
+from pathlib import Path
 from typing import Any
 
 from .values import sign
@@ -27,6 +28,29 @@ _REST_PER_LOOK = 50  # so that looking for changes takes 2% of a script's time a
 _OPAQUE, _ABSENT = "?", object()
 _WITH_TEXT = ("pathlib", "datetime", "decimal", "fractions", "uuid", "re")
 _ADVICE = "pass it as an argument or with bind(), or set it from a variable that the option env or secrets gives"
+# The settings of libraries that change results: the module, how to read it, and its default.
+_OF_LIBRARIES: dict[str, tuple[str, Callable[[Any], Any], Any]] = {
+    "decimal's precision": ("decimal", lambda module: module.getcontext().prec, 28),
+    "decimal's rounding": ("decimal", lambda module: module.getcontext().rounding, "ROUND_HALF_EVEN"),
+    "mpmath's precision": ("mpmath", lambda module: module.mp.prec, 53),
+    "numpy.seterr": ("numpy", lambda module: sorted(kind for kind, how in module.geterr().items() if how == "raise"), []),
+    "sklearn's transform_output": ("sklearn", lambda module: module.get_config()["transform_output"], "default"),
+    "torch's default dtype": ("torch", lambda module: str(module.get_default_dtype()), "torch.float32"),
+}
+
+
+def _read_library(module: str, read: Callable[[Any], Any], default: Any) -> Any:
+    try:
+        return read(sys.modules[module])
+    except (AttributeError, LookupError):
+        return default
+
+
+def _codes_in(code: types.CodeType) -> Iterator[types.CodeType]:
+    yield code
+    for inner in code.co_consts:
+        if isinstance(inner, types.CodeType):
+            yield from _codes_in(inner)
 
 
 def _reads_of(code: types.CodeType) -> Iterator[tuple[str, ...]]:
@@ -51,7 +75,8 @@ class Settings:
 
     def __init__(self, value: Any, root: str) -> None:
         self._root = root
-        self._readers: dict[str, Callable[[], Any]] = {}
+        self._readers: dict[str, Callable[[], Any]] = {name: functools.partial(_read_library, *how) for name, how in _OF_LIBRARIES.items()}
+        self.late_modules: set[str] = set()  # own ones that are loaded, and that are imported inside a function
         self._home = value.__module__
         self._unvisited, visited = [value], {}
         while self._unvisited:
@@ -107,6 +132,23 @@ class Settings:
             else:
                 with contextlib.suppress(Exception):
                     self._visit_global(function.__globals__, chain)
+        codes, package = (list(_codes_in(function.__code__)), function.__globals__.get("__package__"))
+        names = sorted({name for code in codes for name in code.co_names})
+        for imported in sorted({each.argval for code in codes for each in dis.get_instructions(code) if each.opname == "IMPORT_NAME"}):
+            for parent in (imported, f"{package}.{imported}".rstrip(".")):
+                for candidate in (parent, *(f"{parent}.{name}" for name in names)):
+                    self._visit_late_import(candidate, names)
+
+    def _visit_late_import(self, module: str, names: Collection[str]) -> None:
+        """`names` has all attributes that the function may take from it."""
+        if self._is_own(module):
+            self.late_modules.add(module)
+            for name in names:
+                self._visit_global(vars(sys.modules[module]), (name,))
+        elif module not in sys.modules and (path := Path(self._root, f"{module.replace('.', '/')}.py")).is_file():
+            for chain in _reads_of(compile(path.read_bytes(), path, "exec")):
+                if chain[0] == "$":
+                    self._add(self._home, f"${chain[1]}", functools.partial(os.environ.__contains__, chain[1]))
 
     def _visit_global(self, variables: dict[str, Any], chain: tuple[str, ...]) -> None:
         value, length = variables.get(chain[0], _ABSENT), 1

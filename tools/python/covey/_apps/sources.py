@@ -1,6 +1,7 @@
 """Collects the code that a replica needs: the user's modules, and the part of covey that serves them."""
 
 import ast
+import contextlib
 import importlib.machinery
 import importlib.util
 import marshal
@@ -74,6 +75,16 @@ def hidden_neighbours(path: Path) -> list[str]:
     """Returns the modules beside a file that it imports as a script, but for which `import` finds others now."""
     near = [name for name in sorted(set(_imports_of(path))) if name != path.stem and (path.parent / f"{name}.py").is_file()]
     return [name for name in near if getattr(importlib.util.find_spec(name), "origin", None) != str(path.parent / f"{name}.py")]
+
+
+def live_imports(folder: Path) -> Iterator[tuple[str, str]]:
+    """Yields the name and place of each module that a copied folder imports from outside itself and the installed packages."""
+    names = {name for each in folder.rglob("*.py") if each.is_file() for name in _imports_of(each)}
+    for name in sorted(names - sys.stdlib_module_names - {"covey"}):
+        with contextlib.suppress(ImportError, ValueError):
+            spec = None if any(_files_of(folder, name)) else importlib.util.find_spec(name)
+            if spec and spec.has_location and spec.origin and not re.search("/(site|dist)-packages/", spec.origin):
+                yield name, spec.origin
 
 
 def uses_durable(folder: Path) -> bool:

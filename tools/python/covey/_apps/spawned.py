@@ -13,7 +13,7 @@ from typing import Any
 
 from .._exceptions import Error
 from .._running import Interrupted
-from . import host
+from . import host, stored_calls
 from .calls import Calls, Refusal, outcome_of
 from .output import Output
 from .sidecar import sidecar, values_of
@@ -115,6 +115,8 @@ class SpawnedCalls:
             return None
         self._calls.commit(work)
         outcome = work.outcome | {"warnings": host.warnings_since(began)}
+        if "pickle" in call:
+            outcome |= stored_calls.hand_over()
         if self._output is not None and "pickle" in call:
             printed = self._output.take()
             if len(printed) > _MAX_OUTPUT_BYTES:

@@ -8,6 +8,7 @@ from pathlib import Path
 from .._control_errors import error_for
 from . import host
 from .cluster import Cluster, is_replica
+from .freshness import note_write
 from .own_daemon import any_cluster
 
 KEY_SECRET = "COVEY_FUNCTIONS_KEY"
@@ -61,6 +62,7 @@ class Volume:
     def put(self, source: str | os.PathLike[str], path: str = "") -> None:
         """Stores a local file, or the contents of a folder, in one commit. `path` is its place in the volume, by default the top."""
         self._cluster().put_files(self.name, os.fspath(source), path)
+        note_write(self.name)
 
     def get(self, path: str, target: str | os.PathLike[str], *, force: bool = False) -> None:
         """Fetches a file or folder. The path "/" is the whole volume. Local files are replaced only with `force`."""
@@ -88,6 +90,7 @@ class Volume:
         if not path.strip("/."):
             raise ValueError("remove needs the path of a file or folder; delete() deletes the whole volume")
         self._cluster().remove_files(self.name, path)
+        note_write(self.name)
 
     def delete(self) -> None:
         """Deletes the volume with all its versions, unless a job, schedule or app uses it."""

@@ -11,12 +11,13 @@ from .._control import warn
 from .._exceptions import Error
 from . import host
 from .notices import warn_once
-from .routes import Route, Stopper, print_output
+from .routes import Route, Stopper, print_output, route_to, routes
 from .values import sign
 
 PATIENCE_S = 1.0  # a running replica answers, and a gateway refuses, within this time
 _REPORT_S = 5
 _MAX_BYTES = 7 << 20
+_MAX_UNFETCHED = 100_000
 
 
 def ask_daemon(route: Route, **request: str) -> Any:
@@ -66,6 +67,34 @@ def spawn(route: Route, token: str, call: dict[str, Any], body: bytes) -> str:
     return str(route.request("PUT", f"/spawn/{key}", token, body))
 
 
+def remember(route: Route, handle: str) -> None:
+    """In a run, the script reports the calls that nobody has waited for."""
+    if route.unfetched is None and host.this.run_prefix and route.name.startswith(host.this.run_prefix):
+        route.unfetched = set()
+    if route.unfetched is not None and len(route.unfetched) < _MAX_UNFETCHED:
+        route.unfetched.add(handle)
+
+
+def _take_unfetched(route: Route) -> list[str]:
+    handles = []
+    with contextlib.suppress(KeyError):  # another thread has taken the last
+        while route.unfetched:
+            handles.append(route.unfetched.pop())
+    return handles
+
+
+def hand_over() -> dict[str, list[str]]:
+    """In a replica: returns the field of an outcome with which its caller remembers those calls instead."""
+    calls = [f"{route.name}/{handle}" for route in list(routes.values()) for handle in _take_unfetched(route)]
+    return {"spawned": calls} if calls else {}
+
+
+def take_over(outcome: dict[str, Any]) -> None:
+    for each in outcome.get("spawned", ()):
+        app, _, handle = each.partition("/")
+        remember(route_to(app), handle)
+
+
 def find_outcome(route: Route, handle: str) -> tuple[bool, Any]:
     """Returns whether the call is known to be unfinished, and its outcome as a replica would give it, or None."""
     found = ask_daemon(route, verb="result", handle=handle) or {}
@@ -79,7 +108,7 @@ def find_outcome(route: Route, handle: str) -> tuple[bool, Any]:
 
 def report_unfetched(route: Route, token: str) -> None:
     """At the end of a run: prints the output of the spawned calls that nobody has waited for, and warns unless they have succeeded."""
-    handles, unfinished, failures = list(route.unfetched or ()), 0, []
+    handles, unfinished, failures = _take_unfetched(route), 0, []
     give_up = time.monotonic() + _REPORT_S
     while handles and time.monotonic() < give_up:
         is_pending, outcome = find_outcome(route, handle := handles.pop())
@@ -90,6 +119,7 @@ def report_unfetched(route: Route, token: str) -> None:
         if outcome is None:
             unfinished += 1
             continue
+        take_over(outcome)
         for line in outcome.get("output", "").splitlines():
             print_output(*json.loads(line))
         failures += [outcome["value"]] if outcome["status"] != 200 else []

@@ -42,6 +42,8 @@ class Work:
     adapt: Callable[[Any], Any] | None = None  # gets the result first, and may return a coroutine
     outcome: Outcome | None = None  # stays None if it is interrupted
     may_repeat: bool = False
+    is_alone: bool = False  # it joins no batch
+    has_failed_in_batch: bool = False  # so it is to run again alone
     is_started: bool = False
     is_cancelled: bool = False
     is_refused: bool = False  # it has not started, and another replica must run it
@@ -58,6 +60,8 @@ class Work:
             self.items.close()
 
     def shares_batch_with(self, other: "Work") -> bool:
+        if self.is_alone or other.is_alone:
+            return self is other
         return self.handler is other.handler and self.instance.key == other.instance.key and self.policy.timeout == other.policy.timeout
 
 

@@ -1,6 +1,7 @@
 """Runs a replica's calls: in order of arrival, in batches where a method takes them, and at most `concurrency` at a time."""
 
 import collections
+import functools
 import os
 import queue
 import signal
@@ -15,7 +16,7 @@ from .._signals import reset_in_forked_children
 from .deadlines import CLEANUP_S, Deadlines
 from .execution import CANCEL_SIGNAL, Execution, Loop
 from .host import tell_script
-from .instances import Instances
+from .instances import Choice, Instances
 from .options import STOP_GRACE_S
 from .work import Work
 
@@ -30,8 +31,9 @@ def report_replacement(cuda_error: str) -> None:
 class Workers:
     """With a concurrency of 1, calls run on the main thread, where a signal can interrupt them. Coroutines share one event loop."""
 
-    def __init__(self, concurrency: int, loop: Loop, instances: Instances | None) -> None:
+    def __init__(self, concurrency: int, loop: Loop, instances: Instances | None, start_timeout: float) -> None:
         self._concurrency, self._loop, self.instances = concurrency, loop, instances
+        self._start_timeout = start_timeout
         self._waiting: collections.deque[Work] = collections.deque()
         self._changed = threading.Condition()
         self._gathering = threading.Lock()  # or each thread would begin a batch of its own
@@ -190,20 +192,17 @@ class Workers:
                 left = 1.0  # a signal that another thread has received is handled only when the main one wakes
                 if self._waiting:
                     first = self._waiting[0]
-                    size = first.handler.max_size
+                    size = 1 if first.is_alone else first.handler.max_size
                     batch = [each for each in self._waiting if each.shares_batch_with(first)][:size] if size else [first]
                     left = first.arrived + first.handler.max_wait - time.monotonic()
                     if len(batch) >= size or left <= 0:
                         for each in batch:
                             self._waiting.remove(each)
                             each.is_started = True
-                        return self._begin(batch)
+                        execution = self._executions[threading.get_ident()] = Execution(batch, self._loop)
+                        return execution
                 self._changed.wait(left)
         return None
-
-    def _begin(self, batch: list[Work]) -> Execution:
-        execution = self._executions[threading.get_ident()] = Execution(batch, self._loop)
-        return execution
 
     def _run(self, execution: Execution) -> list[Work]:
         """Returns the calls that their timeout has not ended."""
@@ -212,7 +211,7 @@ class Workers:
             if self.instances is None:
                 values = self._invoke(execution, first.handler.function)
             else:
-                with self.instances.using(first.instance) as instance:
+                with self.instances.using(first.instance, functools.partial(self._construct, execution)) as instance:
                     values = self._invoke(execution, getattr(instance, first.handler.name))
         except BaseException as error:  # noqa: BLE001
             self._check_gpus(has_failed=True)
@@ -220,10 +219,11 @@ class Workers:
                 return []
             if self.is_stopping or first.is_cancelled:
                 return batch
-            if len(batch) == 1 or self._is_spoiled:  # no item could run again by itself
-                for each in batch:
+            for each in batch:
+                if len(batch) == 1 or self._is_spoiled:  # no item could run again by itself
                     each.settle(None, error)
-                return batch
+                else:
+                    each.has_failed_in_batch = True
         else:
             if not execution.claim():
                 return []
@@ -234,11 +234,17 @@ class Workers:
                     each.settle(values[index], None)
                 else:
                     each.settle(None, RuntimeError(f"{first.handler.name} has returned {len(values)} results for a batch of {len(batch)}"))
-            return batch
-        return [settled for each in batch for settled in self._run(self._begin([each]))]
+        return batch
+
+    def _construct(self, execution: Execution, kind: type, choice: Choice) -> Any:
+        self._deadlines.add(execution, self._start_timeout, f"the constructor of {kind.__name__}", "start_timeout")
+        try:
+            return execution.construct(kind, choice)
+        finally:
+            self._deadlines.remove(execution)
 
     def _invoke(self, execution: Execution, function: Callable[..., Any]) -> list[Any]:
-        self._deadlines.add(execution, execution.batch[0].policy.timeout)
+        self._deadlines.add(execution, execution.batch[0].policy.timeout, execution.batch[0].handler.name, "timeout")
         try:
             return execution.results_of(function)
         finally:
