@@ -20,6 +20,19 @@ TEST_CASE("every code has words of its own", "[core]") {
     CHECK(category().name() == std::string("covey"));
 }
 
+TEST_CASE("the words by which an HTTP server recognizes another peer's error stay the same", "[core]") {
+    const auto text_of = [](errc code) { return std::string(error(code, "x").what()); };
+    CHECK(text_of(errc::timed_out) == "timed out: x");
+    CHECK(text_of(errc::overloaded) == "overloaded: x");
+    CHECK(text_of(errc::peer_lost) == "peer lost: x");
+    CHECK(text_of(errc::link_lost) == "link lost: x");
+    CHECK(text_of(errc::unreachable) == "unreachable: x");
+    CHECK(text_of(errc::unknown_peer) == "unknown peer: x");
+    CHECK(text_of(errc::shut_down) == "shut down: x");
+    CHECK(text_of(errc::actor_lost) == "actor lost: x");
+    CHECK(text_of(errc::no_such_resources) == "no such resources: x");
+}
+
 TEST_CASE("codes compare with std::error_code", "[core]") {
     const std::error_code code = errc::peer_lost;
     CHECK(code == errc::peer_lost);

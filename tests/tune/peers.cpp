@@ -240,7 +240,7 @@ TEST_CASE("after its time limit a study starts no trial, and finishes those that
 TEST_CASE("a trial that exceeds its timeout fails", "[tune]") {
     group peers(2, serving());
     const tune::results found = climb_on(peers[0], {.trials = 1, .timeout = std::chrono::seconds(1)}, "wait");
-    CHECK_THAT(found.trials().at(0).error, Contains("timeout"));
+    CHECK(found.trials().at(0).error == "it exceeded its timeout");  // studies store this text
 }
 
 TEST_CASE("trials avoid the study's peer unless only that has their resources", "[tune]") {

@@ -60,7 +60,7 @@ void reopen_corrected(stored_study& contents, const options& how, const revision
     for (stored_trial& each : contents.trials) {
         const trial_record& record = each.record;
         if (record.state != trial_state::failed) continue;
-        const bool is_late = record.error == "it exceeded its timeout" && record.seconds > 0;
+        const bool is_late = record.error == timeout_error_text && record.seconds > 0;
         const bool has_more_time = is_late && std::chrono::duration<double>(how.timeout).count() > margin * record.seconds;
         if (!has_more_time && !has_changed_choice(record, contents.history, present)) {
             ++left;

@@ -211,7 +211,7 @@ private:
             how.error = "its peer shut down";
         } catch (...) {
             const bool is_late = m_how.timeout != duration::zero() && has_code(thrown, {errc::timed_out});
-            if (is_late) how.error = "it exceeded its timeout";
+            if (is_late) how.error = timeout_error_text;
             if (has_begun && (is_late || !is_temporary(thrown))) how.kind = outcome::type::failed;
         }
         return how;
