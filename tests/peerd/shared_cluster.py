@@ -49,6 +49,14 @@ class Person:
     def job(self, name):
         return self.json("ps", name)[0]
 
+    def wait_for_job(self, name, state="ended"):
+        """As in harness.py, but with this person's login and network. It also waits for the submission, and returns a dictionary."""
+        request = json.dumps({"op": "job.wait", "name": name, "state": state, "timeout": 200}) + "\n"
+        answer = until(lambda: json.loads(self("control", stdin=request)),
+                       lambda answer: answer.get("error", {}).get("code") not in ("not_found", "unreachable"))
+        assert "result" in answer, answer
+        return answer["result"]
+
     def login_folder(self):
         logins = self.home / ".config/covey/logins"
         return logins / (logins / "current").read_text().strip()

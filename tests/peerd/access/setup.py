@@ -116,7 +116,7 @@ def removal():
     assert "jobs stopped: 1, schedules removed: 1" in admin("remove", "alice")
     assert follower.child.wait(240) != 0
     assert "was removed" in follower.output()
-    until(lambda: admin.job("alice~long")["state"], lambda state: state == "stopped")
+    assert admin.wait_for_job("alice~long")["state"] == "stopped"
 
     assert "belongs to alice, who was removed" in admin.result("rerun", "-d", "alice~long").stderr
     admin("stop", "alice~long")

@@ -72,10 +72,9 @@ class Terminal:
 
 
 def wait_for_state(person, job, *states):
-    def listed():
-        return [each for each in person.json("ps", "--all") if each["job"] == job]
-
-    return until(listed, lambda found: found[0]["state"] in states)[0]
+    found = person.wait_for_job(job, "running" if "running" in states else "ended")
+    assert found["state"] in states, found
+    return found
 
 
 def processes_with(word):

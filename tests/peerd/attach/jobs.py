@@ -221,7 +221,8 @@ def steps():
     wait_for_state(alice, "flow", "running")
     bob("submit", "-d", "--id", "large", "--cpus", "2", "--time-limit", "10m", "true")
     alice("exec", "flow", "touch", "go")
-    assert wait_for_state(alice, "step", "succeeded")["parent"] == "flow"
+    wait_for_state(alice, "step", "succeeded")
+    assert alice.job("step")["parent"] == "flow"
     until(lambda: alice.attempt("ps", "wide").stdout, lambda text: "cannot start while job flow runs" in text)
     alice("stop", "flow")
     bob("wait", "large")
