@@ -1,6 +1,7 @@
 // Stored formats. The files in samples/ are frozen: add new ones, and change none.
 #include "support.hpp"
 
+#include <peerd/apps/app_reports.hpp>
 #include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/bundles/exclusions.hpp>
 
@@ -179,6 +180,19 @@ TEST_CASE("the deployment corpus and its mutations hold the fuzzer's properties"
             REQUIRE_NOTHROW(covey_fuzz::deployment(std::as_bytes(std::span(text))));
         }
     }
+}
+
+TEST_CASE("a report's flag says whether a replica has retired, and its text only without the flag") {
+    peerd::replica_report replica;
+    replica.was_ready = true;
+    replica.failure = "the program ended with exit code 0";
+    peerd::apps_report report;
+    CHECK(report.has_retired(replica));
+    report.set_clean_exit(replica, false);
+    CHECK_FALSE(report.has_retired(replica));
+    replica.failure = "other words";
+    report.set_clean_exit(replica, true);
+    CHECK(report.has_retired(replica));
 }
 
 }  // namespace covey_test_apps

@@ -52,6 +52,17 @@ def failures():
         assert (error.cause, error.remedy) == ("the volume busy is used by job busy", "stop or remove that first")
     for options in ({"cpus": -1}, {"typo": 1}, {"id": ""}, {"id": "a\0b"}, {"help": True}):
         assert failure_of(client().submit, shell(":", **options)).code == "bad_argument", options
+    # The code comes from where a failure is thrown, in the daemon or the client, and not from its wording.
+    for command, code, cause in [
+        (["submit", "--id", "app:web:0"], "bad_argument", "job ids that begin with app: are for the replicas of apps"),
+        (["deploy", "--name", "late", "--listen", daemon.address], "conflict", "one: cannot listen at "),
+    ]:
+        error = json.loads(peerd(*command, "--json", "true", code=1).splitlines()[-2])["error"]
+        assert error["code"] == code and error["cause"].startswith(cause), error
+    variables = {name: value for name, value in os.environ.items() if name != "HOME" and not name.startswith("XDG_")}
+    homeless = subprocess.run([PEERD, "init", "--json"], env=variables, capture_output=True, text=True, timeout=MAX_WAIT_S, check=False)
+    error = json.loads(homeless.stderr.splitlines()[0])["error"]
+    assert error["code"] == "failed" and error["cause"].startswith("there is no place for "), error
     lines = ["{", "[]", "{}", '{"op": "job.wait", "name": 1}', '{"op": "volume.remove", "name": "busy", "dry_run": true}', '{"op": "new"}']
     answers = map(json.loads, peerd("control", stdin="\n".join(lines) + "\n").splitlines())
     assert [each["error"]["code"] for each in answers] == ["bad_argument"] * 5 + ["too_old"]

@@ -34,6 +34,27 @@ TEST_CASE("a job record of format 1 is read and written") {
     CHECK_THROWS_WITH(peerd::decode_job(value), Contains("newer peerd"));
 }
 
+TEST_CASE("the phrases that store the kind of a job's reason stay the same") {
+    using peerd::reason_kind;
+    peerd::job_record job;
+    const auto check_phrase = [&job](reason_kind kind, const std::string& phrase) {
+        job.reason = phrase + "x";
+        CHECK(peerd::kind_of_reason(job) == kind);
+        CHECK(peerd::make_reason(kind, "x") == job.reason);
+    };
+    check_phrase(reason_kind::waits_for_node, "waits for a node of type ");
+    check_phrase(reason_kind::fits_nowhere, "the daemons cannot run ");
+    check_phrase(reason_kind::cannot_start, "cannot start on ");
+    check_phrase(reason_kind::held, "is held ");
+    check_phrase(reason_kind::slow_start, "waits for its start on ");
+    check_phrase(reason_kind::awaited_failed, "it did not start, because job ");
+    check_phrase(reason_kind::behind_job, "waits behind job ");
+    CHECK_FALSE(peerd::waits_for_apps(job));
+    job.reason = "waits for capacity for 1 peer with cpus=4, which apps hold";
+    CHECK(peerd::kind_of_reason(job) == reason_kind::other);
+    CHECK(peerd::waits_for_apps(job));
+}
+
 TEST_CASE("a job record of format 2, which has ranks, is read and written") {
     const std::string value = read_file(COVEY_TESTS_DIR "/peerd/jobs/samples/job-2");
     const peerd::job_record job = peerd::decode_job(value);

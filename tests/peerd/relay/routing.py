@@ -89,7 +89,14 @@ def waiting():
     assert held.status() == connect(relay.port, request()).status() == 503 and held.rest() == b""
     relay("refusing", 0)
     relay("options", 1, 4, 30)
-    assert connect(relay.port, request()).status() == 503
+    assert connect(relay.port, request()).head().startswith(b"HTTP/1.1 503 Service Unavailable\r\nCovey-Error: unavailable\r\n")
+    relay("options", 1, 4, LONG_MS)
+    relay.route(first)
+    busy = connect(relay.port, request())
+    slow = take(first)
+    relay("options", 1, 4, 30)
+    assert connect(relay.port, request()).head().startswith(b"HTTP/1.1 503 Service Unavailable\r\nCovey-Error: overloaded\r\n")
+    answer(slow, busy)
 
 
 def burst():

@@ -4,6 +4,7 @@
 #include <peerd/apps/app_records.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/user_jobs.hpp>
@@ -104,10 +105,10 @@ std::vector<covey::member> check_machine_removal(const record_store& records, co
         }
     }
     if (std::ranges::any_of(own, [](const covey::member& each) { return each.label(authority_label).has_value(); }))
-        throw std::runtime_error(name +
-                                 " has the authority's key, which invitations need; move that first: see docs/how-to/shared-cluster.md");
+        throw_failure(failure_code::conflict, name + " has the authority's key, which invitations need",
+                      "move that first: see docs/how-to/shared-cluster.md");
     if (!own.empty() && 2 * other_voters.size() <= voters.size())
-        throw std::runtime_error("without " + name + ", no majority of the voters would be left; add a machine first");
+        throw_failure(failure_code::conflict, "without " + name + ", no majority of the voters would be left", "add a machine first");
     return own;
 }
 
@@ -248,23 +249,24 @@ covey::task<std::vector<std::string>> remove_account(covey::context& ctx, std::s
     auto& service = for_deployer<job_service>(ctx);
     record_store& records = service.records();
     const caller who = caller_of(ctx);
-    if (who.name.empty()) throw std::runtime_error("this cluster has only a key, which has no names; rotate it with `peerd keys`");
-    if (name == who.name) throw std::runtime_error("another administrator must remove " + name);
+    if (who.name.empty())
+        throw_failure(failure_code::conflict, "this cluster has only a key, which has no names", "rotate it with `peerd keys`");
+    if (name == who.name) throw_failure(failure_code::auth_failed, "another administrator must remove " + name);
     if (!covey::net::parse_certified_name("covey:peer/" + name))
-        throw std::runtime_error("no certificate can have the name " + printable(name));
+        throw_failure(failure_code::bad_argument, "no certificate can have the name " + printable(name));
     require_third_format(records);
     co_await state_service<account_service>().refresh(true);
     const std::string key = accounts_prefix + name;
     const record stored = co_await records.get(key);
     if (stored.version == 0 && !may_be_unknown)
-        throw std::runtime_error("there is no account " + name +
-                                 "; see `peerd accounts`, or add --force for a name from `peerd certs issue`");
+        throw_failure(failure_code::not_found, "there is no account " + name,
+                      "see `peerd accounts`, or add --force for a name from `peerd certs issue`");
     account removed = decode_accounts({{key, stored}}).at(name);
     removed.certificates.clear();
     removed.removed_ms = wall_clock_ms();
     const std::vector<covey::member> daemons = check_machine_removal(records, name);
     if (std::ranges::any_of(daemons, [&records](const covey::member& each) { return each.id() == records.self().id(); }))
-        throw std::runtime_error("a machine cannot remove itself; ask another with --address");
+        throw_failure(failure_code::conflict, "a machine cannot remove itself", "ask another with --address");
     record_changes changes;
     changes[key] = encode_account(removed);
     co_await overwrite_records(records, changes);

@@ -3,6 +3,7 @@
 #include <peerd/access/accounts.hpp>
 #include <peerd/access/spare_logins.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/launch/job_report.hpp>
@@ -51,7 +52,8 @@ std::string pem_with(const std::string& label, std::string_view body) {
 const issuer& own_issuer() {
     const issuer* const found = find_service<issuer>();
     if (found == nullptr)
-        throw std::runtime_error("this daemon cannot issue certificates; ask the one of `peerd init` or `peerd up --authority-key`");
+        throw_failure(failure_code::conflict, "this daemon cannot issue certificates",
+                      "ask the one of `peerd init` or `peerd up --authority-key`");
     return *found;
 }
 
@@ -60,11 +62,12 @@ void check_new_holder(const record& stored, const std::string& name, invited wha
     const account known = decode_account(stored.value);
     if (known.is_removed()) return;
     if (what == invited::machine)
-        throw std::runtime_error("the name " + name + " is in use; choose another with --name, or have it removed first");
+        throw_failure(failure_code::conflict, "the name " + name + " is in use", "choose another with --name, or have it removed first");
     if (known.role == role_for(what)) return;
-    throw std::runtime_error(name + (known.role == "peer"     ? " is a machine; choose another name"
-                                     : known.role == "deploy" ? " is an administrator; add --admin, or remove the account first"
-                                                              : " is a user; leave out --admin, or remove the account first"));
+    if (known.role == "peer") throw_failure(failure_code::conflict, name + " is a machine", "choose another name");
+    if (known.role == "deploy")
+        throw_failure(failure_code::conflict, name + " is an administrator", "add --admin, or remove the account first");
+    throw_failure(failure_code::conflict, name + " is a user", "leave out --admin, or remove the account first");
 }
 
 /// Returns the request that uses up the invitation, gives its holder an account, and forgets expired invitations.
@@ -74,11 +77,13 @@ record_request plan_redemption(record_map known, const std::string& key, const i
     check_new_holder(stored, made.name, terms.what);
     account holder = stored.version != 0 ? decode_account(stored.value) : account();
     if (terms.issued_ms < holder.removed_ms && terms.what != invited::machine)
-        throw std::runtime_error("this invitation is void, because " + made.name + " was removed after it was made; ask for a new one");
+        throw_failure(failure_code::auth_failed, "this invitation is void, because " + made.name + " was removed after it was made",
+                      "ask for a new one");
     if (const record& others = known[std::string(accounts_prefix) + unknown_people]; others.version != 0) {
         const std::int64_t restored_ms = decode_account(others.value).removed_ms;
         if (terms.issued_ms < restored_ms)
-            throw std::runtime_error("this invitation is void, because the cluster was restored after it was made; ask for a new one");
+            throw_failure(failure_code::auth_failed, "this invitation is void, because the cluster was restored after it was made",
+                          "ask for a new one");
         if (stored.version == 0 && terms.what != invited::machine) holder.removed_ms = restored_ms;
     }
     if (holder.added_ms == 0 || holder.is_removed()) holder.added_ms = wall_clock_ms();
@@ -122,7 +127,7 @@ invitation invitation::parse(std::string_view text) {
     std::erase_if(word, [](char c) { return c == ' ' || c == '\t' || c == '\n' || c == '\r'; });  // as where a mail has wrapped it
     const std::vector<std::string> parts = covey::detail::images::split(word, ",");
     if (parts.size() != 6 || parts[0] != invitation_text_start)
-        throw std::runtime_error("this is not a whole invitation; copy all of the word that begins with covey1");
+        throw_failure(failure_code::bad_argument, "this is not a whole invitation", "copy all of the word that begins with covey1");
     return {covey::util::percent_decoded(parts[1]).value_or(""), covey::util::percent_decoded(parts[2]).value_or(""),
             pem_with("CERTIFICATE", parts[3]), pem_with("CERTIFICATE", parts[4]), pem_with("PRIVATE KEY", parts[5])};
 }
@@ -148,7 +153,8 @@ covey::net::authority issuer::load() const {
 
 invitation issuer::invite(invited what, const std::string& person, std::uint32_t lifetime_s) const {
     if (what != invited::machine) check_user_name(person);
-    if (lifetime_s == 0 || lifetime_s > max_invitation_s) throw std::runtime_error("an invitation lasts from a second to 30 days");
+    if (lifetime_s == 0 || lifetime_s > max_invitation_s)
+        throw_failure(failure_code::bad_argument, "an invitation lasts from a second to 30 days");
     const std::string name = std::string(invitation_name_start) + to_hex(static_cast<std::uint64_t>(wall_clock_ms()), issue_digits) +
                              to_hex(lifetime_s, lifetime_digits) + to_hex(random_id() >> 1, random_digits) + "." + static_cast<char>(what) +
                              "." + (what == invited::machine ? "" : person);
@@ -160,7 +166,9 @@ invitation issuer::invite(invited what, const std::string& person, std::uint32_t
 
 credentials issuer::issue(invited what, const std::string& name, std::chrono::hours lifetime) const {
     const auto who = covey::net::parse_certified_name("covey:" + std::string(role_for(what)) + "/" + name);
-    if (!who) throw std::runtime_error("a machine's name has 1 to 64 letters, digits, '.', '_' and '-'; choose one with --name");
+    if (!who)
+        throw_failure(failure_code::bad_argument, "a machine's name has 1 to 64 letters, digits, '.', '_' and '-'",
+                      "choose one with --name");
     const covey::net::authority::texts made = load().issue(*who, {.until = lifetime});
     credentials given{name, read_small_file(m_setup.mesh.certificates.authority), made.certificate, made.private_key};
     given.addresses.push_back(m_setup.mesh.address);
@@ -175,7 +183,7 @@ covey::task<std::string> make_invitation(covey::context& ctx, invited what, std:
     auto& records = for_deployer<record_store>(ctx);
     const caller who = caller_of(ctx);
     if (what != invited::machine && what != invited::user && what != invited::administrator)
-        throw std::runtime_error("this needs a newer daemon");
+        throw_failure(failure_code::too_old, "this needs a newer daemon");
     std::string text = own_issuer().invite(what, person, lifetime_s).text();
     co_await state_service<account_service>().refresh(true);
     if (what != invited::machine) {
@@ -191,11 +199,11 @@ covey::task<credentials> redeem_invitation(covey::context& ctx, std::string mach
     constexpr int max_attempts = 10;
     const auto holder = peer_services().get<covey::detail::certificate_rules>()->name_of(ctx.caller());
     const std::optional<invitation_terms> terms = holder ? terms_of(*holder) : std::nullopt;
-    if (!holder || !terms) throw std::runtime_error("not allowed: the caller has no invitation");
-    if (wall_clock_ms() > terms->end_ms()) throw std::runtime_error("this invitation has expired; ask for a new one");
+    if (!holder || !terms) throw_failure(failure_code::auth_failed, "not allowed: the caller has no invitation");
+    if (wall_clock_ms() > terms->end_ms()) throw_failure(failure_code::auth_failed, "this invitation has expired", "ask for a new one");
     if (machine.empty() == (terms->what == invited::machine))
-        throw std::runtime_error(machine.empty() ? "this invitation is for a machine; use `peerd join`"
-                                                 : "this invitation is for a person; use `peerd login`");
+        throw_failure(failure_code::bad_argument, machine.empty() ? "this invitation is for a machine" : "this invitation is for a person",
+                      machine.empty() ? "use `peerd join`" : "use `peerd login`");
     auto& records = state_service<record_store>();
     credentials made = own_issuer().issue(terms->what, machine.empty() ? terms->person : machine);
     co_await state_service<account_service>().refresh(true);
@@ -206,8 +214,8 @@ covey::task<credentials> redeem_invitation(covey::context& ctx, std::string mach
     for (int attempt = 0;; ++attempt) {
         record_result known = co_await records.execute(reads);
         if (known.records.contains(key) && known.records[key].value == certificate_hash(made.certificate)) break;
-        if (known.records.contains(key)) throw std::runtime_error("this invitation has been used; ask for a new one");
-        if (attempt == max_attempts) throw std::runtime_error("the record store did not confirm the invitation; try again");
+        if (known.records.contains(key)) throw_failure(failure_code::auth_failed, "this invitation has been used", "ask for a new one");
+        if (attempt == max_attempts) throw_failure(failure_code::timed_out, "the record store did not confirm the invitation", "try again");
         const record_request request = plan_redemption(std::move(known.records), key, *terms, made);
         co_await records.execute(request);
     }

@@ -4,6 +4,7 @@
 #include <peerd/access/spare_logins.hpp>
 #include <peerd/attach/async_io.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_service.hpp>
@@ -48,14 +49,14 @@ bool use_abstract_name(int (*operation)(int, const sockaddr*, socklen_t), const 
 /// Returns the name of the job's owner.
 covey::task<std::string> require_owner_of_job(job_service& jobs, std::string id) {
     const std::optional<job_record> found = co_await jobs.find(id);
-    if (!found || found->has_ended()) throw std::runtime_error("the job has ended");
+    if (!found || found->has_ended()) throw_failure(failure_code::conflict, "the job has ended");
     const bool is_of_user = !owner_in(id).empty();
-    if (!is_of_user && !found->spec.settings.owner) throw std::runtime_error("the job has no owner; submit it again");
+    if (!is_of_user && !found->spec.settings.owner) throw_failure(failure_code::conflict, "the job has no owner", "submit it again");
     const std::string name = owner_of(found->spec), key = accounts_prefix + name;
     const record stored = co_await jobs.records().get(key);
     const account holder = stored.version != 0 ? decode_account(stored.value) : account();
     if (holder.is_removed() || holder.removed_ms > found->submitted_ms || (!is_of_user && holder.role == "user"))
-        throw std::runtime_error("its owner " + name + " was removed");
+        throw_failure(failure_code::auth_failed, "its owner " + name + " was removed");
     co_return name;
 }
 
@@ -153,7 +154,7 @@ covey::task<credentials> job_logins::login_for(std::string secret) {
     {
         const std::lock_guard lock(m_mutex);
         if (const auto found = m_jobs.find(secret); found != m_jobs.end()) job = found->second.lock();
-        if (!job) throw std::runtime_error("the job has ended");
+        if (!job) throw_failure(failure_code::conflict, "the job has ended");
         std::erase_if(m_logins, [](const auto& each) { return each.second.until <= steady_ms(); });
         if (const auto kept = m_logins.find(secret); kept != m_logins.end()) co_return kept->second.given;
     }
@@ -191,9 +192,11 @@ covey::task<credentials> issue_job_login(covey::context& ctx, std::string job) {
     for (int attempt = 0;; ++attempt) {
         const record stored = co_await jobs.records().get(key);
         account holder = stored.version != 0 ? decode_account(stored.value) : account();
-        if (holder.is_removed() || holder.removed_ms > checked_ms) throw std::runtime_error("its owner " + name + " was removed");
+        if (holder.is_removed() || holder.removed_ms > checked_ms)
+            throw_failure(failure_code::auth_failed, "its owner " + name + " was removed");
         if (holder.removed_ms == 0) break;
-        if (attempt == max_attempts) throw std::runtime_error("the record store did not confirm the certificate; try again");
+        if (attempt == max_attempts)
+            throw_failure(failure_code::timed_out, "the record store did not confirm the certificate", "try again");
         add_job_certificate(holder, certificate_hash(made.certificate));
         const std::string value = encode_account(holder);
         const bool is_written = co_await jobs.records().put(key, stored.version, value);

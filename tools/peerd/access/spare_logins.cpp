@@ -2,6 +2,7 @@
 
 #include <peerd/apps/secrets.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/launch/job_report.hpp>
 
@@ -93,13 +94,16 @@ covey::task<void> renew_spare_logins(record_store& records) {
 }
 
 covey::task<credentials> read_spare_login(record_store& records, std::string name, bool is_user) {
-    if (!is_user) throw std::runtime_error("an administrator's job needs the daemon with the authority's key to run peerd, and it is down");
+    if (!is_user)
+        throw_failure(failure_code::unreachable,
+                      "an administrator's job needs the daemon with the authority's key to run peerd, and it is down");
     const std::string key = spare_logins_prefix + name;
     const record stored = co_await records.get(key);
     std::optional<spare_login> spare = open_spare_login(state_service<secret_store>(), name, stored);
     if (!spare || spare->age() >= spare_login_lifetime)
-        throw std::runtime_error("no daemon with the authority's key is up, and none has left a valid certificate for " + name +
-                                 "; see `peerd up --authority-key` and --secrets-key");
+        throw_failure(failure_code::unreachable,
+                      "no daemon with the authority's key is up, and none has left a valid certificate for " + name,
+                      "see `peerd up --authority-key` and --secrets-key");
     co_return std::move(spare->given);
 }
 

@@ -34,6 +34,21 @@ namespace {
 
 using namespace std::chrono_literals;
 
+failure_report too_old_for_options(const std::string& daemon) {
+    return {failure_code::too_old, "these options need a newer peerd on all daemons", "upgrade " + daemon, {}};
+}
+
+[[noreturn]] void throw_report(const failure_report& failure) { throw_failure(failure.code, failure.cause, failure.remedy); }
+
+/// Describes the current exception, which a call to that daemon has thrown.
+failure_report failure_on(const std::string& daemon) {
+    failure_report failure = current_failure();
+    failure.cause.insert(0, daemon + ": ");
+    // The daemon that the client has asked does answer.
+    if (failure.code == failure_code::unreachable) failure.code = failure_code::conflict;
+    return failure;
+}
+
 covey::task<void> refresh_daemon(covey::peer_id daemon, char& is_too_old) {
     try {
         co_await covey::remote(covey::on(daemon, {.deadline = 3s}), refresh_apps);
@@ -44,22 +59,21 @@ covey::task<void> refresh_daemon(covey::peer_id daemon, char& is_too_old) {
     }
 }
 
-covey::task<void> check_daemon(covey::member daemon, std::optional<app_version> version, const app_definition& app, std::string& failure) {
+covey::task<void> check_daemon(covey::member daemon, std::optional<app_version> version, const app_definition& app,
+                               failure_report& failure) {
     const bool must_be_new = app.has_third_format() || app.has_fourth_format();
     const std::string no_app;
     try {
         if (app.has_fourth_format()) {
             const auto features = co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), tell_app_warnings, no_app);
-            if (!ignored_gateway_options(app.versions[0], features).empty())
-                failure = "these options need a newer peerd on all daemons; upgrade " + daemon.name();
+            if (!ignored_gateway_options(app.versions[0], features).empty()) failure = too_old_for_options(daemon.name());
         }
         co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), check_app_gateway, version);
     } catch (const covey::error& e) {
         // A daemon that is lost reports its own faults when it returns.
-        if (e.code() == covey::errc::unknown_function && must_be_new)
-            failure = "these options need a newer peerd on all daemons; upgrade " + daemon.name();
-    } catch (const std::exception& e) {
-        failure = daemon.name() + ": " + words_of(e);
+        if (e.code() == covey::errc::unknown_function && must_be_new) failure = too_old_for_options(daemon.name());
+    } catch (const std::exception&) {
+        failure = failure_on(daemon.name());
     }
 }
 
@@ -67,11 +81,11 @@ covey::task<void> check_daemon(covey::member daemon, std::optional<app_version> 
 covey::task<void> check_daemons(record_store& records, const app_definition& app) {
     if (!app.has_first_format()) {
         const std::string too_old = co_await refresh_daemons(records);
-        if (!too_old.empty()) throw_failure(failure_code::too_old, "these options need a newer peerd on all daemons", "upgrade " + too_old);
+        if (!too_old.empty()) throw_report(too_old_for_options(too_old));
     }
     if (!app.has_third_format() && !app.has_fourth_format() && !app.versions[0].has_token()) co_return;
     const std::vector<covey::member> daemons = records.daemons();
-    std::vector<std::string> failures(daemons.size());
+    std::vector<failure_report> failures(daemons.size());
     covey::scope calls;
     for (std::size_t i = 0; i < daemons.size(); ++i) {
         std::optional<app_version> version;
@@ -79,8 +93,8 @@ covey::task<void> check_daemons(record_store& records, const app_definition& app
         if (daemons[i].state() == covey::member_state::alive) calls.spawn(check_daemon(daemons[i], version, app, failures[i]));
     }
     co_await calls.join();
-    for (const std::string& each : failures) {
-        if (!each.empty()) throw std::runtime_error(each);
+    for (const failure_report& each : failures) {
+        if (!each.cause.empty()) throw_report(each);
     }
 }
 
@@ -119,7 +133,7 @@ covey::member member_of_gateway(const record_store& records, const gateway_addre
     for (const covey::member& each : records.daemons()) {
         if (daemon_id_of(each) == gateway.daemon && (!found || found->state() != covey::member_state::alive)) found = each;
     }
-    if (!found) throw std::runtime_error("the daemon " + gateway.machine + " is down");
+    if (!found) throw_failure(failure_code::conflict, "the daemon " + gateway.machine + " is down");
     return *found;
 }
 
@@ -174,7 +188,11 @@ app_definition next_definition(const std::optional<app_definition>& current, con
     app.versions.resize(std::min<std::size_t>(app.versions.size(), 2));
     app.gateways = next_gateways(current, request, asked);
     check_app(app);
-    check_route_key(added.options.route_by);
+    try {
+        check_route_key(added.options.route_by);
+    } catch (const std::runtime_error& e) {
+        throw_failure(failure_code::bad_argument, e.what());
+    }
     check_gateway_settings(decode_settings(added.options.extras).gateway);
     if (!request.allow_unauthenticated) protect_open_ports(app, current);
     if (!app.is_local()) {
@@ -193,8 +211,8 @@ covey::task<void> open_new_ports(record_store& records, const std::string& name,
         try {
             std::string bound = co_await covey::remote(covey::on(daemon.id(), {.deadline = 30s}), reserve_app_port, name, each.listen);
             each.listen = std::move(bound);
-        } catch (const std::exception& e) {
-            throw std::runtime_error(each.machine + ": " + words_of(e));
+        } catch (const std::exception&) {
+            throw_report(failure_on(each.machine));
         }
     }
 }
@@ -214,7 +232,7 @@ covey::task<void> record_rollout(record_store& records, const std::string& name,
         if (stored_form(entry.current) != base)
             throw_failure(failure_code::conflict, "the app was changed meanwhile", "see peerd app list");
     }
-    throw std::runtime_error("the record store did not confirm the change; see peerd app list");
+    throw_failure(failure_code::timed_out, "the record store did not confirm the change", "see peerd app list");
 }
 
 /// Returns why it has failed, or an empty text. Its controller bounds its time.
@@ -226,7 +244,7 @@ covey::task<std::string> wait_for_rollout(record_store& records, const std::stri
             entry = co_await read_app(records, name);
             if (rollout.app.is_local()) member_of_gateway(records, rollout.app.gateways[0]);
         } catch (const std::exception& e) {
-            throw std::runtime_error(words_of(e) + "; the deployment is recorded, and continues when it can");
+            throw_failure(failure_code::timed_out, words_of(e), "the deployment is recorded, and continues when it can");
         }
         if (stored_form(entry.current) == stored_form(rollout.app)) co_return std::string();
         if (!entry.rollout || entry.rollout->id != rollout.id) co_return std::string("the app was deployed again or removed meanwhile");
@@ -368,7 +386,7 @@ covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app
         co_await refresh_daemons(records);
         co_return std::move(rollout.app);
     }
-    throw std::runtime_error("the record store did not confirm the change; see peerd app list");
+    throw_failure(failure_code::timed_out, "the record store did not confirm the change", "see peerd app list");
 }
 
 covey::task<bool> remove_app(covey::context& ctx, std::string name) {

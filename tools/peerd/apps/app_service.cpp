@@ -2,6 +2,7 @@
 
 #include <peerd/apps/idle_stops.hpp>
 #include <peerd/bundles/workspace.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/relay/forced_stops.hpp>
 #include <peerd/relay/prefix_checks.hpp>
@@ -109,10 +110,16 @@ covey::task<void> app_service::add_variables(const job_spec& spec, job_order& or
 std::string app_service::reserve_port(const std::string& name, const std::string& listen) {
     constexpr std::ptrdiff_t max_ports = 256;
     const std::lock_guard lock(m_mutex);
-    if (m_is_closing) throw std::runtime_error("this machine's peerd is shutting down");
+    if (m_is_closing) throw_failure(failure_code::conflict, "this machine's peerd is shutting down");
     if (std::count_if(m_apps.begin(), m_apps.end(), [](const auto& each) { return each.second.gateway.has_port(); }) >= max_ports)
-        throw std::runtime_error("this daemon has 256 apps already; remove some");
-    return app_named(name).gateway.reserve(listen, steady_ms());
+        throw_failure(failure_code::overloaded, "this daemon has 256 apps already", "remove some");
+    try {
+        return app_named(name).gateway.reserve(listen, steady_ms());
+    } catch (const std::system_error& e) {
+        if (e.code() == std::errc::address_in_use) throw_failure(failure_code::conflict, e.what());
+        if (e.code() == std::errc::address_not_available) throw_failure(failure_code::bad_argument, e.what());
+        throw;
+    }
 }
 
 // ---- Reports
@@ -369,11 +376,11 @@ covey::task<std::optional<record_map>> app_service::read_secrets(std::vector<app
 covey::task<void> app_service::check_credentials(app_version version) {
     const std::vector<app_version> versions(1, version);
     const std::optional<record_map> sealed = co_await read_secrets(versions);
-    if (!sealed) throw std::runtime_error("cannot read the secrets; try again");
+    if (!sealed) throw_failure(failure_code::timed_out, "cannot read the secrets", "try again");
     gateway_credentials trial;
     const auto load = [&] { trial.refresh(versions, sealed, m_secrets); };
     co_await covey::blocking(load);
-    if (const std::string failure = trial.failure_of(version); !failure.empty()) throw std::runtime_error(failure);
+    if (const std::string failure = trial.failure_of(version); !failure.empty()) throw_failure(failure_code::bad_argument, failure);
 }
 
 /// Blocks.

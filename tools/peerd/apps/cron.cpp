@@ -1,5 +1,7 @@
 #include <peerd/apps/cron.hpp>
 
+#include <peerd/common/failure.hpp>
+
 #include <algorithm>
 #include <charconv>
 #include <chrono>
@@ -23,7 +25,7 @@ struct cron_field {
     std::string_view words;  // three letters each, for the values from `min` on
 };
 
-[[noreturn]] void reject_cron(const std::string& why) { throw std::runtime_error("invalid cron expression: " + why); }
+[[noreturn]] void reject_cron(const std::string& why) { throw_failure(failure_code::bad_argument, "invalid cron expression: " + why); }
 
 [[noreturn]] void reject_cron_value(std::string_view text, const cron_field& field) {
     const std::string words = field.words.empty() ? "" : ", or three letters such as " + std::string(field.words.substr(3, 3));

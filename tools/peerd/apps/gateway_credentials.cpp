@@ -1,5 +1,7 @@
 #include <peerd/apps/gateway_credentials.hpp>
 
+#include <peerd/common/failure.hpp>
+
 #include <covey/core/hash.hpp>
 
 #include <algorithm>
@@ -24,7 +26,7 @@ std::string read_pem_file(const std::string& path) {
     std::error_code failure;
     const std::uintmax_t size = std::filesystem::file_size(path, failure);  // fails for a pipe, which would block
     if (failure) throw std::system_error(failure, "cannot read " + path);
-    if (size > max_bytes) throw std::runtime_error(path + " is too large for a certificate or key");
+    if (size > max_bytes) throw_failure(failure_code::bad_argument, path + " is too large for a certificate or key");
     std::ifstream file(path, std::ios::binary);
     if (!file) throw std::system_error(errno, std::generic_category(), "cannot read " + path);
     std::string text(size, '\0');
@@ -36,7 +38,8 @@ std::string read_pem_file(const std::string& path) {
 
 void check_gateway_settings(const gateway_settings& settings) {
     if (!relay_reads_http() && settings != gateway_settings())
-        throw std::runtime_error("this peerd was built without Boost, which these options need (Debian 12: libboost1.81-dev)");
+        throw_failure(failure_code::bad_argument,
+                      "this peerd was built without Boost, which these options need (Debian 12: libboost1.81-dev)");
     for (const std::string& each : settings.trusted_proxies) parse_ip_network(each);
 }
 

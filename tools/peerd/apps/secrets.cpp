@@ -47,8 +47,8 @@ secret_store::secret_store(record_store& records, const std::string& key_file) :
 
 const std::vector<covey::net::cluster_key>& secret_store::keys() const {
     if (!m_keys.empty()) return m_keys;
-    throw std::runtime_error(
-        "this daemon has no key for secrets; run `peerd keygen secrets.key`, and give every peerd up that --secrets-key");
+    throw_failure(failure_code::conflict, "this daemon has no key for secrets",
+                  "run `peerd keygen secrets.key`, and give every peerd up that --secrets-key");
 }
 
 covey::task<void> secret_store::add_to_job(const job_spec& spec, launch_options& launch) const {

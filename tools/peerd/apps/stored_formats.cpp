@@ -1,5 +1,6 @@
 #include <peerd/apps/stored_formats.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/owners.hpp>
 #include <peerd/records/record_json.hpp>
 
@@ -45,7 +46,7 @@ std::string format_line(const std::string& kind) { return "covey-" + kind + " 1\
 std::string_view after_format_line(std::string_view value, const std::string& kind) {
     if (value.starts_with(format_line(kind))) return value.substr(format_line(kind).size());
     if (!value.starts_with("covey-" + kind + " ")) reject_damaged(kind);
-    throw std::runtime_error("the stored " + kind + " has a newer format; upgrade peerd");
+    throw_failure(failure_code::too_old, "the stored " + kind + " has a newer format", "upgrade peerd");
 }
 
 const unsigned char* as_openssl_bytes(std::string_view text) { return reinterpret_cast<const unsigned char*>(text.data()); }
@@ -80,14 +81,15 @@ void check_secret_name(const std::string& whole) {
                           name.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_") == std::string::npos;
     // The text is not quoted: it may be NAME=VALUE.
     if (!is_valid)
-        throw std::runtime_error(
+        throw_failure(
+            failure_code::bad_argument,
             "a secret's name is that of an environment variable: up to 128 letters, digits and '_', and it cannot begin with a digit");
 }
 
 std::string seal_secret(const covey::net::cluster_key& key, const std::string& name, std::string_view value) {
     check_secret_name(name);
     if (value.empty() || value.size() > max_secret_bytes || value.find('\0') != std::string_view::npos)
-        throw std::runtime_error("a secret has 1 byte to 64 KiB and no NUL byte; encode binary data with base64");
+        throw_failure(failure_code::bad_argument, "a secret has 1 byte to 64 KiB and no NUL byte", "encode binary data with base64");
     std::string nonce(secret_nonce_bytes, '\0');
     std::string tag(secret_tag_bytes, '\0');
     std::optional<std::string> encrypted;
@@ -191,7 +193,7 @@ const gateway_address* app_definition::gateway_on(daemon_id daemon) const {
 
 void check_app(const app_definition& app) {
     const auto require = [](bool holds, const char* rule) {
-        if (!holds) throw std::runtime_error(rule);
+        if (!holds) throw_failure(failure_code::bad_argument, rule);
     };
     require(!app.gateways.empty() && !app.versions.empty(), "an app needs a daemon and a build");
     for (const gateway_address& each : app.gateways) {
@@ -215,7 +217,7 @@ void check_health_path(const std::string& path) {
     const bool is_path =
         path.starts_with('/') && path.size() <= 1000 && std::all_of(path.begin(), path.end(), [](char c) { return c > ' ' && c <= '~'; });
     if (!is_path && !path.empty() && path != no_health_check)
-        throw std::runtime_error("a health check is `none`, `grpc` or a path such as /healthz, in ASCII without spaces");
+        throw_failure(failure_code::bad_argument, "a health check is `none`, `grpc` or a path such as /healthz, in ASCII without spaces");
 }
 
 app_record record_of(const app_definition& app) {
@@ -239,7 +241,7 @@ std::string encode_app_definition(const app_definition& app) {
                                                                  : second_app_format;
         return std::string(format) + nlohmann::json(app).dump();
     } catch (const nlohmann::json::exception&) {
-        throw std::runtime_error("an app's arguments and environment must be UTF-8");
+        throw_failure(failure_code::bad_argument, "an app's arguments and environment must be UTF-8");
     }
 }
 

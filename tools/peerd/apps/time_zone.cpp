@@ -1,5 +1,7 @@
 #include <peerd/apps/time_zone.hpp>
 
+#include <peerd/common/failure.hpp>
+
 #include <stdexcept>
 
 #ifdef COVEY_HAVE_CCTZ
@@ -20,7 +22,8 @@ time_zone::time_zone(const std::string& name) {
                          name.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789/_+-") == std::string::npos;
     cctz::time_zone zone;
     if (!is_name || !cctz::load_time_zone(name, &zone))
-        throw std::runtime_error("unknown time zone \"" + name + "\"; use a name such as Europe/Berlin, and install tzdata");
+        throw_failure(failure_code::bad_argument, "unknown time zone \"" + name + "\"",
+                      "use a name such as Europe/Berlin, and install tzdata");
     m_rules = std::make_shared<rules>(rules{zone});
 }
 
@@ -38,7 +41,8 @@ time_zone::occurrences time_zone::to_utc(std::int64_t local) const {
 #else
 
 time_zone::time_zone(const std::string& name) {
-    if (name != "UTC") throw std::runtime_error("this peerd knows only the time zone UTC; install libcctz-dev and build it again");
+    if (name != "UTC")
+        throw_failure(failure_code::bad_argument, "this peerd knows only the time zone UTC", "install libcctz-dev and build it again");
 }
 std::int64_t time_zone::to_local(std::int64_t utc) const { return utc; }
 time_zone::occurrences time_zone::to_utc(std::int64_t local) const { return {local, local, false}; }

@@ -18,7 +18,7 @@ void adopt_request(const caller& who, app_request& request) {
     given = adopt_settings(who, std::move(given));
     if (given.ranks || given.max_peers || given.array.tasks || given.array.total || given.array.batch || !given.after.empty() ||
         !given.outputs.empty())
-        throw std::runtime_error("an app takes none of the options that only jobs have");
+        throw_failure(failure_code::bad_argument, "an app takes none of the options that only jobs have");
     for (std::optional<std::string>* const source : {&given.gateway.tls_cert, &given.gateway.tls_key}) {
         if (*source && (*source)->starts_with(secret_source))
             *source = std::string(secret_source) + who.stored((*source)->substr(secret_source.size()));

@@ -2,6 +2,7 @@
 
 #include <peerd/bundles/libraries.hpp>
 #include <peerd/common/disk_space.hpp>
+#include <peerd/common/failure.hpp>
 
 #include <covey/process/detail/image_inputs.hpp>
 #include <covey/util/tool.hpp>
@@ -108,7 +109,9 @@ std::uint64_t unpacked_size_of(const std::string& archive) {
 
 std::string require_blob(program_store& store, const std::string& hash) {
     std::optional<std::string> path = store.find(hash);
-    if (!path) throw std::runtime_error("the program was evicted from the cache; run it again, or raise peerd up --programs-mib");
+    if (!path)
+        throw_failure(failure_code::start_failed, "the program was evicted from the cache",
+                      "run it again, or raise peerd up --programs-mib");
     return std::move(*path);
 }
 

@@ -1,6 +1,7 @@
 #include <peerd/bundles/program_store.hpp>
 
 #include <peerd/common/disk_space.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/launch/control_group.hpp>
 
 #include <algorithm>
@@ -171,14 +172,16 @@ program_store::arrival::arrival(const program_store& store, std::string hash, st
 }
 
 void program_store::arrival::add(std::string_view bytes) {
-    if (bytes.size() > m_left) throw std::runtime_error("the program is longer than was announced: it has changed while it was sent");
+    if (bytes.size() > m_left)
+        throw_failure(failure_code::conflict, "the program is longer than was announced: it has changed while it was sent");
     m_left -= bytes.size();
     m_seen.add(bytes);
     m_file.write(bytes);
 }
 
 void program_store::arrival::keep() {
-    if (m_left != 0 || m_seen.finish() != m_hash) throw std::runtime_error("SHA-256 mismatch: the program has changed while it was sent");
+    if (m_left != 0 || m_seen.finish() != m_hash)
+        throw_failure(failure_code::conflict, "SHA-256 mismatch: the program has changed while it was sent");
     m_file.commit();
 }
 

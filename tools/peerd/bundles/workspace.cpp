@@ -6,6 +6,7 @@
 #include <peerd/bundles/named_files.hpp>
 #include <peerd/bundles/starter.hpp>
 #include <peerd/bundles/work_folder.hpp>
+#include <peerd/common/failure.hpp>
 
 #include <covey/util/text.hpp>
 
@@ -75,7 +76,7 @@ std::vector<std::string> files_beside_program(const std::string& root) {
 
 workspace::workspace(program_store& store, const std::string& hash, const workspace_layout& layout)
     : m_file(require_blob(store, hash)), m_is_confined(layout.is_confined) {
-    if (const std::string fault = find_exec_fault(store.directory()); !fault.empty()) throw std::runtime_error(fault);
+    if (const std::string fault = find_exec_fault(store.directory()); !fault.empty()) throw_failure(failure_code::start_failed, fault);
     std::optional<bundle_manifest> manifest = read_manifest(m_file);
     // A script may write beside itself, so it must not run in the store, which all jobs share.
     if (!manifest && (!layout.program_name.empty() || covey::detail::images::read_text(m_file, 2) == "#!")) {

@@ -1,6 +1,7 @@
 // `peerd keys`: lists and exchanges the keys of a mesh.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/common/callers.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 
@@ -100,9 +101,9 @@ int run_keygen(const keygen_options& options) {
 
 int run_keys(const mesh_options& options, key_operation what, const std::string& key) {
     if (is_user_of(options) || (what != key_operation::list && !options.certificates.empty() && options.key_file.empty())) {
-        throw std::runtime_error(
-            "not allowed: this needs --key-file, and a machine's --certificate, --private-key and --authority; `peerd init` and `join` "
-            "keep them in the state directory's folder `cluster`");
+        throw_failure(failure_code::auth_failed,
+                      "not allowed: this needs --key-file, and a machine's --certificate, --private-key and --authority",
+                      "`peerd init` and `join` keep them in the state directory's folder `cluster`");
     }
     const key_change change = change_of(what, key);
     observer looking(options, "peerd-keys");

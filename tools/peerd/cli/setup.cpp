@@ -2,6 +2,7 @@
 #include <peerd/access/accounts.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/logins.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/daemon/daemon.hpp>
 #include <peerd/hosting/confinement.hpp>
 #include <peerd/jobs/job_client.hpp>
@@ -210,7 +211,8 @@ int run_join(const setup_options& options, const CLI::App& command) {
 int run_login(const std::string& given) {
     if (given.empty()) {
         for (const std::string& each : saved_logins()) std::printf("%s%s\n", each.c_str(), each == current_login() ? " (current)" : "");
-        if (saved_logins().empty()) throw std::runtime_error("there is no login; ask an administrator to run `peerd invite NAME`");
+        if (saved_logins().empty())
+            throw_failure(failure_code::not_found, "there is no login", "ask an administrator to run `peerd invite NAME`");
     } else if (given != "-" && given.find(',') == std::string::npos) {
         choose_login(given);
     } else {

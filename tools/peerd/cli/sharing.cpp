@@ -3,6 +3,7 @@
 #include <peerd/access/rights.hpp>
 #include <peerd/apps/secrets.hpp>
 #include <peerd/cli/command_line.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/shares.hpp>
@@ -158,8 +159,8 @@ int run_share(const sharing_options& options, shared_kind kind) {
         const bool exists = kind == shared_kind::volume ? client.ask(find_volume, options.name, false).has_volume
                                                         : std::ranges::count(client.ask(list_secrets), options.name) != 0;
         if (!exists && owner_in(options.name).empty())
-            throw std::runtime_error(std::string("there is no ") + (kind == shared_kind::volume ? "volume " : "secret ") +
-                                     printable(options.name));
+            throw_failure(failure_code::not_found,
+                          std::string("there is no ") + (kind == shared_kind::volume ? "volume " : "secret ") + printable(options.name));
     }
     for (const std::string& each : options.users) {
         client.ask(set_share, kind, options.name, each, options.allows_writes ? share_access::write : share_access::read);

@@ -81,8 +81,8 @@ void forward_port(observer& looking, channel_finder& finder, descriptor listener
         try {
             finder.find();
             failures = 0;
-        } catch (const request_error&) {
-            throw;
+        } catch (const request_error& e) {
+            if (e.code() == failure_code::conflict || ++failures == max_failures) throw;
         } catch (const std::exception&) {
             if (++failures == max_failures) throw;
         }

@@ -1,5 +1,6 @@
 // Stores and fetches the files of a volume.
 #include <peerd/client/volumes.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 
 #include <cstdio>
@@ -24,7 +25,7 @@ volumes::local_change change_for(const std::string& source) {
     struct stat status{};
     if (stat(source.c_str(), &status) != 0) volumes::throw_file_error("read", source);
     if (!S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode))
-        throw std::runtime_error("cannot store " + printable(source) + ": it is not a file, a folder or a link");
+        throw_failure(failure_code::bad_argument, "cannot store " + printable(source) + ": it is not a file, a folder or a link");
     const volumes::local_file file = volumes::describe_file(status);
     return {file.entry, source, file.size()};
 }
@@ -32,9 +33,9 @@ volumes::local_change change_for(const std::string& source) {
 /// A link to a file outside the folder, as in a model cache, is stored as that file.
 volumes::local_changes collect_folder(const std::string& source, const std::string& path) {
     const volumes::folder_listing listed = volumes::list_folder(volumes::open_folder(source).get());
-    if (!listed.is_whole) throw std::runtime_error("cannot store " + printable(source) + ": it is being written");
+    if (!listed.is_whole) throw_failure(failure_code::conflict, "cannot store " + printable(source) + ": it is being written");
     for (const auto& [name, why] : listed.left_out)
-        throw std::runtime_error(printable("cannot store " + path_below(source, name) + ": " + why));
+        throw_failure(failure_code::bad_argument, printable("cannot store " + path_below(source, name) + ": " + why));
     for (const std::string& name : listed.simplified)
         std::fprintf(stderr, "peerd: warning: %s loses its setuid, setgid or sticky bit\n", printable(name).c_str());
     volumes::local_changes changes;

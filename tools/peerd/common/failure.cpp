@@ -3,6 +3,7 @@
 #include <peerd/launch/process.hpp>
 
 #include <covey/core/error.hpp>
+#include <covey/storage/error.hpp>
 
 #include <algorithm>
 #include <array>
@@ -12,34 +13,31 @@
 
 namespace peerd {
 
-/// A call sends only the type's name and the text of an exception. So this number has twice the code, and 1 if the text ends with a
-/// remedy. The name is part of the wire format.
-template <int Number>
-struct coded_error : request_error {
-    explicit coded_error(const request_error& error) : request_error(error) {}
-};
-
 namespace {
 
 constexpr std::array failure_names{"failed",      "bad_argument", "not_found",  "conflict",      "auth_failed",  "too_old",
                                    "unreachable", "timed_out",    "overloaded", "insecure_bind", "start_failed", "commit_failed"};
+static_assert(failure_names.size() == static_cast<std::size_t>(failure_code::commit_failed) + 1, "coded_error.cpp has the last code too");
 constexpr std::string_view before_remedy = "; ";
-
-template <int Number = 0>
-[[noreturn]] void throw_coded(int number, const request_error& error) {
-    if constexpr (Number + 1 < 2 * std::ssize(failure_names)) {
-        if (number != Number) throw_coded<Number + 1>(number, error);
-    }
-    throw coded_error<Number>(error);
-}
 
 failure_report split_message(failure_code code, const std::string& message, std::size_t cause_bytes) {
     const bool has_remedy = cause_bytes < message.size();
     return {code, message.substr(0, cause_bytes), has_remedy ? message.substr(cause_bytes + before_remedy.size()) : "", message};
 }
 
-/// Translates a failure that has only a text, as all do that daemons up to 0.5 send. No other code may look into a message.
-failure_report translate_message(const std::string& message, failure_code code = failure_code::failed) {
+/// For a message that was not thrown in two parts. Advice at its end is shown as the remedy.
+failure_report split_advice(failure_code code, const std::string& message) {
+    constexpr std::array verbs{"add ", "ask ",   "check ", "give ", "install ", "leave ",   "make ", "remove ", "retry ", "run ",   "see ",
+                               "set ", "start ", "stop ",  "to ",   "try ",     "upgrade ", "use ",  "wait ",   "write ", "`peerd "};
+    const std::size_t last = message.rfind(before_remedy);
+    const std::string rest = last != std::string::npos ? message.substr(last + before_remedy.size()) : "";
+    const bool is_advice = std::ranges::any_of(verbs, [&rest](const char* each) { return rest.starts_with(each); });
+    return split_message(code, message, is_advice ? last : std::string::npos);
+}
+
+/// Finds the code of a failure of which another process has sent only the text, as daemons up to 0.5 do for all. No other function may
+/// take a failure_code from a message.
+failure_report translate_message(const std::string& message) {
     using phrase = std::pair<std::string_view, failure_code>;
     constexpr std::array starts{phrase{"there is no ", failure_code::not_found},
                                 phrase{"not allowed: ", failure_code::auth_failed},
@@ -49,15 +47,10 @@ failure_report translate_message(const std::string& message, failure_code code =
                                 phrase{"the program ", failure_code::start_failed},
                                 phrase{"cannot place a replica: ", failure_code::start_failed},
                                 phrase{"the app ", failure_code::conflict}};
-    constexpr std::array verbs{"add ", "ask ",   "check ", "give ", "install ", "leave ",   "make ", "remove ", "retry ", "run ",   "see ",
-                               "set ", "start ", "stop ",  "to ",   "try ",     "upgrade ", "use ",  "wait ",   "write ", "`peerd "};
     for (const auto& [start, meaning] : starts) {
-        if (code == failure_code::failed && message.starts_with(start)) code = meaning;
+        if (message.starts_with(start)) return split_advice(meaning, message);
     }
-    const std::size_t last = message.rfind(before_remedy);
-    const std::string rest = last != std::string::npos ? message.substr(last + before_remedy.size()) : "";
-    const bool is_advice = std::ranges::any_of(verbs, [&rest](const char* each) { return rest.starts_with(each); });
-    return split_message(code, message, is_advice ? last : std::string::npos);
+    return split_advice(failure_code::failed, message);
 }
 
 failure_report read_remote_error(const covey::remote_error& error) {
@@ -91,10 +84,6 @@ failure_code code_of_library(const covey::error& error) {
 
 const char* code_name(failure_code code) { return failure_names.at(static_cast<std::size_t>(code)); }
 
-void throw_failure(failure_code code, const std::string& cause, const std::string& remedy) {
-    throw_coded(2 * static_cast<int>(code) + (remedy.empty() ? 0 : 1), request_error(code, cause, remedy));
-}
-
 failure_report current_failure() {
     try {
         throw;
@@ -103,11 +92,13 @@ failure_report current_failure() {
     } catch (const covey::remote_error& e) {
         return read_remote_error(e);
     } catch (const covey::error& e) {
-        return translate_message(e.what(), code_of_library(e));
+        return split_advice(code_of_library(e), e.what());
     } catch (const start_failure& e) {
-        return translate_message(e.what, e.exit_code == 2 ? failure_code::bad_argument : failure_code::start_failed);
+        return split_advice(e.exit_code == 2 ? failure_code::bad_argument : failure_code::start_failed, e.what);
+    } catch (const covey::storage::storage_error& e) {
+        return translate_message(e.what());  // a store passes on only the text of a daemon's failure
     } catch (const std::exception& e) {
-        return translate_message(e.what());
+        return split_advice(failure_code::failed, e.what());
     }
 }
 

@@ -1,5 +1,7 @@
 #include <peerd/common/owners.hpp>
 
+#include <peerd/common/failure.hpp>
+
 #include <stdexcept>
 
 namespace peerd {
@@ -28,8 +30,10 @@ std::string with_owner(std::string_view owner, std::string_view name) {
 void check_user_name(const std::string& name) {
     if (name.empty() || name.size() > max_user_name_bytes || name.find_first_of("._-") == 0 ||
         name.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") != std::string::npos)
-        throw std::runtime_error("a person's name has 1 to 32 letters, digits, '.', '_' and '-', and begins with a letter or digit");
-    if (name == cluster_owner || name == all_users) throw std::runtime_error("the name " + name + " is reserved; choose another");
+        throw_failure(failure_code::bad_argument,
+                      "a person's name has 1 to 32 letters, digits, '.', '_' and '-', and begins with a letter or digit");
+    if (name == cluster_owner || name == all_users)
+        throw_failure(failure_code::bad_argument, "the name " + name + " is reserved", "choose another");
 }
 
 std::string check_owner_in(const std::string& name) {

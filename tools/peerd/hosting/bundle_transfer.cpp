@@ -1,6 +1,7 @@
 #include <peerd/hosting/bundle_transfer.hpp>
 
 #include <peerd/bundles/workspace.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/hosting/job_host.hpp>
 
@@ -81,12 +82,13 @@ covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
     const auto [format, missing] = co_await covey::when_all(bundle_format_of(to), std::move(asking));
     const bool is_whole = format >= what.version;
     if (!is_whole && what.version > 2) {
-        throw std::runtime_error(
-            "this peerd is too old for links that lead outside the job's files, nowhere or in a cycle; upgrade it, or --exclude them");
+        throw_failure(failure_code::too_old, "this peerd is too old for links that lead outside the job's files, nowhere or in a cycle",
+                      "upgrade it, or --exclude them");
     }
     if (!is_whole && what.version > 1)
-        throw std::runtime_error("this peerd is too old for --conda, --pip and the programs of an image; upgrade it");
-    if (!is_whole && what.has_files) throw std::runtime_error("this peerd is too old for --files, --working-dir and --image; upgrade it");
+        throw_failure(failure_code::too_old, "this peerd is too old for --conda, --pip and the programs of an image", "upgrade it");
+    if (!is_whole && what.has_files)
+        throw_failure(failure_code::too_old, "this peerd is too old for --files, --working-dir and --image", "upgrade it");
     sent_bundle sent;
     sent.hash = is_whole ? what.hash : what.program;
     for (const bundle::blob* const blob : missing) {

@@ -1,6 +1,7 @@
 #include <peerd/jobs/backup.hpp>
 
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
 
@@ -21,7 +22,7 @@ covey::task<record_map> export_records(covey::context& ctx) {
 
 backup_summary write_backup(observer& looking, const std::string& directory) {
     if (std::filesystem::exists(directory) && !std::filesystem::is_empty(directory))
-        throw std::runtime_error("cannot write a backup to " + directory + ": it is not empty; name a new directory");
+        throw_failure(failure_code::conflict, "cannot write a backup to " + directory + ": it is not empty", "name a new directory");
     const record_map records = ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(1), export_records);
     make_state_directory(directory);
     program_store programs(directory + "/programs", UINT64_MAX / 2);
@@ -33,7 +34,8 @@ backup_summary write_backup(observer& looking, const std::string& directory) {
             return looking.self().run(copy_job_file(programs, m.id(), hash));
         };
         if (std::none_of(daemons.begin(), daemons.end(), gives_it))
-            throw std::runtime_error("the backup is incomplete: no daemon in reach has the file " + hash + "; remove it and try again");
+            throw_failure(failure_code::unreachable, "the backup is incomplete: no daemon in reach has the file " + hash,
+                          "remove it and try again");
     }
     write_backup_state(directory, records);  // last, so that an incomplete backup cannot be restored
     return {records.size(), hashes.size()};

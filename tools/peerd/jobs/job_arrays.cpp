@@ -1,5 +1,6 @@
 #include <peerd/jobs/job_arrays.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/cost.hpp>
 #include <peerd/jobs/job_growth.hpp>
 
@@ -69,12 +70,13 @@ std::vector<int> decode_task_results(std::string_view text) {
 
 void check_array(const job_spec& spec) {
     const task_set tasks = tasks_in(spec.settings.array.tasks);
-    if (tasks.empty()) throw std::runtime_error("an array needs a task");
+    if (tasks.empty()) throw_failure(failure_code::bad_argument, "an array needs a task");
     if (tasks.range_count() > task_set::max_given_ranges)
-        throw std::runtime_error("an array has at most 5000 separate ranges; number its tasks without gaps, or use --each-line");
+        throw_failure(failure_code::bad_argument, "an array has at most 5000 separate ranges",
+                      "number its tasks without gaps, or use --each-line");
     if (spec.peers != 1 || spec.settings.ranks || may_grow(spec))
-        throw std::runtime_error("each task of an array is one process, so -n, --ranks and --max-peers do not apply");
-    if (spec.settings.array.parallel == 0U) throw std::runtime_error("--parallel must be at least 1");
+        throw_failure(failure_code::bad_argument, "each task of an array is one process, so -n, --ranks and --max-peers do not apply");
+    if (spec.settings.array.parallel == 0U) throw_failure(failure_code::bad_argument, "--parallel must be at least 1");
 }
 
 void begin_array(job_spec& spec, const job_record* earlier) {
@@ -91,7 +93,8 @@ void begin_array(job_spec& spec, const job_record* earlier) {
     if (earlier != nullptr) {
         const array_settings& before = earlier->spec.settings.array;
         if (before.tasks != fresh.tasks || before.lines != fresh.lines)
-            throw std::runtime_error("job " + without_owner(spec.id) + " had other tasks; resume it with the same, or use another --id");
+            throw_failure(failure_code::conflict, "job " + without_owner(spec.id) + " had other tasks",
+                          "resume it with the same, or use another --id");
         fresh.waiting_tasks = unfinished_tasks(earlier->spec).text();
         fresh.succeeded = before.succeeded;
         fresh.batches = before.batches;

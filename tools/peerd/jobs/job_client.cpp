@@ -99,7 +99,7 @@ private:
             m_looking = &m_own.emplace(m_mesh, "peerd-wait", following_members());
         }
         const std::vector<covey::member> daemons = state_daemons(*m_looking);
-        if (daemons.empty()) throw std::runtime_error("no daemon with a state directory answers");
+        if (daemons.empty()) throw_failure(failure_code::unreachable, "no daemon with a state directory answers");
         for (const covey::member& m : daemons) {
             const std::string address = to_string(m.address());
             if (std::count(m_addresses.begin(), m_addresses.end(), address) == 0) m_addresses.push_back(address);
@@ -163,7 +163,8 @@ std::vector<covey::member> state_daemons(observer& looking) {
 
 covey::peer_id find_state_daemon(observer& looking) {
     const std::vector<covey::member> all = state_daemons(looking);
-    if (all.empty()) throw std::runtime_error("no daemon of that mesh keeps jobs; start `peerd up` with --state-dir DIRECTORY");
+    if (all.empty())
+        throw_failure(failure_code::conflict, "no daemon of that mesh keeps jobs", "start `peerd up` with --state-dir DIRECTORY");
     constexpr std::size_t max_asked = 3;
     for (std::size_t i = 0; all.size() > 1 && i < std::min(all.size(), max_asked); ++i) {
         try {

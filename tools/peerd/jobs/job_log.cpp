@@ -1,6 +1,7 @@
 #include <peerd/jobs/job_log.hpp>
 
 #include <peerd/common/disk_space.hpp>
+#include <peerd/common/failure.hpp>
 
 #include <covey/util/files.hpp>
 
@@ -84,7 +85,8 @@ void read_log_segment(const std::string& path, log_page& page, std::optional<std
     std::ifstream file(path, std::ios::binary);
     std::string header;
     if (!std::getline(file, header) || file.eof()) return;
-    if (header + "\n" != log_header && header.starts_with("covey-log ")) throw std::runtime_error(path + " needs a newer peerd");
+    if (header + "\n" != log_header && header.starts_with("covey-log "))
+        throw_failure(failure_code::too_old, path + " needs a newer peerd");
     file.seekg(static_cast<std::streamoff>(std::max<std::uint64_t>(page.next.offset, log_header.size())));
     log_piece piece;
     std::size_t bytes = 0;

@@ -1,5 +1,6 @@
 #include <peerd/jobs/job_record.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/hosting/rank_spread.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
@@ -23,6 +24,8 @@ constexpr char ranks_format_version = 2;
 constexpr char third_format_version = 3;
 constexpr std::size_t max_awaited_jobs = 100;
 constexpr std::size_t job_spec_bytes_max = std::size_t{256} << 10;
+/// A stored format: a record has the kind of its reason only as one of these beginnings, or as the ending `blocked_by_apps`, and daemons
+/// of all versions read them. Never change one.
 constexpr std::array reason_phrases{"waits for a node of type ", "the daemons cannot run ",        "cannot start on ", "is held ",
                                     "waits for its start on ",   "it did not start, because job ", "waits behind job "};
 
@@ -75,11 +78,12 @@ void check_job_id(const std::string& whole) {
     const bool is_replica = is_replica_id(id) && std::count(id.begin(), id.end(), ':') == 2;
     const auto is_allowed = [&](char c) { return is_alphanumeric(c) || c == '.' || c == '_' || c == '-' || (is_replica && c == ':'); };
     if (id.empty() || id.size() > 128 || !is_alphanumeric(id[0]) || !std::all_of(id.begin(), id.end(), is_allowed))
-        throw std::runtime_error("a job id has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit");
+        throw_failure(failure_code::bad_argument,
+                      "a job id has 1 to 128 letters, digits, '.', '_' and '-', and begins with a letter or digit");
 }
 
 std::string variable_name(const std::string& variable) {
-    if (variable.empty() || variable[0] == '=') throw std::runtime_error("a variable needs a name; write NAME=VALUE");
+    if (variable.empty() || variable[0] == '=') throw_failure(failure_code::bad_argument, "a variable needs a name", "write NAME=VALUE");
     return variable.substr(0, variable.find('='));
 }
 
@@ -88,39 +92,51 @@ void check_job_variable(const std::string& variable) {
     for (const char* const reserved :
          {"COVEY_JOB_ID", instance_variable, "COVEY_JOB_TOKEN", "COVEY_JOB_STORAGE", "COVEY_CLUSTER", "COVEY_JOIN", "COVEY_ROLE",
           "COVEY_BIND", "COVEY_ADVERTISE", "COVEY_KEY_FILE", "COVEY_PEERS", "COVEY_GPUS", "CUDA_VISIBLE_DEVICES"}) {
-        if (name == reserved) throw std::runtime_error("the daemon sets " + name + " for each process of a job; it cannot be overridden");
+        if (name == reserved)
+            throw_failure(failure_code::bad_argument, "the daemon sets " + name + " for each process of a job; it cannot be overridden");
     }
 }
 
 void check_job_spec(const job_spec& spec) {
     check_job_id(spec.id);
-    if (is_replica_id(spec.id)) throw std::runtime_error("job ids that begin with app: are for the replicas of apps");
-    if (is_batch_id(spec.id) || spec.settings.array.batch) throw std::runtime_error("job ids with a + are for the batches of arrays");
+    if (is_replica_id(spec.id)) throw_failure(failure_code::bad_argument, "job ids that begin with app: are for the replicas of apps");
+    if (is_batch_id(spec.id) || spec.settings.array.batch)
+        throw_failure(failure_code::bad_argument, "job ids with a + are for the batches of arrays");
     if (is_array(spec)) check_array(spec);
-    if (spec.settings.after.size() > max_awaited_jobs) throw std::runtime_error("a job waits for at most 100 others");
+    if (spec.settings.after.size() > max_awaited_jobs) throw_failure(failure_code::bad_argument, "a job waits for at most 100 others");
     for (const std::string& each : spec.settings.after) check_job_id(each);
-    if (spec.settings.array.after_each && !is_array(spec)) throw std::runtime_error("--after-each needs --array or --each-line");
+    if (spec.settings.array.after_each && !is_array(spec))
+        throw_failure(failure_code::bad_argument, "--after-each needs --array or --each-line");
     if (spec.settings.array.after_each) check_job_id(*spec.settings.array.after_each);
     for (const std::string& variable : spec.environment) check_job_variable(variable);
-    if (spec.argv.empty() || spec.argv[0].empty()) throw std::runtime_error("a job needs a program");
-    if (spec.peers == 0 || spec.peers > 1024) throw std::runtime_error("a job has 1 to 1024 peers");
+    if (spec.argv.empty() || spec.argv[0].empty()) throw_failure(failure_code::bad_argument, "a job needs a program");
+    if (spec.peers == 0 || spec.peers > 1024) throw_failure(failure_code::bad_argument, "a job has 1 to 1024 peers");
     if (const std::optional<std::string>& held = spec.settings.attachment; held && *held != "connection") {
-        if (*held != "main" && *held != "input" && *held != "terminal") throw std::runtime_error("this kind of job needs a newer daemon");
-        if (spec.settings.ranks || is_array(spec)) throw std::runtime_error("ranks and arrays have no main process to attach to");
+        if (*held != "main" && *held != "input" && *held != "terminal")
+            throw_failure(failure_code::too_old, "this kind of job needs a newer daemon");
+        if (spec.settings.ranks || is_array(spec))
+            throw_failure(failure_code::bad_argument, "ranks and arrays have no main process to attach to");
         if (spec.max_restarts != 0 || spec.max_requeues != 0)
-            throw std::runtime_error("a job that is attached to a command cannot start again; leave out --max-restarts and --requeues");
-        if (has_attached_main(spec) && may_grow(spec)) throw std::runtime_error("a job whose main process is attached cannot grow");
+            throw_failure(failure_code::bad_argument, "a job that is attached to a command cannot start again",
+                          "leave out --max-restarts and --requeues");
+        if (has_attached_main(spec) && may_grow(spec))
+            throw_failure(failure_code::bad_argument, "a job whose main process is attached cannot grow");
     }
-    if (spec.settings.unknown.contains("ranks")) throw std::runtime_error("the number of ranks cannot be read");
+    if (spec.settings.unknown.contains("ranks")) throw_failure(failure_code::bad_argument, "the number of ranks cannot be read");
     if (spec.settings.ranks) {
-        check_rank_environment(spec.environment);
-        check_ranks_per_host(*spec.settings.ranks, spec.settings.ranks_per_host.value_or(1));
+        try {
+            check_rank_environment(spec.environment);
+            check_ranks_per_host(*spec.settings.ranks, spec.settings.ranks_per_host.value_or(1));
+        } catch (const std::invalid_argument& e) {
+            throw_failure(failure_code::bad_argument, e.what());
+        }
         if (spec.peers != spec.settings.ranks->min || may_grow(spec))
-            throw std::runtime_error("--ranks cannot be combined with -n or --max-peers");
+            throw_failure(failure_code::bad_argument, "--ranks cannot be combined with -n or --max-peers");
     }
     job_record job;
     job.spec = spec;
-    if (encode_job(job).size() > job_spec_bytes_max) throw std::runtime_error("a job's arguments and environment are limited to 256 KiB");
+    if (encode_job(job).size() > job_spec_bytes_max)
+        throw_failure(failure_code::bad_argument, "a job's arguments and environment are limited to 256 KiB");
 }
 
 void note_earlier_daemon(job_spec& spec, const job_share& share) {
@@ -145,7 +161,7 @@ std::string encode_job(const job_record& job) {
 
 job_record decode_job(std::string_view value) {
     if (value.empty() || value[0] < job_format_version || value[0] > third_format_version)
-        throw std::runtime_error("a job record has a format that needs a newer peerd");
+        throw_failure(failure_code::too_old, "a job record has a format that needs a newer peerd");
     job_record job;
     covey::wire::decode_into(covey::as_bytes_view(value.substr(1)), job);
     if (value[0] == ranks_format_version && !has_ranks(job.spec)) job.spec.settings.ranks = {job.spec.peers, job.spec.peers};

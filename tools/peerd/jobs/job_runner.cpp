@@ -1,5 +1,6 @@
 #include <peerd/jobs/job_runner.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_ranks.hpp>
@@ -77,15 +78,15 @@ std::shared_ptr<const host_loan> job_runner::lend(const job_order& order, bool r
         if (std::ranges::none_of(m_attempts, has_it)) {
             if (is_wanted(gpu)) loan->gpus.push_back(gpu);
         } else if (named && is_wanted(gpu)) {
-            throw std::runtime_error("a submitted job has GPU " + gpu + "; with --gpus, this job waits for its own");
+            throw_failure(failure_code::conflict, "a submitted job has GPU " + gpu + "; with --gpus, this job waits for its own");
         } else {
             std::erase(visible, gpu);
         }
     }
     if (visible.size() != all && !named) {
         if (runs_ranks && !wants_none && visible.size() < order.count)
-            throw std::runtime_error("submitted jobs leave only " + std::to_string(visible.size()) + " GPUs for " +
-                                     std::to_string(order.count) + " ranks; with --gpus 1, this job waits for its own");
+            throw_failure(failure_code::conflict, "submitted jobs leave only " + std::to_string(visible.size()) + " GPUs for " +
+                                                      std::to_string(order.count) + " ranks; with --gpus 1, this job waits for its own");
         loan->visible_gpus = std::move(visible);
     }
     std::erase_if(m_loans, [](const auto& each) { return each.expired(); });

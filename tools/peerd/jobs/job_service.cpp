@@ -207,7 +207,7 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
         made.is_new = true;
         co_return made;
     }
-    throw std::runtime_error("the job may or may not have been recorded; submit it again with --id " + spec.id);
+    throw_failure(failure_code::timed_out, "the job may or may not have been recorded", "submit it again with --id " + spec.id);
 }
 
 covey::task<std::optional<job_record>> job_service::find(std::string id) {
@@ -234,7 +234,7 @@ covey::task<std::optional<job_record>> job_service::stop(std::string id, std::st
         m_on_change();
         if (is_written) co_return std::move(found.job);
     }
-    throw std::runtime_error("job " + id + " keeps changing; try again");
+    throw_failure(failure_code::conflict, "job " + id + " keeps changing", "try again");
 }
 
 covey::task<void> job_service::add_losses(std::string id, data_losses losses) {
@@ -363,7 +363,8 @@ covey::task<void> hold_job_log(covey::context& ctx, std::string id, std::uint64_
 covey::task<void> set_quota(covey::context& ctx, std::string owner, quota limits) {
     auto& records = for_deployer<record_store>(ctx);
     const caller who = caller_of(ctx);
-    if (owner.empty() || owner.size() > 200) throw std::runtime_error("a quota needs the name of an owner, as `peerd ps` shows it");
+    if (owner.empty() || owner.size() > 200)
+        throw_failure(failure_code::bad_argument, "a quota needs the name of an owner, as `peerd ps` shows it");
     require_third_format(records);
     record_changes changes;
     changes[quotas_prefix + owner] = limits.is_unlimited() ? std::nullopt : std::optional(encode_quota(limits));

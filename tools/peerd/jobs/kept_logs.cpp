@@ -1,6 +1,7 @@
 #include <peerd/jobs/kept_logs.hpp>
 
 #include <peerd/common/disk_space.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
 
 #include <covey/call/expose.hpp>
@@ -72,7 +73,7 @@ void kept_log_writer::store(const std::filesystem::path& root, const std::filesy
         remove_oldest_kept_logs(root);
         next_pruning = steady_ms() + 10s;
     }
-    if (!has_room_for_log(root, bytes.size())) throw std::runtime_error("no space in " + root.string());
+    if (!has_room_for_log(root, bytes.size())) throw_failure(failure_code::overloaded, "no space in " + root.string());
     std::filesystem::create_directories(folder);
     const std::filesystem::path arriving = root.string() + ".part";
     std::ofstream file(arriving, std::ios::binary);

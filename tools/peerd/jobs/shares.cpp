@@ -93,7 +93,7 @@ covey::task<bool> set_share(covey::context& ctx, shared_kind kind, std::string n
     for (int attempt = 0; attempt < max_attempts; ++attempt) {
         record_map all = co_await records.list(prefix);
         if (who.is_user && all.size() >= max_shares_of_owner && !all.contains(key))
-            throw std::runtime_error("1000 are shared already; unshare some");
+            throw_failure(failure_code::overloaded, "1000 are shared already", "unshare some");
         const record& stored = all[key];
         share_grants grants = decode_share(stored.value);
         if (std::exchange(grants[user], access) == access) {
@@ -103,13 +103,14 @@ covey::task<bool> set_share(covey::context& ctx, shared_kind kind, std::string n
             co_return has_written;
         }
         if (access == share_access::none) grants.erase(user);
-        if (grants.size() > max_grants) throw std::runtime_error("it is shared with 1000 users already; share it with everyone instead");
+        if (grants.size() > max_grants)
+            throw_failure(failure_code::overloaded, "it is shared with 1000 users already", "share it with everyone instead");
         std::optional<std::string> value;
         if (!grants.empty()) value = encode_share(grants);
         co_await records.put(key, stored.version, value);
         has_written = true;
     }
-    throw std::runtime_error("the record store did not confirm the change; try again");
+    throw_failure(failure_code::timed_out, "the record store did not confirm the change", "try again");
 }
 
 covey::task<std::map<std::string, share_grants>> list_shares(covey::context& ctx, shared_kind kind) {

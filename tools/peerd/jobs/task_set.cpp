@@ -1,5 +1,7 @@
 #include <peerd/jobs/task_set.hpp>
 
+#include <peerd/common/failure.hpp>
+
 #include <covey/util/assert.hpp>
 #include <covey/util/hex.hpp>
 
@@ -20,7 +22,7 @@ constexpr std::size_t task_offset_digits = 8;
 constexpr std::size_t max_task_line_bytes = std::size_t{64} << 10;
 
 [[noreturn]] void reject_task_list() {
-    throw std::runtime_error("write the numbers of tasks as 1-100, 1-100:5 or 3,7,10-20, each from 0 to 999999999");
+    throw_failure(failure_code::bad_argument, "write the numbers of tasks as 1-100, 1-100:5 or 3,7,10-20, each from 0 to 999999999");
 }
 
 std::uint32_t take_task_number(std::string_view& text) {
@@ -49,7 +51,7 @@ task_set task_set::parse(std::string_view text) {
         const std::uint32_t step = is_range && take_sign(text, ':') ? take_task_number(text) : 1;
         if (last < first || step == 0) reject_task_list();
         count += (last - first) / step + 1;
-        if (count > max_tasks) throw std::runtime_error("an array has at most 1000000 tasks");
+        if (count > max_tasks) throw_failure(failure_code::bad_argument, "an array has at most 1000000 tasks");
         if (step == 1) all.add(first, last);
         for (std::uint32_t each = first; step != 1 && each <= last; each += step) all.add(each, each);
     }
@@ -121,8 +123,9 @@ std::vector<std::uint32_t> task_set::numbers() const {
 }
 
 task_lines encode_task_lines(std::string_view text) {
-    if (text.size() > task_lines::max_bytes) throw std::runtime_error("it has more than 256 MiB");
-    if (text.starts_with("\xFF\xFE") || text.starts_with("\xFE\xFF")) throw std::runtime_error("it is UTF-16; convert it to UTF-8");
+    if (text.size() > task_lines::max_bytes) throw_failure(failure_code::bad_argument, "it has more than 256 MiB");
+    if (text.starts_with("\xFF\xFE") || text.starts_with("\xFE\xFF"))
+        throw_failure(failure_code::bad_argument, "it is UTF-16", "convert it to UTF-8");
     if (text.starts_with("\xEF\xBB\xBF")) text.remove_prefix(3);
     const char line_end = text.find('\n') == text.npos ? '\r' : '\n';
     std::vector<std::string_view> lines;
@@ -132,15 +135,16 @@ task_lines encode_task_lines(std::string_view text) {
         text.remove_prefix(std::min(line.size() + 1, text.size()));
         if (line.ends_with('\r')) line.remove_suffix(1);
         lines.push_back(line);
-        if (lines.size() > max_tasks) throw std::runtime_error("it has more than 1000000 lines");
+        if (lines.size() > max_tasks) throw_failure(failure_code::bad_argument, "it has more than 1000000 lines");
         const auto number = static_cast<std::uint32_t>(lines.size());
         if (line.size() > max_task_line_bytes || line.find('\0') != line.npos)
-            throw std::runtime_error("line " + std::to_string(number) + " has a NUL byte or more than 64 KiB, so it cannot be an argument");
+            throw_failure(failure_code::bad_argument,
+                          "line " + std::to_string(number) + " has a NUL byte or more than 64 KiB, so it cannot be an argument");
         if (!line.empty()) made.tasks.add(number, number);
     }
-    if (made.tasks.empty()) throw std::runtime_error("it has no lines");
+    if (made.tasks.empty()) throw_failure(failure_code::bad_argument, "it has no lines");
     if (made.tasks.range_count() > task_set::max_given_ranges)
-        throw std::runtime_error("it has more than 5000 gaps; remove its empty lines");
+        throw_failure(failure_code::bad_argument, "it has more than 5000 gaps", "remove its empty lines");
     made.stored = task_lines_header;
     std::uint64_t offset = task_lines_header.size() + (lines.size() + 1) * task_offset_digits;
     for (const std::string_view each : lines)

@@ -1,6 +1,7 @@
 // Helpers for the owners of records: secrets, schedules and apps.
 #pragma once
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/owners.hpp>
 #include <peerd/records/record_store.hpp>
 
@@ -31,7 +32,7 @@ inline covey::task<bool> overwrite_records(record_store& records, record_changes
         const record_result after = co_await records.execute(request);
         if (after.status == record_status::done) co_return has_existed;
     }
-    throw std::runtime_error("the record store did not confirm the change; try again");
+    throw_failure(failure_code::timed_out, "the record store did not confirm the change", "try again");
 }
 
 /// Counts the records below the prefix whose names have that owner.
@@ -45,7 +46,9 @@ inline void check_record_name(const std::string& whole) {
     const std::string name = check_owner_in(whole);
     const bool is_valid = !name.empty() && name.size() <= 64 && name.find_first_of("._-") != 0 &&
                           name.find_first_not_of("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") == std::string::npos;
-    if (!is_valid) throw std::runtime_error("a name has 1 to 64 letters, digits, '.', '_' and '-', and begins with a letter or digit");
+    if (!is_valid)
+        throw_failure(failure_code::bad_argument,
+                      "a name has 1 to 64 letters, digits, '.', '_' and '-', and begins with a letter or digit");
 }
 
 }  // namespace peerd

@@ -61,6 +61,7 @@ std::shared_ptr<covey::storage::backend> open_counted_directory(const std::strin
     return std::make_shared<counted_directory>(path);
 }
 
+/// A storage_error has no code, and may come from a daemon of any version or from S3. So these phrases are part of the wire format.
 bool is_storage_full(const std::exception& failure) {
     const std::array phrases{advice_for_full_storage, "StorageFull", "QuotaExceeded"};
     const std::string_view text = failure.what();

@@ -1,6 +1,7 @@
 #include <peerd/storage/job_volumes.hpp>
 
 #include <peerd/bundles/workspace.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
@@ -30,7 +31,8 @@ bool has_fellow_writers(const job_spec& spec) { return is_replica_id(spec.id) ||
 /// Replaces "~" in the path. `earlier`: the mounts that have their folders.
 void resolve_home(volume_mount& mount, const std::string& home, std::span<const volume_mount> earlier) {
     if (!home.starts_with('/') || (home == "/" && mount.path == "~"))
-        throw std::runtime_error("cannot put a volume at " + mount.path + ": the job has no home here; add --env HOME=/home/job");
+        throw_failure(failure_code::bad_argument, "cannot put a volume at " + mount.path + ": the job has no home here",
+                      "add --env HOME=/home/job");
     mount.path = std::filesystem::path(home + mount.path.substr(1)).lexically_normal();
     if (mount.path.ends_with('/')) mount.path.pop_back();
     for (const volume_mount& each : earlier) check_mounts_apart(each, mount);
@@ -199,7 +201,7 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
     };
     set_waiting("the volume " + how.name);
     const storage_site site = co_await locate_patiently(how.name, !how.is_read_only, &tell_cause);
-    if (site.daemon == 0) throw std::runtime_error("there is no volume " + how.name + "; `peerd volume list` lists them");
+    if (site.daemon == 0) throw_failure(failure_code::not_found, "there is no volume " + how.name, "`peerd volume list` lists them");
     record_store& records = m_owner.m_jobs.records();
     const bool is_own = site.daemon == records.id();
     set_waiting("the volume " + how.name + (is_own ? "" : " from daemon " + site.name));

@@ -1,6 +1,7 @@
 #include <peerd/storage/kept_files.hpp>
 
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/storage/job_volumes.hpp>
 
 #include <covey/call/expose.hpp>
@@ -76,7 +77,7 @@ kept_reply kept_files::apply(kept_operation what, const std::string& id, const s
             reply.entries.push_back({name, static_cast<std::uint8_t>(entry.kind), entry.mode, file.stamp[1], file.size(), entry.target});
         }
     } else {
-        if (!volumes::is_contained(path) || position > INT64_MAX) throw std::runtime_error("there is no such kept file");
+        if (!volumes::is_contained(path) || position > INT64_MAX) throw_failure(failure_code::not_found, "there is no such kept file");
         const covey::util::descriptor file = volumes::open_below(top.get(), path, O_RDONLY | O_NONBLOCK);
         struct stat status{};
         if (!file || fstat(file.get(), &status) != 0) volumes::throw_file_error("read", path);
@@ -98,7 +99,7 @@ covey::task<kept_reply> use_kept_files(covey::context& ctx, kept_operation what,
             if (what != kept_operation::list_folders && each.id == id) return kept.apply(what, id, path, position);
             all.folders.push_back({each.id, who.shown(each.job), who.shown(each.volume), each.time_s});
         }
-        if (what != kept_operation::list_folders) throw std::runtime_error("no files are kept under that id");
+        if (what != kept_operation::list_folders) throw_failure(failure_code::not_found, "no files are kept under that id");
         return all;
     };
     kept_reply reply = co_await covey::blocking(apply);

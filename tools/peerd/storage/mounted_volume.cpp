@@ -1,5 +1,6 @@
 #include <peerd/storage/mounted_volume.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/storage/counted_storage.hpp>
 
@@ -50,7 +51,8 @@ covey::task<void> mounted_volume::open(bool fences) {
     co_await m_store.refresh();
     co_await m_store.require_finished();
     const bool is_new = m_store.version() == 0;
-    if (is_new && m_how.is_read_only) throw std::runtime_error("there is no volume " + m_how.name + "; `peerd volume list` lists them");
+    if (is_new && m_how.is_read_only)
+        throw_failure(failure_code::not_found, "there is no volume " + m_how.name, "`peerd volume list` lists them");
     if (is_new && !m_around.creator.empty()) {
         volumes::volume_store plain(m_store.storage(), {.by = m_around.creator});
         plain.prefer_first_format(m_store.keeps_first_format());
@@ -130,11 +132,11 @@ volumes::file_set mounted_volume::select_folder(const volumes::file_set& files) 
         const volumes::file_entry* const level = volumes::find_file(files, m_folder.substr(0, end));
         is_folder = level == nullptr || level->kind == volumes::entry_kind::folder;
     }
-    if (!is_folder) throw std::runtime_error(name + " is not a folder in it; mount the folder around it");
+    if (!is_folder) throw_failure(failure_code::bad_argument, name + " is not a folder in it", "mount the folder around it");
     const volumes::file_entry* const own = volumes::find_file(files, m_folder);
     m_top_mode = own != nullptr ? std::optional(own->mode) : std::nullopt;
     if (own != nullptr || volumes::has_files_below(files, m_folder)) return volumes::files_below(files, m_folder);
-    if (m_how.is_read_only) throw std::runtime_error("there is no folder " + name + "; `peerd volume list` lists its files");
+    if (m_how.is_read_only) throw_failure(failure_code::not_found, "there is no folder " + name, "`peerd volume list` lists its files");
     if (!m_fetched_version) m_around.log("the folder " + name + " is new, and starts empty");
     return {};
 }

@@ -1,6 +1,7 @@
 #include <peerd/storage/storage_access.hpp>
 
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/storage/counted_storage.hpp>
 #include <peerd/storage/user_storage.hpp>
@@ -54,7 +55,7 @@ remote_storage::reply apply_to_storage(covey::storage::backend& storage, remote_
             if (std::optional<covey::storage::bytes> found = storage.read(key)) result = {true, std::move(*found), {}};
             return result;
     }
-    throw std::runtime_error("this operation on storage needs a newer daemon");
+    throw_failure(failure_code::too_old, "this operation on storage needs a newer daemon");
 }
 
 covey::task<remote_storage::reply> use_storage(covey::context& ctx, remote_storage::operation what, std::string key,

@@ -35,7 +35,7 @@ public:
         struct stat info{};
         const descriptor file = open_file(key, info);
         if (!file) return std::nullopt;
-        if (info.st_size > max_bytes) throw std::runtime_error("cannot read " + key + ": it has more than 1 GiB");
+        if (info.st_size > max_bytes) throw_failure(failure_code::overloaded, "cannot read " + key + ": it has more than 1 GiB");
         covey::storage::bytes value(static_cast<std::size_t>(info.st_size));
         if (covey::util::read_all(file.get(), value) != info.st_size) throw std::runtime_error("cannot read " + key);
         return value;
@@ -76,7 +76,8 @@ private:
 }  // namespace
 
 storage_key split_storage_key(const std::string& key) {
-    if (!key.starts_with("volumes/") && !key.starts_with("jobs/")) throw std::runtime_error("a daemon serves only volumes and journals");
+    if (!key.starts_with("volumes/") && !key.starts_with("jobs/"))
+        throw_failure(failure_code::bad_argument, "a daemon serves only volumes and journals");
     const std::size_t begin = key.find('/') + 1, end = std::min(key.find('/', begin), key.size());
     return {key.starts_with("volumes/"), key.substr(begin, end - begin), key.substr(end)};
 }

@@ -122,7 +122,7 @@ storage_site choose_site(const std::vector<storage_site>& sites, const std::stri
             throw covey::error(covey::errc::unreachable,
                                "cannot tell whether daemon " + each.name + " has the volume " + name + ": " + each.failure);
     }
-    if (chosen.daemon == 0) throw std::runtime_error("no daemon has storage for volumes; start them with --storage");
+    if (chosen.daemon == 0) throw_failure(failure_code::conflict, "no daemon has storage for volumes", "start them with --storage");
     return creates ? chosen : storage_site();
 }
 
@@ -153,7 +153,8 @@ covey::task<std::vector<volume_user>> read_volume_users(record_store& records) {
     for (const std::string_view each : {std::string_view(active_jobs_prefix), schedules_prefix, apps_prefix, rollouts_prefix})
         request.prefixes.emplace_back(each);
     const record_result result = co_await records.execute(request);
-    if (result.status != record_status::done) throw std::runtime_error("the record store did not say who uses the volume; try again");
+    if (result.status != record_status::done)
+        throw_failure(failure_code::timed_out, "the record store did not say who uses the volume", "try again");
     std::vector<volume_user> users;
     for (const auto& [key, stored] : result.records) {
         const std::string name = key.substr(key.find('/') + 1);

@@ -164,12 +164,16 @@ covey::task<std::string> job_volumes::share::commit_together(mounted_volume::ste
     if (all.size() == 1) co_return co_await all[0]->commit(false, which);
     if (is_last) co_await free_spare_file();
     std::string failure;
-    for (std::size_t i = 0; which != steps::publish && failure.empty() && i < all.size(); ++i)
+    const mounted_volume* failed_volume = nullptr;
+    for (std::size_t i = 0; which != steps::publish && failure.empty() && i < all.size(); ++i) {
         failure = co_await all[i]->commit(is_last, steps::stage);
+        if (!failure.empty()) failed_volume = all[i];
+    }
     if (which == steps::stage) co_return failure;
     std::vector<volumes::joint_commits::part> parts;
     for (std::size_t i = 0; failure.empty() && i < all.size(); ++i) {
         failure = co_await all[i]->commit(is_last, steps::check);
+        if (!failure.empty()) failed_volume = all[i];
         if (all[i]->is_staged()) parts.push_back({&all[i]->store(), all[i]->staged()});
     }
     try {
@@ -180,13 +184,14 @@ covey::task<std::string> job_volumes::share::commit_together(mounted_volume::ste
     std::size_t published = 0;
     while (failure.empty() && published < all.size()) {
         failure = co_await all[published]->commit(is_last, steps::publish);
+        if (!failure.empty()) failed_volume = all[published];
         if (failure.empty()) ++published;
     }
     if (failure.empty()) co_await m_joint.finish();
     for (std::size_t i = published; i < all.size(); ++i) {
         const bool is_unchanged = all[i]->is_staged() && all[i]->staged()->empty();
         all[i]->unstage();
-        if (is_last && !is_unchanged) failure = co_await keep_files(all[i], failure);
+        if (is_last && !is_unchanged) failure = co_await keep_files(all[i], failure, all[i] == failed_volume);
     }
     if (is_last && !failure.empty()) log(failure);
     co_return failure;
@@ -259,13 +264,13 @@ covey::task<void> job_volumes::share::free_spare_file() {
 }
 
 /// Returns the failure, with where the files are.
-covey::task<std::string> job_volumes::share::keep_files(mounted_volume* volume, std::string failure) {
+covey::task<std::string> job_volumes::share::keep_files(mounted_volume* volume, std::string failure, bool is_its_failure) {
     const std::function<void()> keep = [&] {
         const auto fill = [volume](const std::string& folder) {
             volume->tracker()->keep_in(folder, volume->tree() != nullptr ? volume->tree()->folder : "");
         };
         const std::string& name = volume->how().name;
-        const std::string files = failure.starts_with("cannot commit the volume " + name + ":") ? "; its files" : "; the files of " + name;
+        const std::string files = is_its_failure ? "; its files" : "; the files of " + name;
         try {
             failure += files + " are kept, fetch them with: peerd volume kept " + m_owner.m_kept.keep(m_result->job, name, fill);
         } catch (const std::exception& e) {
@@ -281,7 +286,7 @@ covey::task<std::string> job_volumes::share::commit_last(mounted_volume& volume)
     co_await free_spare_file();
     std::string failure = co_await volume.commit(true);
     if (failure.empty()) co_return failure;
-    failure = co_await keep_files(&volume, failure);
+    failure = co_await keep_files(&volume, failure, true);
     log(failure);
     co_return failure;
 }

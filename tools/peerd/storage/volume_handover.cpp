@@ -5,6 +5,7 @@
 #include <peerd/storage/volume_share.hpp>
 
 #include <peerd/apps/app_service.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 
 #include <covey/call/expose.hpp>
@@ -78,7 +79,8 @@ covey::task<void> job_volumes::share::take_over() {
         const std::optional<release_answer> found = co_await ask_predecessors(has_written, waits_for_silent);
         answer = found.value_or(release_answer());
         if (found && !answer.has_writer) break;
-        if (steady_ms() - began > max_wait) throw std::runtime_error("the replica before this one has not ended within two hours");
+        if (steady_ms() - began > max_wait)
+            throw_failure(failure_code::timed_out, "the replica before this one has not ended within two hours");
         has_written = has_written || answer.has_writer;
         if (answer.has_writer && !std::exchange(has_waited, true)) {
             set_waiting("the replica before it to stop and commit");

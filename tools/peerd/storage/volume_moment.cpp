@@ -1,5 +1,6 @@
 #include <peerd/storage/volume_moment.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/hosting/job_freezer.hpp>
 
 #include <algorithm>
@@ -22,7 +23,7 @@ void look_while_paused(const std::vector<folder_tracker*>& all, const std::funct
     const job_freezer paused(roots, max_commit_pause);
     const folder_tracker::sighting seen = look_at_all(all, {scratch, {}, [&paused] { paused.check_time(); }});
     paused.verify();
-    if (!seen.is_whole) throw std::runtime_error("a process outside the job writes to its folder");
+    if (!seen.is_whole) throw_failure(failure_code::conflict, "a process outside the job writes to its folder");
 }
 
 }  // namespace

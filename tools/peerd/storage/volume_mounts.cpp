@@ -1,5 +1,6 @@
 #include <peerd/storage/volume_mounts.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/records/record_store.hpp>
 #include <peerd/storage/journals.hpp>
 
@@ -19,19 +20,19 @@ constexpr std::size_t max_mounts = 32;
 void check_mount(const volume_mount& mount, const std::vector<volume_mount>& others) {
     volume_folder(mount.name);
     if (!mount.folder.empty() && !covey::durable::detail::is_contained(mount.folder))
-        throw std::runtime_error("a folder of a volume has no \"..\"; write NAME/FOLDER=PATH");
+        throw_failure(failure_code::bad_argument, "a folder of a volume has no \"..\"", "write NAME/FOLDER=PATH");
     const std::string folder = mount.path + "/";
     if (!covey::durable::detail::is_contained(std::string_view(mount.path).substr(mount.path.starts_with('/') ? 1 : 0)))
-        throw std::runtime_error("a volume needs a folder of its own, such as data or /data, without \"..\"");
+        throw_failure(failure_code::bad_argument, "a volume needs a folder of its own, such as data or /data, without \"..\"");
     if (mount.path.find(':') != std::string::npos)
-        throw std::runtime_error("the path of a volume has no colon, and its only option is :ro");
+        throw_failure(failure_code::bad_argument, "the path of a volume has no colon, and its only option is :ro");
     for (const char* const reserved : {"/proc/", "/sys/", "/dev/", "/covey/"}) {
-        if (folder.starts_with(reserved)) throw std::runtime_error(std::string("a volume cannot be in ") + reserved);
+        if (folder.starts_with(reserved)) throw_failure(failure_code::bad_argument, std::string("a volume cannot be in ") + reserved);
     }
-    if (others.size() >= max_mounts) throw std::runtime_error("a job has at most 32 volumes");
+    if (others.size() >= max_mounts) throw_failure(failure_code::bad_argument, "a job has at most 32 volumes");
     for (const volume_mount& other : others) {
         if (other.name == mount.name && !other.is_read_only && !mount.is_read_only)
-            throw std::runtime_error("the volume " + mount.name + " is given twice; add :ro to the path of one");
+            throw_failure(failure_code::bad_argument, "the volume " + mount.name + " is given twice", "add :ro to the path of one");
         check_mounts_apart(other, mount);
     }
 }
@@ -40,7 +41,7 @@ void check_mount(const volume_mount& mount, const std::vector<volume_mount>& oth
 
 void check_mounts_apart(const volume_mount& one, const volume_mount& other) {
     if ((one.path + "/").starts_with(other.path + "/") || other.path.starts_with(one.path + "/"))
-        throw std::runtime_error("the volumes at " + one.path + " and " + other.path + " overlap");
+        throw_failure(failure_code::bad_argument, "the volumes at " + one.path + " and " + other.path + " overlap");
 }
 
 std::string volume_folder(const std::string& name) {
@@ -51,7 +52,7 @@ std::string volume_folder(const std::string& name) {
 
 void add_volume_mount(job_settings& settings, const std::string& text) {
     const std::size_t sign = text.rfind('=');
-    if (sign == text.npos) throw std::runtime_error("write NAME=PATH, such as models=models");
+    if (sign == text.npos) throw_failure(failure_code::bad_argument, "write NAME=PATH, such as models=models");
     const bool is_read_only = text.ends_with(":ro");
     const std::string path = text.substr(sign + 1, text.size() - sign - (is_read_only ? 4 : 1));
     const std::size_t slash = std::min(text.find('/'), sign);
@@ -70,7 +71,7 @@ void add_output_path(job_settings& settings, const std::string& text) {
     std::string path = std::filesystem::path(text).lexically_normal();
     if (path.ends_with('/')) path.pop_back();
     if (path != "." && !covey::durable::detail::is_contained(path))
-        throw std::runtime_error("write a path within the job's working directory; for another, use --volume");
+        throw_failure(failure_code::bad_argument, "write a path within the job's working directory", "for another, use --volume");
     settings.outputs[path] = 1;
 }
 

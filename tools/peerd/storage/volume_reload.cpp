@@ -1,6 +1,7 @@
 // Brings the volumes of a running job up to date, in place.
 #include <peerd/storage/volume_share.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/hosting/job_freezer.hpp>
 
 #include <covey/sched/blocking.hpp>
@@ -57,7 +58,8 @@ void mounted_volume::check_reload(const folder_update& update, const folder_trac
     if (!m_tracker) return;
     for (const std::string& path : m_tracker->written_paths(find_mapped, false)) {
         if (update.changes().contains(path))
-            throw std::runtime_error("another has changed " + shown_path_of(stored_path_of(path)) + ", which the program is writing");
+            throw_failure(failure_code::conflict,
+                          "another has changed " + shown_path_of(stored_path_of(path)) + ", which the program is writing");
     }
 }
 

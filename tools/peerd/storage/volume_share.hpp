@@ -71,7 +71,7 @@ private:
     covey::task<std::string> commit_together(mounted_volume::steps which, bool is_last);
     covey::task<std::string> commit_last(mounted_volume& volume);
     covey::task<void> free_spare_file();
-    covey::task<std::string> keep_files(mounted_volume* volume, std::string failure);
+    covey::task<std::string> keep_files(mounted_volume* volume, std::string failure, bool is_its_failure);
     covey::task<void> tell_of_others();
     covey::task<std::string> commit_outputs();
     covey::task<std::string> agree_on_last_commit();

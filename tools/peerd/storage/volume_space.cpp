@@ -1,6 +1,7 @@
 // The part of job_volumes that keeps jobs from filling the daemon's disk.
 #include <peerd/storage/volume_share.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_agent.hpp>
 
@@ -38,9 +39,8 @@ covey::task<void> job_volumes::refuse_start(const job_spec& spec, no_room cause)
         }
         if (its_room >= cause.bytes) throw host_fault(cause.what());
     }
-    throw std::runtime_error(cause.what() +
-                             std::string("; no other daemon for this job has room either, so free some, or mount a part with "
-                                         "NAME/FOLDER"));
+    throw_failure(failure_code::overloaded, cause.what(),
+                  "no other daemon for this job has room either, so free some, or mount a part with NAME/FOLDER");
 }
 
 void job_volumes::share::drop_copies() {
