@@ -184,6 +184,7 @@ def test_a_sandbox_lasts_on_a_worker(root):
             box.write("bin/task", b'#!/bin/sh\\ncat - given; echo "$A$SECRET" > result; echo no >&2; exit 3', executable=True)
             done = box.run("bin/task", input=b"\\0\\n", env={{"A": "a"}})
             assert (done.returncode, done.stdout, done.stderr, box.read("result")) == (3, b"\\0\\nx", b"no\\n", b"a\\n")
+            assert box.write("text", "é") is None and box.read("text") == "é".encode()
             box.download("result", "copy")
             assert open("copy").read() == "a\\n"
             with pytest.raises(subprocess.TimeoutExpired):
@@ -203,6 +204,91 @@ def test_a_sandbox_lasts_on_a_worker(root):
             covey.Sandbox(covey.Image({root!r}), where={{"kind": "other"}})
         with pytest.raises(TypeError, match="needs an image with a base"):
             covey.Sandbox(covey.Image())
+    """
+    script(text)
+
+
+def test_a_process_in_a_sandbox_is_used_as_a_popen(root):
+    text = f"""
+        import random, subprocess
+        import covey, pytest
+
+        covey.init(1)
+        with covey.Sandbox(covey.Image({root!r})) as box:
+            with box.start("sh", "-c", 'echo "$A" >&2; cat; exit 3', env={{"A": "a"}}, text=True) as process:
+                for line in ("é\\n", "two\\r\\n"):
+                    process.stdin.write(line)
+                    assert process.stdout.readline() == line
+                pytest.raises(subprocess.TimeoutExpired, process.wait, 0.01)
+                assert process.poll() is process.returncode is None
+                process.stdin.write("three\\nfour")
+                process.stdin.close()
+                assert list(process.stdout) == ["three\\n", "four"] and process.stderr.read() == "a\\n"
+            assert process.returncode == process.poll() == process.wait(0) == 3
+
+            process, data = box.start("cat"), random.Random(1).randbytes(5 << 20)
+            assert process.stdin.write(data) == len(data) and process.stdout.read(len(data)) == data  # more than the pipes hold
+            with pytest.raises(TypeError, match="text=True"):
+                process.stdin.write("x")
+            process.terminate()
+            assert process.wait() == 128 + 15
+            pytest.raises(BrokenPipeError, process.stdin.write, b"x")
+
+            process = box.start("sh", "-c", "trap '' TERM; echo ready; cat")
+            assert process.stdout.read(1) == b"r"
+            process.kill()
+            assert process.wait() == 128 + 9 and process.stdout.read() == b"eady\\n"
+            with pytest.raises(KeyError), box.start("python3", "-c", "import time; time.sleep(600)") as process:
+                raise KeyError
+            assert process.wait() == 128 + 9
+            with pytest.raises(covey.Error, match="missing"):
+                box.start("missing")
+            process = box.start("cat", timeout=0.1)
+            for operation in (process.stdout.read, process.wait, process.poll):
+                pytest.raises(covey.TimedOutError, operation)
+            process = box.start("cat")
+        with pytest.raises(covey.Error, match="sandbox was stopped"):
+            process.stdout.read()
+        left = covey.Sandbox(covey.Image({root!r})).start("cat")  # it keeps its sandbox, and does not keep the script
+        assert left.stdin.write(b"x") == 1 and left.stdout.read(1) == b"x"
+    """
+    assert script(text).stderr == ""
+
+
+def test_unread_output_of_a_sandbox_is_bounded_and_causes_no_deadlock(root):
+    text = f"""
+        import threading, time
+        import covey, pytest
+        from covey import _sandbox_process
+
+        _sandbox_process._STALL_S, size = 0.5, 20 << 20
+        covey.init(1)
+        with covey.Sandbox(covey.Image({root!r})) as box:
+            process = box.start("cat")
+            with pytest.raises(covey.ResourceError, match="16 MiB of its stdout were unread"):
+                process.stdin.write(bytes(size))
+            assert process.stdout.read(16 << 20) == bytes(16 << 20)
+            pytest.raises(covey.ResourceError, process.stdout.read)
+            pytest.raises(covey.ResourceError, box.start("cat", "/dev/zero").wait)
+            process = box.start("sh", "-c", "cat /dev/zero >&2")
+            with pytest.raises(covey.ResourceError, match="stderr"):
+                process.stdout.readline()
+
+            process = box.start("cat")
+            process.stdout.close()
+            process.stdin.write(bytes(size))
+            process.stdin.close()
+            assert process.wait() == 0
+
+            process = box.start("cat")
+            writer = threading.Thread(target=lambda: (process.stdin.write(bytes(size)), process.stdin.close()))
+            process.stdin.write(b"x")
+            assert process.stdout.read(1) == b"x"
+            writer.start()
+            while len(process._program.output._unread) < 16 << 20:
+                time.sleep(0.05)
+            time.sleep(1.5)  # a slow reader only makes the writer wait
+            assert process.stdout.read() == bytes(size) and process.wait() == 0
     """
     script(text)
 

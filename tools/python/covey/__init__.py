@@ -61,6 +61,7 @@ if TYPE_CHECKING:
     from . import durable
     from ._apps import App, Function, Image, Job, Secret, SpawnedCall, Volume, batched, lookup, method, on_exit, submit
     from ._sandbox import Sandbox
+    from ._sandbox_process import SandboxProcess
 else:
 
     def __getattr__(name: str) -> object:
@@ -71,7 +72,7 @@ else:
 
         if name == "durable":
             return import_module(".durable", __name__)
-        return getattr(import_module("._sandbox" if name == "Sandbox" else "._apps", __name__), name)
+        return getattr(import_module("._sandbox" if name.startswith("Sandbox") else "._apps", __name__), name)
 
     def __dir__() -> list[str]:
         return sorted({*globals(), *__all__})
@@ -115,6 +116,7 @@ __all__ = [
     "Reservation",
     "ResourceError",
     "Sandbox",
+    "SandboxProcess",
     "Secret",
     "ShutdownError",
     "SpawnedCall",

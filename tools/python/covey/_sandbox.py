@@ -5,22 +5,15 @@ import shlex
 import subprocess
 from collections.abc import Mapping
 from types import TracebackType
-from typing import Any
 
 from . import _native, _session
 from ._apps.image import Image
 from ._apps.options import check_count, check_mapping, check_seconds
 from ._exceptions import Error, ResourceError
-from ._future import Future
 from ._options import Options
+from ._sandbox_process import OUT_OF_MEMORY, TIMED_OUT, TOO_MUCH_OUTPUT, Bytes, SandboxProcess, process_of
 
-_TIMED_OUT, _TOO_MUCH_OUTPUT, _OUT_OF_MEMORY = 2, 3, 4  # of covey::end_reason
 _NEEDS = ("cores", "memory_mib", "resources", "where")
-
-
-class _Bytes(Future[bytes]):
-    def _load_value(self, payload: Any) -> bytes:
-        return bytes(payload[0])
 
 
 class Sandbox:
@@ -74,7 +67,15 @@ class Sandbox:
         self._wait(self._box.create(base, packages, needs.native, *bounds, host_network))
 
     def _wait(self, call: _native.Call) -> bytes:
-        return _Bytes(call, self._session).result()
+        return Bytes(call, self._session).result()
+
+    def _check(self, verb: str, command: tuple[str, ...], env: Mapping[str, str] | None, timeout: float | None) -> dict[str, str]:
+        """Returns the command's variables."""
+        if not command or not all(isinstance(each, str) for each in command):
+            raise TypeError(f"{verb} takes a program and its arguments as separate strings, not {command!r}")
+        if timeout is not None:
+            check_seconds("timeout", timeout)
+        return self._variables | check_mapping("env", env, (str,))
 
     def __enter__(self) -> "Sandbox":  # noqa: PYI034
         return self
@@ -94,19 +95,27 @@ class Sandbox:
         Raises `subprocess.TimeoutExpired` after `timeout` seconds or at the sandbox's own, and `covey.ResourceError` if the program has
         printed more than 16 MiB or the sandbox has exceeded its memory.
         """
-        if not command or not all(isinstance(each, str) for each in command):
-            raise TypeError(f"run takes a program and its arguments as separate strings, not {command!r}")
-        if timeout is not None:
-            check_seconds("timeout", timeout)
-        variables = self._variables | check_mapping("env", env, (str,))
+        variables = self._check("run", command, env, timeout)
         head, _, streams = self._wait(self._box.run(command, variables, input, timeout or 0)).partition(b"\n")
         code, reason, size = map(int, head.split())
-        if reason == _TIMED_OUT:
+        if reason == TIMED_OUT:
             raise subprocess.TimeoutExpired(list(command), timeout or 0, streams[:size], streams[size:])
-        if reason in (_TOO_MUCH_OUTPUT, _OUT_OF_MEMORY):
-            cause = "it has printed more than 16 MiB" if reason == _TOO_MUCH_OUTPUT else "the sandbox has exceeded its memory"
+        if reason in (TOO_MUCH_OUTPUT, OUT_OF_MEMORY):
+            cause = "it has printed more than 16 MiB" if reason == TOO_MUCH_OUTPUT else "the sandbox has exceeded its memory"
             raise ResourceError(f"{command[0]} was ended, because {cause}", "overloaded")
         return subprocess.CompletedProcess(list(command), code, streams[:size], streams[size:])
+
+    def start(
+        self, *command: str, env: Mapping[str, str] | None = None, timeout: float | None = None, text: bool = False
+    ) -> SandboxProcess:
+        """Starts a program of the image, and returns it with its stdin, stdout and stderr.
+
+        It is killed after `timeout` seconds, and with the sandbox. With `text`, the three files have strings, as UTF-8.
+        """
+        variables = self._check("start", command, env, timeout)
+        native = _native.Process(self._session.native)
+        self._wait(self._box.start(native, command, variables, timeout or 0))
+        return process_of(self, native, self._session, list(command), text)
 
     def write(self, path: str, data: bytes | str, *, executable: bool = False) -> None:
         """Creates or replaces a file, and creates its folders. A text is written as UTF-8."""

@@ -1,4 +1,4 @@
-// covey::sandbox. Each operation is a call whose result is bytes, which _sandbox.py reads.
+// covey::sandbox and its processes. Each operation is a call whose result is bytes, which _sandbox.py and _sandbox_process.py read.
 #include <python/native/bindings.hpp>
 
 #include <covey/process/sandbox.hpp>
@@ -19,6 +19,21 @@ struct py_sandbox {
     py_call start(covey::task<result> body) const { return {owned<call>(home->run(std::move(body))), home}; }
 };
 
+/// Likewise set first.
+using process_ptr = std::shared_ptr<std::optional<covey::process>>;
+
+struct py_process {
+    owned<session> home;
+    owned<std::optional<covey::process>> self;
+
+    py_call start(covey::task<result> body) const { return {owned<call>(home->run(std::move(body))), home}; }
+    const covey::process& started() const {
+        const std::optional<covey::process>& held = *self.get();
+        if (!held) throw covey::error(covey::errc::bad_argument, "the process has not started");
+        return *held;
+    }
+};
+
 result with_bytes(std::string bytes) {
     result made;
     made.data.bytes = std::move(bytes);
@@ -32,10 +47,37 @@ covey::task<result> await_sandbox(covey::task<covey::sandbox> creating, sandbox_
     co_return result();
 }
 
+covey::task<result> await_process(covey::task<covey::process> starting, process_ptr to) {
+    covey::process started = co_await std::move(starting);
+    to->emplace(std::move(started));
+    co_return result();
+}
+
+std::string code_and_reason(const covey::exit_status& status) {
+    return std::to_string(status.code) + " " + std::to_string(static_cast<int>(status.reason));
+}
+
+covey::task<result> await_status(covey::task<covey::exit_status> waiting) {
+    const covey::exit_status status = co_await std::move(waiting);
+    co_return with_bytes(code_and_reason(status));
+}
+
+/// The result is empty if the input is closed.
+covey::task<result> await_written(covey::task<bool> writing) {
+    const bool is_written = co_await std::move(writing);
+    co_return with_bytes(is_written ? "1" : "");
+}
+
+/// The result is empty at the end. What is unread stays with the process, so each piece can have a stream of its own.
+covey::task<result> await_piece(covey::stream<std::string> pieces) {
+    std::optional<std::string> piece = co_await pieces.next();
+    co_return with_bytes(std::move(piece).value_or(""));
+}
+
 /// The first line has the exit code, the reason and the size of the output. Both streams follow.
 covey::task<result> await_command(covey::task<covey::command_result> running) {
     const covey::command_result ended = co_await std::move(running);
-    const std::string status = std::to_string(ended.status.code) + " " + std::to_string(static_cast<int>(ended.status.reason));
+    const std::string status = code_and_reason(ended.status);
     co_return with_bytes(status + " " + std::to_string(ended.output.size()) + "\n" + ended.output + ended.errors);
 }
 
@@ -75,12 +117,42 @@ py_call create_sandbox(const py_sandbox& self, const std::string& base, std::vec
     return self.start(await_sandbox(covey::sandbox::create(std::move(image), options), self.self.get()));
 }
 
+covey::command command_of(const std::vector<std::string>& words, const std::map<std::string, std::string>& variables, double timeout) {
+    covey::command what(words);
+    for (const auto& [name, value] : variables) what = what.variable(name, value);
+    return timeout > 0 ? what.timeout(seconds_of(timeout)) : what;
+}
+
 py_call run_in_sandbox(const py_sandbox& self, const std::vector<std::string>& words, const std::map<std::string, std::string>& variables,
                        nb::handle input, double timeout) {
-    covey::command what = covey::command(words).input(std::string(borrowed_bytes(input).text()));
-    for (const auto& [name, value] : variables) what = what.variable(name, value);
-    if (timeout > 0) what = what.timeout(seconds_of(timeout));
+    const covey::command what = command_of(words, variables, timeout).input(std::string(borrowed_bytes(input).text()));
     return use_sandbox(self, [&what](const covey::sandbox& box) { return await_command(box.try_run(what)); });
+}
+
+/// Without a grace period, `stop` kills.
+py_call start_in_sandbox(const py_sandbox& self, const py_process& to, const std::vector<std::string>& words,
+                         const std::map<std::string, std::string>& variables, double timeout) {
+    const covey::command what = command_of(words, variables, timeout).grace(seconds_of(0));
+    return use_sandbox(self, [&](const covey::sandbox& box) { return await_process(box.start(what), to.self.get()); });
+}
+
+void bind_processes(nb::module_& m) {
+    nb::class_<py_process>(m, "Process")
+        .def(nb::new_([](const py_session& home) {
+            return py_process{home.self, owned<std::optional<covey::process>>(std::make_shared<std::optional<covey::process>>())};
+        }))
+        .def("write",
+             [](const py_process& self, nb::handle bytes) {
+                 return self.start(await_written(self.started().write(std::string(borrowed_bytes(bytes).text()))));
+             })
+        .def("close_input", [](const py_process& self) { return self.start(await_end(self.started().close_input())); })
+        .def("read",
+             [](const py_process& self, bool from_errors) {
+                 return self.start(await_piece(from_errors ? self.started().errors() : self.started().output()));
+             })
+        .def("signal", [](const py_process& self, int number) { return self.start(await_end(self.started().signal(number))); })
+        .def("wait", [](const py_process& self) { return self.start(await_status(self.started().wait())); })
+        .def("kill", [](const py_process& self) { return self.start(await_status(self.started().stop())); });
 }
 
 }  // namespace
@@ -88,11 +160,13 @@ py_call run_in_sandbox(const py_sandbox& self, const std::vector<std::string>& w
 void bind_sandboxes(nb::module_& m) {
     using box = const covey::sandbox&;
     using text = const std::string&;
+    bind_processes(m);
     nb::class_<py_sandbox>(m, "Sandbox")
         .def(nb::new_(
             [](const py_session& home) { return py_sandbox{home.self, owned<covey::sandbox>(std::make_shared<covey::sandbox>())}; }))
         .def("create", &create_sandbox)
         .def("run", &run_in_sandbox)
+        .def("start", &start_in_sandbox)
         .def("write",
              [](const py_sandbox& self, text path, nb::handle bytes, bool is_executable) {
                  const borrowed_bytes contents(bytes);
