@@ -1,8 +1,10 @@
 #include <peerd/access/stored_calls.hpp>
 
+#include <peerd/apps/app_addresses.hpp>
 #include <peerd/attach/async_io.hpp>
 #include <peerd/records/record_changes.hpp>
 #include <peerd/storage/storage_identity.hpp>
+#include <peerd/storage/user_storage.hpp>
 
 #include <covey/app/impl/call_store.hpp>
 #include <covey/sched/blocking.hpp>
@@ -29,6 +31,15 @@ covey::task<bool> await_replica(std::string gateway, std::string app, std::strin
     co_return answer.starts_with("HTTP/1.1 200");
 }
 
+/// A job has written the value, and `dump` needs stack for each level.
+bool has_max_depth(const nlohmann::json& value, int levels) {
+    if (!value.is_structured()) return true;
+    for (const nlohmann::json& each : value) {
+        if (levels == 0 || !has_max_depth(each, levels - 1)) return false;
+    }
+    return true;
+}
+
 covey::task<nlohmann::json> use_handle(covey::storage::store blobs, std::string verb, std::string handle) {
     nlohmann::json found;
     if (!spawned::is_hex(handle, spawned::identity_digits + spawned::key_digits)) co_return found;
@@ -45,7 +56,7 @@ covey::task<nlohmann::json> use_handle(covey::storage::store blobs, std::string 
         co_await calls.finish(key, cancelled);
     } else if (verb == "result" && has_ended) {
         nlohmann::json outcome = co_await calls.read_outcome(key);
-        if (outcome.dump().size() <= stored_calls::max_bytes) found["outcome"] = std::move(outcome);
+        if (has_max_depth(outcome, 200) && outcome.dump().size() <= stored_calls::max_bytes) found["outcome"] = std::move(outcome);
     }
     co_return found;
 }
@@ -61,8 +72,13 @@ covey::task<std::string> stored_calls::find_unshared_storage() {
 
 covey::task<nlohmann::json> stored_calls::use(std::string app, const function_request* request) {
     check_record_name(app);
-    if (!owner_in(app).empty() || !m_storage.exists()) co_return nlohmann::json();
-    const covey::storage::store own = covey::storage::store(m_storage.backend()).sub("apps/" + app), blobs = own.sub("calls");
+    if (!m_storage.exists()) co_return nlohmann::json();
+    const std::string user = owner_in(app);
+    std::shared_ptr<covey::storage::backend> top;
+    const std::function<void()> open_top = [&] { top = user.empty() ? m_storage.backend() : open_user_folder(m_storage, user, max_bytes); };
+    co_await covey::blocking(open_top);
+    if (top == nullptr) co_return nlohmann::json();
+    const covey::storage::store own = covey::storage::store(top).sub("apps/" + without_owner(app)), blobs = own.sub("calls");
     const std::string verb = request->at("verb");
     if (verb == "spawn" || verb == "spawn_if_waking") co_return co_await spawn(app, blobs, request);
     if (verb == "done" || verb == "result" || verb == "cancel") {
@@ -105,11 +121,12 @@ covey::task<nlohmann::json> stored_calls::spawn(std::string app, covey::storage:
 covey::task<std::vector<std::string>> stored_calls::gateways_of(std::string app) const {
     std::vector<std::string> found;
     const std::function<void()> read = [&] {
-        std::ifstream file(m_addresses_file);
+        const std::string name = without_owner(app);
+        std::ifstream file(addresses_file_for(m_addresses_file, owner_in(app)));
         for (std::string line; std::getline(file, line);) {
-            if (!line.starts_with(app + " ")) continue;
+            if (!line.starts_with(name + " ")) continue;
             std::ranges::replace(line, ',', ' ');
-            std::istringstream words(line.substr(app.size()));
+            std::istringstream words(line.substr(name.size()));
             for (std::string each; words >> each;) found.push_back(each);
         }
     };
@@ -124,7 +141,7 @@ covey::task<void> stored_calls::wake(std::string app, std::string token) {
         try {
             const std::vector<std::string> gateways = co_await gateways_of(app);
             if (gateways.empty()) break;
-            covey::task<bool> asking = await_replica(gateways[attempt % gateways.size()], app, token);
+            covey::task<bool> asking = await_replica(gateways[attempt % gateways.size()], without_owner(app), token);
             const bool is_awake = co_await covey::timeout(std::move(asking), std::chrono::hours(1));
             if (is_awake) break;
         } catch (const std::exception&) {

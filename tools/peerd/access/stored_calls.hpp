@@ -24,7 +24,7 @@ public:
 
     /// Returns why other daemons may not see this one's storage, or an empty text.
     covey::task<std::string> find_unshared_storage();
-    /// Returns null if only a replica can answer. That includes a user's folder, in which a job may have put links.
+    /// Returns null if only a replica can answer. That includes a user's app on S3, whose jobs lack the daemon's credentials.
     covey::task<nlohmann::json> use(std::string app, const function_request* request);
 
 private:

@@ -1,6 +1,9 @@
 #include <peerd/apps/app_addresses.hpp>
 
 #include <peerd/apps/gateway_credentials.hpp>
+#include <peerd/bundles/workspace.hpp>
+
+#include <filesystem>
 
 namespace peerd {
 
@@ -29,6 +32,12 @@ gateways_by_app functions_served_elsewhere(const app_catalog& apps, daemon_id ow
         for (const gateway_address& each : app->gateways) all[name].push_back(each.daemon);
     }
     return all;
+}
+
+std::string addresses_file_for(const std::string& own_file, const std::string& user) {
+    if (user.empty()) return own_file;
+    const std::filesystem::path state = std::filesystem::path(own_file).parent_path().parent_path();
+    return (state / "users" / user).string() + app_addresses_file;
 }
 
 std::string describe_addresses(const app_catalog& apps, const record_map& records, const std::vector<covey::member>& daemons, daemon_id own,

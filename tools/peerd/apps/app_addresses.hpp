@@ -11,6 +11,9 @@ using forwarded_addresses = std::map<std::string, std::string>;
 /// Returns the Python functions that have no gateway on this daemon. They call each other on loopback, wherever their replicas run.
 gateways_by_app functions_served_elsewhere(const app_catalog& apps, daemon_id own);
 
+/// Returns the path of a user's file. `own_file`: that of the administrators, which is also the result for an empty `user`.
+std::string addresses_file_for(const std::string& own_file, const std::string& user);
+
 /// Returns a line "NAME ADDRESS..." for each app, with the addresses that work from this machine and its own first. An address is
 /// "IP:PORT" or "https://IP:PORT#PIN+PIN". `records`: those with gateway_keys_prefix among them give the pins. `user`: not empty for
 /// the apps of that user alone, with that user's names.

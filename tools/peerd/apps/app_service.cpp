@@ -79,8 +79,7 @@ const app_entry& app_service::entry_of(const std::string& name) const {
 
 std::string app_service::addresses_file_of(const std::string& user) const {
     if (user.empty()) return m_setup.addresses_file;
-    const std::filesystem::path state = std::filesystem::path(m_setup.addresses_file).parent_path().parent_path();
-    const std::filesystem::path file = (state / "users" / user).concat(app_addresses_file);
+    const std::filesystem::path file = addresses_file_for(m_setup.addresses_file, user);
     std::error_code full_disk;  // which the daemon reports itself
     if (std::filesystem::create_directories(file.parent_path(), full_disk))
         std::filesystem::permissions(file.parent_path(), std::filesystem::perms(0755), full_disk);

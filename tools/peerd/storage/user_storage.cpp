@@ -1,9 +1,11 @@
 #include <peerd/storage/user_storage.hpp>
 
+#include <peerd/common/disk_space.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/launch/process.hpp>
+#include <peerd/storage/untrusted_write.hpp>
 
 #include <covey/durable/detail/folder.hpp>
 #include <covey/durable/detail/volume_store.hpp>
@@ -24,18 +26,23 @@ namespace stored = covey::durable::detail;
 /// A folder in which a job may have put links, pipes and huge files.
 class untrusted_folder final : public covey::storage::backend {
 public:
-    explicit untrusted_folder(std::string path)
-        : m_path(std::move(path)), m_folder(open(m_path.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC)) {}
+    /// With an `owner`, the files of others count as absent.
+    explicit untrusted_folder(std::string path, off_t max_bytes = off_t{1} << 30, std::optional<uid_t> owner = std::nullopt)
+        : m_path(std::move(path)),
+          m_folder(open(m_path.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC)),
+          m_max_bytes(max_bytes),
+          m_owner(owner) {}
 
-    bool write(const std::string&, covey::bytes_view, covey::bytes_view, covey::storage::write_mode) override {
-        throw_failure(failure_code::auth_failed, "not allowed: only its jobs write a user's journals");
+    bool write(const std::string& key, covey::bytes_view head, covey::bytes_view body, covey::storage::write_mode mode) override {
+        const space_claim claim("a user's record", m_path, head.size() + body.size());
+        return write_untrusted(m_folder.get(), key, head, body, mode);
     }
     std::optional<covey::storage::bytes> read(const std::string& key) override {
-        constexpr off_t max_bytes = off_t{1} << 30;
         struct stat info{};
         const descriptor file = open_file(key, info);
         if (!file) return std::nullopt;
-        if (info.st_size > max_bytes) throw std::runtime_error("cannot read " + key + ": it has more than 1 GiB");
+        if (info.st_size > m_max_bytes)
+            throw std::runtime_error("cannot read " + key + ": it has more than " + std::to_string(m_max_bytes >> 20) + " MiB");
         covey::storage::bytes value(static_cast<std::size_t>(info.st_size));
         if (covey::util::read_all(file.get(), value) != info.st_size) throw std::runtime_error("cannot read " + key);
         return value;
@@ -66,11 +73,14 @@ public:
 private:
     descriptor open_file(const std::string& key, struct stat& info) const {
         descriptor file = stored::open_below(m_folder.get(), key, O_RDONLY | O_NONBLOCK);
-        return file && fstat(file.get(), &info) == 0 && S_ISREG(info.st_mode) ? std::move(file) : descriptor();
+        const bool is_regular = file && fstat(file.get(), &info) == 0 && S_ISREG(info.st_mode);
+        return is_regular && m_owner.value_or(info.st_uid) == info.st_uid ? std::move(file) : descriptor();
     }
 
     const std::string m_path;
     const descriptor m_folder;
+    const off_t m_max_bytes;
+    const std::optional<uid_t> m_owner;
 };
 
 }  // namespace
@@ -111,6 +121,14 @@ remote_storage::reply apply_to_user_journals(own_storage& storage, remote_storag
         if (what == list) each.replace(0, top.size() + folder.size(), given_folder);
     }
     return result;
+}
+
+std::shared_ptr<covey::storage::backend> open_user_folder(const own_storage& storage, const std::string& user, std::size_t max_bytes) {
+    check_user_name(user);
+    const std::string path = storage.location() + "/users/" + user;
+    struct stat info{};
+    if (!storage.exists() || !storage.is_directory() || ::stat(path.c_str(), &info) != 0) return nullptr;
+    return std::make_shared<untrusted_folder>(path, static_cast<off_t>(max_bytes), std::optional<uid_t>(info.st_uid));
 }
 
 std::string make_user_storage(const own_storage& storage, const std::string& user, std::uint32_t other_user) {

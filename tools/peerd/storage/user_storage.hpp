@@ -22,6 +22,9 @@ covey::task<std::vector<std::string>> check_storage_rights(caller who, storage_k
 /// Reads, lists and removes in a user's journals, and follows no links there. Listed keys begin with `given_folder`. Blocks.
 remote_storage::reply apply_to_user_journals(own_storage& storage, remote_storage::operation what, const storage_key& key,
                                              const std::string& given_folder);
+/// Returns a user's folder as a backend that follows no links, reads only that account's files of up to `max_bytes`, and writes for that
+/// account. Returns null if the storage is no directory, or no job of the user has run. Blocks.
+std::shared_ptr<covey::storage::backend> open_user_folder(const own_storage& storage, const std::string& user, std::size_t max_bytes);
 /// Returns the COVEY_JOB_STORAGE of a user, and creates its folder. `other_user`: as in launch_options. Blocks.
 std::string make_user_storage(const own_storage& storage, const std::string& user, std::uint32_t other_user);
 
