@@ -19,7 +19,7 @@ from jupyter_client.manager import start_new_kernel
 from sklearn.datasets import load_digits
 from sklearn.model_selection import GridSearchCV
 from sklearn.svm import SVC
-from support import LIMIT_S, RUN, first_time, is_running, kill_worker, script, until
+from support import LIMIT_S, RUN, first_time, is_running, kill_worker, script, until, write
 
 
 def kill_once(marker, caller):
@@ -187,3 +187,22 @@ def test_autoreload_reaches_tasks_and_actors():
             cell("seen = covey.get([covey.remote(formula.value).remote(), actor.get.remote()])")
             assert shell.user_ns["seen"] == [value] * 2, shell.user_ns["seen"]
     """)
+
+
+def test_a_library_s_changed_object_in_a_module_is_reported():
+    write(
+        "conf.py",
+        """
+        import pandas
+        RATES, TABLE = pandas.Series({"EUR": 1.0}), pandas.DataFrame({"a": range(999), "at": pandas.Timestamp(0), "b": "text"})
+        def read(): return RATES["EUR"], len(TABLE)
+        """,
+    )
+    done = script("""
+        import covey, conf
+        covey.init(1)
+        assert covey.remote(conf.read).remote().result() == conf.read()
+        conf.RATES["EUR"] = 2.0
+        covey.remote(conf.read).remote().result()
+    """)
+    assert "conf.RATES.values[0] differs" in done.stderr and done.stderr.count("warning") == 1

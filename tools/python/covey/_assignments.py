@@ -7,21 +7,25 @@ classes that a call reads go to _module_state.py, which compares them with the w
 import ast
 import collections
 import contextlib
+import copy
 import dis
 import functools
 import importlib.util
+import itertools
 import sys
 import types
 import weakref
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from . import _caches, _classes, _globals, _imported, _module_state, _modules, _registries
+from . import _caches, _classes, _draws, _globals, _guards, _imported, _module_state, _modules, _registries, _seeds, _set_order
 from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
 _MAX_KNOWN = 512
 _MAX_VISITS = 2000
+_MAX_MEMBERS = 256
+_MAX_NAMES = 1 << 16
 _MUTATORS = frozenset({"add", "append", "clear", "extend", "insert", "pop", "remove", "setdefault", "update"})
 
 
@@ -38,10 +42,16 @@ class _Known(NamedTuple):
     variables: set[_module_state.Variable]
     attributes: frozenset[str]
     registries: list[Any]
+    uncalled: frozenset[str]
 
 
 _known: dict[int, _Known] = {}  # by the id of a code object or class
 _set_by_initializers: set[str] = set()
+_seeded_by_initializers: set[str] = set()
+_called: set[str] = set()  # the attributes that calls have named, and so the methods that they may call on their arguments
+_with_known_sets: "weakref.WeakSet[types.CodeType]" = weakref.WeakSet()
+# By id, the codes and classes that were checked along with a caller.
+_reached: "weakref.WeakValueDictionary[int, Any]" = weakref.WeakValueDictionary()
 
 
 def _module_level(node: ast.AST) -> Iterator[ast.AST]:
@@ -107,9 +117,14 @@ def _enclosed_modules(function: types.FunctionType) -> dict[str, Any]:
 
 
 class _Reach:
-    """The constants that the code behind a function or class reads, and the names that it assigns."""
+    """The constants that the code behind a function or class reads, and the names that it assigns.
 
-    def __init__(self, start: Any) -> None:
+    A method that no code names may still be called by a library, so what it reads counts. What it assigns does not, because it may be a
+    setter that only the script calls.
+    """
+
+    def __init__(self, start: Any, called: set[str] | None = None) -> None:
+        """`called` has the names of the methods that others call. Without it, they may call all those of `start`."""
         self.constants: list[_Constant] = []
         self.assigned: set[str] = set()
         self.unloaded: set[str] = set()  # modules that it imports, and this process has not
@@ -118,27 +133,83 @@ class _Reach:
         self.attributes: set[str] = set()  # that it changes in objects that exist
         self._last: _module_state.Variable | None = None  # which the current instruction has read
         self._open = [start]
-        seen: set[int] = set()
+        self._seen: dict[int, Any] = {}
+        self._methods: list[tuple[str, Any]] = []  # that no code has named so far
         self.registries: list[Any] = []
-        classes, lists_subclasses = [], False
-        while self._open and len(seen) < _MAX_VISITS:
-            self._note_registry(self._open[-1])
-            value = _unwrapped(self._open.pop())
-            if id(value) in seen or not issubclass(type(value), (type, types.FunctionType)):
+        self.codes: list[types.CodeType] = []
+        self.classes: list[type] = []
+        self.reseeds = False  # it seeds a generator that is an object
+        self.modules: set[str] = set()
+        self.draws: set[str] = set()  # the libraries whose global generators it uses
+        self.seeds: set[str] = set()
+        self.names: set[str] = set()
+        if called is None and issubclass(type(start), type):
+            called = {name for base in start.__mro__ for name in vars(base)}
+        while self._open and len(self._seen) < _MAX_VISITS:
+            self._follow()
+            named = {name for name, _ in self._methods if name in self.names or name in (called or ())}
+            self._open += [each for name, each in self._methods if name in named]
+            self._methods = [each for each in self._methods if each[0] not in named]
+        self.uncalled = frozenset(name for name, _ in self._methods)
+        self._follow_uncalled()
+        self.registries += [each for each in self.classes if is_importable(each, each)] if any(map(_globals.lists_subclasses, self.codes)) else ()
+
+    def _follow_uncalled(self) -> None:
+        """Adds what they read and do not change."""
+        kept = {name: copy.copy(getattr(self, name)) for name in ("assigned", "written", "attributes", "names", "draws", "seeds", "reseeds")}
+        constants, variables = len(self.constants), self.variables.copy()
+        while self._methods:
+            self._open, self._methods = [each for _, each in self._methods], []
+            self._follow()
+        self.constants[constants:] = [each for each in self.constants[constants:] if each.name not in self.assigned]
+        for variable in self.variables - variables:
+            is_object = type(_imported._value_of(variable)) not in (*ATOMS, dict, list, tuple)
+            if variable in self.written or variable[1] in self.assigned or (is_object and self.attributes != kept["attributes"]):
+                self.variables.remove(variable)
+        vars(self).update(kept)
+
+    def _follow(self) -> None:
+        while self._open and len(self._seen) < _MAX_VISITS:
+            value = self._open.pop()
+            self._note_registry(value)
+            self.seeds.update(_seeds.seeded_by(value))
+            self.draws.update(filter(None, [_seeds.library_of(value)]))
+            if type(value) is types.MethodType:
+                self._open.append(type(value.__self__))
+            value = _unwrapped(value)
+            if id(value) in self._seen or type(value) in ATOMS:
                 continue
-            seen.add(id(value))
+            if type(value) in (dict, list, tuple):  # a table of functions
+                self._seen[id(value)] = value
+                members = list(itertools.islice(value.values() if type(value) is dict else value, _MAX_MEMBERS))
+                self._open += [each for each in members if callable(each) or (type(each) in (dict, list, tuple) and _has_functions(each))]
+                continue
+            if not issubclass(type(value), (type, types.FunctionType)):
+                self._open.append(type(value))
+                self.modules.update([value.__name__] if type(value) is types.ModuleType else ())
+                continue
+            self._seen[id(value)] = value
             module = str(value.__module__)
             if not is_by_value(module) and not _is_users(module):
                 continue
+            self.modules.add(module)
             if isinstance(value, type):
-                self._open += [*value.__bases__, *vars(value).values()]
-                if is_importable(value, value):
-                    self.variables.add((module, value.__qualname__.partition(".")[0]))
-                    classes.append(value)
+                self._note_class(value)
             else:
-                lists_subclasses |= _globals.lists_subclasses(value.__code__)
+                self.codes.append(value.__code__)
                 self._visit(value)
-        self.registries += classes if lists_subclasses else ()
+
+    def _note_class(self, kind: type) -> None:
+        foreign = [base for base in kind.__mro__ if not is_by_value(str(base.__module__)) and not _is_users(str(base.__module__))]
+        self._open += kind.__bases__
+        for name, member in vars(kind).items():
+            if (name.startswith("__") and name.endswith("__")) or any(name in vars(base) for base in foreign):
+                self._open += [] if type(member) in (dict, list, tuple) else [member]
+            else:
+                self._methods.append((name, member))
+        if is_importable(kind, kind):
+            self.variables.add((kind.__module__, kind.__qualname__.partition(".")[0]))
+        self.classes.append(kind)
 
     def _note_registry(self, value: Any) -> None:
         if type(value) in (types.ModuleType, types.FunctionType, types.BuiltinFunctionType):
@@ -161,6 +232,10 @@ class _Reach:
             names = each.argval if type(each.argval) is tuple else (each.argval,)  # from Python 3.13, one may store and load
             if kind in ("STORE_GLOBAL", "STORE_ATTR"):
                 self.assigned.add(each.argval)
+            elif kind in ("LOAD_ATTR", "LOAD_METHOD", "LOAD_SUPER_ATTR") or (kind == "LOAD_CONST" and type(each.argval) is str):
+                self.names.add(each.argval)
+                is_method = kind == "LOAD_METHOD" or "NULL|self" in each.argrepr
+                self.reseeds |= is_method and each.argval in ("seed", "manual_seed") and type(value) is not types.ModuleType
             elif kind.startswith(("STORE_FAST", "STORE_DEREF")):
                 local[names[0]] = value
             if kind == "LOAD_GLOBAL":
@@ -190,6 +265,10 @@ class _Reach:
         target, is_attribute = chains.get(start), kind in ("LOAD_ATTR", "LOAD_METHOD")
         if self._last is not None:
             chains[start] = self._last
+        elif kind in ("STORE_GLOBAL", "STORE_ATTR") and name in _guards.tested_for_emptiness(function.__code__):
+            self.attributes.add(_module_state.LAZY + name)
+            if kind == "STORE_GLOBAL" and not is_by_value(module := str(function.__globals__.get("__name__"))):
+                self.variables.add((module, name))
         elif kind == "STORE_GLOBAL":
             self.written.add((str(function.__globals__.get("__name__")), name))
         elif kind == "STORE_ATTR":
@@ -226,6 +305,10 @@ class _Reach:
                     self.variables.add(self._last)
         self._open.append(variables.get(name))
         return variables.get(name)
+
+
+def _has_functions(table: Any) -> bool:
+    return any(map(callable, list(itertools.islice(table.values() if type(table) is dict else table, 8))))
 
 
 def _unwrapped(value: Any) -> Any:
@@ -266,7 +349,27 @@ def note_initializer(function: Any) -> None:
     if len(_set_by_initializers) < _MAX_VISITS:
         reach = _Reach(function)
         _set_by_initializers.update(reach.assigned)
-        _module_state.ignore(reach.written)
+        _seeded_by_initializers.update(reach.seeds)
+        _module_state.ignore(reach.written | {each for each in reach.variables if each[1] in reach.assigned})
+
+
+def _check_generators(reach: _Reach) -> None:
+    """Each interpreter imports a module for itself, and so gets the same numbers from a generator that the module seeds."""
+    assigned = reach.attributes | _set_by_initializers
+    _draws.are_seeded_by_calls |= reach.reseeds
+    for module, name in sorted(reach.variables):
+        for member in _seeds.generators_in(_imported._value_of((module, name))):
+            is_used = member in reach.names and member not in assigned if member else not _seeds.is_unseeded(module, name)
+            if is_used and name not in assigned and (module, name) not in reach.written and not reach.reseeds:
+                _globals.warn_of_generator(f"{module}.{name}{member and '.'}{member}, if it has a seed,")
+    drawn = reach.draws - reach.seeds - _seeded_by_initializers
+    for module, function in _seeds.called_at_import(sorted(reach.modules)) if drawn else ():
+        for library in sorted(drawn.intersection(_seeds.seeded_by(function) or _Reach(function).seeds)):
+            _globals.warn_once(
+                f"seed of {library}",
+                f"the module {module} seeds {library} when it is imported, so each of covey's processes draws the same numbers; "
+                "pass each call a seed instead",
+            )
 
 
 def _key_of(function: Any) -> Any:
@@ -274,24 +377,35 @@ def _key_of(function: Any) -> Any:
     return function.__code__ if type(function) is types.FunctionType else function if issubclass(type(function), type) else None
 
 
-def check(function: Any) -> bool:
+def check(function: Any, is_called: bool = True) -> bool:
     """Warns once for each constant, and publishes the other variables that the function reads.
 
-    Returns whether its calls must carry the entries of a registry.
+    Returns whether its calls must carry the entries of a registry. Without `is_called`, a call only holds the function or class.
     """
     if (key := _key_of(function)) is None:
         return False
     known = _known.get(id(key))
-    if known is None or (known.unloaded and any(each in sys.modules for each in known.unloaded)):
+    is_outdated = known is not None and known.uncalled and not known.uncalled.isdisjoint(_called)
+    if is_called and isinstance(key, type) and known is not None and not known.uncalled.isdisjoint(vars(key)):
+        is_outdated = True
+    if known is None or is_outdated or (known.unloaded and any(each in sys.modules for each in known.unloaded)):
         if len(_known) >= _MAX_KNOWN:
             _known.clear()
-        reach = _Reach(function)
+        is_held = isinstance(key, type) and not is_called
+        reach = _Reach(function, _called if is_held else None)
+        if len(_called) < _MAX_NAMES:
+            _called.update(reach.names)
+        if _classes.current is None and (is_called or id(key) not in _reached):
+            _check_generators(reach)
+        _reached.update({id(each): each for each in (*reach.codes, *reach.classes)})
         distinct = {(id(each.variables), each.name): each for each in reach.constants if each.name not in reach.assigned}
         attributes = frozenset(reach.attributes | _set_by_initializers)
         if _classes.current is None:
             _module_state.ignore(reach.written | {each for each in reach.variables if each[1] in attributes})
         reference = weakref.ref(key, functools.partial(_known.pop, id(key)))
-        known = _known[id(key)] = _Known(reference, list(distinct.values()), reach.unloaded, reach.variables, attributes, reach.registries)
+        uncalled = reach.uncalled if is_held else frozenset()
+        known = _Known(reference, list(distinct.values()), reach.unloaded, reach.variables, attributes, reach.registries, uncalled)
+        _known[id(key)] = known
     if known.variables and _classes.current is None:
         _module_state.publish(known.variables, known.attributes)
     for each in known.constants:
@@ -306,9 +420,15 @@ def check(function: Any) -> bool:
 
 
 def _check_imported(value: Any, found: dict[tuple[str, str], Any]) -> None:
-    if _is_users(str(value.__module__)):
-        check(value)
-    if (known := _known.get(id(_key_of(value)))) is not None:
+    module, key = str(value.__module__), _key_of(value)
+    # A library such as joblib wraps the script's function. A method is checked with its class.
+    is_unchecked = module == "__main__" and key is not None and (id(key) in _known or id(key) not in _reached)
+    if is_unchecked or _is_users(module):
+        check(value, is_called=False)
+    if type(value) is types.FunctionType and _classes.current is None and (code := value.__code__) not in _with_known_sets:
+        _with_known_sets.add(code)
+        _set_order.check(value)
+    if (known := _known.get(id(key))) is not None:
         _registries.add_parts(known.registries, found)
 
 

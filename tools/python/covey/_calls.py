@@ -4,7 +4,7 @@ import pickle
 from collections.abc import Callable
 from typing import Any
 
-from . import _globals, _libraries, _native, _pickling, _sharing
+from . import _globals, _libraries, _native, _pickling, _set_order, _sharing
 from ._code import Published
 from ._future import Future
 from ._objects import Ref
@@ -81,6 +81,8 @@ def start(
         function = function.for_arguments(args)
     code = session.code.code_of(function)
     data, links = dump_call(session, function if code is None else None, args, kwargs, options.retry_on)
+    if links is not None and (links[2] or _set_order.may_have_sets(data)):  # large arguments are in objects
+        _set_order.check(function.function if type(function) is Published else function, args, kwargs)
     return session.native.call(options.native, group, code, session.code.context(), initializer, data, links)
 
 

@@ -261,6 +261,13 @@ class Snapshot:
     def has_changed(self) -> bool:
         return bool(self._read() != self._state)
 
+    def are_classes_reloaded(self) -> bool:
+        """Returns whether all methods have become copies of themselves, as they do when a task unpickles an instance with cloudpickle."""
+        pairs = [(each, vars(kind).get(name)) for kind, before in self._classes.items() for name, each in before.items()]
+        methods = [(old, new) for old, new in pairs if type(old) is types.FunctionType and not _pickling.is_importable(old, old)]
+        is_copy = (new is not old and getattr(new, "__code__", None) == old.__code__ for old, new in methods)
+        return bool(methods) and all(is_copy) and all(old == new for old, new in pairs if type(old) is type(new) in ATOMS)
+
     def remove_new_attributes(self) -> None:
         """Loading a class again only sets the attributes that it has in the script."""
         for kind, before in self._classes.items():

@@ -9,6 +9,7 @@ SetState = Callable[[type, Any], Any]
 _known: "weakref.WeakValueDictionary[str, type]" = weakref.WeakValueDictionary()
 _received: "weakref.WeakSet[type]" = weakref.WeakSet()
 _empty: "weakref.WeakSet[type]" = weakref.WeakSet()
+_filled: "weakref.WeakKeyDictionary[type, frozenset[str]]" = weakref.WeakKeyDictionary()  # the names in the last pickle
 # By identity, the classes that an interpreter has from the script, with the digest of their attributes.
 installed: dict[str, tuple[type, int | None]] = {}
 # In an interpreter, the classes that its current call or its actor has brought, and that are therefore up to date. Any other class may be
@@ -43,9 +44,19 @@ def fill(kind: type, setter: SetState, state: Any) -> type:
     if postponed is not None and kind not in _empty:
         postponed.append((kind, setter, state))
         return kind
-    setter(kind, state)
+    set_attributes(kind, setter, state)
     _empty.discard(kind)
     return kind
+
+
+def set_attributes(kind: type, setter: SetState, state: Any) -> None:
+    """Also removes those that the script has deleted."""
+    setter(kind, state)
+    if type(state[0]) is dict:
+        for name in _filled.get(kind, frozenset()).difference(state[0]).intersection(vars(kind)):
+            if not name.startswith("__") or callable(vars(kind)[name]):
+                delattr(kind, name)
+        _filled[kind] = frozenset(state[0])
 
 
 def is_received(kind: type) -> bool:

@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _assignments, _globals, _guards, _libraries, _modules, _native, _pickling, _settings
+from . import _assignments, _globals, _guards, _libraries, _modules, _native, _pickling, _set_order, _settings
 from ._pickling import is_by_value, is_importable
 from ._protocol import ATOMS
 
@@ -103,32 +103,24 @@ class _Captured:
         return all(self.add(each[2]) for each in [*new_attributes, *new_variables])
 
 
-def _check_imported_generators(function: Any) -> None:
-    """Each interpreter imports a module for itself, and so gets the same numbers from a generator that the module seeds."""
-    function = getattr(function, "__wrapped__", function)
-    if type(function) is types.FunctionType and _modules.fingerprint_of(str(function.__module__)).startswith("hash"):
-        for name in _global_names(function.__code__):
-            _globals.check_generator(function.__globals__.get(name), f"{function.__module__}.{name}, if it has a seed,")
-
-
 class Published:
     """A function as it was pickled once, for all calls of a map."""
 
-    def __init__(self, code: _native.Code, function: Any = None, instances: dict[int, Any] | None = None) -> None:
-        """`function` is None if it is too large to be sent with each call. `instances` are as for `_globals.dump`."""
-        self.code, self._function, self.instances = code, function, instances or {}
+    def __init__(self, code: _native.Code, function: Any, instances: dict[int, Any] | None = None, is_small: bool = False) -> None:
+        """`instances` are as for `_globals.dump`. A small function can be sent with each call."""
+        self.code, self.function, self.instances, self._is_small = code, function, instances or {}, is_small
 
     def for_arguments(self, args: tuple[Any, ...]) -> Any:
         """Returns the function itself if it has captured one of the arguments, which only a common pickle preserves."""
         if self.instances.keys().isdisjoint(map(id, args)):
             return self
-        if self._function is None:
+        if not self._is_small:
             _globals.warn_once(
                 "map()",
                 "an argument of this map is also in the function's globals, and arrives as a copy that does not equal the one there; "
                 "pass an index or key instead",
             )
-        return self if self._function is None else self._function
+        return self.function if self._is_small else self
 
 
 class Publisher:
@@ -169,8 +161,6 @@ class Publisher:
             return None
         if len(self._functions) >= _MAX_FUNCTIONS:
             self._functions.clear()
-        if known is None and "<" not in getattr(function, "__qualname__", "<"):
-            _check_imported_generators(function)
         captured = _Captured(function)
         is_transient = not isinstance(function, Wrapper) and "<" in getattr(function, "__qualname__", "<")
         if (known is None and is_transient) or not captured.add(function):
@@ -185,16 +175,16 @@ class Publisher:
         self._functions[id(function)] = weakref.ref(function, functools.partial(self._functions.pop, id(function))), captured, code
 
     def for_map(self, function: Callable[..., Any]) -> Published:
-        _check_imported_generators(function)
+        _set_order.check(function)
         # Pickling takes a millisecond, and a program may map the same function in each of its steps.
         if "<" not in getattr(function, "__qualname__", "<") and (code := self.code_of(function)) is not None:
-            return Published(code)
+            return Published(code, function)
         has_entries = _assignments.check(function)
         _libraries.refresh()
         instances: dict[int, Any] = {}
         data, handles = _globals.dump_code(function, instances)
         code = self._publish(data, handles, REUSABLE if not has_entries and _Captured().add(function) else 0)
-        return Published(code, function if instances and len(data) < _MAX_REPEATED_BYTES else None, instances)
+        return Published(code, function, instances, len(data) < _MAX_REPEATED_BYTES)
 
     def initializer(self, function: Callable[..., Any], args: tuple[Any, ...]) -> _native.Code:
         """Its key is new, so the interpreters that have run it serve no other executor."""

@@ -21,7 +21,7 @@ import warnings
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from . import _channel, _classes, _guards, _imported, _kept, _lasting, _pickling, _reducers
+from . import _caches, _channel, _classes, _draws, _guards, _imported, _kept, _lasting, _pickling, _reducers
 from ._changes import can_change, is_random_generator
 from ._kept import Key, namespace
 from ._pickling import PROTOCOL, Links
@@ -31,6 +31,7 @@ _VALUE: Key = "", ""  # stands for what is being pickled
 _MAX_WARNINGS = 64
 _WRAPPERS = "covey._remote", "covey._actors"
 _LOOKUPS = frozenset({"eval", "evaluate", "exec", "f_globals", "globals", "query"})
+_DRAWING = re.compile(r"rand|uuid|^(choice|permutation|sample|shuffle|token_hex|train_test_split)$")
 
 observers: list[Callable[[Any, dict[Key, Any]], None]] = []  # get each function and class in a call, and may add parts
 _warned: set[str] = set()
@@ -51,18 +52,38 @@ def _make_function(code: types.CodeType, module: str, names: dict[str, Any], clo
     variables = _call_namespaces.setdefault(module, {"__name__": module}) if _channel.is_threaded else namespace(module)
     variables.update(names)
     _guards.note_function(code)
+    if _channel.is_in_plain_task():
+        _kept.note_assignments(module, code)
     return types.FunctionType(code, variables, None, None, closure)
 
 
-def check_generator(value: Any, title: str) -> None:
-    """Warns once if the value is a random generator, which each interpreter gets a copy of."""
+def check_generator(value: Any, title: str) -> bool:
+    """Warns once if the value is a random generator, which each interpreter gets a copy of, and returns whether it is one."""
     if _classes.current is not None or not is_random_generator(value):
-        return
+        return False
+    warn_of_generator(title)
+    return True
+
+
+def warn_of_generator(title: str) -> None:
     warn_once(
         title,
         f"covey copies the random generator {title} to each process, so calls can draw the same numbers; "
         "pass each call a seed, or make the generator in the task or actor",
     )
+
+
+def _with_entries(cache: Any, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
+    entries, is_complete = _caches.entries_to_send(cache)
+    if not is_complete and type(function := cache.__wrapped__) is types.FunctionType:
+        names = [name for each in _guards.with_inner_code(function.__code__) for name in each.co_names]
+        if any(map(_DRAWING.search, names)):
+            warn_once(
+                f"cache {function.__name__}",
+                f"covey cannot send all that this script has cached for {function.__name__}, so each worker draws it again; "
+                "unless it has a fixed seed, pass the result as an argument",
+            )
+    return (_caches.make_fillable, reduced[1], entries, None, None, _caches.fill) if entries else reduced
 
 
 @functools.lru_cache(maxsize=1024)
@@ -139,17 +160,24 @@ class _PartPickler(_pickling.Pickler):
         self.looks_up_names = False
         self.lists_subclasses = False
         self.definitions: dict[Key, int] = {}
+        self.has_watched_generator = False
         self.joined: set[int] = set()  # the ids of the globals that share this pickle
+        self.is_repeated: bool | None = None  # whether the value serves several calls; None if its generators need no watching
 
     def reducer_override(self, value: Any) -> Any:
         if self._title is not None:
             check_generator(value, self._title)
+        elif self.is_repeated is not None and is_random_generator(value):
+            reduced = _draws.reduce(value, self.is_repeated)
+            self.has_watched_generator |= reduced is not NotImplemented
+            return reduced
         if type(value) is types.FunctionType or issubclass(type(value), type) or type(value).__module__ in _WRAPPERS:
             for observe in observers:
                 observe(value, self._found)
         if id(value) in self.joined and id(_reducers.base_of_view(value)) in self.joined:
             return _reducers.reduce_view(value)
-        return super().reducer_override(value)
+        reduced = super().reducer_override(value)
+        return _with_entries(value, reduced) if reduced is not NotImplemented and reduced[0] is _caches.make else reduced
 
     def _add_own_name(self, value: Any) -> None:
         """pickle, and so multiprocessing, looks for a function or class under its name."""
@@ -160,9 +188,11 @@ class _PartPickler(_pickling.Pickler):
         _, (code, names, _, _, closure), state, *rest = reduced
         for name, cell in zip(code.co_freevars, function.__closure__ or ()):
             with contextlib.suppress(ValueError):  # it is empty
-                check_generator(cell.cell_contents, repr(name))
+                if check_generator(cell.cell_contents, repr(name)):
+                    self.is_repeated = None
         for each in (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values()):
-            check_generator(each, f"in the defaults of {function.__name__}")
+            if check_generator(each, f"in the defaults of {function.__name__}"):
+                self.is_repeated = None
         module = _module_of(function.__globals__)
         if module is None:
             return reduced
@@ -192,7 +222,7 @@ class _PartPickler(_pickling.Pickler):
 class _Group:
     """Parts in one pickle."""
 
-    def __init__(self, keys: list[Key], found: dict[Key, Any], links: Links) -> None:
+    def __init__(self, keys: list[Key], found: dict[Key, Any], links: Links, is_repeated: bool | None = None) -> None:
         self.keys = keys
         self.values = [found[key] for key in keys]
         self.pickler: _PartPickler | None = None
@@ -205,6 +235,7 @@ class _Group:
         title = f"in the class {first.parts[0].__name__}" if type(first) is _Attributes else repr(keys[0][1])
         self.pickler = _PartPickler(found, title if len(keys) == 1 and keys[0] != _VALUE else None)
         self.pickler.may_share_arrays = keys == [_VALUE]  # a global must have its bytes in its digest
+        self.pickler.is_repeated = is_repeated
         self.pickler.joined = set(map(id, self.values)) if len(keys) > 1 else set()
         before = len(links[0]), len(links[1] or ())
         try:
@@ -282,7 +313,12 @@ def _join_sharing(parts: list[_Group], found: dict[Key, Any], links: Links) -> l
     members: dict[_Group, list[_Group]] = {}
     for part in _in_order(sorted(parts, key=lambda each: each.keys)):
         members.setdefault(leader_of(part), []).append(part)
-    return [same[0] if len(same) == 1 else _Group([each.keys[0] for each in same], found, links) for same in members.values()]
+
+    def joined(same: list[_Group]) -> _Group:
+        is_repeated = any(each.pickler and each.pickler.has_watched_generator for each in same)
+        return _Group([each.keys[0] for each in same], found, links, is_repeated or None)
+
+    return [same[0] if len(same) == 1 else joined(same) for same in members.values()]
 
 
 class Bundle(NamedTuple):
@@ -359,7 +395,7 @@ class Bundle(NamedTuple):
                     elif not name:
                         result = value
             for kind, setter, state in _classes.postponed:
-                setter(kind, state)
+                _classes.set_attributes(kind, setter, state)
         finally:
             _call_namespaces.clear()
             _classes.postponed = None
@@ -372,6 +408,8 @@ def finish_call() -> None:
     if _opened and (_opened[0].looks_up_names or _opened[-1].looks_up_names) and _channel.is_in_plain_task():
         _kept.hide_all_but({key for bundle in _opened for keys, _, _ in bundle.groups for key in keys})
     _opened.clear()
+    if _draws.watched:
+        _draws.note_states()
 
 
 def _has_identity(value: Any) -> bool:
@@ -388,16 +426,16 @@ def _subclasses(parts: list[_Group]) -> list[type]:
     return [each for base in dict.fromkeys(bases) for each in type.__subclasses__(base) if _pickling.is_by_value(str(each.__module__))]
 
 
-def dump(value: Any, links: Links, instances: dict[int, Any] | None = None, named: tuple[Any, ...] = ()) -> bytes:
+def dump(value: Any, links: Links, instances: dict[int, Any] | None = None, named: tuple[Any, ...] = (), is_repeated: bool = False) -> bytes:
     """Returns the pickle of a Bundle, or of a list with only the value if that uses no globals and classes.
 
     `instances` gets, by id, the objects of Python classes in it that equal only themselves, and so no copy. Those of `named` that are
-    mutable globals of the script are sent as such, although no code may use their names.
+    mutable globals of the script are sent as such, although no code may use their names. `is_repeated` says that several calls load it.
     """
     found: dict[Key, Any] = {_VALUE: value}
     for wanted in filter(can_change, named):
         found.update({("__main__", name): each for name, each in namespace("__main__").copy().items() if each is wanted})
-    parts = [_Group([_VALUE], found, links)]
+    parts = [_Group([_VALUE], found, links, is_repeated)]
     subclasses: list[type] = []
     while len(parts) < len(found):
         parts += [_Group([key], found, links) for key in list(found)[len(parts) :]]
@@ -425,7 +463,7 @@ def dump(value: Any, links: Links, instances: dict[int, Any] | None = None, name
 
 def dump_code(value: Any, instances: dict[int, Any] | None = None, named: tuple[Any, ...] = ()) -> Payload:
     handles: list[Any] = []
-    return dump(value, (handles, None, []), instances, named), handles or None
+    return dump(value, (handles, None, []), instances, named, is_repeated=True), handles or None
 
 
 def unpack(loaded: Any) -> Any:

@@ -7,6 +7,7 @@ The name of an attribute starts with a dot, and that of a global does not.
 import dis
 import functools
 import inspect
+import itertools
 import types
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
@@ -128,7 +129,7 @@ def _branches(code: types.CodeType) -> list[_Branch]:
     branches, line = [], 0
     for index, each in enumerate(steps):
         line = index if each.starts_line else line
-        if "JUMP" not in each.opname or "_IF_" not in each.opname:
+        if not _is_test(each):
             continue
         end = indices[each.argval]
         last = steps[end - 1]
@@ -163,6 +164,60 @@ def names_behind(places: frozenset[str]) -> frozenset[str]:
     return found
 
 
+def _reads(steps: list[dis.Instruction], name: str) -> tuple[list[int], list[int]]:
+    """Returns the indices of the steps that load a global to read it, and of those that load it only to store into it."""
+    stores = {_start_of(each) for each in steps if each.opname == "STORE_SUBSCR" or each.argval == "update"}
+    loads = [index for index, each in enumerate(steps) if each.opname == "LOAD_GLOBAL" and each.argval == name]
+    fills = [index for index in loads if _start_of(steps[index]) in stores]
+    return [index for index in loads if index not in fills or not _start_of(steps[index])], fills
+
+
+def is_read(name: str) -> bool:
+    """Returns whether any code that this process has received reads a global."""
+    codes = [inner for each in list(_functions) for inner in with_inner_code(each) if name in inner.co_names]
+    return any(_reads(list(dis.get_instructions(code)), name)[0] for code in codes)
+
+
+def _is_test(step: dis.Instruction) -> bool:
+    return "JUMP" in step.opname and "_IF_" in step.opname
+
+
+@functools.lru_cache(maxsize=_MAX_FUNCTIONS)
+def tested_for_emptiness(code: types.CodeType) -> frozenset[str]:
+    """Returns the globals and attributes in conditions such as `if model is None` and `if not self.model`, without a dot."""
+    skipped = "IS_OP", "TO_BOOL", "COPY", "EXTENDED_ARG"
+    steps = [each for each in dis.get_instructions(code) if each.opname not in skipped and each.argrepr != "None"]
+    return frozenset(each.argval for each, after in itertools.pairwise(steps) if each.opname in ("LOAD_GLOBAL", "LOAD_ATTR") and _is_test(after))
+
+
+def _carries_over(steps: list[dis.Instruction], store: int, name: str) -> bool:
+    """Returns whether the new value of a variable is computed from its old one, or ranked against that."""
+    is_read = False
+    for each in steps[:store]:
+        if each.opname in ("LOAD_GLOBAL", "LOAD_DEREF") and each.argval == name:
+            is_read = True
+        elif is_read and each.opname == "COMPARE_OP" and each.argval in ("<", "<=", ">", ">="):
+            return True
+        elif _is_test(each) or each.opname.startswith(("STORE_FAST", "POP_TOP", "RETURN")):
+            is_read = False
+    return is_read
+
+
+@functools.lru_cache(maxsize=_MAX_FUNCTIONS)
+def assignments_in(function: types.CodeType) -> dict[str, bool]:
+    """Returns the globals and enclosing variables that it assigns other than as a part of a load, and whether each carries over."""
+    found: dict[str, bool] = {}
+    for code in with_inner_code(function):
+        steps = list(dis.get_instructions(code))
+        flags = {each.argval for each in steps if each.opname == "STORE_GLOBAL"} & tested_for_emptiness(code)
+        for index, each in enumerate(steps):
+            name = each.argval
+            is_assignment = each.opname == "STORE_GLOBAL" or (each.opname == "STORE_DEREF" and name in function.co_freevars)
+            if is_assignment and not any((flags - {name}) & branch.tested and name in branch.inside for branch in _branches(code)):
+                found[name] = found.get(name, False) or _carries_over(steps, index, name)
+    return found
+
+
 @functools.lru_cache(maxsize=1024)
 def is_filled_blindly(name: str) -> bool:
     """Returns whether code stores into this global dictionary, and none asks whether that is needed, as the code of a cache does."""
@@ -170,10 +225,12 @@ def is_filled_blindly(name: str) -> bool:
     for code in [inner for each in list(_functions) for inner in with_inner_code(each)]:
         steps = list(dis.get_instructions(code))
         flags = {each.argval for each in steps if each.opname == "STORE_GLOBAL"}
-        if any(name in each.earlier or (flags & each.tested and name in _with_callees(each.inside)) for each in _branches(code)):
+        if any(flags & each.tested and name in _with_callees(each.inside) for each in _branches(code)):
             return False
-        starts = {_start_of(each) for each in steps if each.opname == "LOAD_GLOBAL" and each.argval == name}
-        if starts and any(each.opname in ("PUSH_EXC_INFO", "SETUP_FINALLY") for each in steps):
-            return False
-        is_filled |= any(_start_of(each) in starts and (each.opname == "STORE_SUBSCR" or each.argval == "update") for each in steps)
+        reads, fills = _reads(steps, name)
+        if reads and (not fills or reads[0] <= fills[-1]):
+            handlers = (each for each in steps if each.opname in ("PUSH_EXC_INFO", "SETUP_FINALLY"))
+            if any(map(_is_test, steps[reads[0] :])) or any(handlers):
+                return False
+        is_filled |= bool(fills)
     return is_filled

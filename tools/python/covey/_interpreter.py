@@ -21,6 +21,7 @@ from . import (
     _classes,
     _context,
     _devices,
+    _draws,
     _globals,
     _kept,
     _libraries,
@@ -349,6 +350,10 @@ class _Runner:
         _native.refuse_if_forked()  # a child of the task has returned from it
         if _kept.in_use and not _generators:
             _kept.undo_changes()
+        if _kept.assignable:
+            _kept.report_assignments()
+        if _draws.watched:
+            _draws.check(is_lasting=job.actor is not None or bool(job.initializer or _generators))
         if job.unsent:
             _output.flush(job)
             if job.files:

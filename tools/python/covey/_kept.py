@@ -7,12 +7,13 @@ digest of the value, so that the next call that uses it loads it again.
 import inspect
 import sys
 import time
+import types
 import weakref
 from collections.abc import Iterable, Iterator
 from typing import Any
 
 from . import _channel, _classes, _guards, _imported
-from ._changes import Snapshot, continue_sequence
+from ._changes import Snapshot, _is_plain, continue_sequence
 from ._protocol import ATOMS
 
 # A module and the name of its variable, or "" and the identity of a class.
@@ -27,12 +28,14 @@ with_handles: set[Key] = set()
 # By id, the handles of actors that tasks have got since the last collection. A class or a recursive function holds them in a cycle.
 new_handles: "weakref.WeakValueDictionary[int, Any]" = weakref.WeakValueDictionary()
 in_use: "dict[_Watch, bool]" = {}  # by the running task, and whether the value has come with that call
+assignable: dict[Key, bool] = {}  # the globals that tasks may assign, and whether each carries over from task to task
 _variables: dict[Key, tuple[Any, int]] = {}  # as they were received, with their digests
 _watches: "dict[Key, _Watch]" = {}
 _script_digests: dict[Key, int] = {}  # those of nested calls differ although nothing has changed
 _drawn: dict[Key, tuple[int | None, list[Any]]] = {}  # the digests and random generators of forgotten values
 _stored: set[Key] = set()  # the classes in the object that is being read
 _warned: set[str] = set()
+_reported: set[Key] = set()  # those of `assignable` that have had their check
 
 
 class Generation:
@@ -114,6 +117,36 @@ def is_assigned(key: Key) -> bool:
     return key in _variables and namespace(key[0]).get(key[1]) is not _variables[key][0]
 
 
+def _warn(text: str) -> None:
+    if text not in _warned and len(_warned) < _MAX_WARNINGS:
+        _warned.add(text)
+        _channel.warn(text)
+
+
+def _warn_of_assignment(name: str) -> None:
+    _warn(
+        f"a task assigns the variable {name!r}, which the script and other processes do not see, and which the script may fail to reset; "
+        "return the value, or keep it in an actor"
+    )
+
+
+def note_assignments(module: str, code: types.CodeType) -> None:
+    """Takes a function that a task has received."""
+    for name, carries_over in _guards.assignments_in(code).items():
+        if carries_over and (name in code.co_freevars or _channel.is_threaded):
+            _warn_of_assignment(name)
+        elif name not in code.co_freevars and not _channel.is_threaded and (module, name) not in _reported:
+            assignable[module, name] = carries_over or assignable.get((module, name), False)
+
+
+def report_assignments() -> None:
+    """Runs after each task. A value that tasks only load, or set for their own use, is no loss."""
+    for key in list(filter(is_assigned, assignable)):
+        _reported.add(key)
+        if assignable.pop(key) or (_is_plain(namespace(key[0]).get(key[1])) and not _guards.is_read(key[1])):
+            _warn_of_assignment(key[1])
+
+
 def _kept_values() -> Iterator[tuple[Key, frozenset[str]]]:
     """Yields each global or class in which tasks may have left something, with the names that the code which loads it uses."""
     for key in [*_variables, *(key for key in _watches if not key[0])]:
@@ -185,12 +218,15 @@ class _Watch:
             return True
         self.unchecked = 0
         is_doubtful, snapshot.is_load_doubtful = snapshot.is_load_doubtful, False
+        is_doubtful = is_doubtful or (has_loaded and self._calls == 1 and not any(_guards.is_read(key[1]) for key in self.keys))
         return is_doubtful and all(isinstance(_received(key)[0], dict) and _guards.is_filled_blindly(key[1]) for key in self.keys)
 
 
 def _undo(changed: _Watch) -> None:
     names = [name_of(key) for key in changed.keys]
     text = f"a task has changed the {'global' if changed.keys[0][0] else 'class'} {' or '.join(map(repr, names))} in place"
+    if changed.snapshot.are_classes_reloaded():
+        return _forget(changed.keys)
     if changed.snapshot.has_loaded():
         text += ", which later tasks in its process see, because it also holds something that a task has loaded"
     elif _imported.is_original(_received(changed.keys[0])[0]):
@@ -201,9 +237,7 @@ def _undo(changed: _Watch) -> None:
         text += ", which some later tasks may have seen" if changed.unchecked > 1 else ", which neither the script nor later tasks see"
         text += f", so they load {name_of(others[0])!r} again too" if others else ""
         _forget([*changed.keys, *others])
-    if text not in _warned and len(_warned) < _MAX_WARNINGS:
-        _warned.add(text)
-        _channel.warn(f"{text}; change a copy, or keep the value in an actor")
+    _warn(f"{text}; change a copy, or keep the value in an actor")
 
 
 def watch(keys: list[Key], has_come_with_call: bool, has_own_globals: bool = False) -> None:

@@ -3,6 +3,7 @@
 A value is replaced only if the script has changed that value, whatever else is in the same pickle.
 """
 
+import contextlib
 import itertools
 import pickle
 from collections.abc import Iterator
@@ -19,6 +20,7 @@ _MAX_KEYS = 4096
 _objects: dict[Key, list[Any]] = {}  # those in each global when it was received
 _snapshots: dict[Key, Snapshot] = {}
 _warned: set[Key] = set()
+_preset: set[Key] = set()  # the globals that an initializer has set before any call has brought them
 
 
 def _slots(value: Any) -> Iterator[tuple[Any, Any, Any]]:
@@ -67,6 +69,16 @@ def _warn_if_changed(key: Key) -> None:
         )
 
 
+@contextlib.contextmanager
+def initializing() -> Iterator[None]:
+    """An initializer may set globals that its code does not name, as with `globals().update`."""
+    variables = _kept.namespace("__main__")
+    before = variables.copy()
+    yield
+    names = [name for name, each in variables.copy().items() if name not in before or before[name] is not each]
+    _preset.update(key for key in (("__main__", name) for name in names) if _kept.digest_of(key) is None)
+
+
 def _load(data: bytes, kept: list[Key]) -> Any:
     kinds = [_classes.installed[name][0] for module, name in kept if not module]
     outer, _classes.unchanged = _classes.unchanged, kinds
@@ -95,7 +107,11 @@ def update(keys: list[Key], digests: dict[Key, int | None], data: bytes, needs_v
     objects = {key: [originals.get(id(each), each) for each in _objects_in(values[key])] for key in new}
     for key in new:
         value = _linked(values[key], originals)
+        own = _kept.namespace(key[0]).get(key[1], value) if key in _preset else value
         _kept.install(key, digests[key], value)
+        if key in _preset:
+            _preset.remove(key)
+            _kept.namespace(key[0])[key[1]] = own
         _snapshots.pop(key, None)
         _objects[key] = [] if digests[key] is None else objects[key]
         if digests[key] is not None and len(data) < _MAX_COMPARED_BYTES:

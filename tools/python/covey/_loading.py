@@ -10,6 +10,7 @@ from . import (
     _environment,
     _globals,
     _imported,
+    _lasting,
     _libraries,
     _module_state,
     _modules,
@@ -111,6 +112,8 @@ def check_late_imports(context: Context) -> None:
             _compare(context)
             _module_state.compare(context.settings.variables)
             _open_files.compare(context.settings.files)
+        elif _module_state.pending:
+            _module_state.compare_pending()
     except _modules.Mismatch as failure:
         raise error(f"the result of a worker is not used, because {failure}", "build_mismatch") from None
 
@@ -120,7 +123,8 @@ def _initialize(key: int, context: Context) -> None:
     _settings.apply(context.settings)
     _imported.note_originals()
     try:
-        function(*args)
+        with _lasting.initializing():
+            function(*args)
     except Exception as failure:
         raise Error(f"the executor's initializer has raised {failure!r}") from failure
     _settings.keep_directory()

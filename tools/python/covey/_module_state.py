@@ -14,11 +14,14 @@ import zlib
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from . import _channel, _modules
+from . import _caches, _channel, _modules
 from ._protocol import ATOMS
 
 Variable = tuple[str, str]  # a module and a name
 Summary = dict[str, int]  # by a path such as ".sizes['batch']", a checksum, so that no password is sent or printed
+
+# Marks a name that calls fill on first use, among those that are left out, and the paths below it. They count if both processes have them.
+LAZY = "\0"
 
 _MAX_ENTRIES = 512
 _FEW_ENTRIES = 32
@@ -35,6 +38,8 @@ _versions: collections.Counter[Variable] = collections.Counter()
 _due: dict[Variable, float] = {}
 _ignored: set[Variable] = set()
 _compared: dict[Variable, Summary] = {}
+pending: dict[Variable, tuple[Summary, frozenset[str]]] = {}  # in a worker, those with parts that it has not filled yet
+_next_comparison = 0.0
 
 
 def _text(value: Any) -> str | None:
@@ -64,10 +69,18 @@ def _parts(value: Any, left_out: frozenset[str]) -> Iterable[tuple[str, Any]]:
         items = dict.items(value) if dict.__len__(value) <= _MAX_ENTRIES else ()
         named = [(f"[{key!r}]", each) for key, each in items if type(key) in ATOMS]
         return [*sorted(named, key=lambda each: each[0]), (".__len__()", dict.__len__(value))]
-    if issubclass(kind, (list, tuple)):
+    if kind.__name__ == "_lru_cache_wrapper":
+        entries = [each for each in _caches.entries_of(value) or () if ATOMS.issuperset(map(type, (*each[0], *each[1].values())))]
+        return [(f"{LAZY}({zlib.crc32(ascii(each[:2]).encode()) if any(each[:2]) else ''})", each[2]) for each in entries]
+    if issubclass(kind, (list, tuple, collections.deque)):
         return itertools.chain([(".__len__()", len(value))], ((f"[{index}]", each) for index, each in enumerate(value)))
     module = str((value if issubclass(kind, type) else kind).__module__)
-    if module.partition(".")[0] not in _WITH_ATTRIBUTES and not _modules.fingerprint_of(module).startswith("hash"):
+    if module.partition(".")[0] == "pandas" and kind.__name__ in ("Series", "DataFrame"):
+        rows = value if value.size < _MAX_ENTRIES // 4 else value.iloc[:: 4 * value.size // _MAX_ENTRIES + 1]
+        labels = [(f".{name}", each.tolist()) for name, each in zip(("index", "columns"), rows.axes)]
+        return [(".shape", value.shape), *labels, (".values", rows.to_numpy().tolist())]
+    is_foreign = module.partition(".")[0] not in _WITH_ATTRIBUTES and not _modules.fingerprint_of(module).startswith("hash")
+    if is_foreign and (issubclass(kind, type) or callable(value) or not _modules.fingerprint_of(module).startswith("version")):
         return ()
     try:
         attributes = vars(value) if issubclass(kind, type) else object.__getattribute__(value, "__dict__")
@@ -75,13 +88,26 @@ def _parts(value: Any, left_out: frozenset[str]) -> Iterable[tuple[str, Any]]:
         attributes = {name: getattr(value, name, None) for name, each in vars(kind).items() if type(each) is types.MemberDescriptorType}
     # An attribute that hides a descriptor is the value of a `cached_property`.
     names = (name for name in list(attributes) if not name.endswith("_") or not name.startswith("_"))
-    return [(f".{name}", attributes[name]) for name in names if name not in left_out and not hasattr(vars(kind).get(name), "attrname")]
+    names = (name for name in names if name not in left_out and not hasattr(vars(kind).get(name), "attrname"))
+    if is_foreign:  # only what its constructor takes is a setting
+        code = getattr(kind.__init__, "__code__", None)
+        taken = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount] if code else ()
+        return [(f".{name}", attributes[name]) for name in names if name in taken and type(attributes[name]) in ATOMS]
+    steps = ((f"{LAZY * (LAZY + name in left_out)}.{name}", attributes[name]) for name in names)
+    return [(step, each) for step, each in steps if LAZY not in step or not _is_empty(each)]
+
+
+def _is_empty(value: Any) -> bool:
+    return type(value) in (*ATOMS, dict, list, set, tuple) and not value
 
 
 def _summary(variable: Variable, left_out: frozenset[str]) -> Summary:
     found = {}
     own = getattr(sys.modules.get(variable[0]), "__dict__", {}).get(variable[1])
-    entries = [("", next((copy for each, copy in unchanged.values() if each is own), own))]
+    is_lazy = LAZY + variable[1] in left_out
+    if is_lazy and _is_empty(own):
+        return {}
+    entries = [(LAZY * is_lazy, next((copy for each, copy in unchanged.values() if each is own), own))]
     for path, value in entries:
         if value is None:
             continue
@@ -121,18 +147,33 @@ def publish(variables: Iterable[Variable], left_out: frozenset[str]) -> None:
 
 def compare(theirs: Mapping[Variable, tuple[Summary, frozenset[str]]]) -> None:
     """Warns once for each variable that differs, in the modules that this process has loaded."""
+    global _next_comparison
+    _next_comparison = 0.0
     for variable, (wanted, left_out) in theirs.items():
+        pending.pop(variable, None)
         if variable[0] not in sys.modules or variable in _ignored or _compared.get(variable) == wanted:
             continue
         try:
             own = _summary(variable, left_out)
         except RuntimeError:  # another thread is changing it
             continue
-        _compared[variable] = wanted
+        if any(LAZY in path and path not in own for path in wanted):
+            pending[variable] = wanted, left_out
+        else:
+            _compared[variable] = wanted
         pid = zlib.crc32(hex(os.getpid()).encode())
-        if paths := [path for path in {**wanted, **own} if own.get(path) not in (wanted.get(path), pid)]:
+        shared = [path for path in {**wanted, **own} if LAZY not in path or (path in wanted and path in own)]
+        if paths := [path.replace(LAZY, "") for path in shared if own.get(path) not in (wanted.get(path), pid)]:
             _ignored.add(variable)
             _channel.warn(
                 f"{'.'.join(variable)}{paths[0]} differs between the script and a worker, which imports that module for itself; "
                 "pass the value as an argument, or set it in an initializer"
             )
+
+
+def compare_pending() -> None:
+    """Runs after a call. The comparisons take a small share of the time."""
+    global _next_comparison
+    if (start := time.monotonic()) >= _next_comparison:
+        compare(dict(pending))
+        _next_comparison = start + 2 * _WORK_PER_CHECK * (time.monotonic() - start)
