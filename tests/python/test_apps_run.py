@@ -161,3 +161,18 @@ def test_a_replica_cancels_its_background_tasks_as_an_actor_does(tmp_path):
             start.call(os.path.abspath("ended"))
     """)
     until((tmp_path / "ended").exists)
+
+
+def test_the_lines_of_overlapping_calls_stay_whole():
+    text = """
+        import covey
+        app = covey.App("lines")
+
+        @app.function(max_replicas=2)
+        def say(number):
+            print(*[number] * 50)
+
+        with app.run():
+            say.map(range(100))
+    """
+    assert sorted(script(text).stdout.splitlines()) == sorted(" ".join([str(number)] * 50) for number in range(100))

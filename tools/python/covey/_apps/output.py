@@ -4,6 +4,7 @@ import codecs
 import contextlib
 import faulthandler
 import fcntl
+import io
 import json
 import os
 import select
@@ -32,6 +33,9 @@ class Output:
             self._pipes[reader] = number, log, codecs.getincrementaldecoder("utf-8")("replace")
             os.dup2(writer, number)
             os.close(writer)
+        for stream in (sys.stdout, sys.stderr):
+            if isinstance(stream, io.TextIOWrapper):  # otherwise another call's output could come between the words of a print
+                stream.reconfigure(line_buffering=True, write_through=False)
         faulthandler.enable(log, all_threads=False)
         threading.Thread(target=self._keep_reading, daemon=True).start()
 
