@@ -121,6 +121,29 @@ def test_the_limits_of_a_queue():
     assert asyncio.run(items.get_async()) == 6
 
 
+def test_a_queue_passes_many_items_at_once():
+    items = covey.Queue(3)
+    producer = covey.remote(lambda: items.put_many(range(20))).remote()
+    taken: list[int] = []
+    while len(taken) < 20:
+        some = items.get_many(2)
+        assert 1 <= len(some) <= 2
+        taken += some
+    assert taken == list(range(20)) and producer.result() is None
+    with pytest.raises(queue.Empty):
+        items.get_many(2, block=False)
+    with pytest.raises(ValueError, match="count"):
+        items.get_many(0)
+    asyncio.run(items.put_many_async([covey.put(5), None, [7]]))
+    reference, *others = asyncio.run(items.get_many_async(99))
+    assert (reference.get(), others) == (5, [None, [7]])
+
+    items.put_many("abc")
+    assert items._actor.get.remote(2, None, b"token").result() == ["a", "b"]
+    items._actor.settle.remote(b"token", True).result()  # as for a coroutine that was cancelled too late
+    assert items.get_many(3) == ["a", "b", "c"]
+
+
 def test_a_coroutine_that_gives_up_takes_no_item():
     async def consume():
         taken: list[int] = []

@@ -3,6 +3,7 @@
 import collections
 import os
 import queue
+from collections.abc import Iterable
 from typing import Any, Generic, TypeVar
 
 from . import _proxy, _session
@@ -21,25 +22,29 @@ class _Items:
         self._max_size = max_size
         self._items: collections.deque[Any] = collections.deque()
         self._lines: tuple[dict[Any, Any], dict[Any, Any]] = {}, {}  # the futures of those who wait to get and to put, by token
-        self._unsettled: dict[Any, Any] = {}  # items, by token
+        self._unsettled: dict[Any, Any] = {}  # lists of items, by token
 
     async def put(self, item: Any, timeout: float | None, token: bytes | None = None) -> None:
         await self._wait(_PUT, timeout, token)
         self._items.append(item)
         self._wake()
 
-    async def get(self, timeout: float | None, token: bytes | None = None) -> Any:
+    async def put_many(self, items: list[Any], token: bytes | None = None) -> None:
+        for item in items:
+            await self.put(item, None, token)
+
+    async def get(self, count: int, timeout: float | None, token: bytes | None = None) -> list[Any]:
         await self._wait(_GET, timeout, token)
-        item = self._items.popleft()
+        items = [self._items.popleft() for _ in range(min(count, len(self._items)))]
         if token is not None:
-            self._unsettled[token] = item
+            self._unsettled[token] = items
         self._wake()
-        return item
+        return [item for [item] in items]
 
     async def settle(self, token: bytes, is_withdrawn: bool) -> None:
-        item = self._unsettled.pop(token, None)
-        if is_withdrawn and item is not None:
-            self._items.appendleft(item)
+        items = self._unsettled.pop(token, ())
+        if is_withdrawn:
+            self._items.extendleft(reversed(items))
         for line in self._lines:
             if (woken := line.pop(token, None)) is not None and not woken.done():
                 woken.set_result(None)
@@ -83,6 +88,12 @@ def _limit(block: bool, timeout: float | None) -> float | None:
     return timeout if block else 0
 
 
+def _count(count: int) -> int:
+    if not isinstance(count, int) or count < 1:
+        raise ValueError(f"count must be an integer from 1, not {count!r}")
+    return count
+
+
 def _bound(future: Future[Any]) -> Future[Any]:
     """A task or method that is stopped must not stay in line."""
     if _session.is_interpreter():
@@ -115,7 +126,7 @@ class Queue(Generic[T]):
 
     def get(self, block: bool = True, timeout: float | None = None) -> T:
         """Removes the oldest item. It raises `queue.Empty` if there is none at once without `block`, or within `timeout` seconds."""
-        return _bound(self._actor.get.remote(_limit(block, timeout))).result()[0]  # type: ignore[no-any-return]
+        return self.get_many(1, block, timeout)[0]
 
     async def put_async(self, item: T, timeout: float | None = None) -> None:
         """As `put`, for coroutines. One that is cancelled may have added the item."""
@@ -123,7 +134,23 @@ class Queue(Generic[T]):
 
     async def get_async(self, timeout: float | None = None) -> T:
         """As `get`, for coroutines. One that is cancelled, as by `asyncio.wait_for`, takes no item."""
-        return (await self._call(self._actor.get, _limit(True, timeout)))[0]  # type: ignore[no-any-return]
+        return (await self.get_many_async(1, timeout))[0]
+
+    def put_many(self, items: Iterable[T]) -> None:
+        """Adds items in their order, with one call to the actor. It waits until all have found room."""
+        _bound(self._actor.put_many.remote([[each] for each in items])).result()
+
+    def get_many(self, count: int, block: bool = True, timeout: float | None = None) -> list[T]:
+        """Waits for one item as `get` does, and removes up to `count` of those that are there."""
+        return _bound(self._actor.get.remote(_count(count), _limit(block, timeout))).result()  # type: ignore[no-any-return]
+
+    async def put_many_async(self, items: Iterable[T]) -> None:
+        """As `put_many`, for coroutines. One that is cancelled may have added some of the items."""
+        await self._call(self._actor.put_many, [[each] for each in items])
+
+    async def get_many_async(self, count: int, timeout: float | None = None) -> list[T]:
+        """As `get_many`, for coroutines. One that is cancelled takes no items."""
+        return await self._call(self._actor.get, _count(count), _limit(True, timeout))  # type: ignore[no-any-return]
 
     async def _call(self, method: Any, *args: Any) -> Any:
         token, is_withdrawn = os.urandom(16), True
