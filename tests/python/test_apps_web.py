@@ -1,12 +1,13 @@
 """The types, errors and streams of web endpoints. test_apps_images.py has those that need other packages."""
 
 import re
+import socket
 import typing
 
 import pytest
 from app_support import cluster, home  # noqa: F401
 from covey._apps.conversion import Parameters, convert, from_query
-from support import PYTHON_FOR_CPP, script
+from support import PYTHON_FOR_CPP, script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -86,3 +87,39 @@ def test_an_annotated_list_is_a_list_in_a_batch_and_in_a_union():
 def test_flags_can_be_combined_or_absent():
     assert from_query(["10"], re.RegexFlag, "flags") is re.IGNORECASE | re.MULTILINE
     assert convert(0, re.RegexFlag, "flags") is re.RegexFlag(0)
+
+
+def test_a_function_starts_a_server_of_its_own():
+    text = """
+        import http.server, os, socket, subprocess, sys, urllib.request
+        import covey, pytest
+        app, twin = covey.App("own"), covey.App("twin")
+        port = int(open("port").read()) if __name__ == "__main__" else 1
+
+        @app.function(listen=0, server=True, max_replicas=2, files=["page"])
+        def blocking():
+            http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), http.server.SimpleHTTPRequestHandler).serve_forever()
+
+        @app.function(listen=0, server=port, files=["page"])
+        def fixed():
+            subprocess.Popen([sys.executable, "-m", "http.server", "--bind", "127.0.0.1", os.environ["PORT"]])
+
+        @twin.function(listen=0, server=port)
+        def late():
+            pass
+
+        with app.run():
+            for url in (blocking.url, fixed.url, f"http://127.0.0.1:{port}/"):
+                assert urllib.request.urlopen(url + "page").read() == open("page", "rb").read()
+            with pytest.raises(covey.DeploymentError, match=f"cannot use port {port}"), twin.run():
+                pass
+        for options, cause in (({"server": True}, "needs listen"), ({"server": 80, "listen": 0, "max_replicas": 2}, "cannot share a port")):
+            with pytest.raises(ValueError, match=cause):
+                app.function(**options)
+        with pytest.raises(TypeError, match="either starts a server"):
+            app.function(name="both", listen=0, server=True, asgi=True)(late.__wrapped__)
+    """
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        write("port", str(free.getsockname()[1]))
+    write("page", "".join(map(str, range(100_000))))
+    assert "other machines" not in script(text, no_proxy="127.0.0.1").stderr

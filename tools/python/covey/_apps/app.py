@@ -95,7 +95,7 @@ class Definition:
         elif not self.methods:
             raise TypeError("it has no method with @covey.method or @covey.batched")
         elif self.serving.asgi or self.serving.schedule is not None:
-            raise TypeError("asgi and schedule are options of functions, not of classes")
+            raise TypeError("asgi, server and schedule are options of functions, not of classes")
         if not os.path.isfile(getattr(sys.modules.get(self.value.__module__), "__file__", None) or ""):
             raise TypeError("replicas import it, so it must be defined in a file; a notebook can import that file")
         if "." in self.value.__qualname__ or self.value.__name__ == "<lambda>":
@@ -104,7 +104,9 @@ class Definition:
         if has_no_caller and (lack := needs_arguments(self.value)):
             raise TypeError(f"its replicas or its schedule call it without arguments, but it is {lack}")
         if self.serving.asgi and (self.policy.timeout or self.policy.retry_on):
-            raise TypeError("timeout and retry_on do not apply to the requests of an ASGI or WSGI app")
+            raise TypeError("timeout and retry_on do not apply to the requests of an ASGI or WSGI app, or of a server")
+        if self.serving.server and (self._given["asgi"] or self._given["wsgi"]):
+            raise TypeError("it either starts a server, or returns an app for asgi or wsgi")
         if len(self.app.name + self.name) > _MAX_NAMES:
             raise ValueError(f"its name and its app's have more than {_MAX_NAMES} characters together")
 
@@ -223,6 +225,7 @@ class App:
         retry_on: type[BaseException] | tuple[type[BaseException], ...] = (),
         retry_delay: float = 1,
         max_instances: int = 4,
+        server: bool | int = False,
     ) -> _Decorator: ...
     def function(self, value: Any = None, /, **options: Any) -> Any:
         """Adds a function or class at the top level of a file to the app. `cls` is the same decorator.
@@ -260,6 +263,7 @@ class App:
             retry_on: The exceptions after which a call is repeated.
             retry_delay: The seconds before the first such repetition. They double each time, up to 60.
             max_instances: The instances of a class that a replica keeps. It closes the least recently used one first.
+            server: The function starts an HTTP server of its own, at the port in its variable PORT, or at the port given here.
 
         Raises:
             TypeError, ValueError: An option or the function does not fit. The message begins with the file and line.
@@ -340,7 +344,7 @@ _DEFAULTS: dict[str, Any] = {
     **dict.fromkeys(("listen", "token_secret", "schedule", "zone", "gpu_model", "timeout")),
     **dict.fromkeys(("cpus", "gpus", "memory_mib", "min_replicas", "retries"), 0),
     **dict.fromkeys(("secrets", "files", "retry_on"), ()),
-    **dict.fromkeys(("allow_unauthenticated", "asgi", "wsgi"), False),
+    **dict.fromkeys(("allow_unauthenticated", "asgi", "wsgi", "server"), False),
     "concurrency": 1,
     "idle_timeout": 60,
     "start_timeout": 600,

@@ -33,7 +33,7 @@ from .stored_calls import report_unfetched
 if TYPE_CHECKING:
     from .app import Definition
 
-_SERVING_FACTS = ("min_replicas", "max_replicas", "concurrency", "max_instances", "listen", "start_timeout")
+_SERVING_FACTS = ("min_replicas", "max_replicas", "concurrency", "max_instances", "listen", "server", "start_timeout")
 _DRAIN_S = 3600
 _MAX_SPAWN_DEPTH = 100
 

@@ -147,6 +147,7 @@ class Serving:
     wsgi: bool
     schedule: str | None
     zone: str | None
+    server: bool | int
 
     def __post_init__(self) -> None:
         minimum = max(check_count("min_replicas", self.min_replicas, 0, 256), 1)
@@ -157,9 +158,11 @@ class Serving:
         self.period = 0
         if isinstance(schedule, int | float | datetime.timedelta) and not isinstance(schedule, bool):
             self.schedule, self.period = cron_for(schedule)
-        if self.wsgi and self.listen is None:
-            raise ValueError("wsgi needs listen, where 0 is any free port")
-        self.asgi = self.asgi or self.wsgi  # uvicorn serves both
+        if not isinstance(self.server, bool) and check_count("server", self.server, 1, 65535) and self.replicas > 1:
+            raise ValueError('replicas cannot share a port; let the server listen at os.environ["PORT"], and write server=True')
+        if (self.wsgi or self.server) and self.listen is None:
+            raise ValueError(f"{'wsgi' if self.wsgi else 'server'} needs listen, where 0 is any free port")
+        self.asgi = self.asgi or self.wsgi or bool(self.server)  # all get plain requests instead of calls
         self.idle_timeout = check_seconds("idle_timeout", self.idle_timeout)
         self.start_timeout = check_seconds("start_timeout", self.start_timeout, 3600)
         if isinstance(self.listen, bool) or not isinstance(self.listen, int | str | None):
@@ -172,4 +175,4 @@ class Serving:
         if self.schedule is None and self.zone is not None:
             raise ValueError("zone needs schedule")
         if self.schedule is not None and self.asgi:
-            raise ValueError("an ASGI app cannot have a schedule")
+            raise ValueError("an ASGI app or a server cannot have a schedule")

@@ -14,7 +14,7 @@ from typing import Any
 
 from .. import _devices
 from .._running import result_of
-from . import host, scheduled
+from . import host, own_server, scheduled
 from .app import Definition, replica_definitions
 from .app_state import replica_prefixes, warn_of_sharing
 from .calls import Calls
@@ -142,7 +142,9 @@ def main() -> None:
         _report_doubts(definition, start)
         if output is None and definition.serving.schedule is not None:
             output = Output()
-        if definition.serving.asgi:
+        if server := definition.serving.server:
+            own_server.serve(definition.value, None if server is True else server, f"{start['place']}: {name}")
+        elif definition.serving.asgi:
             _serve_asgi(definition)
         else:
             _serve(definition, start["name"], output, mode == "run")
