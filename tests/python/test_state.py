@@ -256,6 +256,47 @@ def test_a_mapped_file_stays_mapped_or_is_read_only():
     assert "read-only copy of the mapped file" in done.stderr and "in place" not in done.stderr
 
 
+@pytest.mark.parametrize("width", [2, 100_000])
+def test_a_subclass_of_a_mapped_array_is_mapped_or_read_only(width):
+    done = script(f"""
+        import covey, numpy
+        covey.init(1)
+
+        class Mapped(numpy.memmap): pass
+        class Plain(numpy.ndarray): pass
+        class Labelled(numpy.ndarray):
+            def __reduce__(self):
+                return *super().__reduce__()[:2], (super().__reduce__()[2], self.label)
+            def __setstate__(self, state):
+                super().__setstate__(state[0])
+                self.label = state[1]
+
+        @covey.remote
+        def fill(array, value):
+            array[...] = value
+            return type(array)
+
+        output = numpy.memmap("output", "f8", "w+", shape=(2, {width}))
+        fill_global = covey.remote(lambda value: view.fill(value))
+        views = [output.view(each) for each in (Mapped, Plain, numpy.recarray, numpy.matrix)] + [Mapped("output", "f8", "r+")]
+        for value, view in enumerate(views, 1):
+            assert fill.remote(view, value).result() is type(view) and (output == value).all()
+            fill_global.remote(-value).result()
+            assert (output == -value).all()
+            assert "read-only" in str(fill.remote(covey.put(view), 0).exception())
+            assert fill.remote(view.copy(), 0).result() is type(view) and (output == -value).all()
+        records = output.view([("x", "f8")]).view(numpy.recarray)
+        covey.remote(lambda array: array.x.fill(9)).remote(records).result()
+        assert (output == 9).all()
+
+        masked, named = numpy.ma.masked_array(output[:, 0], [True, False]), output.view(Labelled)
+        named.label = "name"
+        assert covey.remote(lambda a, b: (a.tolist(), b.label)).remote(masked, named).result() == ([None, 9], "name")
+        assert all("read-only" in str(fill.remote(each, 0).exception()) for each in (masked, named))
+    """)
+    assert "read-only copy of the mapped file" in done.stderr
+
+
 def test_the_script_clears_the_cache_of_a_module():
     write("library.py", "import functools, os\n@functools.cache\ndef load(): return os.urandom(8)\ndef work(_): return load()")
     script("""

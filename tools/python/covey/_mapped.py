@@ -1,6 +1,7 @@
 """Sends a NumPy array in a mapped file as its place in that file. A receiver that cannot reach the file gets a read-only copy."""
 
 import contextlib
+import copyreg
 import functools
 import mmap
 import os
@@ -11,6 +12,7 @@ from typing import Any, NamedTuple
 from ._exceptions import Error
 
 _MAX_SPARE_BYTES = 1 << 20  # up to this size, a copy goes along even to this host, in case the file is deleted meanwhile
+_COPYING_PROTOCOL = 4  # with 5, an array could lend its memory to the pickle
 
 are_workers_local = False
 last_copied = ""  # the path of a writable file of which this process has only a copy
@@ -53,10 +55,25 @@ def _file_at(address: int) -> _File | None:
     return None
 
 
+def is_array(kind: type) -> bool:
+    """Returns True for NumPy's array and its subclasses, without importing NumPy."""
+    return issubclass(kind, getattr(sys.modules.get("numpy"), "ndarray", ()))
+
+
+def _has_own_pickle(kind: type) -> bool:
+    """Such a class may have more than its elements, as a masked array has, so it cannot be made from the file alone."""
+    plain = sys.modules["numpy"].ndarray
+    names = "__reduce__", "__reduce_ex__", "__setstate__"
+    return kind is not plain and (kind in copyreg.dispatch_table or any(getattr(kind, each) is not getattr(plain, each) for each in names))
+
+
 def file_of(array: Any) -> _File | None:
-    """Returns None unless it is an array whose elements are those of a file. A private mapping is not."""
-    if type(array).__name__ not in ("ndarray", "memmap") or not type(array).__module__.startswith("numpy"):
-        return None
+    """Returns None unless it is an array that is sent as its place in a file."""
+    return _file_behind(array) if is_array(type(array)) and not _has_own_pickle(type(array)) else None
+
+
+def _file_behind(array: Any) -> _File | None:
+    """Returns None unless the array's elements are those of a file. Those of a private mapping are not."""
     owner = array.base
     while owner is not None and not isinstance(owner, mmap.mmap):
         owner = owner.obj if isinstance(owner, memoryview) else getattr(owner, "base", None)
@@ -67,20 +84,43 @@ def file_of(array: Any) -> _File | None:
     return _files[owner]
 
 
+class _Reduced:
+    """Is pickled as the value whose reduction it has."""
+
+    def __init__(self, reduced: Any) -> None:
+        self._reduced = reduced
+
+    def __reduce__(self) -> Any:
+        return self._reduced
+
+
 def reduce(array: Any, is_for_call: bool) -> Any:
     """Returns None for an array that is sent as any other.
 
     A result or object keeps its value when the file changes, so it is a copy. That is read-only if a write was meant for the file.
     """
-    is_memmap = type(array).__name__ == "memmap"
-    file = file_of(array) if is_for_call or (is_memmap and array.flags.writeable) else None
+    kind = type(array)
+    file = _file_behind(array) if is_for_call or (array.flags.writeable and _is_from_memmap(array)) else None
     if file is None:
         return None
+    if _has_own_pickle(kind):
+        own = copyreg.dispatch_table[kind](array) if kind in copyreg.dispatch_table else array.__reduce_ex__(_COPYING_PROTOCOL)
+        return _read_only, (_Reduced(own), file.path, array.flags.writeable)
     is_reachable = is_for_call and are_workers_local and file.identity is not None and file.identity == _identity(file.path)
     copy = None if is_reachable and array.nbytes > _MAX_SPARE_BYTES else sys.modules["numpy"].array(array)
     layout = {"shape": array.shape, "dtype": array.dtype, "offset": array.ctypes.data - file.origin, "strides": array.strides}
     end = layout["offset"] + array.itemsize + sum((count - 1) * max(step, 0) for count, step in zip(array.shape, array.strides))
-    return _load, (file.path, file.identity if is_for_call else None, end, layout, array.flags.writeable, is_memmap, copy)
+    return _load, (file.path, file.identity if is_for_call else None, end, layout, array.flags.writeable, kind, copy)
+
+
+def _is_from_memmap(array: Any) -> bool:
+    """Returns True for a `memmap`, and for a view of one as another subclass. `numpy.asarray` asks for plain values."""
+    numpy = sys.modules["numpy"]
+    if type(array) is numpy.ndarray:
+        return False
+    while isinstance(array, numpy.ndarray) and not isinstance(array, numpy.memmap):
+        array = array.base
+    return isinstance(array, numpy.memmap)
 
 
 def _map(path: str, identity: tuple[str, int, int] | None, size: int, is_writable: bool) -> mmap.mmap | None:
@@ -97,18 +137,24 @@ def _map(path: str, identity: tuple[str, int, int] | None, size: int, is_writabl
     return None
 
 
-def _load(path: str, identity: Any, end: int, layout: dict[str, Any], is_writable: bool, is_memmap: bool, copy: Any) -> Any:
+def _read_only(copy: Any, path: str, was_writable: bool) -> Any:
     global last_copied
+    if is_array(type(copy)):
+        last_copied = path if was_writable else last_copied
+        copy.flags.writeable = False
+    return copy
+
+
+def _load(path: str, identity: Any, end: int, layout: dict[str, Any], is_writable: bool, kind: Any, copy: Any) -> Any:
     import numpy
 
     mapping = _map(path, identity, end, is_writable)
     if mapping is None:
         if copy is None:
             raise Error(f"cannot map {path}: it was deleted or replaced after the call was made; keep it until the call has ended")
-        last_copied = path if is_writable else last_copied
-        copy.flags.writeable = False
-        return copy.view(numpy.memmap) if is_memmap else copy
-    array: Any = numpy.ndarray.__new__(numpy.memmap if is_memmap else numpy.ndarray, buffer=mapping, **layout)
-    if is_memmap:
+        _read_only(copy, path, is_writable)
+        return copy if kind is numpy.ndarray else numpy.ndarray.view(copy, kind)
+    array: Any = numpy.ndarray.__new__(kind, buffer=mapping, **layout)
+    if isinstance(array, numpy.memmap):
         array._mmap, array.filename, array.offset, array.mode = mapping, path, layout["offset"], "r+" if is_writable else "r"
     return array
