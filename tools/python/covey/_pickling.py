@@ -130,7 +130,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 state = {name: each for name, each in state[0].items() if name not in members}, state[1]
                 setter, state = _reducers.with_members(value, setter, state)
             return self.reduce_class(value, _classes.identify(value, arguments), (_classes.make, (maker, arguments)), setter, state)
-        if kind.__name__ in ("ndarray", "memmap") and (mapped := _mapped.reduce(value, _is_writing_call())) is not None:
+        if _mapped.is_array(kind) and (mapped := _mapped.reduce(value, _is_writing_call())) is not None:
             return mapped
         if kind.__name__ == "ndarray" and self.may_share_arrays and _state.reduce_array is not None:
             return _state.reduce_array(value)
