@@ -6,7 +6,7 @@ import time
 import covey.joblib  # noqa: F401
 import joblib
 from lazy_pytest import pytest
-from support import first_time, is_running, until
+from support import first_time, is_running, script, until
 
 
 def test_joblib_streams_results_and_reports_errors(two_workers):
@@ -34,6 +34,51 @@ def test_the_initializer_runs(two_workers):
     parallel = joblib.Parallel(2, backend="covey", initializer=set_variable, initargs=("yes",))
     assert parallel(joblib.delayed(os.getenv)("READY") for _ in range(4)) == ["yes"] * 4
     assert joblib.Parallel(2, backend="covey")(joblib.delayed(os.getenv)("READY") for _ in range(4)) == [None] * 4
+
+
+def test_code_without_n_jobs_keeps_its_result_or_is_warned():
+    done = script("""
+        import covey.joblib, joblib, os, sys
+        from joblib import Parallel, delayed
+        covey.init(2)
+
+        def fill(**options):
+            out = [0] * 4
+            Parallel(**options)(delayed(out.__setitem__)(i, 1) for i in range(4))
+            return out
+
+        with joblib.parallel_config(backend="covey"):
+            assert os.getpid() not in Parallel(-1, prefer="threads")(delayed(os.getpid)() for _ in range(4))
+            assert Parallel(2, prefer="threads")(delayed(sum)([1, 2]) for _ in range(4)) == [3] * 4
+            assert fill(n_jobs=2, require="sharedmem") == [1] * 4 and joblib.effective_n_jobs(-1) == 2
+            print("no warning so far", file=sys.stderr, flush=True)
+            for _ in range(2):
+                assert fill(prefer="threads") == [1] * 4
+                assert joblib.effective_n_jobs(None) == 1
+                assert os.getpid() not in Parallel()(delayed(os.getpid)() for _ in range(4))
+            assert fill(n_jobs=2, prefer="threads") == [0] * 4
+    """)
+    assert done.stderr.startswith("no warning so far")
+    assert [done.stderr.count(each) for each in ("runs in the script", "runs as one job", "runs on the workers")] == [1, 1, 1]
+    assert "has changed an array or container on a worker" in done.stderr
+
+
+def test_writes_to_a_mapped_file_arrive():
+    done = script("""
+        import covey.joblib, joblib, numpy
+        covey.init(2)
+
+        def fill(array, row):
+            array[row] = row + 1
+
+        for width in (3, 50_000):
+            output = numpy.memmap(f"output-{width}", "f8", "w+", shape=(6, width))
+            with joblib.parallel_config(backend="covey", n_jobs=2):
+                joblib.Parallel()(joblib.delayed(fill)(output, row) for row in range(3))
+                joblib.Parallel(prefer="threads")(joblib.delayed(fill)(output, row) for row in range(3, 6))
+            assert (numpy.fromfile(f"output-{width}").reshape(6, width).T == range(1, 7)).all()
+    """)
+    assert done.stderr == ""
 
 
 def set_variable(value):

@@ -1,14 +1,22 @@
 """Importing this module registers the joblib backend "covey": `with joblib.parallel_config(backend="covey"): ...`."""
 
 import concurrent.futures
-from collections.abc import Callable
+import contextlib
+import functools
+import zlib
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import joblib
 from joblib.parallel import AutoBatchingMixin, ParallelBackendBase
 
-from . import _session
+from . import _channel, _mapped, _session
 from ._executor import Executor
+
+_UNSET = -(1 << 30)  # joblib passes a backend's default for n_jobs as if the program had given it
+_REMEDY = "say n_jobs=-1 to use all workers, or n_jobs=1, here or in parallel_config"
+
+_warn_once = functools.cache(_channel.warn)
 
 
 def _run(batch: Callable[[], Any]) -> Any:
@@ -16,25 +24,81 @@ def _run(batch: Callable[[], Any]) -> Any:
     return batch()
 
 
+def _containers_of(batch: Any) -> Iterator[Any]:
+    """Yields the lists, sets, dictionaries and arrays that the calls get directly, but not arrays whose writes reach a file."""
+    for function, args, kwargs in batch.items:
+        function = getattr(function, "function", function)  # scikit-learn wraps it
+        if isinstance(function, functools.partial):
+            function, args, kwargs = function.func, (*function.args, *args), function.keywords | kwargs
+        values = [getattr(function, "__self__", None), *args, *kwargs.values()]
+        for cell in getattr(function, "__closure__", None) or ():
+            with contextlib.suppress(ValueError):  # it is empty
+                values.append(cell.cell_contents)
+        for each in values:
+            is_copied_array = _mapped.is_array(type(each)) and each.flags.writeable and _mapped.file_of(each) is None
+            if is_copied_array or isinstance(each, (list, set, dict, bytearray)):
+                yield each
+
+
+def _contents_of(container: Any) -> Any:
+    if isinstance(container, bytearray):
+        return zlib.crc32(container)
+    if _mapped.is_array(type(container)):
+        return zlib.crc32(container.tobytes("A"))
+    return len(container), hash(tuple(map(id, container.values() if isinstance(container, dict) else container)))
+
+
+def _run_in_place_of_threads(batch: Any) -> Any:
+    """Warns if the calls change what threads would have shared with the script."""
+    containers = list({id(each): each for each in _containers_of(batch)}.values())
+    before = list(map(_contents_of, containers))
+    results = batch()
+    if before != list(map(_contents_of, containers)):
+        _channel.warn(
+            'a joblib loop with prefer="threads" has changed an array or container on a worker, and the script does not see that; '
+            'return the values, or say require="sharedmem"'
+        )
+    return results
+
+
 class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
     """Runs joblib's batches on covey's workers, which stay for later use. `n_jobs` limits how many run at a time.
 
     It takes `initializer` and `initargs`. An error or Ctrl-C stops the running batches.
+
+    Code that gives no `n_jobs` gets a warning. It runs in the script if it prefers threads or divides its work by the number of jobs,
+    and otherwise on all workers.
     """
 
-    default_n_jobs = -1
+    default_n_jobs = _UNSET
     supports_retrieve_callback = True
     _workers: Executor | None = None
+    _prefers_threads = False
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
-        if n_jobs is not None and n_jobs > 0:
+        if n_jobs is None:
+            _warn_once(f"code that gives joblib no n_jobs runs as one job, because its result may depend on their number; {_REMEDY}")
+            return 1
+        if n_jobs > 0:
             return n_jobs
-        return max(_session.slots_of(_session.kept()) + 1 + (n_jobs or -1), 2)  # with 1, joblib would run everything here
+        spared = 0 if n_jobs == _UNSET else -1 - n_jobs
+        return max(_session.slots_of(_session.kept()) - spared, 2)  # with 1, joblib would run everything here
+
+    def _choose_n_jobs(self) -> int:
+        """For a loop without `n_jobs`, which joblib alone would run in the script."""
+        if self._prefers_threads:
+            _warn_once(f"a joblib loop that prefers threads and gives no n_jobs runs in the script, whose objects it may change; {_REMEDY}")
+            return 1
+        _warn_once(f"a joblib loop without n_jobs runs on the workers, so its calls change only copies of the script's objects; {_REMEDY}")
+        return -1
 
     def configure(self, n_jobs: int | None = 1, parallel: Any = None, **options: Any) -> int:
         self.parallel = parallel
+        self._prefers_threads = options.get("prefer") == "threads"
+        if n_jobs == _UNSET:
+            n_jobs = parallel.n_jobs = self._choose_n_jobs()
         count = self.effective_n_jobs(n_jobs)
         options = getattr(self, "backend_kwargs", {}) | options
         self._options = {name: options[name] for name in ("initializer", "initargs") if options.get(name) is not None}
@@ -49,7 +113,7 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         return self._workers
 
     def submit(self, func: Callable[[], Any], callback: Callable[[Any], None] | None = None) -> concurrent.futures.Future[Any]:
-        future = (self._workers or self._start()).submit(_run, func)
+        future = (self._workers or self._start()).submit(_run_in_place_of_threads if self._prefers_threads else _run, func)
         if callback is not None:
             future.add_done_callback(callback)
         return future
