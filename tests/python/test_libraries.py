@@ -10,6 +10,7 @@ import covey.dask
 import covey.joblib
 import dask.array
 import dask.bag
+import dask.callbacks
 import dask.dataframe
 import joblib
 import numpy as np
@@ -70,27 +71,45 @@ def test_a_failure_stops_the_rest_of_a_graph_of_dask(two_workers):
     until(lambda: not is_running(os.listdir()[0].split()[1]))
 
 
+@pytest.fixture(params=["get", "executor", "pool"])
+def scheduler(request, two_workers):
+    with covey.Executor(2) as executor:
+        ways = {"get": {"scheduler": covey.dask.get}, "executor": {"scheduler": executor}, "pool": {"pool": executor}}
+        with dask.config.set(ways[request.param]):
+            yield request.param
+
+
 @pytest.mark.parametrize("lock", [True, False])
 @pytest.mark.parametrize("size", [4, 400_000])
-def test_dask_stores_chunks_of_the_workers_in_an_array_of_the_script(two_workers, lock, size):
+def test_dask_stores_chunks_of_the_workers_in_an_array_of_the_script(scheduler, lock, size):
     target = np.zeros(size)
     pids = dask.array.zeros(size, chunks=size // 4).map_blocks(lambda block: block + os.getpid(), dtype=float)
-    pids.store(target, lock=lock, scheduler=covey.dask.get)
-    assert target.all() and os.getpid() not in target
+    pids.store(target, lock=lock)
+    assert target.all() and (scheduler == "pool" or os.getpid() not in target)
+    target[:] = 0
+    assert (dask.array.ones(size, chunks=size // 4).store(target, lock=lock, return_stored=True) + 1).sum().compute() == 2 * size
+    assert target.sum() == size
 
 
-def test_xarray_writes_netcdf_and_zarr(two_workers):
+def test_an_executor_keeps_the_callbacks_of_dask(two_workers):
+    seen: list[object] = []
+    with covey.Executor(2) as executor, dask.callbacks.Callback(posttask=lambda key, *_: seen.append(key)):
+        assert dask.delayed(os.getpid)(dask_key_name="pid").compute(scheduler=executor) != os.getpid()
+    assert seen == ["pid"]
+
+
+def test_xarray_writes_netcdf_and_zarr(scheduler):
     import xarray
     import zarr
 
     plain = xarray.Dataset({"heat": (("x", "y"), np.arange(48.0).reshape(8, 6)), "rain": ("x", np.arange(8))})
     plain.to_netcdf("input.nc")
     memory = zarr.storage.MemoryStore()
-    with dask.config.set(scheduler=covey.dask.get), xarray.open_dataset("input.nc", chunks={"x": 4}) as source:
+    with xarray.open_dataset("input.nc", chunks={"x": 4}) as source:
         changed = source - source.mean("x")
         changed.to_netcdf("now.nc")
         changed.to_netcdf("scipy.nc", engine="scipy")
-        changed.to_netcdf("later.nc", compute=False).compute()
+        changed.to_netcdf("later.nc", compute=False).compute(scheduler=covey.dask.get if scheduler == "pool" else None)
         changed.to_zarr("now.zarr", consolidated=False)
         changed.to_zarr("later.zarr", consolidated=False, compute=False).compute()
         changed.to_zarr(memory, consolidated=False)
@@ -102,6 +121,18 @@ def test_xarray_writes_netcdf_and_zarr(two_workers):
 def test_a_shuffle_on_disk_is_refused_on_several_hosts():
     text = "import covey.dask, dask.bag; dask.bag.range(9, 3).groupby(str, shuffle='disk').compute(scheduler=covey.dask.get)"
     assert "would lose the rows" in script(text, *RUN, "-n", "3", "--threads", "1", code=1).stderr
+    text = text.replace("scheduler=covey.dask.get", "scheduler=covey.Executor()")
+    assert "loses rows unless" in script(text, *RUN, "-n", "3", "--threads", "1").stderr
+
+
+def test_a_seeded_estimator_without_n_jobs_gives_its_serial_result(two_workers):
+    from sklearn.decomposition import LatentDirichletAllocation
+
+    counts = np.random.RandomState(0).poisson(2, (40, 6))
+    model = LatentDirichletAllocation(3, random_state=0, max_iter=3)
+    serial = model.fit(counts).components_
+    with joblib.parallel_config(backend="covey"):
+        assert (model.fit(counts).components_ == serial).all()
 
 
 def test_a_grid_search_gives_the_serial_result_while_a_worker_is_killed(tmp_path, two_workers):

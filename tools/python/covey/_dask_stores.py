@@ -23,14 +23,14 @@ def _is_store(node: Any) -> bool:
     return getattr(function, "__module__", "") == "dask.array.core" and getattr(function, "__name__", "").endswith("store_chunk")
 
 
-def _has_store(node: Any) -> bool:
-    return _is_store(node) or any(map(_has_store, _inner_nodes(node).values()))
+def has_store(node: Any) -> bool:
+    return _is_store(node) or any(map(has_store, _inner_nodes(node).values()))
 
 
 def _unfused(key: Hashable, node: Any) -> Iterator[tuple[Hashable, Any]]:
     """Separates a store from the computation of its chunk."""
     inner = _inner_nodes(node)
-    if not inner or not _has_store(node):
+    if not inner or not has_store(node):
         yield key, node
         return
     _, output, parameters, *arguments = node.args
@@ -65,7 +65,7 @@ def _can_workers_write(store: Any, graph: Graph) -> bool:
 
 def split(graph: Graph) -> tuple[Graph, list[Hashable]]:
     """Returns an equal graph, and the keys in it of the stores that workers cannot do and of all that depends on them, inputs first."""
-    if not any(map(_has_store, graph.values())):
+    if not any(map(has_store, graph.values())):
         return graph, []
     unfused = dict(pair for key, node in graph.items() for pair in _unfused(key, node))
     own: dict[Hashable, None] = {}

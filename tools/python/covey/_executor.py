@@ -4,6 +4,7 @@ import concurrent.futures
 import functools
 import itertools
 import threading
+import types
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
@@ -58,7 +59,7 @@ class Executor(concurrent.futures.Executor):
     running already, it shares them, and runs at most `max_workers` calls at a time.
 
     Args:
-        max_workers: How many calls run at a time. The default is one for each CPU.
+        max_workers: How many calls run at a time. The default is one for each CPU. With 1, they start in the order of submission.
         address, key_file, pip, conda, image, working_dir, env, cpus, gpus, memory_mib, volumes, secrets: As for `covey.init`.
         retries: How often a call is repeated if its process or host is lost. The default is 3.
         initializer: Runs once in each process before its first call. Those processes serve only this executor.
@@ -119,6 +120,11 @@ class Executor(concurrent.futures.Executor):
         """
         if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
+        if type(function) is types.FunctionType and function.__name__ == "batch_execute_tasks" and function.__module__ == "dask.local":
+            from . import _dask_executor
+
+            if _dask_executor.has_own_store(*args):
+                return _dask_executor.run_here(function, *args)  # type: ignore[return-value]
         self._session.require_workers()
         try:
             return Future(_calls.start(self._session, self._options, self._group, function, args, kwargs, self._initializer), self._session)
@@ -145,6 +151,12 @@ class Executor(concurrent.futures.Executor):
             return _stopped_by_interrupt(super().map(function, *iterables, timeout=timeout, **options), stop)
         chunks = super().map(function, _chunks(zip(*iterables), chunksize), timeout=timeout, **options)
         return (result for chunk in _stopped_by_interrupt(chunks, stop) for result in chunk)
+
+    def __call__(self, graph: Any, keys: Any, **options: Any) -> Any:
+        """Computes keys of a Dask graph, for `compute(scheduler=executor)`. Stores are written as with `covey.dask.get`."""
+        from . import _dask_executor
+
+        return _dask_executor.get(self._session, self.submit, self._max_workers, graph, keys, options)
 
     def __reduce__(self) -> tuple[Any, ...]:
         _pickling.links_of_pickle("an executor")

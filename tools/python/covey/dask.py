@@ -12,7 +12,7 @@ from dask._task_spec import GraphNode, convert_legacy_graph
 from dask.core import flatten
 from dask.order import order
 
-from . import _calls, _dask_stores, _session
+from . import _calls, _dask_executor, _dask_stores, _session
 from ._exceptions import Error
 from ._future import Future
 from ._options import FOR_FUNCTIONS, Options
@@ -56,12 +56,6 @@ def _chains(graph: Mapping[Any, Any], wanted: set[Hashable]) -> list[list[Hashab
     return list(chains.values())
 
 
-def _refuse_shuffle_on_disk(graph: Mapping[Any, Any], session: _session.Session) -> None:
-    has_one = any(type(key) is tuple and len(key) == 1 and str(key[0]).startswith(("partd-", "zpartd-")) for key in graph)
-    if has_one and sum(bool(label) and label.split()[1] != "0" for _, _, label in session.native.members()) > 1:
-        raise Error("this graph shuffles on one host's disk, and would lose the rows of the others; use the method 'tasks'", "bad_argument")
-
-
 def _run_here(nodes: dict[Hashable, Any], wanted: set[Hashable], results: dict[Hashable, Future[Any]], values: dict[Hashable, Any]) -> None:
     """Runs the nodes in order, and leaves the wanted ones in `values`. It holds each input only until its last use."""
     readers = collections.Counter(each for node in nodes.values() for each in node.dependencies)
@@ -101,7 +95,8 @@ def get(graph: Any, keys: Any, **options: Any) -> Any:
     fetched = (wanted | inputs_of_own).difference(own, values)
     nodes = _needed(whole, fetched)
     session = _session.kept()
-    _refuse_shuffle_on_disk(nodes, session)
+    if _dask_executor.shuffles_on_several_disks(nodes, session):
+        raise Error("this graph shuffles on one host's disk, and would lose the rows of the others; use the method 'tasks'", "bad_argument")
     given = {name: value for name, value in options.items() if name in FOR_FUNCTIONS and name != "returns"}
     chains = _chains(nodes, fetched)
     readers = collections.Counter(each for chain in chains for each in nodes[chain[0]].dependencies)
