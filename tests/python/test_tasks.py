@@ -12,7 +12,7 @@ import time
 
 import covey
 from lazy_pytest import pytest
-from support import first_time, until, wait_for_file
+from support import first_time, script, until, wait_for_file
 
 pytestmark = pytest.mark.usefixtures("two_workers")
 
@@ -252,6 +252,42 @@ def test_an_executor_limits_its_calls_on_shared_workers(tmp_path):
     with covey.Executor(1) as executor:
         assert list(executor.map(alone, range(20))) == [None] * 20
     assert apply.remote(abs, -1).result() == 1
+
+
+@pytest.mark.parametrize("start", ["", "covey.init(2)"], ids=["own", "shared"])
+def test_one_worker_starts_calls_in_the_order_of_submission(start):
+    script(f"""
+        import covey, random, time
+        {start}
+
+        def note(number, pause):
+            time.sleep(pause)
+            with open("order", "a") as file:
+                print(number, file=file)
+            return 1 // (number % 7)
+
+        draw, futures = random.Random(1), []
+        with covey.Executor(1) as executor:
+            for number in range(300):
+                futures.append(executor.submit(note, number, draw.choice([0] * 20 + [0.002, 0.02])))
+                if draw.random() < 0.2:
+                    draw.choice(futures[-5:]).cancel()
+        kept = [number for number, each in enumerate(futures) if not each.cancelled()]
+        assert all((futures[number].exception() is None) == bool(number % 7) for number in kept)
+        assert list(map(int, open("order"))) == kept
+    """)
+
+
+def test_calls_of_one_worker_can_wait_for_later_ones():
+    script("""
+        import covey
+        with covey.Executor(1) as executor:
+            queue = covey.Queue()
+            waiting = executor.submit(queue.get)
+            dependent = executor.submit(abs, waiting)
+            executor.submit(queue.put, -1)
+            assert dependent.result() == 1
+    """)
 
 
 def test_cluster_resources_are_what_a_task_can_hold():

@@ -271,7 +271,7 @@ def add_executor(workers: int | None, settings: Settings) -> tuple[Session, _nat
     with _lock:
         session = acquire(workers, settings, keep=False)
         is_limited = workers is not None and (session.launcher is None or workers < slots_of(session))
-        session.executors.append(session.native.make_group(workers or 0 if is_limited else 0))
+        session.executors.append(session.native.make_group(workers or 0 if is_limited else 0, is_ordered=workers == 1))
         return session, session.executors[-1]
 
 

@@ -69,6 +69,10 @@ py_call put_parts(const py_session& from, const nb::list& parts, std::size_t siz
     return from.wrap(home->put(std::move(bytes), replicas));
 }
 
+py_group make_group(const py_session& /*self*/, std::size_t max_running, bool is_ordered) {
+    return py_group{owned<group>(std::make_shared<group>(max_running, is_ordered))};
+}
+
 py_call submit_function(const py_session& self, const py_options& options, py_group& owner, const py_code* function, const py_code& modules,
                         const py_code* initializer, nb::handle bytes, nb::handle links) {
     submission what = submission_of(self, action::call, options, &modules, bytes, links);
@@ -203,7 +207,7 @@ void bind_session(nb::module_& m) {
         .def("close", &close_main)
         .def("members", [](const py_session& self) { return self.self->members(); })
         .def("resources", [](const py_session& self) { return self.self->resources(); })
-        .def("make_group", [](const py_session&, std::size_t limit) { return py_group{owned<group>(std::make_shared<group>(limit))}; })
+        .def("make_group", &make_group, "max_running"_a, "is_ordered"_a = false)
         .def("call", &submit_function, "options"_a, "group"_a, "function"_a.none(), "modules"_a, "initializer"_a.none(), "data"_a,
              "links"_a.none())
         .def("call_method", &submit_method, "options"_a, "group"_a, "actor"_a, "is_concurrent"_a, "modules"_a, "data"_a, "links"_a.none(),

@@ -14,6 +14,7 @@
 namespace pycovey {
 
 class actor_pool;
+class call;
 class mailbox;
 
 using extension::flow_output;
@@ -21,13 +22,19 @@ using extension::flow_output;
 /// Counts the unfinished calls of an executor, and limits how many run at a time. Thread-safe.
 class group {
 public:
-    /// 0: no limit.
-    explicit group(std::size_t max_running) {
+    /// 0: no limit. `is_ordered`: see start_order.hpp.
+    group(std::size_t max_running, bool is_ordered) : m_is_ordered(is_ordered) {
         if (max_running != 0) m_permits.emplace(max_running);
     }
 
     /// Null: there is no limit.
     covey::semaphore* permits() noexcept { return m_permits ? &*m_permits : nullptr; }
+    bool is_ordered() const noexcept { return m_is_ordered; }
+    /// Makes a call the last in the order. Returns the one before it, or null if that is gone.
+    std::shared_ptr<call> append(const std::shared_ptr<call>& next) {
+        const std::lock_guard lock(m_mutex);
+        return std::exchange(m_last, next).lock();
+    }
     void add() noexcept {
         ++m_unfinished;
         ++m_without_result;
@@ -47,11 +54,13 @@ public:
     }
 
 private:
+    const bool m_is_ordered;
     std::optional<covey::semaphore> m_permits;
     std::atomic<std::size_t> m_unfinished{0};
     std::atomic<std::size_t> m_without_result{0};
-    std::mutex m_mutex;
+    std::mutex m_mutex;  // guards the rest
     std::condition_variable m_is_idle;
+    std::weak_ptr<call> m_last;
 };
 
 /// How an operation ended.
@@ -120,7 +129,7 @@ public:
     /// Null: it belongs to none.
     group* owner() const noexcept { return m_group.get(); }
 
-    /// Set when a call of an actor has its place in the caller's order.
+    /// Set when a call of an actor has its place in the caller's order, or a call of an ordered group has started.
     covey::event placed;
     /// Set when the actor has begun it, which is known only if its methods run concurrently, and at the latest when it is done.
     covey::event begun;

@@ -1,5 +1,6 @@
 #include <python/native/functions.hpp>
 #include <python/native/serving.hpp>
+#include <python/native/start_order.hpp>
 
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/core/hash.hpp>
@@ -106,6 +107,12 @@ task<result> start_node(const covey::task_context& caller, const std::shared_ptr
     return run_first(std::move(promise), work, first);
 }
 
+task<result> run_in_order(start_position place, task<result> body) {
+    const bool goes_on = co_await place.reach();
+    if (!goes_on) co_return with_status(status::cancelled);
+    co_return co_await std::move(body);
+}
+
 std::string describe_wait(const call& what, claim::clock::time_point queued_at) {
     const std::optional<claim::clock::time_point> started = what.started_at();
     if (!started) return "it spent all that time waiting for a worker or resources";
@@ -138,8 +145,9 @@ public:
         static constexpr std::array<char, 4096> functions{};  // a collision only changes the order of calls
         const order& sent = m_given.what;
         traits.function = &functions[covey::hash_combine(sent.function, covey::fnv1a(sent.how.title)) % functions.size()];
-        traits.may_store = !traits.has_deadline;  // a timeout starts at once, so the call must not be held back
-        traits.is_coroutine = true;               // a task that waits frees its worker
+        // A call must not be held back if its timeout has started, or if later calls wait for it.
+        traits.may_store = !traits.has_deadline && !sent.reports_start;
+        traits.is_coroutine = true;  // a task that waits frees its worker
         if (m_given.owner != nullptr && m_given.owner->permits() != nullptr)
             traits.placement = covey::hash_combine(traits.placement, reinterpret_cast<std::uintptr_t>(m_given.owner.get()));
         m_given.owner = nullptr;
@@ -267,8 +275,13 @@ task<result> send_function(const covey::task_context& caller, call& self, submis
         checked = {};  // the call fails with that error
     }
     const std::vector<flow_output> inputs = std::move(what.inputs);
-    return start_node(caller, std::make_shared<function_node>(checked, std::move(what)), inputs,
-                      {.self = &self, .idle = idle, .news = news});
+    // Later calls do not wait for one that has inputs, because those may depend on them.
+    const bool is_ordered = self.owner() != nullptr && self.owner()->is_ordered() && inputs.empty();
+    what.what.reports_start = is_ordered;
+    task<result> body =
+        start_node(caller, std::make_shared<function_node>(checked, std::move(what)), inputs, {.self = &self, .idle = idle, .news = news});
+    if (!is_ordered) return body;
+    return run_in_order(start_position(covey::service_host::of(caller), self.shared_from_this()), std::move(body));
 }
 
 task<result> follow_future(const covey::task_context& caller, call& self, covey::actor<shared_future> origin) {

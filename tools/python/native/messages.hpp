@@ -135,6 +135,7 @@ struct order {
     std::vector<payload_ptr> inputs{};     ///< the results of the futures among the arguments
     std::uint32_t attempt = 0;             ///< how often it may have run before
     std::vector<std::string> variables{};  ///< of a rank of a gang or a threaded task, as NAME=value
+    bool reports_start = false;            ///< `origin` waits for send_start_notice
 };
 
 /// What an actor needs besides the call of its constructor.

@@ -118,6 +118,7 @@ covey::task<outcome> task_run::run() {
     const std::unique_ptr<worker_slot> slot = held != nullptr ? std::move(held) : std::make_unique<worker_slot>(pool, here);
     if (work == nullptr && !slot->try_take()) co_await slot->take();
     if (!what.start.start() && work == nullptr) co_return outcome_of(status::cancelled);
+    if (what.reports_start) pool.spawn(send_start_notice(what.origin, what.id));
     const terms& how = what.how;
     const interpreter_kind kind{how.threads, gpus, how.initializer, gpus != 0 ? how.holder : 0};
     const bool is_threaded = pool.has_threaded_tasks() && how.initializer == 0 && how.max_calls == 0;

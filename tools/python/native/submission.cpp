@@ -1,4 +1,5 @@
 #include <python/native/session.hpp>
+#include <python/native/start_order.hpp>
 #include <python/native/submission.hpp>
 
 #include <covey/mesh/view.hpp>
@@ -14,7 +15,9 @@ covey::task<void> receive_output(int file, std::string text) {
 }
 
 covey::task<void> receive_start_notice(std::uint64_t id) {
-    covey::service_host::of(co_await covey::get_context()).get<session>()->news()->remove_waiting(id);
+    covey::service_host& host = covey::service_host::of(co_await covey::get_context());
+    host.get<session>()->news()->remove_waiting(id);
+    host.get<starting_calls>()->remove(id);
 }
 
 task<void> send_output(covey::peer_id to, int file, std::string text) {
