@@ -191,8 +191,6 @@ def test_kill_does_not_wait_for_a_method_that_does_not_stop(options):
         wait_for_file(marker)
         covey.kill(target)
         assert all(each.cancelled() or isinstance(each.exception(), covey.ActorLostError) for each in calls)
-    for pid in pids if "shared" in options else ():
-        os.kill(pid, signal.SIGKILL)  # a thread cannot be killed
     until(lambda: not any(map(is_running, pids)))
 
 

@@ -135,6 +135,64 @@ def test_killing_a_shared_actor_spares_the_others(tmp_path):
     assert isinstance(running.exception(), covey.ActorLostError) and covey.get([each.read.remote() for each in actors[1:]]) == [[]] * 3
 
 
+def test_killing_a_shared_actor_ends_its_process_or_warns():
+    done = script("""
+        import covey, os, subprocess, sys, time
+        covey.init(1)
+
+        @covey.remote(shared=True)
+        class Stuck:
+            def pids(self):
+                return os.getpid(), subprocess.Popen(["sleep", "600"]).pid
+            def block(self, marker):
+                os.mkdir(marker)
+                time.sleep(600)
+
+        def kill(actor, marker):
+            pids, running = actor.pids.remote().result(), actor.block.remote(marker)
+            while not os.path.exists(marker):
+                time.sleep(0.01)
+            covey.kill(actor)
+            assert isinstance(running.exception(), covey.ActorLostError)
+            return [os.path.exists(f"/proc/{each}") for each in pids]
+
+        assert kill(Stuck.remote(), "alone") == [False, False]
+        pool = covey.Pool(Stuck, 1)
+        pids = pool.pids.remote().result()
+        covey.kill(pool)
+        assert not any(os.path.exists(f"/proc/{each}") for each in pids)
+        print("no warning so far", file=sys.stderr, flush=True)
+
+        first, second, third = Stuck.remote(), Stuck.remote(), Stuck.remote()
+        assert len({each.pids.remote().result()[0] for each in (first, second, third)}) == 1
+        assert kill(first, "first") == [True, True]
+        covey.stop(second)
+        assert kill(third, "last") == [False, False]
+        assert Stuck.remote().pids.remote().result()
+    """)
+    assert done.stderr.startswith("no warning so far")
+    assert "Stuck was killed, but not its process" in done.stderr and "that earlier actors had left there" in done.stderr
+
+
+def test_killing_ends_the_constructor_of_a_shared_actor():
+    script("""
+        import covey, os, time
+        covey.init(1)
+
+        class Stuck:
+            def __init__(self):
+                os.symlink(f"/proc/{os.getpid()}", "process")
+                time.sleep(600)
+
+        actor = covey.remote(shared=True)(Stuck).remote()
+        while not os.path.exists("process"):
+            time.sleep(0.01)
+        covey.kill(actor)
+        while os.path.exists("process"):
+            time.sleep(0.01)
+    """)
+
+
 def test_a_time_limit_counts_only_running_time(tmp_path):
     sleep = covey.remote(time.sleep)
     assert covey.get([sleep.options(time_limit=2).remote(0.1) for _ in range(60)]) == [None] * 60

@@ -420,6 +420,8 @@ def stop(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
 def kill(actor: "ActorHandle[Any] | Pool[Any] | Gang[Any]") -> None:
     """Ends an actor at once, with the programs that it has started. It does not restart, and its unfinished calls raise ActorLostError.
 
+    A process that other actors share is not killed. The actor's methods are then stopped as by `cancel`, and the script is warned.
+
     Args:
         actor: Its handle, or a pool or gang. Its name and resources are free when this returns.
 

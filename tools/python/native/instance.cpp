@@ -61,6 +61,8 @@ covey::task<void> watch_rank(interpreter_ptr process, std::weak_ptr<local_ranks>
     if (const std::shared_ptr<local_ranks> alive = ranks.lock()) alive->fail(describe_ending(title, *process));
 }
 
+covey::task<void> report_kill_of(std::shared_ptr<resident> killed) { co_await killed->report_kill(); }
+
 }  // namespace
 
 resident::resident(order create, actor_plan plan) : m_create(std::move(create)), m_plan(std::move(plan)) {}
@@ -68,6 +70,7 @@ resident::resident(order create, actor_plan plan) : m_create(std::move(create)),
 resident::~resident() {
     if (m_ranks != nullptr) m_ranks->fail("a rank has ended");
     if (m_process != nullptr && !m_is_shared) m_process->close();
+    if (m_process != nullptr && m_is_shared) m_pool->leave_shared(m_number);
     if (m_counted_kib) m_pool->count_actor(-1, -*m_counted_kib);
 }
 
@@ -88,23 +91,30 @@ void resident::leave_gang_call(job& work, status how) {
 covey::task<outcome> resident::construct() {
     const interpreter_kind kind{.threads = m_create.how.threads, .gpus = m_gpus};
     interpreter_ptr process;
-    if (m_is_shared) process = m_pool->shared_by_actors();
+    if (m_is_shared) process = m_pool->join_shared(m_number);
     if (process == nullptr) process = co_await m_pool->start(kind, false);
     if (m_ranks != nullptr) m_pool->spawn(watch_rank(process, m_ranks, m_create.how.title));
     const auto work = std::make_shared<job>(m_create, m_number, co_await covey::get_context());
+    bool is_lost = false;
     {
         const std::lock_guard lock(m_mutex);
         m_process = process;
         m_is_constructed = false;
-        if (!m_loss.empty()) work->settle(outcome_of(status::cancelled));
+        is_lost = !m_loss.empty();
+        if (is_lost) work->settle(outcome_of(status::cancelled));
     }
+    const auto abandon = [&] {
+        process->stop(work, outcome_of(status::cancelled));
+        kill_process(*process, "its creation was cancelled");
+        m_pool->spawn(report_kill_of(shared_from_this()));
+    };
     process->send(work);
+    if (is_lost) abandon();
     outcome answer;
     try {
         answer = co_await work->follow(nullptr);
     } catch (...) {
-        process->stop(work, outcome_of(status::cancelled));
-        if (!m_is_shared) process->kill("its creation was cancelled");
+        abandon();
         throw;
     }
     m_constructed_at = m_pool->workers().now();
@@ -165,7 +175,8 @@ covey::task<void> resident::stop() {
     const auto drop = std::make_shared<job>(step_of(action::drop, m_create), m_number, here);
     process->send(drop);
     if (!is_killed && has_main) co_await drop->follow(nullptr);
-    if (m_is_shared) co_return;
+    if (m_is_shared && has_main) m_pool->leave_shared(m_number);  // otherwise its destructor may not have run yet
+    if (m_is_shared && !m_has_killed_shared) co_return;
     process->close();
     co_await process->ended.wait();
 }
@@ -202,7 +213,10 @@ covey::task<resident::running> resident::send(order what, std::uint64_t target, 
     running sent{nullptr, std::make_shared<job>(std::move(what), target, here, std::move(fetched))};
     if (m_plan.is_pooled) {
         sent.work->replace_instance = [weak = weak_from_this()] {
-            if (const std::shared_ptr<resident> self = weak.lock()) self->kill();
+            const std::shared_ptr<resident> self = weak.lock();
+            if (self == nullptr) return;
+            self->kill();
+            self->m_pool->spawn(report_kill_of(self));
         };
     }
     const order& placed = sent.work->what;
@@ -360,11 +374,37 @@ void resident::kill() {
     const job_ptr blocking = m_blocking.lock();
     lock.unlock();
     if (m_ranks != nullptr) m_ranks->fail("a rank was killed");
-    if (process != nullptr && !m_is_shared) return process->kill("the actor was killed");
+    if (process != nullptr && kill_process(*process, "the actor was killed")) return;
     for (const auto& [key, sent] : calls) {
         if (sent.process != nullptr) sent.process->stop(sent.work, lost);
     }
     if (blocking != nullptr) blocking->ended.set();  // its thread may never return, and queued calls must fail
+}
+
+bool resident::kill_process(interpreter& process, std::string why) {
+    using eviction = interpreter_pool::eviction;
+    if (!m_is_shared) {
+        process.kill(std::move(why));
+        return true;
+    }
+    const eviction done = m_pool->evict_shared(m_number, std::move(why));
+    if (done != eviction::none) m_unreported = done;
+    if (done != eviction::none && done != eviction::spared) m_has_killed_shared = true;
+    return m_has_killed_shared;
+}
+
+covey::task<void> resident::report_kill() {
+    using eviction = interpreter_pool::eviction;
+    const eviction done = m_unreported.exchange(eviction::none);
+    std::unique_lock lock(m_mutex);
+    const bool has_survived = done == eviction::spared && m_process->is_alive();  // another kill may have ended it since
+    lock.unlock();
+    if (!has_survived && done != eviction::killed_with_leftovers) co_return;
+    std::string text = "the actor " + m_title + " was killed";
+    text += has_survived ? ", but not its process, which other actors share: its threads, its programs and a method in C code may go on"
+                         : " with its shared process, and so were any threads and exit handlers that earlier actors had left there";
+    text += "; shared=False gives an actor its own process";
+    co_await send_warning(m_printer, std::move(text));
 }
 
 void resident::retire() {
@@ -417,13 +457,11 @@ covey::task<void> interrupt_method(covey::peer_id origin, std::uint64_t id) {
 
 covey::task<bool> kill_resident(std::string identity) {
     residents& all = *covey::service_host::of(co_await covey::get_context()).get<residents>();
-    bool is_found = false;
-    for (const std::shared_ptr<resident>& each : all.list()) {
-        if (each->plan().identity != identity) continue;
-        each->kill();
-        is_found = true;
-    }
-    co_return is_found;
+    std::vector<std::shared_ptr<resident>> found = all.list();
+    std::erase_if(found, [&identity](const std::shared_ptr<resident>& each) { return each->plan().identity != identity; });
+    for (const std::shared_ptr<resident>& each : found) each->kill();
+    for (const std::shared_ptr<resident>& each : found) co_await each->report_kill();
+    co_return !found.empty();
 }
 
 covey::task<std::string> describe_resident(std::string name) {

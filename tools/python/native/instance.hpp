@@ -35,8 +35,10 @@ public:
 
     /// Stops a call. Returns false if it has no such call.
     bool interrupt(const call_key& key);
-    /// Fails all calls from now on, and ends the interpreter unless it is shared.
+    /// Fails all calls from now on, and kills the interpreter unless other actors live in it.
     void kill();
+    /// After `kill`, warns the script if a shared interpreter has survived, or more than this actor has ended with it.
+    covey::task<void> report_kill();
     /// At the end of the job: stops its calls, and fails all further ones.
     void retire();
 
@@ -48,6 +50,8 @@ private:
     };
 
     covey::task<outcome> construct();
+    /// Returns false if the interpreter is shared, and this has not killed it.
+    bool kill_process(interpreter& process, std::string why);
     /// Tells the other ranks, if the job is a part of a call on all of them.
     void leave_gang_call(job& work, status how);
     /// Constructs the object again if its process has ended, or else makes the actor lost.
@@ -59,12 +63,16 @@ private:
 
     order m_create;
     const actor_plan m_plan;
+    const std::string m_title = m_create.how.title;  // these two: for other threads
+    const covey::peer_id m_printer = m_create.printer;
     const std::uint64_t m_number = new_target();
     std::uint64_t m_gpus = 0;
     std::shared_ptr<interpreter_pool> m_pool;
     std::shared_ptr<residents> m_all;
     std::shared_ptr<local_ranks> m_ranks;  // of its gang, if it has one
     std::atomic<bool> m_is_shared{false};
+    std::atomic<bool> m_has_killed_shared{false};
+    std::atomic<interpreter_pool::eviction> m_unreported{interpreter_pool::eviction::none};
     std::optional<std::int64_t> m_counted_kib;  // see interpreter_pool::count_actor
     std::atomic<bool> m_has_started{false};
     job_ptr m_last;  // of the exclusive jobs

@@ -194,12 +194,32 @@ void interpreter_pool::retire_idle() {
     for (const interpreter_ptr& each : retired) each->close();
 }
 
-interpreter_ptr interpreter_pool::shared_by_actors() {
+interpreter_ptr interpreter_pool::join_shared(std::uint64_t actor) {
     const std::lock_guard lock(m_shared_mutex);
     m_shared.resize(std::max(m_slot_count, 1U));
-    interpreter_ptr& next = m_shared[m_shared_uses++ % m_shared.size()];
-    if (next == nullptr || !next->is_alive()) next = fork({}, false);
-    return next;
+    for (shared_interpreter& each : m_shared) each.actors.erase(actor);  // if it restarts
+    shared_interpreter& next = m_shared[m_shared_uses++ % m_shared.size()];
+    if (next.process == nullptr || !next.process->is_alive()) next = shared_interpreter{.process = fork({}, false)};
+    next.actors.insert(actor);
+    return next.process;
+}
+
+void interpreter_pool::leave_shared(std::uint64_t actor) {
+    const std::lock_guard lock(m_shared_mutex);
+    for (shared_interpreter& each : m_shared) {
+        if (each.actors.erase(actor) != 0) each.has_leftovers = true;
+    }
+}
+
+interpreter_pool::eviction interpreter_pool::evict_shared(std::uint64_t actor, std::string why) {
+    const std::lock_guard lock(m_shared_mutex);  // so that no actor joins an interpreter that is being killed
+    for (shared_interpreter& each : m_shared) {
+        if (each.actors.erase(actor) == 0 || !each.process->is_alive()) continue;
+        if (!each.actors.empty()) return eviction::spared;
+        each.process->kill(std::move(why));
+        return each.has_leftovers ? eviction::killed_with_leftovers : eviction::killed;
+    }
+    return eviction::none;
 }
 
 covey::task<void> interpreter_pool::close_unused() {

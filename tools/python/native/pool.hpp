@@ -7,6 +7,7 @@
 
 #include <bitset>
 #include <map>
+#include <set>
 
 namespace covey::place {
 class placement;
@@ -43,8 +44,19 @@ public:
     interpreter_ptr take_threaded();
     /// Its task is over, or was stopped. It is kept for another, unless it has had GPUs for that task alone.
     void give_back(interpreter_ptr done);
-    /// Returns one of the interpreters that actors share.
-    interpreter_ptr shared_by_actors();
+    /// Returns one of the interpreters that actors share, and counts the actor with this number as living there.
+    interpreter_ptr join_shared(std::uint64_t actor);
+    /// For an actor that has ended without being killed. Its exit handlers and threads stay in the interpreter.
+    void leave_shared(std::uint64_t actor);
+    /// What has become of the shared interpreter of a killed actor.
+    enum class eviction : std::uint8_t {
+        none,                   ///< the actor had left it
+        spared,                 ///< other actors live in it
+        killed,                 ///< no other actor lived in it
+        killed_with_leftovers,  ///< the same, but others had ended there
+    };
+    /// Kills the shared interpreter of an actor, unless another lives in it.
+    eviction evict_shared(std::uint64_t actor, std::string why);
     /// Closes all interpreters but those that run tasks, and waits for their processes.
     covey::task<void> close_unused();
     /// Returns null once it has ended.
@@ -82,6 +94,12 @@ private:
         std::size_t tasks = 0;
     };
 
+    struct shared_interpreter {
+        interpreter_ptr process;
+        std::set<std::uint64_t> actors{};
+        bool has_leftovers = false;
+    };
+
     interpreter_ptr fork(const interpreter_kind& kind, bool runs_tasks);
     covey::task<void> read_exits();
     void retire_idle();
@@ -98,7 +116,7 @@ private:
 
     std::mutex m_shared_mutex;                     // guards the next three, and is locked first
     std::vector<threaded_interpreter> m_threaded;  // its size is fixed
-    std::vector<interpreter_ptr> m_shared;
+    std::vector<shared_interpreter> m_shared;
     std::size_t m_shared_uses = 0;
 
     std::mutex m_mutex;  // guards the rest
