@@ -120,11 +120,11 @@ class Executor(concurrent.futures.Executor):
         """
         if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
-        if type(function) is types.FunctionType and function.__name__ == "batch_execute_tasks" and function.__module__ == "dask.local":
+        if isinstance(function, types.FunctionType) and function.__name__ == "batch_execute_tasks" and function.__module__ == "dask.local":
             from . import _dask_executor
 
             if _dask_executor.has_own_store(*args):
-                return _dask_executor.run_here(function, *args)  # type: ignore[return-value]
+                return _dask_executor.run_here(function, *args)
         self._session.require_workers()
         try:
             return Future(_calls.start(self._session, self._options, self._group, function, args, kwargs, self._initializer), self._session)
