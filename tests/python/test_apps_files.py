@@ -4,7 +4,7 @@ import re
 
 import pytest
 from app_support import cluster, home  # noqa: F401
-from support import script
+from support import script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -52,14 +52,18 @@ def test_a_map_warns_of_a_lost_replica_and_a_call_of_a_stale_copy():
         import os, sys
         import covey
         volume = covey.Volume("vol")
-        app = covey.App("doubts", volumes={"data": volume})
+        app = covey.App("doubts")
 
-        @app.function(retries=1)
+        @app.function(retries=1, volumes={"data": volume})
         def read(marker=None):
             if marker and not os.path.exists(marker):
                 os.mkdir(marker)
                 os._exit(1)
             return open("data/input").read()
+
+        @app.function()
+        def outer():
+            return read.call()
 
         if __name__ == "__main__":
             with app.run():
@@ -70,11 +74,13 @@ def test_a_map_warns_of_a_lost_replica_and_a_call_of_a_stale_copy():
                 assert read.call() == "new"
                 print("fresh", file=sys.stderr)
                 volume.write("input", b"newest")
-                assert read.call() == "new"
+                for call in (read.call, outer.call, lambda: read.spawn().result()):
+                    covey._apps.notices._shown.clear()
+                    assert call() == "new"
                 read.map([os.path.abspath("crashed")])
     """
     before, after = script(text).stderr.split("fresh\n")
-    assert "has answered without" not in before and after.count("has answered without what this script has written to the volume vol") == 1
+    assert "has answered without" not in before and after.count(".read has answered without what this script has written") == 3
     assert "has lost a replica" in after
 
 
@@ -102,3 +108,46 @@ def test_a_run_reports_the_calls_that_its_functions_have_spawned():
                 top.call()
     """
     assert re.findall(r"\.(\w+): (\d+) of its spawned calls end unfinished", script(text).stderr) == [("work", "1")]
+
+
+def test_names_parameters_threads_and_variants_keep_what_the_file_says():
+    write("helper.py", "FACTOR = 2")
+    text = """
+        import decimal, os, pathlib
+        import covey, helper
+        app = covey.App("exact")
+        decimal.getcontext().prec = 50
+
+        class Scaler:
+            def __init__(self, factor):
+                self.factor = factor
+
+            def apply(self, number):
+                return self.factor * number
+
+        class Model:
+            def __init__(self, prepare=abs):
+                self.prepare = prepare
+
+            @covey.method
+            def size(self):
+                return os.environ["SIZE"], self.prepare(helper.FACTOR), decimal.getcontext().prec
+
+            @covey.method
+            async def save(self):
+                pathlib.Path("model.bin").touch()
+                pathlib.Path("data/kept").touch()
+                return decimal.getcontext().prec
+
+        Small = app.cls(name="small", env={"SIZE": "small"}, concurrency=2)(Model)
+        Large = app.cls(name="large", env={"SIZE": "large"}, volumes={"data": "vol"}, max_replicas=2)(Model)
+
+        if __name__ == "__main__":
+            with app.run():
+                assert Small.size.call() == ("small", 2, 50) and Large.size.call() == ("large", 2, 50) and Large.save.call() == 50
+                assert [Small.size.bind(Scaler(each).apply).call()[1] for each in (3, 10)] == [6, 20]
+                pathlib.Path("helper.py").write_text("FACTOR = 300")
+                assert Small.size.options(env={"SIZE": "other"}).call() == ("other", 2, 50)
+    """
+    errors = script(text).stderr
+    assert "large has written model.bin outside its volumes" in errors and "a replica of large does not see what the others write" in errors

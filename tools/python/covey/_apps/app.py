@@ -293,6 +293,8 @@ class App:
                 warn_once(f"{place}: {name} {each}" for each in definition.web_doubts(is_final=False))
             if not definition.is_class:
                 return Function(name, definition, definition.value)
+            if getattr(vars(value).get("_covey_target"), "app", None) is self:  # the class itself goes on calling its first name
+                value = type(value.__name__, (value,), {"__module__": value.__module__})
             value._covey_target = definition
             return value
 

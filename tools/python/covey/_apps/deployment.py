@@ -26,7 +26,7 @@ from .own_daemon import count_gpus
 from .routes import Route, routes
 from .settings import Settings
 from .sidecar import find_sidecar
-from .sources import RUNTIME, copy_modules, live_imports, root_of, uses_durable, write_runtime
+from .sources import RUNTIME, CodeCopies, live_imports, root_of, uses_durable
 from .storage import KEY_SECRET
 from .stored_calls import report_unfetched
 
@@ -71,6 +71,7 @@ class _Plan:
             "late_modules": sorted(self.settings.late_modules),
             "variables": [*needs.pairs["env"], *(each.rpartition("~")[2] for each in needs.secrets)],
             "volumes": [each.partition("/")[0].partition("@")[0] for each in needs.volumes.values()],
+            "mounts": list(needs.volumes),
             "latest_volumes": sorted(needs.latest_volumes()),
             "writes_volumes": bool(needs.written_volumes()),
             "uses_durable": uses_durable(self._folder),
@@ -173,40 +174,38 @@ def _shared_volumes(definitions: Sequence[Definition]) -> dict[str, Definition]:
                 advice = f"after {writers[0]} has written, use {writers[0]}.commit() and then {reader.name}.reload()"
                 warn(f"{reader.place}: a running {reader.name} does not see what {writers[0]} writes to the volume {name}; {advice}")
                 shared[name] = reader
+            elif len(reader.methods) > 1 and reader.serving.replicas > 1 and name in reader.needs.written_volumes():
+                advice = "after one method has written, use its reload() before another reads"
+                warn(f"{reader.place}: a replica of {reader.name} does not see what the others write to the volume {name}; {advice}")
     return shared
 
 
-@contextlib.contextmanager
-def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition], dry_run: bool = False) -> Iterator[list[_Plan]]:
+def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition], code: CodeCopies, dry_run: bool = False) -> list[_Plan]:
     """Checks the secrets, copies the code, and creates the volumes that read-only mounts need. It changes no app."""
     if not definitions:
         raise DeploymentError("the app has no functions; add one with @app.function", "bad_argument")
-    with tempfile.TemporaryDirectory(prefix="covey-") as top:
-        folders = {path: Path(top, str(index)) for index, path in enumerate({each.path: None for each in definitions})}
-        plans = [_Plan(each, prefix, folders[each.path]) for each in definitions]
-        secrets = cluster.secrets()
-        write_runtime(Path(top, RUNTIME))
-        for plan, each in zip(plans, definitions, strict=True):
-            with _blaming(each):
-                plan.check(cluster, secrets)
-                if not folders[each.path].exists():
-                    copy_modules(each.module, each.path, folders[each.path])
-                    os.link(Path(top, RUNTIME), folders[each.path] / RUNTIME)
-                if prefix == each.app.name and not each.needs.image._options():
-                    advice = "move it beside the file, or install it in an image"
-                    warn_once(
-                        f"{each.path.name} imports {name} from {place}, which is not sent, so an edit there changes the deployed app; {advice}"
-                        for name, place in live_imports(folders[each.path])
-                    )
-        shared = _shared_volumes(definitions)
-        new = [name for name in sorted(shared.keys() - cluster.volumes()) if "~" not in name] if shared else []  # another owner's exists
-        if new and not dry_run:
-            _start(cluster, plans, dry_run=True)
-        for name in () if dry_run else new:
-            with _blaming(shared[name]):
-                _create_volume(cluster, name, definitions)
-            print(f"covey: the volume {name} is new, and starts empty", file=sys.stderr, flush=True)
-        yield plans
+    secrets = cluster.secrets()
+    plans = []
+    for each in definitions:
+        with _blaming(each):
+            folder = code.folder_of(each.module, each.path)
+            plans.append(_Plan(each, prefix, folder))
+            plans[-1].check(cluster, secrets)
+            if prefix == each.app.name and not each.needs.image._options():
+                advice = "move it beside the file, or install it in an image"
+                warn_once(
+                    f"{each.path.name} imports {name} from {place}, which is not sent, so an edit there changes the deployed app; {advice}"
+                    for name, place in live_imports(folder)
+                )
+    shared = _shared_volumes(definitions)
+    new = [name for name in sorted(shared.keys() - cluster.volumes()) if "~" not in name] if shared else []  # another owner's exists
+    if new and not dry_run:
+        _start(cluster, plans, dry_run=True)
+    for name in () if dry_run else new:
+        with _blaming(shared[name]):
+            _create_volume(cluster, name, definitions)
+        print(f"covey: the volume {name} is new, and starts empty", file=sys.stderr, flush=True)
+    return plans
 
 
 def _start(client: Client, plans: Sequence[_Plan], **how: bool) -> list[dict[str, Any]]:
@@ -232,7 +231,8 @@ def _start(client: Client, plans: Sequence[_Plan], **how: bool) -> list[dict[str
 class Run:
     """The temporary apps of one `app.run()`, which end with the scope of `client`. Thread-safe."""
 
-    def __init__(self, cluster: Cluster, client: Cluster, app: str, is_isolated: bool) -> None:
+    def __init__(self, cluster: Cluster, client: Cluster, app: str, is_isolated: bool, code: CodeCopies) -> None:
+        self._code = code  # a variant starts later, and gets the same
         self._cluster, self._client, self._app, self._is_isolated = cluster, client, app, is_isolated
         self._prefix, self._pid, self._began = f"{app}-{os.urandom(3).hex()}", os.getpid(), time.monotonic()
         self._mutex = threading.Lock()  # guards the client
@@ -241,12 +241,12 @@ class Run:
 
     def start(self, definitions: Sequence[Definition]) -> None:
         cluster, client = self._cluster, self._client
-        with _prepared(client, self._prefix, definitions) as plans:
-            key = client.functions_key()
-            is_deployed = not cluster.is_own and any(each.startswith(f"{self._app}.") for each in client.apps())
-            for plan in plans:
-                plan.key, plan.is_isolated, plan.shadows_deployment = key, self._is_isolated, is_deployed
-            started = _start(client, plans, temporary=True)
+        plans = _prepared(client, self._prefix, definitions, self._code)
+        key = client.functions_key()
+        is_deployed = not cluster.is_own and any(each.startswith(f"{self._app}.") for each in client.apps())
+        for plan in plans:
+            plan.key, plan.is_isolated, plan.shadows_deployment = key, self._is_isolated, is_deployed
+        started = _start(client, plans, temporary=True)
         for plan, about in zip(plans, started, strict=True):
             route = routes[plan.name] = Route(plan.name, cluster, about["url"] if cluster.is_own else client.forward(plan.name), key)
             route.unfetched = set()
@@ -309,7 +309,7 @@ def running(cluster: Cluster, app: str, definitions: Sequence[Definition], is_is
     with contextlib.ExitStack() as stack:
         client = stack.enter_context(cluster.scope())
         assert isinstance(client, Cluster)
-        run = Run(cluster, client, app, is_isolated)
+        run = Run(cluster, client, app, is_isolated, stack.enter_context(contextlib.closing(CodeCopies())))
         stack.push(run.end)
         run.start(definitions)
         running_apps[app] = run.route_for_state
@@ -319,7 +319,8 @@ def running(cluster: Cluster, app: str, definitions: Sequence[Definition], is_is
 
 def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_run: bool = False) -> list[dict[str, Any]]:
     """Returns peerd's description of each app, or for a dry run, of each thing that it would send."""
-    with _prepared(cluster, app, definitions, dry_run) as plans:
+    with contextlib.closing(CodeCopies()) as code:
+        plans = _prepared(cluster, app, definitions, code, dry_run)
         if dry_run:
             checked = zip(plans, _start(cluster, plans, dry_run=True), strict=True)
             return [item | {"app": plan.name} for plan, each in checked for item in each["sent"]]

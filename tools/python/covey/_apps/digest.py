@@ -3,6 +3,7 @@
 import copyreg
 import functools
 import hashlib
+import inspect
 from collections.abc import Iterable
 from typing import Any
 
@@ -26,9 +27,12 @@ def _joined(kind: str, parts: Iterable[bytes]) -> bytes:
     return whole.digest()
 
 
-def digest_of(value: Any) -> bytes:
-    """The order in a dict or set does not count. Raises TypeError for what cannot be pickled, and RecursionError for a cycle."""
-    kind = type(value)
+def digest_of(value: Any, is_exact: bool = False) -> bytes:
+    """The order in a dict or set does not count. Raises TypeError for what cannot be pickled, and RecursionError for a cycle.
+
+    With `is_exact`, the module of a function and the object of a method count. Stored workflows have digests without them.
+    """
+    kind, of_part = type(value), functools.partial(digest_of, is_exact=is_exact)
     if kind in (bytes, bytearray):
         return _joined("bytes", [value])
     if kind is str:
@@ -36,13 +40,14 @@ def digest_of(value: Any) -> bytes:
     if value is None or kind in (bool, int, float, complex):
         return _joined(kind.__name__, [(hex(value) if kind is int else repr(value)).encode()])
     if kind in (list, tuple):
-        return _joined(kind.__name__, map(digest_of, value))
+        return _joined(kind.__name__, map(of_part, value))
     if kind is dict or isinstance(value, set | frozenset):
-        return _joined(kind.__name__, sorted(map(digest_of, value.items() if kind is dict else value)))
+        return _joined(kind.__name__, sorted(map(of_part, value.items() if kind is dict else value)))
     if callable(value) and hasattr(value, "__qualname__"):
-        return _joined("name", [name_of(value).encode()])
+        origin = [of_part(getattr(value, "__module__", None)), of_part(value.__self__ if inspect.ismethod(value) else None)] if is_exact else []
+        return _joined("name", [name_of(value).encode(), *origin])
     recipe = copyreg.dispatch_table[kind](value) if kind in copyreg.dispatch_table else value.__reduce_ex__(4)
     if isinstance(recipe, str):
         return _joined("name", [recipe.encode()])
     items = [list(each or ()) for each in recipe[3:5]]
-    return _joined("object", map(digest_of, [*recipe[:3], *items]))
+    return _joined("object", map(of_part, [*recipe[:3], *items]))

@@ -11,6 +11,7 @@ from typing import Any
 from .._control import warn
 from .._running import Interrupted, cancel_other_tasks
 from .instances import Choice
+from .threads import start_thread
 from .work import Work
 
 CANCEL_SIGNAL = signal.SIGRTMIN + 5
@@ -40,7 +41,7 @@ class Loop:
         with self._mutex:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
-                threading.Thread(target=self._loop.run_forever, daemon=True).start()
+                start_thread(self._loop.run_forever)
         result, error = asyncio.run_coroutine_threadsafe(guarded(), self._loop).result()
         if error is not None:
             raise error

@@ -1,4 +1,7 @@
-"""Warns when a replica has answered from a copy of a volume that is older than what this process has written to it."""
+"""Warns when a replica has answered from a copy of a volume that is older than what this process has written to it.
+
+An outcome names the copies that the call and its nested calls have used. Their times are those of the hosts' clocks.
+"""
 
 import time
 from collections.abc import Mapping
@@ -7,23 +10,35 @@ from typing import Any
 from . import host
 from .notices import warn_once
 
+_MAX_NESTED = 100
+
 _written_at: dict[str, float] = {}  # by volume
+_reloaded_at: dict[str, float] = {}  # by app
+# In a replica: when it has last got an answer from each copy, which is an app, a volume and the time of its files.
+_nested: dict[tuple[str, str, float], float] = {}
 
 
 def note_write(volume: str) -> None:
-    _written_at[volume.partition("/")[0].partition("@")[0]] = time.monotonic()
+    _written_at[volume.partition("/")[0].partition("@")[0]] = time.time()
 
 
-def describe_copies() -> dict[str, Any]:
-    """In a replica: returns the fields for an outcome. It has an age, because hosts' clocks may differ."""
-    this = host.this
-    return {"volumes": this.latest_volumes, "volumes_age": time.monotonic() - this.loaded_at} if this.latest_volumes else {}
+def note_reload(app: str, began: float) -> None:
+    _reloaded_at[app] = began
 
 
-def check_copies(app: str, outcome: Mapping[str, Any], sent_at: float, reloaded_at: float) -> None:
-    if not _written_at or "volumes" not in outcome:
-        return
-    loaded_at = max(time.monotonic() - outcome["volumes_age"], reloaded_at)
-    advice = "call the function's reload() after writing"
-    stale = [name for name in outcome["volumes"] if loaded_at < _written_at.get(name, loaded_at) < sent_at]
-    warn_once(f"app {app} has answered without what this script has written to the volume {name}; {advice}" for name in stale)
+def describe_copies(app: str, began: float) -> dict[str, Any]:
+    """In a replica: returns the field for the outcome of a call that has started at `began` of the monotonic clock."""
+    copies = [(app, name, host.this.loaded_at) for name in host.this.latest_volumes]
+    copies += [each for each, seen_at in _nested.copy().items() if seen_at >= began]
+    return {"copies": copies} if copies else {}
+
+
+def check_copies(outcome: Mapping[str, Any], sent_at: float) -> None:
+    for app, volume, loaded_at in outcome.get("copies", ()):
+        if host.this.function:
+            _nested[app, volume, loaded_at] = time.monotonic()
+            if len(_nested) > _MAX_NESTED:
+                _nested.pop(next(iter(_nested.copy())), None)
+        elif max(loaded_at, _reloaded_at.get(app, 0)) < _written_at.get(volume, 0) < sent_at:
+            advice = "call the function's reload() after writing"
+            warn_once([f"app {app} has answered without what this script has written to the volume {volume}; {advice}"])

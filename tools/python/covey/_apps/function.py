@@ -20,7 +20,7 @@ from . import host, mapping, stored_calls
 from .channel import Channel
 from .cluster import is_replica, shared_cluster
 from .commits import commit, commit_after_map
-from .freshness import check_copies
+from .freshness import check_copies, note_reload
 from .loading import main_name
 from .notices import warn_once
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
@@ -106,6 +106,7 @@ class SpawnedCall(Generic[R]):
         self.id, self._token = id, _token_of(token)
         self._app, _, self._handle = id.partition("/")
         self._path = f"/calls/{self._handle}"
+        self._sent_at = 0.0  # known only to the process that has spawned it
 
     def __repr__(self) -> str:
         return f"covey.SpawnedCall({self.id!r})"
@@ -138,6 +139,8 @@ class SpawnedCall(Generic[R]):
             route.unfetched.discard(self._handle)
             for line in outcome.get("output", "").splitlines():
                 print_output(*json.loads(line))
+        if isinstance(outcome, dict):
+            check_copies(outcome, self._sent_at)
         value: R = _value_of(route, outcome, self._token)
         return value
 
@@ -210,12 +213,12 @@ class Function(Generic[P, R]):
         return {"function": self._name, "arguments": args}
 
     def _send(self, route: Route, token: str, body: bytes, stopper: Stopper | None, items: Channel | None = None) -> Any:
-        retries, sent_at = (self._overrides.get("retries", self._target.retries), time.monotonic())
+        retries, sent_at = (self._overrides.get("retries", self._target.retries), time.time())
         while True:
             try:
                 outcome = route.request("POST", "/call" if items is None else "/stream", token, body, stopper)
                 if isinstance(outcome, dict):
-                    check_copies(route.name, outcome, sent_at, route.reloaded_at)
+                    check_copies(outcome, sent_at)
                 return outcome
             except WorkerLostError:
                 route.has_lost_replica = True
@@ -401,10 +404,12 @@ class Function(Generic[P, R]):
     def spawn(self, /, *args: P.args, **kwargs: P.kwargs) -> SpawnedCall[R]:
         """Stores a call and returns. It outlives this process, and runs again if its replica is lost, up to four times in all."""
         route, token = self._target.route(), self._target.token()
-        call = self._encode(route, args, kwargs)
+        call, sent_at = self._encode(route, args, kwargs), time.time()
         handle = stored_calls.spawn(route, token, call, dump_json(call))
         stored_calls.remember(route, handle)
-        return SpawnedCall(f"{route.name}/{handle}", token=token)
+        spawned: SpawnedCall[R] = SpawnedCall(f"{route.name}/{handle}", token=token)
+        spawned._sent_at = sent_at
+        return spawned
 
     def commit(self, *, restart: bool = True) -> None:
         """Returns when its volumes have all that its calls have written, or raises `covey.CommitError`. Warns of replaced files.
@@ -430,9 +435,10 @@ class Function(Generic[P, R]):
             raise TypeError(f"{verb} is for Python's functions, and {self._name} is not one")
         if not is_replica():
             for route in self._target.all_routes():
-                began = time.monotonic()
+                began = time.time()
                 commit(route.cluster(f"{verb} the volumes of {self._name}"), route, op, self._target.token())
-                route.reloaded_at = began if verb == "reload" else route.reloaded_at
+                if verb == "reload":
+                    note_reload(route.name, began)
         elif self._target.route().name in (os.environ["COVEY_APP"], host.this.function):
             host.order_volumes(verb)
         else:

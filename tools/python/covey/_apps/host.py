@@ -30,7 +30,7 @@ class Replica:
     run_prefix: str = ""  # what the names of its run's apps start with; empty in a deployment
     volumes: set[str] | None = None
     latest_volumes: list[str] = dataclasses.field(default_factory=list)  # those without a fixed version
-    loaded_at: float = dataclasses.field(default_factory=time.monotonic)  # when it has got their files
+    loaded_at: float = dataclasses.field(default_factory=time.time)  # when it has got their files
     writes_volumes: bool = False
     is_isolated: bool = False  # its run has its own durable state
     shadows_deployment: bool = False  # it belongs to a run of an app that is also deployed
@@ -121,7 +121,7 @@ def order_volumes(verb: str) -> None:
     if verb == "reload":
         order_volumes("commit")
     _flush(is_frequent=False)
-    began = time.monotonic()
+    began = time.time()
     done = ask({"verb": verb}, "commit_failed", _VOLUMES_S)
     for loss in done["losses"]:
         if loss["id"] not in _seen_losses:

@@ -92,7 +92,7 @@ class Instances:
         except TypeError as error:
             raise TypeError(f"{self._kind.__name__}: {error}; its parameters are given as in Class.method.bind(...).call(...)") from None
         own = {name: value for name, value in given.items() if not self._is_default(name, value)}
-        return Choice(digest_of(own), args, kwargs) if own else DEFAULT
+        return Choice(digest_of(own, is_exact=True), args, kwargs) if own else DEFAULT
 
     def _is_default(self, name: str, value: object) -> bool:
         usual = self._signature.parameters[name].default

@@ -20,6 +20,7 @@ from .app_state import replica_prefixes, warn_of_sharing
 from .calls import Calls
 from .execution import Loop
 from .instances import Instances
+from .leftovers import Leftovers
 from .loading import describe, load_module
 from .open_files import flush_files
 from .output import Output
@@ -131,6 +132,7 @@ def main() -> None:
     this.latest_volumes = start["latest_volumes"]
     atexit.register(_flush_last)  # the first runs last
     output = Output() if mode == "run" else None
+    leftovers = None
     try:
         load_module(module, Path(folder, file))
         definition = replica_definitions.get((app, name))
@@ -140,6 +142,7 @@ def main() -> None:
         definition.serving = dataclasses.replace(definition.serving, **start["serving"])
         definition.policy = dataclasses.replace(definition.policy, **start["policy"])
         _report_doubts(definition, start)
+        leftovers = Leftovers(folder, start["mounts"]) if mode == "run" else None  # what the import writes, it writes in the script too
         if output is None and definition.serving.schedule is not None:
             output = Output()
         if server := definition.serving.server:
@@ -151,5 +154,7 @@ def main() -> None:
     except Exception as error:  # noqa: BLE001
         sys.exit(describe(error, folder))
     finally:
+        if leftovers is not None and (names := leftovers.describe()):
+            host.tell_script(f"{start['place']}: {name} has written {names} outside its volumes, and that is deleted with its replica")
         if output is not None:
             output.close()

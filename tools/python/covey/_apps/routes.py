@@ -107,7 +107,6 @@ class Route:
         self.reported_losses: set[str] = set()
         self.is_waking = False  # a daemon has stored its latest spawned call
         self.unfetched: set[str] | None = None  # in a run, the handles of spawned calls whose end nobody has seen
-        self.reloaded_at = float("-inf")
         self.has_lost_replica = self.writes_volumes = False
         self._cluster, self._address = cluster, address
         self._key, self._has_key = key, key is not None

@@ -269,7 +269,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
         if "pickle" in outcome and host.this.writes_volumes:
             outcome["writes"] = True
         if "pickle" in outcome:
-            outcome |= stored_calls.hand_over() | describe_copies()
+            outcome |= stored_calls.hand_over() | describe_copies(service.app, began)
         text = output.take() if output is not None and not self._has_left() else b""
         if is_streaming or text:
             send_chunk(text + json.dumps(outcome).encode() + b"\n", b"0\r\n\r\n")

@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import sys
+import tempfile
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -111,3 +112,25 @@ def copy_modules(module: str, path: Path, target: Path) -> None:
         copy = target / file.relative_to(root)
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, copy)
+
+
+class CodeCopies:
+    """Temporary folders with what replicas need for each file, as it was at the first request."""
+
+    def __init__(self) -> None:
+        self._top, self._pid = Path(tempfile.mkdtemp(prefix="covey-")), os.getpid()
+        self._folders: dict[Path, Path] = {}
+
+    def folder_of(self, module: str, path: Path) -> Path:
+        if path not in self._folders:
+            folder = self._top / str(len(self._folders))
+            copy_modules(module, path, folder)
+            if not self._folders:
+                write_runtime(self._top / RUNTIME)
+            os.link(self._top / RUNTIME, folder / RUNTIME)
+            self._folders[path] = folder
+        return self._folders[path]
+
+    def close(self) -> None:
+        if os.getpid() == self._pid:
+            shutil.rmtree(self._top, ignore_errors=True)

@@ -18,6 +18,7 @@ from .execution import CANCEL_SIGNAL, Execution, Loop
 from .host import tell_script
 from .instances import Choice, Instances
 from .options import STOP_GRACE_S
+from .threads import start_thread
 from .work import Work
 
 _ANSWER_S = 5  # for the last outcomes to reach their callers
@@ -140,7 +141,7 @@ class Workers:
         if self._concurrency == 1:
             self._keep_running()
         for _ in range(self._concurrency if self._concurrency > 1 else 0):
-            threading.Thread(target=self._keep_running, daemon=True).start()
+            start_thread(self._keep_running)
         while not self._may_close.wait(1):
             pass
         self._close_once(close)
