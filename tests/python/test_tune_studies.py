@@ -102,6 +102,52 @@ def test_the_fingerprint_changes_with_what_a_function_uses_and_with_nothing_else
     assert [each for each in range(101, 109) if digest(str(each), "0") == first] == []
 
 
+@pytest.mark.parametrize("function", ["lib.score", "lambda x: lib.score(x)", "lambda x, f=front.score: f(x)"])
+def test_the_fingerprint_has_what_a_module_has_read(function):
+    module = """
+        import numpy, random, threading, types
+        def read(name):
+            return float(open(name).read())
+        RATE, rate, rows, box = read("0"), read("1"), numpy.array([read("2")]), types.SimpleNamespace(a={"b": [read("3")]})
+        folder, lock, generator = __file__, threading.Lock(), random.Random()
+        ring = []
+        ring += [ring] * 100
+        class Config:
+            size = read("4")
+        def score(x, scale=read("5")):
+            return x * RATE * rate * rows[0] * box.a["b"][0] * Config.size * scale
+    """
+    text = f"""
+        import importlib, os, pathlib, shutil, sys
+        from covey._tune.fingerprint import Fingerprint
+
+        def digest(changed):
+            os.chdir(shutil.copytree(sys.path[1] + "/code", f"{{sys.path[1]}}/copy{{changed}}"))
+            sys.path[0] = os.getcwd()
+            for each in range(6):
+                pathlib.Path(str(each)).write_text("2" if each == changed else "1")
+            for each in ("lib", "front"):
+                sys.modules.pop(each, None)
+            lib, front = importlib.import_module("lib"), importlib.import_module("front")
+            return Fingerprint({function}).digest
+
+        sys.path[:0] = "", os.getcwd()
+        first = digest(None)
+        print([each for each in range(7) if digest(each) == first])
+    """
+    write("code/lib.py", module)
+    write("code/front.py", "import lib\ndef score(x):\n    return lib.score(x)")
+    assert script(text).stdout == "[6]\n"
+
+
+def test_a_resumed_study_notices_a_constant_that_a_module_reads():
+    write("lib.py", "RATE, cache = float(open(__file__[:-6] + 'rate').read()), {}\ndef score(x):\n    cache[x] = 1\n    return x * RATE")
+    text = "import lib\nfrom covey import tune\n{}\ntune.run(lib.score, {{'x': tune.choice(1)}}, trials=1, study='s.db')"
+    for rate, action, warns in (("1", "", False), ("1", "lib.score(5)", False), ("2", "", True)):
+        write("rate", rate)
+        assert ("still count" in script(text.format(action)).stderr) == warns
+
+
 def test_earlier_trials_keep_the_values_of_their_choices(capfd):
     values = {"a": 16, "b": False, "c": (1, "x"), "d": None, "e": math.inf, "f": dict, "g": http.HTTPStatus.OK, "h": "1"}
     space = {name: tune.choice([each]) for name, each in dict(values, i=Fraction(1, 2)).items()}

@@ -146,7 +146,7 @@ def run_study(
     trial = _trial_command(function, space, "" if has_own_python else sys.executable)
 
     pickled, inherited, constants = script.dump(function, space)
-    uses, choices = Fingerprint(function), Choices(space)
+    uses, choices = Fingerprint(function, inherited.written), Choices(space)
     alternatives = Fingerprint([each.alternatives for each in space.values()])
     arguments = inherited.arguments if uses.names & {"argv", "parse_args", "parse_known_args"} else []
     digest = Fingerprint([uses.digest, constants, arguments]).digest if constants or arguments else uses.digest

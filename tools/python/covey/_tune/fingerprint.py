@@ -17,13 +17,14 @@ import pickle
 import sys
 import types
 import warnings
-from collections.abc import Iterable
+from collections.abc import Collection, Container, Iterable
 from typing import Any
 
 from .. import _pickling
 
 _PLAIN = frozenset({type(None), bool, int, float, complex, str})
 _IGNORED_ATTRIBUTES = frozenset({"__dict__", "__doc__", "__firstlineno__", "__slotnames__", "__weakref__", "_abc_impl"})
+_DATA_TYPES = frozenset({"ndarray", "generic", "DataFrame", "Series", "Tensor", "Decimal", "Fraction"})  # by name, to import nothing
 _MAX_OWN_MODULES = 1000
 _END = object()
 
@@ -48,10 +49,37 @@ def _is_constant(value: Any, depth: int = 4) -> bool:
     return type(value) in _PLAIN
 
 
-class Fingerprint:
-    """`digest` is the same in each process for the same code and data."""
+def _data_in(value: Any, own: Container[str], seen: set[int], depth: int = 32) -> Any:
+    """Returns what a module's variable may have from a file or the environment. Other objects, such as generators, differ in each run."""
+    kind = type(value)
+    if kind is str:
+        return value.removeprefix(os.getcwd())  # a project may move
+    if issubclass(kind, str | bytes | int | float | complex | None):
+        return value
+    if not _DATA_TYPES.isdisjoint(each.__name__ for each in kind.__mro__):
+        return value
+    if issubclass(kind, set | frozenset):
+        return {each for each in value if _is_constant(each)}
+    if not depth or id(value) in seen:
+        return None
+    if not issubclass(kind, tuple):  # whether equal ones are shared is up to the compiler
+        seen.add(id(value))
+    parts: Iterable[Any] = ()
+    if issubclass(kind, list | tuple):
+        parts = value
+    elif issubclass(kind, dict):
+        parts = value.items()
+    elif kind is types.FunctionType:
+        parts = (value.__defaults__, value.__kwdefaults__) if value.__module__ in own else ()
+    elif (value if issubclass(kind, type) else kind).__module__ in own or kind.__name__ in ("SimpleNamespace", "Namespace"):
+        parts = [each for each in getattr(value, "__dict__", {}).items() if not each[0].startswith("__")]
+    return [_data_in(each, own, seen, depth - 1) for each in list(parts)]
 
-    def __init__(self, value: Any) -> None:
+
+class Fingerprint:
+    """`digest` is the same in each process for the same code and data. It leaves out the `written` variables, by module and name."""
+
+    def __init__(self, value: Any, written: Container[tuple[str, str]] = ()) -> None:
         self.referenced: set[str] = set()  # the modules that its pickle imports
         self.imported: set[str] = set()  # those that its code may import, among other names
         self.names: set[str] = set()  # the globals and attributes in that code
@@ -59,7 +87,9 @@ class Fingerprint:
         self._pickler = _pickling.Pickler(io.BytesIO(), protocol=_pickling.PROTOCOL)
         self._open_sets: set[int] = set()
         own = self._hash(value)
-        self.digest = self._hash([own, self._module_constants(), self._module_sources()])
+        self._refer_to_inner_modules()
+        sources = self._module_sources()
+        self.digest = self._hash([own, sources, self._module_data(sources, written)])
 
     def _hash(self, root: Any) -> str:
         hashed = hashlib.sha256()
@@ -161,18 +191,24 @@ class Fingerprint:
         used = {each.argval for each in steps if each.opname in ("LOAD_GLOBAL", "LOAD_NAME")}
         return used.union(*(self._scan(each, package) for each in code.co_consts if isinstance(each, types.CodeType)))
 
-    def _module_constants(self) -> list[Any]:
-        """An own module may take a constant from a file or a variable. `package.inner.f()` also uses a module that it does not name."""
-        found = []
+    def _refer_to_inner_modules(self) -> None:
+        """`package.inner.f()` also uses a module that it does not name."""
         modules = [each for each in sorted(self.referenced) if each in sys.modules]
         for module in modules:
-            attributes, is_own = vars(sys.modules[module]), _own_source(module) is not None
-            for name in sorted(self.names & attributes.keys()):
+            for name in sorted(self.names & vars(sys.modules[module]).keys()):
                 if (inner := f"{module}.{name}") in sys.modules and inner not in self.referenced:
                     self.referenced.add(inner)
                     modules.append(inner)
-                elif is_own and name.isupper() and _is_constant(attributes[name]):
-                    found.append((module, name, attributes[name]))
+
+    def _module_data(self, modules: Collection[str], written: Container[tuple[str, str]]) -> list[Any]:
+        """An own module may take its values from a file or a variable. Needs the names in the code of all these modules."""
+        found = []
+        seen: set[int] = set()
+        for module in sorted(sys.modules.keys() & modules):
+            attributes = vars(sys.modules[module])
+            for name in sorted(self.names & attributes.keys()):
+                if not name.startswith("__") and (module, name) not in written:
+                    found.append((module, name, _data_in(attributes[name], modules, seen)))
         return found
 
     def _module_sources(self) -> dict[str, Any]:
