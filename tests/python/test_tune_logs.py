@@ -105,4 +105,4 @@ def test_a_file_may_have_comments():
     done = run(TUNE, "--config", write("tune.conf", "\r\n".join(lines)))
     given = {each.read_text() for each in Path("trials").glob("*/output.log")}
     assert given == {"1 # 2 it's #fff # loss 1\n", "1 # 2 c# #fff # loss 1\n"}
-    assert done.stderr.count("\n") == 1 and "line 8: the text from #" in done.stderr
+    assert done.stderr.count("\n") == 2 and "ties at 1" in done.stderr and "line 8: the text from #" in done.stderr

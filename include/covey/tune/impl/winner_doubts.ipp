@@ -31,6 +31,18 @@ void check_winner(const trial_record& winner, const provenance& history, std::sp
         warn(start + " comes from an earlier version of the code, data or options; name another study to leave it out");
 }
 
+void check_tie(const results& found) {
+    const trial_record& winner = found.best();
+    const auto is_tied = [&winner](const trial_record& each) {
+        return each.state == trial_state::complete && each.value() == winner.value() && each.parameters != winner.parameters;
+    };
+    const auto others = std::count_if(found.trials().begin(), found.trials().end(), is_tied);
+    if (others == 0) return;
+    warn("the winning trial " + std::to_string(winner.number) + " ties at " + format_number(winner.value()) + " with " +
+         std::to_string(others) + (others == 1 ? " trial that has" : " trials that have") +
+         " other parameters; if they should differ, check that the metric is the right one and has enough digits");
+}
+
 void check_unfinished(const results& found) {
     const direction goal = found.directions().front();
     measurement best{0, found.best().value()};
@@ -61,6 +73,7 @@ void warn_of_doubtful_winners(const results& found, std::span<const parameter> s
         return;
     }
     check_winner(found.best(), found.history(), space);
+    check_tie(found);
     if (ranks_by_best) check_unfinished(found);
 }
 

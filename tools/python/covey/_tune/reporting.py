@@ -69,13 +69,13 @@ class Dialog:
         text = os.environ.get("RANK") or os.environ.get("LOCAL_RANK") or ""
         return int(text) if text.isdecimal() and not self._is_main() else None
 
-    def _send(self, kind: str, step: int | None, given: Mapping[str, Any]) -> bytes:
+    def _send(self, kind: str, step: int | None, given: Mapping[str, Any], names_step: bool = True) -> bytes:
         values = {name: float(given[name]) for name in self.trial.metrics if name in given}
         others = {str(name): f"{value}" for name, value in given.items() if name not in values}
         if others:
             print(" ".join(f"{name}={text}" for name, text in others.items()))
         rank = self._rank()
-        return self.ask(kind, step=step, values=values, others=others, rank=rank or 0, is_rank=rank is not None)
+        return self.ask(kind, step=step, names_step=names_step, values=values, others=others, rank=rank or 0, is_rank=rank is not None)
 
     def report(self, step: int | None, values: Mapping[str, Any]) -> None:
         if step is not None and step != int(step):
@@ -89,7 +89,7 @@ class Dialog:
                 self._step = number
                 self._numbers_reports |= step is not None
             try:
-                if self._send("report", number if self._numbers_reports or step is not None else None, values) != b"1":
+                if self._send("report", number if self._numbers_reports or step is not None else None, values, step is not None) != b"1":
                     raise Pruned
             except ConnectionRefusedError:
                 if self._is_main():

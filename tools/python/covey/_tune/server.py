@@ -89,7 +89,10 @@ class _Relay:
         elif request["rank"] != 0 and not self._plan.combines and "rank" not in self._selected:
             self._has_other_ranks = True
         else:
-            self._has_objective |= self._plan.metrics[0] in request["values"]
+            if not self._has_objective and self._plan.metrics[0] in request["values"]:
+                self._has_objective = True
+                if not request["names_step"]:
+                    _say("counts steps")  # so its step 1 does not mean that a restarted trial has started over
             self._other_names = sorted({*self._other_names, *request["values"], *request["others"]})[:_MAX_NAMES]
             self._forward(request)
             self._verdict = sys.stdin.buffer.read(1)

@@ -16,12 +16,15 @@
 #include <covey/tune/detail/trial_folder.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
+#include <covey/tune/impl/programs/counted_steps.hpp>
 #include <covey/tune/impl/programs/idle_commands.hpp>
+#include <covey/tune/impl/programs/line_forms.hpp>
 #include <covey/tune/impl/requests.hpp>
 
 #include <algorithm>
 #include <cmath>
 #include <csignal>
+#include <fstream>
 
 namespace covey::tune::detail {
 
@@ -61,6 +64,8 @@ public:
         if (m_loss && how.kind == outcome::type::failed) how.kind = *m_loss;
         if (how.kind != outcome::type::returned && how.kind != outcome::type::stopped) return how;
         m_warnings.insert(m_reader.warnings().begin(), m_reader.warnings().end());
+        if (m_forms) m_warnings.insert(m_forms->warnings().begin(), m_forms->warnings().end());
+        if (const std::string doubt = m_counted ? m_counted->doubt() : ""; !doubt.empty()) m_warnings.insert(doubt);
         for (const std::string& each : m_warnings) how.error.append(each).append("\n");
         return how;
     }
@@ -111,7 +116,11 @@ private:
     task<void> start() {
         const auto open = [this] {
             const std::vector<std::string> inputs = locate_origin(m_plan, m_more, m_warnings);
-            m_folder.emplace(path(), identity(), m_plan.spec.checkpoints, m_plan.goal, !m_rules.is_default());
+            const bool lacks_step = m_plan.spec.step.empty(), keeps_values = !m_rules.is_default() || lacks_step || m_more.has_dialog;
+            m_folder.emplace(path(), identity(), m_plan.spec.checkpoints, m_plan.goal, keeps_values);
+            if (lacks_step) count_steps();
+            if (lacks_step && m_more.metrics_file.empty()) m_forms.emplace(m_plan.spec.metrics, m_rules.selection);
+            if (!m_more.has_dialog) warn_of_whole_reals();
             if (!m_folder->warning().empty()) m_warnings.insert(m_folder->warning());
             for (std::size_t i = 0; i < inputs.size(); ++i) m_folder->link_input(m_more.inputs[i], inputs[i]);
             if (!m_more.metrics_file.empty())
@@ -127,6 +136,22 @@ private:
             m_process.emplace(co_await std::move(starting));
         }
         m_output.emplace(m_process->output());
+    }
+
+    /// Numbered checkpoints must keep their steps, and the values of other code or of a failed run must not join the new ones. Blocks.
+    void count_steps() {
+        std::ifstream history(path() + "/reports.txt");
+        m_counted.emplace(history, !has_step_marker(m_plan.spec.checkpoints) && m_folder->warning().empty());
+    }
+
+    /// It only warns, because a command may need that text, as in a grid of whole numbers or in the name of a file.
+    void warn_of_whole_reals() {
+        for (const parameter& each : m_plan.spec.space) {
+            if (is_discrete(each.range) || each.text().find_first_of(".e") != std::string::npos) continue;
+            m_warnings.insert("the command gets a whole value of the real parameter " + each.name +
+                              " without \".0\", so Hydra, YAML or JSON reads an integer; if that changes its meaning, list the values as "
+                              "in choice:0.5,1.0");
+        }
     }
 
     task<void> reuse_command() {
@@ -197,18 +222,32 @@ private:
             const std::string piece = std::exchange(m_piece, {});
             m_folder->log(piece);
             m_tail += piece;
+            if (m_more.has_dialog && !m_counted && m_tail.find(counted_steps::mark) != std::string::npos) count_steps();
             m_tail.erase(0, m_tail.size() - std::min(m_tail.size(), max_tail));
-            const auto add = [this](const std::vector<measurement>& more) { m_reports.insert(m_reports.end(), more.begin(), more.end()); };
+            if (m_forms && !piece.empty()) m_forms->read(piece);
+            if (m_forms && m_is_output_over) m_forms->read({});
             const clock::time_point start = clock::now();
-            if (!m_files && !piece.empty()) add(m_reader.read(piece));
-            if (!m_files && m_is_output_over) add(m_reader.read({}));
+            if (!m_files && !piece.empty()) queue(m_reader.read(piece));
+            if (!m_files && m_is_output_over) queue(m_reader.read({}));
             if (m_files && (m_is_output_over || start >= m_next_poll)) {
-                add(m_reader.add(m_files->poll(m_status && m_status->ok())));
+                queue(m_reader.add(m_files->poll(m_status && m_status->ok())));
                 m_next_poll = clock::now() + std::max<duration>(100ms, 20 * (clock::now() - start));
             }
-            m_folder->record(m_reader.take_samples(), m_reader.evidence());
+            record_samples();
         };
         co_await shield(blocking(read));
+    }
+
+    void queue(std::vector<measurement> reports) {
+        if (m_counted) m_counted->renumber(reports);
+        m_reports.insert(m_reports.end(), reports.begin(), reports.end());
+    }
+
+    /// Blocks.
+    void record_samples() {
+        std::vector<measurement> samples = m_reader.take_samples();
+        if (m_counted) m_counted->renumber(samples);
+        m_folder->record(samples, m_reader.evidence());
     }
 
     /// Returns false if the study wants the trial to stop.
@@ -230,6 +269,7 @@ private:
         while (goes_on && count < m_reports.size()) {
             last = m_reports[count++];
             goes_on = co_await send(last);
+            goes_on = goes_on || (m_counted && m_counted->is_continued());  // the pruner may have compared it with later steps
         }
         m_reports.erase(m_reports.begin(), m_reports.begin() + static_cast<std::ptrdiff_t>(count));
         if (goes_on) co_return;
@@ -309,10 +349,10 @@ private:
     }
 
     task<void> combine_open_steps() {
-        for (const measurement& each : m_reader.finish()) m_reports.push_back(each);
+        queue(m_reader.finish());
         if (m_folder->is_restarted())
             m_warnings.insert("a trial has restarted, and `combine` takes only the values of one attempt together");
-        const auto record = [this] { m_folder->record(m_reader.take_samples(), m_reader.evidence()); };
+        const auto record = [this] { record_samples(); };
         co_await shield(blocking(record));
     }
 
@@ -419,6 +459,8 @@ private:
     std::shared_ptr<idle_commands> m_idle;  // with a dialog
     std::uint64_t m_gpus = 0;
     metric_reader m_reader;
+    std::optional<line_forms> m_forms;       // for output without steps
+    std::optional<counted_steps> m_counted;  // for any values without steps
     std::optional<metric_files> m_files;
     std::optional<trial_folder> m_folder;
     std::optional<process> m_process;

@@ -14,6 +14,9 @@ std::vector<std::string> fill_placeholders(command& what, const std::map<std::st
 command fill_command(const program_plan& plan, const program_extensions& more, const std::vector<std::string>& inputs,
                      std::map<std::string, std::string> values);
 
+/// Returns the path after each `{origin}/` in an argument or a variable, as a pattern of glob(3) if it has placeholders or wildcards.
+/// Leaves out what a shell writes to or enters, and the paths that belong to one trial. Blocks.
+std::vector<std::string> origin_patterns(const std::string& text);
 /// Returns a text that is equal on hosts that share the origin and the study's locked folder, and differs for copies. Blocks.
 std::string origin_identity(const program_plan& plan);
 /// Adapts the plan's paths to this host, and returns the path of each input. The study's own directory comes first, then the files that

@@ -51,6 +51,27 @@ bool has_own_checkout(const program_plan& plan) {
     return false;
 }
 
+constexpr std::string_view origin_mark = "{origin}/";
+
+std::size_t find_origin(const std::string& text, std::size_t from) {
+    std::size_t at = text.find(origin_mark, from);
+    while (at != std::string::npos && at != 0 && text[at - 1] == '$') at = text.find(origin_mark, at + 1);
+    return at;
+}
+
+/// Returns the path with which a text starts, with its placeholders.
+std::string first_path(const std::string& text) { return text.substr(0, text.find_first_of(" \t\r\n=,:;'\"`()[]<>|&")); }
+
+/// Replaces each placeholder and each variable of a shell with `*`.
+std::string as_pattern(std::string path) {
+    for (std::size_t at = path.find_first_of("{$"); at != std::string::npos; at = path.find_first_of("{$", at + 1)) {
+        const bool has_braces = path[at] == '{' || path[at + 1] == '{';
+        const std::size_t end = has_braces ? path.find('}', at) : path.find_first_of("/.-{$", at + 1);
+        path.replace(at, end == std::string::npos ? end : end - at + (has_braces ? 1 : 0), "*");
+    }
+    return path;
+}
+
 /// Looks for each path in two directories.
 struct search_path {
     std::string first, second;
@@ -67,7 +88,7 @@ struct search_path {
     /// Returns the path with which a text starts, without the parts from its first placeholder on.
     std::string leading_path(std::string text) const {
         if (has_file(first, text) || has_file(second, text)) return text;
-        text.resize(std::min(text.size(), text.find_first_of(" \t\r\n=,:;'\"`()[]<>|&")));
+        text = first_path(text);
         if (const std::size_t open = text.find_first_of("{*$"); open != std::string::npos) text.resize(text.rfind('/', open) + 1);
         return text;
     }
@@ -77,13 +98,11 @@ struct search_path {
             const std::string name = text.substr(origin.size() + 1);
             if (const std::string& root = root_of(name); has_file(root, name)) text.replace(0, origin.size(), root);
         }
-        constexpr std::string_view mark = "{origin}/";
-        for (std::size_t at = text.find(mark); at != std::string::npos; at = text.find(mark, at + 1)) {
-            if (at != 0 && text[at - 1] == '$') continue;
-            const std::string name = leading_path(text.substr(at + mark.size()));
+        for (std::size_t at = find_origin(text, 0); at != std::string::npos; at = find_origin(text, at + 1)) {
+            const std::string name = leading_path(text.substr(at + origin_mark.size()));
             const std::string& root = root_of(name);
             if (name.empty() || !has_file(root, name) || (root == first && root == origin)) continue;
-            text.replace(at, mark.size() - 1, root);
+            text.replace(at, origin_mark.size() - 1, root);
             at += root.size();
         }
     }
@@ -134,6 +153,32 @@ command fill_command(const program_plan& plan, const program_extensions& more, c
     if (filled.spec().environment.empty()) return filled;
     for (const std::string& each : inputs) filled = filled.share(each);
     return filled.share(values["folder"]);
+}
+
+std::vector<std::string> origin_patterns(const std::string& text) {
+    std::vector<std::string> patterns;
+    for (std::size_t at = find_origin(text, 0); at != std::string::npos; at = find_origin(text, at + 1)) {
+        std::string before = " " + text.substr(0, at);
+        before.resize(before.find_last_not_of(" '\"") + 1);
+        const std::string rest = text.substr(at + origin_mark.size());
+        if (rest.empty() || before.ends_with('>') || before.ends_with(" cd")) continue;
+        if (has_file(".", rest)) {
+            patterns.push_back(rest);
+            continue;
+        }
+        std::string path = first_path(rest);
+        const char opening = at != 0 ? text[at - 1] : ' ';
+        if (opening == '"' || opening == '\'') {
+            const std::string quoted = rest.substr(0, rest.find(opening));
+            if (has_file(".", quoted)) path = quoted;
+        }
+        if (path.find("{trial}") != std::string::npos || path.find("{seed}") != std::string::npos) continue;
+        const char next = rest[path.size()];
+        if (next == '[' || (next == '=' && !has_file(".", path))) path += '*';  // part[0-9].csv, or year={year}
+        if (const std::size_t deep = path.find("**"); deep != std::string::npos) path.resize(deep + 1);
+        if (!path.empty()) patterns.push_back(as_pattern(std::move(path)));
+    }
+    return patterns;
 }
 
 std::string origin_identity(const program_plan& plan) {

@@ -2,6 +2,7 @@
 
 #include <covey/tune/detail/metric_reader.hpp>
 #include <covey/tune/detail/space.hpp>
+#include <covey/tune/impl/programs/line_forms.hpp>
 
 #include <algorithm>
 #include <cmath>
@@ -14,6 +15,20 @@ bool is_valid_step(double step) noexcept { return step >= 0 && step < max_intege
 
 bool shows_same(std::optional<double> a, std::optional<double> b) noexcept {
     return a && b && (*a == *b || (std::isnan(*a) && std::isnan(*b)));
+}
+
+/// Returns true for a row of a table that rounds the previous value, as "accuracy   0.99   899" does after "accuracy: 0.9911".
+bool repeats_rounded(const printed_number& number, std::string_view line, std::optional<double> previous) {
+    const std::size_t point = number.text.rfind('.');
+    if (!previous || *previous == number.value || point == std::string_view::npos || !is_in_table(number, line)) return false;
+    const std::string_view decimals = number.text.substr(point + 1, number.text.find(' ', point) - point - 1);
+    return decimals.find_first_not_of("0123456789") == std::string_view::npos &&
+           std::abs(*previous - number.value) <= 0.500001 * std::pow(10.0, -static_cast<double>(decimals.size()));
+}
+
+/// Returns true if a later step replaces a frame whose step no line has named, as in one bar over all epochs.
+bool overwrites_step(const std::optional<measurement>& shown, std::int64_t last_named, std::int64_t step) noexcept {
+    return shown && shown->step > last_named && step > shown->step;
 }
 
 }  // namespace
@@ -67,13 +82,24 @@ bool metric_reader::is_selected(std::string_view line) const {
 
 void metric_reader::end_frame() {
     const std::string frame = std::exchange(m_line, {});
-    if (frame.empty() || m_source != source::text || m_names.step.empty() || m_is_stated.front() || !is_selected(frame)) return;
+    if (frame.empty()) return;
+    const bool is_cleared = frame.find_first_not_of(' ') == std::string::npos;
+    if (is_cleared) m_frames = 0;  // what follows is another bar, or plain text
+    if (is_cleared || m_source != source::text || m_is_stated.front() || !is_selected(frame)) return;
     const std::optional<double> value = number_after(frame, m_names.metrics.front());
+    if (m_names.step.empty()) {
+        if (value && (m_rules.takes_best_step || is_combining())) {
+            m_warnings.insert("without `step`, only the last frame of a progress bar counts, so `result` and `combine` miss its other \"" +
+                              m_names.metrics.front() + "\" values; show the step in the bar, and name it");
+        }
+        return;
+    }
     if (m_frames++ == 0) m_first_in_line = value;
     const std::vector<printed_number> labels = numbers_after(frame, m_names.step, true);
     if (labels.empty() || !is_valid_step(labels.front().value)) return;
     const auto step = static_cast<std::int64_t>(labels.front().value);
-    if (!m_is_bar && m_last_shown && step > m_last_shown->step && shows_same(value, m_last_shown->value)) {
+    const bool is_carried = m_last_shown && step > m_last_shown->step && shows_same(value, m_last_shown->value);
+    if (!m_is_bar && (is_carried || (m_frames > 1 && overwrites_step(m_last_shown, m_step, step)))) {
         m_is_bar = true;
         m_evidence.trust = std::min(m_evidence.trust, certainty::assumed);
         m_step = m_last_shown->step;
@@ -85,6 +111,12 @@ void metric_reader::end_frame() {
 
 void metric_reader::end_line() {
     const std::string line = std::exchange(m_line, {});
+    const std::vector<printed_number> labels = m_frames != 0 ? numbers_after(line, m_names.step, true) : std::vector<printed_number>();
+    if (!m_is_bar && !labels.empty() && is_valid_step(labels.front().value) &&
+        overwrites_step(m_last_shown, m_step, static_cast<std::int64_t>(labels.front().value))) {
+        m_line = line;  // the bar's second step is its last
+        end_frame();
+    }
     if (!read_stated(line)) read_text(line);
     m_has_returned = m_is_in_escape = false;
     m_frames = 0;
@@ -157,6 +189,7 @@ void metric_reader::read_text(std::string_view line) {
         if (!numbers.empty() && m_is_stated[i])
             m_warnings.insert("the command states \"" + m_names.metrics[i] + "\" as JSON, so other lines with that name do not count");
         if (numbers.empty() || m_is_stated[i] || !accept(numbers.front(), i)) continue;
+        if (repeats_rounded(numbers.front(), line, m_values[i])) continue;
         const double value = numbers.front().value;
         if (!is_combining() || !knows_step()) m_values[i] = value;
         if (std::exchange(m_kinds[i], numbers.front().kind).value_or(numbers.front().kind) != numbers.front().kind) {

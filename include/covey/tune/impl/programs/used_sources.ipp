@@ -2,8 +2,11 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/tune/impl/errors.hpp>
+#include <covey/tune/impl/programs/command_line.hpp>
 #include <covey/tune/impl/programs/used_sources.hpp>
 #include <covey/util/hex.hpp>
+
+#include <glob.h>
 
 #include <algorithm>
 #include <array>
@@ -12,6 +15,7 @@
 #include <fstream>
 #include <iomanip>
 #include <map>
+#include <memory>
 #include <set>
 
 namespace covey::tune::detail {
@@ -48,6 +52,16 @@ std::uint64_t stamp_of(const fs::path& file) {
 
 std::string name_some(const std::set<std::string>& paths) {
     return *paths.begin() + (paths.size() > 1 ? " and " + std::to_string(paths.size() - 1) + " more" : "");
+}
+
+/// Unlike `match_files`, it follows links, as the command does.
+std::vector<std::string> expand_pattern(const std::string& pattern) {
+    std::error_code ignored;
+    if (fs::exists(pattern, ignored)) return {pattern};
+    glob_t found = {};
+    const std::unique_ptr<glob_t, void (*)(glob_t*)> owner(&found, &::globfree);
+    if (::glob(pattern.c_str(), 0, nullptr, &found) != 0) return {};
+    return {found.gl_pathv, found.gl_pathv + found.gl_pathc};
 }
 
 /// Parses no language: a file or folder counts once its name is a word of a text that counts. Imports and Hydra's configurations leave
@@ -126,7 +140,7 @@ private:
 
     void add_data_file(const fs::path& path) {
         const std::uint64_t stamp = stamp_of(path);
-        m_found.data[path.string()] = stamp;
+        if (!m_found.data.emplace(path.string(), stamp).second) return;
         if (const auto added = m_earlier_additions.find(path.string()); added != m_earlier_additions.end() && added->second == stamp) {
             m_found.additions.insert(*added);
         } else if (m_needs_hash) {
@@ -190,6 +204,21 @@ private:
     std::uint64_t m_hash = 0;
 };
 
+/// A placeholder stands for any name, so that a wider choice is no other version. On its own it would match the study's files too, so it
+/// then stands for the alternatives.
+void add_named_data(source_search& search, const std::string& text, std::span<const parameter> space) {
+    for (const std::string& pattern : origin_patterns(text)) {
+        if (pattern.find_first_not_of("*/") != std::string::npos) {
+            for (const std::string& path : expand_pattern(pattern)) search.add_data(path);
+            continue;
+        }
+        for (const parameter& each : space) {
+            if (text.find("{origin}/{" + each.name + "}") == std::string::npos) continue;
+            for (const alternative& name : each.range.alternatives) search.add_data(name.text);
+        }
+    }
+}
+
 }  // namespace
 
 void report_changed_sources(const used_sources& before, const used_sources& after, const std::string& folder) {
@@ -221,17 +250,16 @@ used_sources find_used_sources(const program_spec& spec, const program_extension
     source_search search(folder, needs_hash);
     for (const std::string& each : more.inputs) search.add_file(each);
     for (const std::string& each : more.inputs) search.add_data(each);
-    if (more.has_dialog) return search.finish();  // covey.tune knows the code of its function
     const auto& given = spec.what.spec();
+    for (const auto& each : given.variables) add_named_data(search, each.second.value_or(""), spec.space);
+    if (more.has_dialog) return search.finish();  // covey.tune knows the code of its function
     search.add_path(".");
     search.add_path(given.directory);
     search.add_text(given.directory, ".");
     for (const std::string& each : given.arguments) {
         search.add_text(each, ".");
         if (is_source_file(each)) search.add_file(each);
-        constexpr std::string_view origin = "{origin}/";
-        const std::size_t at = each.find(origin);
-        if (at == 0 || (at != std::string::npos && each[at - 1] == '=')) search.add_data(each.substr(at + origin.size()));
+        add_named_data(search, each, spec.space);
     }
     for (const std::string& each : more.inputs) search.add_text(each, ".");
     for (const program_flag& each : more.flags) search.add_text(each.on + " " + each.off, ".");
