@@ -1,7 +1,7 @@
-"""usage: run.py BIN_DIRECTORY lightning|transformers|sklearn
+"""usage: run.py BIN_DIRECTORY lightning|transformers|sklearn|ranks
 
 Tunes one of the scripts here on three peers with its command in the manual, kills the study, resumes it, and loads the best checkpoint.
-The interpreter needs the packages of `tools/deps trainers`.
+The interpreter needs the packages of `tools/deps trainers`. `ranks` runs lightning_ranks.py instead, with the wheel of `tools/wheel`.
 """
 
 import json
@@ -76,12 +76,22 @@ def check(name):
     assert math.isclose(loaded, reported, rel_tol=1e-5)
 
 
+def check_ranks():
+    (wheel,) = (HERE.parents[2] / "build/dist").glob("covey-*.whl")
+    subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", "--no-index", "--no-deps", "--target=site", wheel], check=True)
+    variables = dict(os.environ, PYTHONPATH=os.path.abspath("site"), GLOO_SOCKET_IFNAME="lo")
+    subprocess.run([sys.executable, shutil.copy(HERE / "lightning_ranks.py", ".")], env=variables, check=True, timeout=LIMIT_S)
+
+
 def main():
     os.environ["PATH"] = os.pathsep.join([os.path.abspath(sys.argv[1]), os.path.dirname(sys.executable), os.environ["PATH"]])
     os.environ.update(HF_HUB_DISABLE_TELEMETRY="1", HF_HUB_OFFLINE="1", DO_NOT_TRACK="1", AWS_EC2_METADATA_DISABLED="true")
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
-        check(sys.argv[2])
+        if sys.argv[2] == "ranks":
+            check_ranks()
+        else:
+            check(sys.argv[2])
 
 
 if __name__ == "__main__":
