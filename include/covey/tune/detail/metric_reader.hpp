@@ -13,7 +13,7 @@
 namespace covey::tune::detail {
 
 /// Reads lines as a terminal would leave them: colors and what a carriage return overwrites do not count. The exception is a progress bar
-/// that carries a value over into the next step, whose last frame of each step counts. A state machine without I/O.
+/// that spans several steps, whose last frame of each step counts. A state machine without I/O.
 class metric_reader {
 public:
     static constexpr std::size_t max_line = 1 << 16;  ///< The rest of a longer line is ignored.
