@@ -1,5 +1,6 @@
 """A result comes with its files on every path, and a script hears of stale copies and of calls that are dropped."""
 
+import os
 import re
 
 import pytest
@@ -151,3 +152,44 @@ def test_names_parameters_threads_and_variants_keep_what_the_file_says():
     """
     errors = script(text).stderr
     assert "large has written model.bin outside its volumes" in errors and "a replica of large does not see what the others write" in errors
+
+
+def test_files_are_committed_before_a_read_a_step_and_an_acknowledgement():
+    write("rules/__init__.py", "")
+    write("shared/a.txt", "")
+    os.symlink("../shared", "rules/linked")
+    text = """
+        import os, subprocess, sys
+        import covey, rules
+        volume, app, items = covey.Volume("vol"), covey.App("records"), covey.durable.Queue("items")
+
+        def touch(name):
+            open(f"data/{name}", "w").close()
+
+        @app.function(volumes={"data": volume})
+        def store(name):
+            if name == "step":
+                with covey.durable.Workflow(name=name) as workflow:
+                    workflow.step(name, touch, name)
+            else:
+                touch(name)
+            if name == "ack":
+                items.push(0)
+                items.ack(items.pop())
+
+        @app.function()
+        def outer(name):
+            store.call(name)
+
+        if __name__ == "__main__":
+            with app.run():
+                for name in ("step", "ack"):
+                    store.call(name)
+                    assert name in covey._control.Client().files("vol", "")
+                for name, function in (("direct", store), ("nested", outer)):
+                    function.call(name)
+                    assert name in volume.list()
+                store.call("last")
+            assert volume.read("last") == b""
+    """
+    assert "rules/linked is a link to a folder, which is not sent" in script(text).stderr

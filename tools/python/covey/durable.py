@@ -14,8 +14,10 @@ from typing import Generic, ParamSpec, TypeVar
 from ._apps import app_state
 from ._apps.app_state import replica_prefixes, running_apps
 from ._apps.digest import digest_of, name_of
+from ._apps.notices import warn_once
 from ._apps.options import check_count, check_name
 from ._apps.sidecar import Field, Operation, sidecar, values_of
+from ._apps.uncommitted import commit_before_record
 from ._apps.values import dump_stored, load_stored
 from ._exceptions import Error, ResourceError, SuspendedError
 
@@ -143,6 +145,7 @@ class Workflow:
             try:
                 with _keyed(message[2]):
                     result = _recorded(name, function(*args, **kwargs))
+                commit_before_record()
             except BaseException:
                 operation.cancel()
                 raise
@@ -159,7 +162,9 @@ class Workflow:
         try:
             if (message := await asyncio.to_thread(operation.next))[0] == b"ask":
                 with _keyed(message[2]):
-                    self._sidecar.send(message[1], "answer", _recorded(name, await function(*args, **kwargs)))
+                    result = _recorded(name, await function(*args, **kwargs))
+                await asyncio.to_thread(commit_before_record)
+                self._sidecar.send(message[1], "answer", result)
                 message = await asyncio.to_thread(operation.next)
         except Exception:
             operation.cancel()
@@ -196,6 +201,8 @@ class _Collection:
             raise Error(f"{self.name} belongs to {self._owner}; give it a location to use it elsewhere", "bad_argument")
         if not self._location and running_apps and "COVEY_JOB_ID" not in os.environ:
             return app_state.request_of_replica(self._kind, (self.name, *self._options), verb, arguments, timeout)
+        if not self._location and running_apps:
+            warn_once([f"{self.name} belongs to this job, and the functions of `app.run()` have their own; give it a location to share it"])
         where = self._location or (app_state.location() if replica_prefixes else "")
         return app_state.request_here(self._kind, (where, self.name, *self._options), verb, arguments, timeout)
 
@@ -326,6 +333,7 @@ class Queue(_Collection, Generic[T]):
 
     def ack(self, message: Message[T]) -> bool:
         """Removes the item. Returns False if another acknowledgement has removed it."""
+        commit_before_record()
         return bool(self._request("ack", message.id, message.delivery))
 
     def postpone(self, message: Message[T], delay: float) -> bool:

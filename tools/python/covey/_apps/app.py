@@ -107,6 +107,8 @@ class Definition:
             raise TypeError("timeout and retry_on do not apply to the requests of an ASGI or WSGI app, or of a server")
         if self.serving.server and (self._given["asgi"] or self._given["wsgi"]):
             raise TypeError("it either starts a server, or returns an app for asgi or wsgi")
+        for each in self.handlers() if self.serving.listen is not None and not self.serving.asgi else ():
+            each.parameters.check_for_web()
         if len(self.app.name + self.name) > _MAX_NAMES:
             raise ValueError(f"its name and its app's have more than {_MAX_NAMES} characters together")
 

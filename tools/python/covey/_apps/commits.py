@@ -1,5 +1,6 @@
 """Commits the volumes of a function, and tells the script what was lost."""
 
+import contextlib
 import time
 from collections.abc import Iterable
 from typing import Literal
@@ -7,7 +8,7 @@ from typing import Literal
 from .._control import Client, Loss, warn
 from .._control_errors import NotFoundError, UpgradeRequiredError, error_for
 from .._exceptions import CodeMismatchError
-from .routes import Route
+from .routes import Route, route_to, token_in
 from .values import dump_json, sign
 
 _EARLIER_S = 3600  # for the calls that another script has spawned
@@ -45,6 +46,13 @@ def commit_after_map(route: Route, token: str) -> None:
         commit(route.cluster("commit"), route, "app.commit", token)
     except UpgradeRequiredError as error:
         warn(f"app {route.name}: the files of a map are committed only later: {error}")
+
+
+def commit_called(app: str) -> None:
+    """An app that has ended has committed, and one on a daemon of 0.5 does so within seconds."""
+    if (route := route_to(app)).has_cluster():
+        with contextlib.suppress(CodeMismatchError, UpgradeRequiredError):
+            commit(route.cluster("commit"), route, "app.commit", token_in())
 
 
 def commit(client: Client, route: Route, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"], token: str) -> None:

@@ -297,6 +297,12 @@ def _is_record(kind: type) -> bool:
     return issubclass(kind, Mapping) or dataclasses.is_dataclass(kind) or hasattr(kind, "model_validate")
 
 
+def _marker_of(parameter: inspect.Parameter, hint: Any) -> str:
+    """Returns the name of FastAPI's class in its default or annotation, such as Query or Depends, or an empty text."""
+    marks = (parameter.default, *getattr(hint, "__metadata__", ()))
+    return next((type(each).__name__ for each in marks if type(each).__module__ == "fastapi.params"), "")
+
+
 class Parameters:
     """Checks the arguments of one function. A batched method takes one item of its list."""
 
@@ -312,12 +318,19 @@ class Parameters:
         self.names = set(self._signature.parameters)
         self.of_body = records[0] if len(records) == 1 else None  # the parameter that a request's whole body can be
 
+    def check_for_web(self) -> None:
+        for name, each in self._signature.parameters.items():
+            if (marker := _marker_of(each, self._hints.get(name))) in ("Depends", "Security"):
+                raise TypeError(f"nothing would run the {marker} of {name}; return a FastAPI app from a function with asgi=True")
+
     def doubts(self, is_final: bool) -> Iterator[str]:
         """Names the parameters that would not get their type. Only a replica can tell that a name in an annotation stays undefined."""
         for name, each in self._signature.parameters.items():
             hint = self._hints.get(name, None if each.annotation is each.empty else str(each.annotation))
             if each.annotation is each.empty and type(each.default) in (bool, int, float):
                 yield f"gets {name} from a URL's query as text; annotate it as {type(each.default).__name__}"
+            if (marker := _marker_of(each, hint)) not in ("", "Query", "Body"):
+                yield f"gets {name} from the query or the body, and not as FastAPI's {marker}; use asgi=True"
             for part in _unconverted(hint, set()):
                 if is_final or not isinstance(part, str):
                     shown = getattr(part, "__name__", part)
@@ -337,4 +350,9 @@ class Parameters:
                 bound.arguments[name] = {key: read(each, hint, key) for key, each in value.items()}
             else:
                 bound.arguments[name] = read(value, hint, name)
+        for name, each in self._signature.parameters.items() if read else ():
+            if name not in bound.arguments and _marker_of(each, None):
+                if each.default.is_required():
+                    raise Unfit(f"missing a required argument: {name!r}")
+                bound.arguments[name] = each.default.get_default(call_default_factory=True)
         return bound.args, bound.kwargs

@@ -29,6 +29,7 @@ from .sidecar import find_sidecar
 from .sources import RUNTIME, CodeCopies, live_imports, root_of, uses_durable
 from .storage import KEY_SECRET
 from .stored_calls import report_unfetched
+from .uncommitted import forget_calls
 
 if TYPE_CHECKING:
     from .app import Definition
@@ -73,7 +74,7 @@ class _Plan:
             "volumes": [each.partition("/")[0].partition("@")[0] for each in needs.volumes.values()],
             "mounts": list(needs.volumes),
             "latest_volumes": sorted(needs.latest_volumes()),
-            "writes_volumes": bool(needs.written_volumes()),
+            "written_volumes": sorted(needs.written_volumes()),
             "uses_durable": uses_durable(self._folder),
             "is_isolated": self.is_isolated,
             "shadows_deployment": self.shadows_deployment,
@@ -288,6 +289,7 @@ class Run:
             if has_succeeded and route.unfetched:
                 warn(f"app {route.name}: a chain of its spawned calls may end unfinished with this run; deploy the app")
             routes.pop(route.name, route).close()
+            forget_calls(route.name)  # its removal commits
         try:
             with self._mutex:
                 losses = self._client.remove_apps([each.name for each in own], time.monotonic() - self._began)

@@ -14,8 +14,8 @@ _MAX_NESTED = 100
 
 _written_at: dict[str, float] = {}  # by volume
 _reloaded_at: dict[str, float] = {}  # by app
-# In a replica: when it has last got an answer from each copy, which is an app, a volume and the time of its files.
-_nested: dict[tuple[str, str, float], float] = {}
+# In a replica: when it has last got an answer from each copy, which is an app, a volume, its time and whether it is writable.
+_nested: dict[tuple[str, str, float, bool], float] = {}
 
 
 def note_write(volume: str) -> None:
@@ -28,15 +28,16 @@ def note_reload(app: str, began: float) -> None:
 
 def describe_copies(app: str, began: float) -> dict[str, Any]:
     """In a replica: returns the field for the outcome of a call that has started at `began` of the monotonic clock."""
-    copies = [(app, name, host.this.loaded_at) for name in host.this.latest_volumes]
+    this = host.this
+    copies = [(app, name, this.loaded_at, name in this.written_volumes) for name in this.latest_volumes]
     copies += [each for each, seen_at in _nested.copy().items() if seen_at >= began]
     return {"copies": copies} if copies else {}
 
 
 def check_copies(outcome: Mapping[str, Any], sent_at: float) -> None:
-    for app, volume, loaded_at in outcome.get("copies", ()):
+    for app, volume, loaded_at, is_writable in outcome.get("copies", ()):
         if host.this.function:
-            _nested[app, volume, loaded_at] = time.monotonic()
+            _nested[app, volume, loaded_at, is_writable] = time.monotonic()
             if len(_nested) > _MAX_NESTED:
                 _nested.pop(next(iter(_nested.copy())), None)
         elif max(loaded_at, _reloaded_at.get(app, 0)) < _written_at.get(volume, 0) < sent_at:

@@ -19,12 +19,13 @@ from .._running import unpickle_exception
 from . import host, mapping, stored_calls
 from .channel import Channel
 from .cluster import is_replica, shared_cluster
-from .commits import commit, commit_after_map
+from .commits import commit, commit_after_map, commit_called
 from .freshness import check_copies, note_reload
 from .loading import main_name
 from .notices import warn_once
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
 from .routes import Route, Stopper, can_ask_daemons, listed_apps, print_output, route_to, token_in
+from .uncommitted import note_call
 from .values import dump_json, dump_pickle, is_same_secret, load_pickle, sign
 from .work import Overrides
 
@@ -219,6 +220,7 @@ class Function(Generic[P, R]):
                 outcome = route.request("POST", "/call" if items is None else "/stream", token, body, stopper)
                 if isinstance(outcome, dict):
                     check_copies(outcome, sent_at)
+                    note_call(outcome, commit_called)
                 return outcome
             except WorkerLostError:
                 route.has_lost_replica = True

@@ -31,7 +31,7 @@ class Replica:
     volumes: set[str] | None = None
     latest_volumes: list[str] = dataclasses.field(default_factory=list)  # those without a fixed version
     loaded_at: float = dataclasses.field(default_factory=time.time)  # when it has got their files
-    writes_volumes: bool = False
+    written_volumes: list[str] = dataclasses.field(default_factory=list)
     is_isolated: bool = False  # its run has its own durable state
     shadows_deployment: bool = False  # it belongs to a run of an app that is also deployed
     committed_at: float = 0
@@ -112,7 +112,7 @@ def _flush(is_frequent: bool) -> None:
 
 def flush_for_outcome() -> None:
     """Lets a commit that the daemon makes have what Python's files have buffered. Raises CommitError."""
-    if this.writes_volumes:
+    if this.written_volumes:
         _flush(is_frequent=True)
 
 
@@ -135,7 +135,7 @@ def order_volumes(verb: str) -> None:
 
 def commit_for_outcome() -> None:
     """Returns when the volumes have all that was written so far, or raises CommitError. Calls that end together share a commit."""
-    if not this.writes_volumes:
+    if not this.written_volumes:
         return
     if not has_host():
         return tell_everyone(f"app {os.environ['COVEY_APP']}: a call counts as done before its files are committed; upgrade peerd")

@@ -30,6 +30,7 @@ from .sidecar import sidecar
 from .spawned import SpawnedCalls
 from .storage import KEY_SECRET
 from .workers import Workers, report_replacement
+from .wsgi import completed
 
 
 def _flush_last() -> None:
@@ -73,6 +74,7 @@ def _serve_asgi(definition: Definition) -> None:
     _devices.watch(_end_asgi)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # uvicorn raises it again at its end, which would skip Python's own
     more: dict[str, Any] = {"interface": "wsgi"} if definition.serving.wsgi else {}
+    application = completed(application) if definition.serving.wsgi else application
     # A client's own X-Forwarded-Proto reaches the replica, so uvicorn must not trust it.
     uvicorn.run(application, host="127.0.0.1", port=int(os.environ["PORT"]), log_level="warning", proxy_headers=False, **more)
 
@@ -126,7 +128,7 @@ def main() -> None:
         sys.path.append(os.path.join(folder, os.path.dirname(file)))  # as a script, it can import its neighbours
     replica_prefixes[app] = prefix
     this = host.this
-    this.log, this.folder, this.volumes, this.writes_volumes = (os.dup(2), folder, set(start["volumes"]), start["writes_volumes"])
+    this.log, this.folder, this.volumes, this.written_volumes = os.dup(2), folder, set(start["volumes"]), start["written_volumes"]
     this.is_isolated, this.shadows_deployment = (start["is_isolated"], start["shadows_deployment"])
     this.function, this.run_prefix = (f"{prefix}.{name}", f"{prefix}." if mode == "run" else "")
     this.latest_volumes = start["latest_volumes"]

@@ -266,7 +266,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
         outcome = self._signed(_outcome_of(work))
         if "pickle" in outcome and (warnings := host.warnings_since(began)):
             outcome["warnings"] = warnings
-        if "pickle" in outcome and host.this.writes_volumes:
+        if "pickle" in outcome and host.this.written_volumes:
             outcome["writes"] = True
         if "pickle" in outcome:
             outcome |= stored_calls.hand_over() | describe_copies(service.app, began)

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from .cluster import PACKAGE
+from .notices import warn_once
 
 RUNTIME = "covey-replica.zip"
 # A replica's image need not have covey, so `_apps` may import only these from the rest of the package.
@@ -69,6 +70,8 @@ def _files_of(root: Path, name: str) -> Iterator[Path]:
     yield from (each for suffix in importlib.machinery.all_suffixes() if (each := root / (name + suffix)).is_file())
     for folder, folders, names in os.walk(root / name) if is_package or name not in sys.stdlib_module_names else ():
         folders[:] = [each for each in folders if not each.startswith(("__pycache__", ".")) and not _is_environment(Path(folder, each))]
+        links = [Path(folder, each) for each in folders if is_package and Path(folder, each).is_symlink()]
+        warn_once(f"{each} is a link to a folder, which is not sent; name its target in the option files" for each in links)
         yield from (Path(folder, each) for each in names if each[0] != "." and (is_package or each.endswith(".py")))
 
 

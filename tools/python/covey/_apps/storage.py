@@ -10,6 +10,7 @@ from . import host
 from .cluster import Cluster, is_replica
 from .freshness import note_write
 from .own_daemon import any_cluster
+from .uncommitted import commit_calls
 
 KEY_SECRET = "COVEY_FUNCTIONS_KEY"
 
@@ -37,6 +38,10 @@ class Volume:
 
     def _cluster(self) -> Cluster:
         return any_cluster(f"use the volume {self.name}")
+
+    def _for_reading(self) -> Cluster:
+        commit_calls(self.name.removesuffix("@latest"))
+        return self._cluster()
 
     def commit(self) -> None:
         """Inside a function that mounts it: flushes open files, and returns when the replica's volumes have all that it has written.
@@ -66,7 +71,7 @@ class Volume:
 
     def get(self, path: str, target: str | os.PathLike[str], *, force: bool = False) -> None:
         """Fetches a file or folder. The path "/" is the whole volume. Local files are replaced only with `force`."""
-        self._cluster().get_files(self.name, path, os.path.abspath(target), bool(force))
+        self._for_reading().get_files(self.name, path, os.path.abspath(target), bool(force))
 
     def write(self, path: str, data: bytes) -> None:
         """Stores one file."""
@@ -79,11 +84,11 @@ class Volume:
 
     def read(self, path: str) -> bytes:
         """Returns the contents of one file."""
-        return self._cluster().read_file(self.name, path)
+        return self._for_reading().read_file(self.name, path)
 
     def list(self, path: str = "") -> builtins.list[str]:
         """Returns the paths of all files, links and empty folders, or of those below `path`."""
-        return self._cluster().files(self.name, path)
+        return self._for_reading().files(self.name, path)
 
     def remove(self, path: str) -> None:
         """Deletes a file or folder."""

@@ -70,13 +70,21 @@ def _allow_streaming(work: Work) -> Work:
     return work
 
 
+def _parse_query(query: str) -> dict[str, list[str]]:
+    """http.server has read the request's line as Latin-1."""
+    try:
+        return urllib.parse.parse_qs(query.encode("latin-1").decode(), keep_blank_values=True, errors="strict")
+    except UnicodeError:
+        raise Refusal(400, "the query must be UTF-8") from None
+
+
 def prepare_web(calls: Calls, handler: Handler, query: str, body: Any) -> Work:
     """Raises Refusal."""
     if handler.max_size:
         return calls.prepare_json(handler, [body], {}, convert, 400)
     if not isinstance(body, dict):
         raise Refusal(400, "the body must be a JSON object with the arguments by name")
-    given: dict[str, Any] = {key: (from_query, texts) for key, texts in urllib.parse.parse_qs(query, keep_blank_values=True).items()}
+    given: dict[str, Any] = {key: (from_query, texts) for key, texts in _parse_query(query).items()}
     if body and (whole := handler.parameters.of_body) and handler.parameters.names.isdisjoint(body) and whole not in given:
         body = {whole: body}
     if twice := given.keys() & body.keys():

@@ -1,0 +1,48 @@
+"""What a replica makes of a web request, without a daemon."""
+
+import io
+import types
+from typing import Annotated
+
+import pytest
+from covey._apps.calls import Refusal
+from covey._apps.conversion import Parameters, convert
+from covey._apps.web import _parse_query
+from covey._apps.wsgi import completed
+
+
+def marker(name, default=...):
+    """Imitates the classes of fastapi/params.py, which extend pydantic's FieldInfo."""
+    members = {"__module__": "fastapi.params", "is_required": lambda self: default is ..., "get_default": lambda self, **_: default}
+    return type(name, (), members)()
+
+
+def test_the_markers_of_fastapi_are_never_arguments():
+    optional, required, header, depends = marker("Query", False), marker("Query"), marker("Header", None), marker("Depends")
+
+    def clean(dry_run: bool = optional, days: int = required, agent: str = header): ...
+    def private(user: str = depends): ...
+    def annotated(user: Annotated[str, depends]): ...
+
+    parameters = Parameters(clean, False)
+    assert parameters.bind([], {"days": 2}, convert) == ((False, 2, None), {})
+    pytest.raises(TypeError, parameters.bind, [], {}, convert).match("days")
+    assert [each.split()[1] for each in parameters.doubts(True)] == ["agent"]
+    for function in (private, annotated):
+        pytest.raises(TypeError, Parameters(function, False).check_for_web).match("Depends of user")
+
+
+def test_a_query_is_utf8():
+    assert _parse_query("a=café&b=caf%C3%A9".encode().decode("latin-1")) == {"a": ["café"], "b": ["café"]}
+    pytest.raises(Refusal, _parse_query, "a=caf%E9")
+
+
+def test_a_wsgi_app_gets_the_length_of_a_chunked_body_and_its_response_is_closed():
+    responses = []
+
+    def echo(environ, start_response):
+        responses.append(io.BytesIO(environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))))
+        return responses[0]
+
+    environ = {"wsgi.input": types.SimpleNamespace(read=lambda: b"hello"), "HTTP_TRANSFER_ENCODING": "chunked"}
+    assert list(completed(echo)(environ, None)) == [b"hello"] and responses[0].closed
