@@ -50,7 +50,7 @@ def cluster(python: str) -> Iterator[Callable[[], dict[str, float]]]:
             try:
                 assert daemon.stdout is not None
                 variables["COVEY_ADDRESS"] = json.loads(daemon.stdout.readline())["address"]
-                yield lambda: json.loads(subprocess.check_output([python, "script.py"], cwd=f"{folder}/work", env=variables, timeout=300))
+                yield lambda: dict(json.loads(subprocess.check_output([python, "script.py"], cwd=f"{folder}/work", env=variables)))
             finally:
                 daemon.terminate()
 
