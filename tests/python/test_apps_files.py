@@ -137,6 +137,7 @@ def test_names_parameters_threads_and_variants_keep_what_the_file_says():
             @covey.method
             async def save(self):
                 pathlib.Path("model.bin").touch()
+                os.utime("helper.py", (1, 1))
                 pathlib.Path("data/kept").touch()
                 return decimal.getcontext().prec
 
@@ -151,7 +152,7 @@ def test_names_parameters_threads_and_variants_keep_what_the_file_says():
                 assert Small.size.options(env={"SIZE": "other"}).call() == ("other", 2, 50)
     """
     errors = script(text).stderr
-    assert "large has written model.bin outside its volumes" in errors and "a replica of large does not see what the others write" in errors
+    assert "large has written helper.py, model.bin outside its volumes" in errors and "a replica of large does not see what the others write" in errors
 
 
 def test_files_are_committed_before_a_read_a_step_and_an_acknowledgement():
@@ -189,6 +190,12 @@ def test_files_are_committed_before_a_read_a_step_and_an_acknowledgement():
                 for name, function in (("direct", store), ("nested", outer)):
                     function.call(name)
                     assert name in volume.list()
+                outer.spawn("spawned").result()
+                assert "spawned" in volume.list()
+                outer.map(["mapped"])
+                assert "mapped" in covey._control.Client().files("vol", "")
+                store.call("submitted")
+                assert covey.submit("test", "-e", "data/submitted", volumes={"data:ro": volume}).wait() == 0
                 store.call("last")
             assert volume.read("last") == b""
     """

@@ -4,7 +4,9 @@ import io
 import types
 from typing import Annotated
 
+import numpy
 import pytest
+from covey._apps import values
 from covey._apps.calls import Refusal
 from covey._apps.conversion import Parameters, convert
 from covey._apps.web import _parse_query
@@ -30,6 +32,14 @@ def test_the_markers_of_fastapi_are_never_arguments():
     assert [each.split()[1] for each in parameters.doubts(True)] == ["agent"]
     for function in (private, annotated):
         pytest.raises(TypeError, Parameters(function, False).check_for_web).match("Depends of user")
+
+
+def test_json_that_loses_labels_or_units_is_reported(monkeypatch):
+    told: list[str] = []
+    monkeypatch.setattr(values, "tell_everyone", told.append)
+    series = types.SimpleNamespace(tolist=lambda: [2], to_dict=dict, index=["dog"])
+    assert values.dump_json([numpy.arange(2), numpy.float32(1)]) == b"[[0, 1], 1.0]" and not told
+    assert values.dump_json([series, numpy.array([5], "datetime64[ns]")]) == b"[[2], [5]]" and len(told) == 2
 
 
 def test_a_query_is_utf8():

@@ -25,7 +25,7 @@ from .loading import main_name
 from .notices import warn_once
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
 from .routes import Route, Stopper, can_ask_daemons, listed_apps, print_output, route_to, token_in
-from .uncommitted import note_call
+from .uncommitted import commit_calls, forget_calls, note_call
 from .values import dump_json, dump_pickle, is_same_secret, load_pickle, sign
 from .work import Overrides
 
@@ -142,6 +142,7 @@ class SpawnedCall(Generic[R]):
                 print_output(*json.loads(line))
         if isinstance(outcome, dict):
             check_copies(outcome, self._sent_at)
+            note_call(outcome, commit_called)
         value: R = _value_of(route, outcome, self._token)
         return value
 
@@ -307,7 +308,9 @@ class Function(Generic[P, R]):
 
     def _finish_map(self) -> None:
         if (route := self._target.route()).writes_volumes:
+            forget_calls(route.name)
             commit_after_map(route, self._target.token())
+        commit_calls()  # those that its calls have made
 
     @overload
     def map(  # type: ignore[misc]
@@ -436,7 +439,11 @@ class Function(Generic[P, R]):
         if not self._target.is_python:
             raise TypeError(f"{verb} is for Python's functions, and {self._name} is not one")
         if not is_replica():
-            for route in self._target.all_routes():
+            own = self._target.all_routes()
+            for route in own:
+                forget_calls(route.name)
+            commit_calls()  # such as those that its calls have made
+            for route in own:
                 began = time.time()
                 commit(route.cluster(f"{verb} the volumes of {self._name}"), route, op, self._target.token())
                 if verb == "reload":

@@ -9,6 +9,7 @@ from .cluster import Cluster, shared_cluster
 from .image import Image
 from .options import Needs, check_count, check_seconds
 from .storage import Secret, Volume
+from .uncommitted import commit_calls
 
 
 class Job:
@@ -125,4 +126,5 @@ def submit(
         "working-dir": None if working_dir is None else os.fspath(working_dir),
         "time-limit": None if time_limit is None else check_seconds("time_limit", time_limit),
     }
+    commit_calls()
     return Job(shared_cluster("submit a job").submit(Program(options, [os.fspath(each) for each in command])))

@@ -1,5 +1,6 @@
 """Finds the files that a replica has written beside its code, which end with it."""
 
+import contextlib
 import itertools
 import os
 from collections.abc import Collection, Iterator
@@ -22,10 +23,15 @@ class Leftovers:
         self._mounts = {os.path.normpath(os.path.join(folder, each.removesuffix(":ro"))) for each in mounts}
         self._sent = self._list()
 
-    def _list(self) -> set[str]:
-        return set(itertools.islice(_files_in(self._folder, self._mounts), _MAX_FILES))
+    def _list(self) -> set[tuple[str, int]]:
+        """Returns each name with its time of modification."""
+        found = set()
+        for name in itertools.islice(_files_in(self._folder, self._mounts), _MAX_FILES):
+            with contextlib.suppress(OSError):
+                found.add((name, os.lstat(os.path.join(self._folder, name)).st_mtime_ns))
+        return found
 
     def describe(self) -> str:
         """Returns the names of some, or an empty text."""
-        new = sorted(self._list() - self._sent) if len(self._sent) < _MAX_FILES else []
+        new = sorted(name for name, _ in self._list() - self._sent) if len(self._sent) < _MAX_FILES else []
         return ", ".join(new[:_MAX_NAMED]) + (f" and {len(new) - _MAX_NAMED} more" if len(new) > _MAX_NAMED else "")

@@ -37,11 +37,8 @@ class Volume:
         return f"covey.Volume({self.name!r})"
 
     def _cluster(self) -> Cluster:
-        return any_cluster(f"use the volume {self.name}")
-
-    def _for_reading(self) -> Cluster:
         commit_calls(self.name.removesuffix("@latest"))
-        return self._cluster()
+        return any_cluster(f"use the volume {self.name}")
 
     def commit(self) -> None:
         """Inside a function that mounts it: flushes open files, and returns when the replica's volumes have all that it has written.
@@ -71,7 +68,7 @@ class Volume:
 
     def get(self, path: str, target: str | os.PathLike[str], *, force: bool = False) -> None:
         """Fetches a file or folder. The path "/" is the whole volume. Local files are replaced only with `force`."""
-        self._for_reading().get_files(self.name, path, os.path.abspath(target), bool(force))
+        self._cluster().get_files(self.name, path, os.path.abspath(target), bool(force))
 
     def write(self, path: str, data: bytes) -> None:
         """Stores one file."""
@@ -84,11 +81,11 @@ class Volume:
 
     def read(self, path: str) -> bytes:
         """Returns the contents of one file."""
-        return self._for_reading().read_file(self.name, path)
+        return self._cluster().read_file(self.name, path)
 
     def list(self, path: str = "") -> builtins.list[str]:
         """Returns the paths of all files, links and empty folders, or of those below `path`."""
-        return self._for_reading().files(self.name, path)
+        return self._cluster().files(self.name, path)
 
     def remove(self, path: str) -> None:
         """Deletes a file or folder."""

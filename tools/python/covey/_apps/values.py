@@ -15,6 +15,7 @@ from typing import Any
 
 from .._devices import load_storage
 from .._running import pickle_exception
+from .host import tell_everyone
 from .loading import main_name
 
 MAX_BYTES = 64 << 20
@@ -87,10 +88,18 @@ def dump_exception(exception: BaseException) -> str:
     return pickle_exception(exception, lambda form: dump_pickle(form, "an exception"), load_pickle) or ""
 
 
+def _report_omissions(array: Any) -> None:
+    if hasattr(array, "to_dict") and type(getattr(array, "index", None)).__name__ != "RangeIndex":
+        tell_everyone("the JSON form of a Series lacks its labels; use its to_dict() or tolist()")
+    if hasattr(array, "astype") and str(getattr(array, "dtype", "")) in ("datetime64[ns]", "timedelta64[ns]") and not hasattr(array, "index"):
+        tell_everyone("the JSON form of NumPy's times is a number of nanoseconds; convert them first")
+
+
 def _plain(value: Any) -> Any:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if hasattr(value, "tolist"):  # arrays and their scalars
+        _report_omissions(value)
         return value.tolist()
     if isinstance(value, enum.Enum):
         return value.value
