@@ -48,6 +48,7 @@ class Session:
         self.pools: weakref.WeakSet[Any] = weakref.WeakSet()
         self.arguments: Arguments | None = None
         self.is_closed = False
+        self._has_workers_until = 0.0
         self.is_kept = False  # after its last executor
         self.settings: Settings = {}
         self.expected_peers = expected_peers  # 0 once they have joined
@@ -114,10 +115,13 @@ class Session:
         return self.launcher is not None and self.launcher.has_ended()
 
     def require_workers(self) -> None:
+        if (now := time.monotonic()) < self._has_workers_until:
+            return  # asking the system takes a sixth of a submission's time
         if self.launcher is not None and not self.is_closed and self.launcher.has_ended():
             _native.refuse_if_forked()
             remedy = "call covey.init() or make a new executor to start others, or covey.shutdown()"
             raise Error(f"the workers have ended: {self.launcher.describe_end()}; {remedy}", "shut_down")
+        self._has_workers_until = now + 0.001
 
     def report_unfinished(self, event: str) -> None:
         for group, what in ((self.calls, "functions"), (self.actor_calls, "actors")):
