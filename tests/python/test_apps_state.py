@@ -56,7 +56,7 @@ def test_settings_of_late_imports_and_of_libraries_are_reported():
             import late
             late.RATE = decimal.getcontext().prec = 50
             with app.run():
-                pass
+                train.call()
     """
     named = re.findall("train (?:uses|reads) (.*?),", script(text, MODEL="large").stderr)
     assert sorted(named) == ["$MODEL", "decimal's precision", "late.RATE"]

@@ -351,7 +351,7 @@ class Parameters:
             else:
                 bound.arguments[name] = read(value, hint, name)
         for name, each in self._signature.parameters.items() if read else ():
-            if name not in bound.arguments and _marker_of(each, None):
+            if name not in bound.arguments and _marker_of(each, None) and hasattr(each.default, "is_required"):
                 if each.default.is_required():
                     raise Unfit(f"missing a required argument: {name!r}")
                 bound.arguments[name] = each.default.get_default(call_default_factory=True)

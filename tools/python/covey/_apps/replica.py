@@ -1,9 +1,7 @@
 """The program of a replica, which loads the user's file and serves one definition, or of a schedule's job."""
 
 import atexit
-import contextlib
 import dataclasses
-import importlib
 import json
 import os
 import signal
@@ -20,6 +18,7 @@ from .app_state import replica_prefixes, warn_of_sharing
 from .calls import Calls
 from .execution import Loop
 from .instances import Instances
+from .late_imports import check_when_imported
 from .leftovers import Leftovers
 from .loading import describe, load_module
 from .open_files import flush_files
@@ -47,11 +46,16 @@ def _abort() -> None:
 
 def _report_doubts(definition: Definition, start: dict[str, Any]) -> None:
     doubts = list(definition.web_doubts(is_final=True))
-    for name in start["late_modules"]:
-        with contextlib.suppress(Exception):  # the call that imports it gets the error
-            importlib.import_module(name)
+    key = os.environ[KEY_SECRET]
+
+    def compare_module(module: str) -> None:
+        of_script = {name: each for name, each in start["settings"].items() if name.startswith(f"{module}.")}
+        for each in Settings(definition.value, host.this.folder).differences(key, of_script, start["variables"]):
+            host.tell_everyone(f"{start['place']}: {definition.name} {each}")
+
+    check_when_imported(start["late_modules"], compare_module)
     if start["settings"]:
-        doubts += Settings(definition.value, host.this.folder).differences(os.environ[KEY_SECRET], start["settings"], start["variables"])
+        doubts += Settings(definition.value, host.this.folder).differences(key, start["settings"], start["variables"])
     for each in doubts:
         host.tell_script(f"{start['place']}: {definition.name} {each}")
     if start["uses_durable"]:

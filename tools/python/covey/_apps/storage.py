@@ -37,7 +37,7 @@ class Volume:
         return f"covey.Volume({self.name!r})"
 
     def _cluster(self) -> Cluster:
-        commit_calls(self.name.removesuffix("@latest"))
+        commit_calls(self.name.removesuffix("@latest"), only_warns=True)  # the operation may be the one that frees space
         return any_cluster(f"use the volume {self.name}")
 
     def commit(self) -> None:
