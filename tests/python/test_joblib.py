@@ -51,15 +51,13 @@ def test_code_without_n_jobs_keeps_its_result_or_is_warned():
             assert os.getpid() not in Parallel(-1, prefer="threads")(delayed(os.getpid)() for _ in range(4))
             assert Parallel(2, prefer="threads")(delayed(sum)([1, 2]) for _ in range(4)) == [3] * 4
             assert fill(n_jobs=2, require="sharedmem") == [1] * 4 and joblib.effective_n_jobs(-1) == 2
+            assert os.getpid() not in Parallel()(delayed(os.getpid)() for _ in range(4))
             print("no warning so far", file=sys.stderr, flush=True)
-            for _ in range(2):
-                assert fill(prefer="threads") == [1] * 4
-                assert joblib.effective_n_jobs(None) == 1
-                assert os.getpid() not in Parallel()(delayed(os.getpid)() for _ in range(4))
-            assert fill(n_jobs=2, prefer="threads") == [0] * 4
+            assert joblib.effective_n_jobs(None) == joblib.effective_n_jobs(None) == 2
+            assert fill(prefer="threads") == [0] * 4
     """)
     assert done.stderr.startswith("no warning so far")
-    assert [done.stderr.count(each) for each in ("runs in the script", "runs as one job", "runs on the workers")] == [1, 1, 1]
+    assert done.stderr.count("may differ from the serial one") == 1
     assert "has changed an array or container on a worker" in done.stderr
 
 

@@ -125,14 +125,14 @@ def test_a_shuffle_on_disk_is_refused_on_several_hosts():
     assert "loses rows unless" in script(text, *RUN, "-n", "3", "--threads", "1").stderr
 
 
-def test_a_seeded_estimator_without_n_jobs_gives_its_serial_result(two_workers):
-    from sklearn.decomposition import LatentDirichletAllocation
-
-    counts = np.random.RandomState(0).poisson(2, (40, 6))
-    model = LatentDirichletAllocation(3, random_state=0, max_iter=3)
-    serial = model.fit(counts).components_
-    with joblib.parallel_config(backend="covey"):
-        assert (model.fit(counts).components_ == serial).all()
+def test_a_seeded_estimator_without_n_jobs_gets_a_warning():
+    done = script("""
+        import covey.joblib, joblib, numpy
+        from sklearn.decomposition import LatentDirichletAllocation
+        with joblib.parallel_config(backend="covey"):
+            LatentDirichletAllocation(3, random_state=0, max_iter=1).fit(numpy.ones((8, 4)))
+    """)
+    assert "may differ from the serial one" in done.stderr
 
 
 def test_a_grid_search_gives_the_serial_result_while_a_worker_is_killed(tmp_path, two_workers):

@@ -230,6 +230,9 @@ def test_a_cache_arrives_with_its_entries():
         def fibonacci(n): return n if n < 2 else fibonacci(n - 1) + fibonacci(n - 2)
         @functools.cache
         def split(): return numpy.random.permutation(100_000)
+        @functools.cache
+        def process(): return os.getpid()
+        assert process() != call(lambda: process())
         lock().acquire(), fibonacci(20), split()
         assert call(lambda: (lock().locked(), fibonacci(30), len(split()))) == (False, 832040, 100_000)
     """)

@@ -167,11 +167,11 @@ def test_killing_a_shared_actor_ends_its_process_or_warns():
         assert len({each.pids.remote().result()[0] for each in (first, second, third)}) == 1
         assert kill(first, "first") == [True, True]
         covey.stop(second)
-        assert kill(third, "last") == [False, False]
+        assert kill(third, "last") == [True, True]  # the second may have left exit handlers
         assert Stuck.remote().pids.remote().result()
     """)
     assert done.stderr.startswith("no warning so far")
-    assert "Stuck was killed, but not its process" in done.stderr and "that earlier actors had left there" in done.stderr
+    assert "Stuck was killed, but not its process" in done.stderr
 
 
 def test_killing_ends_the_constructor_of_a_shared_actor():

@@ -74,15 +74,19 @@ def warn_of_generator(title: str) -> None:
 
 
 def _with_entries(cache: Any, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
+    """Only what is drawn at random is sent. Any other function runs again in each process, because it may set that process up."""
+    if type(function := cache.__wrapped__) is not types.FunctionType:
+        return reduced
+    if not any(_DRAWING.search(name) for each in _guards.with_inner_code(function.__code__) for name in each.co_names):
+        return reduced
     entries, is_complete = _caches.entries_to_send(cache)
-    if not is_complete and type(function := cache.__wrapped__) is types.FunctionType:
-        names = [name for each in _guards.with_inner_code(function.__code__) for name in each.co_names]
-        if any(map(_DRAWING.search, names)):
-            warn_once(
-                f"cache {function.__name__}",
-                f"covey cannot send all that this script has cached for {function.__name__}, so each worker draws it again; "
-                "unless it has a fixed seed, pass the result as an argument",
-            )
+    if not is_complete:
+        warn_once(
+            f"cache {function.__name__}",
+            f"covey cannot send all that this script has cached for {function.__name__}, so each worker draws it again; "
+            "unless it has a fixed seed, pass the result as an argument",
+        )
+    entries = [each for each in entries if each[2] is not None]  # such as that of a function that only seeds
     return (_caches.make_fillable, reduced[1], entries, None, None, _caches.fill) if entries else reduced
 
 

@@ -13,9 +13,6 @@ from joblib.parallel import AutoBatchingMixin, ParallelBackendBase
 from . import _channel, _mapped, _session
 from ._executor import Executor
 
-_UNSET = -(1 << 30)  # joblib passes a backend's default for n_jobs as if the program had given it
-_REMEDY = "say n_jobs=-1 to use all workers, or n_jobs=1, here or in parallel_config"
-
 _warn_once = functools.cache(_channel.warn)
 
 
@@ -66,11 +63,10 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
 
     It takes `initializer` and `initargs`. An error or Ctrl-C stops the running batches.
 
-    Code that gives no `n_jobs` gets a warning. It runs in the script if it prefers threads or divides its work by the number of jobs,
-    and otherwise on all workers.
+    Code that gives no `n_jobs` runs on all workers. It gets a warning if it divides its work by their number.
     """
 
-    default_n_jobs = _UNSET
+    default_n_jobs = -1
     supports_retrieve_callback = True
     _workers: Executor | None = None
     _prefers_threads = False
@@ -79,26 +75,17 @@ class Backend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[misc]
         if n_jobs == 0:
             raise ValueError("n_jobs == 0 in Parallel has no meaning")
         if n_jobs is None:
-            _warn_once(f"code that gives joblib no n_jobs runs as one job, because its result may depend on their number; {_REMEDY}")
-            return 1
-        if n_jobs > 0:
+            _warn_once(
+                "code that gives joblib no n_jobs divides its work among all workers, so a seeded result may differ from the serial one; "
+                "say n_jobs=-1, or n_jobs=1 for the serial result"
+            )
+        elif n_jobs > 0:
             return n_jobs
-        spared = 0 if n_jobs == _UNSET else -1 - n_jobs
-        return max(_session.slots_of(_session.kept()) - spared, 2)  # with 1, joblib would run everything here
-
-    def _choose_n_jobs(self) -> int:
-        """For a loop without `n_jobs`, which joblib alone would run in the script."""
-        if self._prefers_threads:
-            _warn_once(f"a joblib loop that prefers threads and gives no n_jobs runs in the script, whose objects it may change; {_REMEDY}")
-            return 1
-        _warn_once(f"a joblib loop without n_jobs runs on the workers, so its calls change only copies of the script's objects; {_REMEDY}")
-        return -1
+        return max(_session.slots_of(_session.kept()) + 1 + (n_jobs or -1), 2)  # with 1, joblib would run everything here
 
     def configure(self, n_jobs: int | None = 1, parallel: Any = None, **options: Any) -> int:
         self.parallel = parallel
         self._prefers_threads = options.get("prefer") == "threads"
-        if n_jobs == _UNSET:
-            n_jobs = parallel.n_jobs = self._choose_n_jobs()
         count = self.effective_n_jobs(n_jobs)
         options = getattr(self, "backend_kwargs", {}) | options
         self._options = {name: options[name] for name in ("initializer", "initargs") if options.get(name) is not None}

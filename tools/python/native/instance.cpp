@@ -389,7 +389,7 @@ bool resident::kill_process(interpreter& process, std::string why) {
     }
     const eviction done = m_pool->evict_shared(m_number, std::move(why));
     if (done != eviction::none) m_unreported = done;
-    if (done != eviction::none && done != eviction::spared) m_has_killed_shared = true;
+    if (done == eviction::killed) m_has_killed_shared = true;
     return m_has_killed_shared;
 }
 
@@ -397,13 +397,11 @@ covey::task<void> resident::report_kill() {
     using eviction = interpreter_pool::eviction;
     const eviction done = m_unreported.exchange(eviction::none);
     std::unique_lock lock(m_mutex);
-    const bool has_survived = done == eviction::spared && m_process->is_alive();  // another kill may have ended it since
+    const bool has_survived = done == eviction::spared && m_process != nullptr && m_process->is_alive();  // it may have ended since
     lock.unlock();
-    if (!has_survived && done != eviction::killed_with_leftovers) co_return;
-    std::string text = "the actor " + m_title + " was killed";
-    text += has_survived ? ", but not its process, which other actors share: its threads, its programs and a method in C code may go on"
-                         : " with its shared process, and so were any threads and exit handlers that earlier actors had left there";
-    text += "; shared=False gives an actor its own process";
+    if (!has_survived) co_return;
+    std::string text = "the actor " + m_title + " was killed, but not its process, which it has shared with other actors: ";
+    text += "its threads, its programs and a method in C code may go on; shared=False gives an actor its own process";
     co_await send_warning(m_printer, std::move(text));
 }
 

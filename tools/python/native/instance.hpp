@@ -37,7 +37,7 @@ public:
     bool interrupt(const call_key& key);
     /// Fails all calls from now on, and kills the interpreter unless other actors live in it.
     void kill();
-    /// After `kill`, warns the script if a shared interpreter has survived, or more than this actor has ended with it.
+    /// After `kill`, warns the script if a shared interpreter has survived.
     covey::task<void> report_kill();
     /// At the end of the job: stops its calls, and fails all further ones.
     void retire();

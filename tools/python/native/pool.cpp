@@ -215,9 +215,9 @@ interpreter_pool::eviction interpreter_pool::evict_shared(std::uint64_t actor, s
     const std::lock_guard lock(m_shared_mutex);  // so that no actor joins an interpreter that is being killed
     for (shared_interpreter& each : m_shared) {
         if (each.actors.erase(actor) == 0 || !each.process->is_alive()) continue;
-        if (!each.actors.empty()) return eviction::spared;
+        if (!each.actors.empty() || each.has_leftovers) return eviction::spared;
         each.process->kill(std::move(why));
-        return each.has_leftovers ? eviction::killed_with_leftovers : eviction::killed;
+        return eviction::killed;
     }
     return eviction::none;
 }

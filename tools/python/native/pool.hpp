@@ -50,12 +50,11 @@ public:
     void leave_shared(std::uint64_t actor);
     /// What has become of the shared interpreter of a killed actor.
     enum class eviction : std::uint8_t {
-        none,                   ///< the actor had left it
-        spared,                 ///< other actors live in it
-        killed,                 ///< no other actor lived in it
-        killed_with_leftovers,  ///< the same, but others had ended there
+        none,    ///< the actor had left it
+        spared,  ///< other actors live in it, or have ended there and may have left exit handlers or open files
+        killed,
     };
-    /// Kills the shared interpreter of an actor, unless another lives in it.
+    /// Kills the shared interpreter of an actor, unless another has anything in it.
     eviction evict_shared(std::uint64_t actor, std::string why);
     /// Closes all interpreters but those that run tasks, and waits for their processes.
     covey::task<void> close_unused();
