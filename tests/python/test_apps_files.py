@@ -114,7 +114,7 @@ def test_a_run_reports_the_calls_that_its_functions_have_spawned():
 def test_names_parameters_threads_and_variants_keep_what_the_file_says():
     write("helper.py", "FACTOR = 2")
     text = """
-        import decimal, os, pathlib
+        import asyncio, decimal, os, pathlib
         import covey, helper
         app = covey.App("exact")
         decimal.getcontext().prec = 50
@@ -146,12 +146,13 @@ def test_names_parameters_threads_and_variants_keep_what_the_file_says():
 
         if __name__ == "__main__":
             with app.run():
-                assert Small.size.call() == ("small", 2, 50) and Large.size.call() == ("large", 2, 50) and Large.save.call() == 50
+                assert asyncio.run(Small.size.call_async()) == ("small", 2, 50) and Large.size.call() == ("large", 2, 50) and Large.save.call() == 50
                 assert [Small.size.bind(Scaler(each).apply).call()[1] for each in (3, 10)] == [6, 20]
                 pathlib.Path("helper.py").write_text("FACTOR = 300")
                 assert Small.size.options(env={"SIZE": "other"}).call() == ("other", 2, 50)
     """
     errors = script(text).stderr
+    assert "decimal's precision" not in errors
     assert "large has written helper.py, model.bin outside its volumes" in errors and "a replica of large does not see what the others write" in errors
 
 

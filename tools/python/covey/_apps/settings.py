@@ -13,6 +13,7 @@ import inspect
 import itertools
 import os
 import sys
+import threading
 import time
 import types
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -85,7 +86,7 @@ class Settings:
                 with contextlib.suppress(Exception):  # a proxy may raise at any look
                     self._visit(each)
         self._texts = {name: self._text_of(read()) for name, read in self._readers.items()}
-        self._next_look = 0.0
+        self._next_look, self._thread = 0.0, threading.get_ident()
 
     def _is_own(self, module: object) -> bool:
         file = vars(sys.modules[module]).get("__file__") if isinstance(module, str) and sys.modules.get(module) else None
@@ -236,7 +237,8 @@ class Settings:
         if not self._readers or (began := time.monotonic()) < self._next_look:
             return []
         before = time.thread_time()
-        changed = [name for name, read in list(self._readers.items()) if self._text_of(read()) != self._texts[name]]
+        skipped = () if threading.get_ident() == self._thread else _OF_LIBRARIES  # libraries keep those for each thread
+        changed = [name for name, read in list(self._readers.items()) if name not in skipped and self._text_of(read()) != self._texts[name]]
         for name in changed:
             self._readers.pop(name, None)
         self._next_look = began + _REST_PER_LOOK * (time.thread_time() - before)
