@@ -1,4 +1,4 @@
-"""The time limits and periods of functions, without a daemon."""
+"""The time limits, periods and event loop of functions, without a daemon."""
 
 import types
 
@@ -52,3 +52,23 @@ def test_a_job_makes_the_calls_of_its_minute_and_skips_those_that_are_due_during
     monkeypatch.setattr(scheduled, "_check_deployed", lambda app: None)
     monkeypatch.setattr(scheduled, "_call", call)
     assert scheduled.run("app", "name", 0, "", "", 10) == 3 and calls == [601, 610, 630, 640, 650]
+
+
+def test_an_exit_in_a_child_task_is_the_error_of_its_call_and_the_loop_goes_on():
+    text = """
+        import asyncio, sys
+        import pytest
+        from covey._apps.execution import Loop
+
+        async def leave():
+            sys.exit(3)
+
+        async def parent(start):
+            await start(leave())
+
+        loop = Loop()
+        for start in (asyncio.gather, asyncio.create_task):
+            assert pytest.raises(SystemExit, loop.finish, parent(start)).value.code == 3
+        print(loop.finish(asyncio.sleep(0, "alive")))
+    """
+    assert script(text).stdout == "alive\n"

@@ -26,6 +26,11 @@ class Loop:
         self._mutex = threading.Lock()
         self._loop: Any = None
 
+    def _keep_running(self) -> None:
+        while True:
+            with contextlib.suppress(SystemExit, KeyboardInterrupt):  # a task has raised it, and whoever awaits that gets it too
+                self._loop.run_forever()
+
     def finish(self, value: Any) -> Any:
         """Returns the result of a coroutine, and any other value as it is."""
         if not inspect.iscoroutine(value):
@@ -35,13 +40,13 @@ class Loop:
         async def guarded() -> tuple[Any, BaseException | None]:
             try:
                 return await value, None
-            except BaseException as error:  # noqa: BLE001  # SystemExit would end the loop
+            except BaseException as error:  # noqa: BLE001
                 return None, error
 
         with self._mutex:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
-                start_thread(self._loop.run_forever)
+                start_thread(self._keep_running)
         result, error = asyncio.run_coroutine_threadsafe(guarded(), self._loop).result()
         if error is not None:
             raise error
