@@ -3,6 +3,8 @@
 A replica imports the file anew, without the script's arguments, its variables, or its code behind `if __name__ == "__main__"`.
 """
 
+import ast
+import collections
 import contextlib
 import dataclasses
 import dis
@@ -16,10 +18,11 @@ import sys
 import threading
 import time
 import types
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
+from .origins import Chain, assignments_in
 from .values import sign
 
 _MAX_SETTINGS = 300
@@ -71,6 +74,23 @@ def _reads_of(code: types.CodeType) -> Iterator[tuple[str, ...]]:
             yield from _reads_of(inner)
 
 
+class _Use(NamedTuple):
+    name: str
+    value: Any
+    holders: Sequence[tuple[Any, Chain]]  # the objects that have it as an attribute, and the names that lead from each to it
+
+
+class _Origin(NamedTuple):
+    """An assignment to a value that cannot be compared."""
+
+    name: str
+    variables: dict[str, Any]
+    line: int
+
+    def is_changed_later(self, chain: Chain) -> bool:
+        return any(each.line > self.line and each.affects(chain) for each in assignments_in(self.variables["__file__"]))
+
+
 class Settings:
     """Those of one function or class, and of what it uses from the modules below `root`."""
 
@@ -79,14 +99,54 @@ class Settings:
         self._readers: dict[str, Callable[[], Any]] = {name: functools.partial(_read_library, *how) for name, how in _OF_LIBRARIES.items()}
         self.late_modules: set[str] = set()  # own ones that are loaded, and that are imported inside a function
         self._home = value.__module__
-        self._unvisited, visited = [value], {}
+        self._unvisited = [value]
+        self._visited: dict[int, Any] = {}
+        self._uses: dict[str, _Use] = {}
+        self._origin: _Origin | None = None  # the one whose reads are being visited
+        self._needed_for: dict[str, str] = {}  # for each setting that only an origin reads, what that assigns to
+        self._cells: set[str] = set()
+        self._visit_all()
+        self._visit_origins()
+        self._texts = {name: self._text_of(read()) for name, read in self._readers.items()}
+        for name in self._cells | self._needed_for.keys():  # the script's later changes do not apply to the function anyway
+            self._readers.pop(name, None)
+        self._visited, self._uses = {}, {}
+        self._next_look, self._thread = 0.0, threading.get_ident()
+
+    def _visit_all(self) -> None:
         while self._unvisited:
-            if id(each := self._unvisited.pop()) not in visited:
-                visited[id(each)] = each
+            if id(each := self._unvisited.pop()) not in self._visited:
+                self._visited[id(each)] = each
                 with contextlib.suppress(Exception):  # a proxy may raise at any look
                     self._visit(each)
-        self._texts = {name: self._text_of(read()) for name, read in self._readers.items()}
-        self._next_look, self._thread = 0.0, threading.get_ident()
+
+    def _visit_origins(self) -> None:
+        """For each value that cannot be compared in full, adds what the assignments to it read."""
+        done: set[str] = set()
+        while uses := [each for name, each in self._uses.items() if name not in done]:
+            for use in uses:
+                done.add(use.name)
+                opaque: list[Any] = []
+                self._text_of(use.value, opaque)
+                parts = [(each, ()) for each in (use.value, *opaque[:_MAX_SETTINGS])]
+                for variables, chain in self._names_of([*use.holders, *parts]) if opaque else ():
+                    for assignment in (each for each in assignments_in(variables["__file__"]) if each.affects(chain)):
+                        self._origin = _Origin(self._needed_for.get(use.name, use.name), variables, assignment.line)
+                        for source in assignment.sources:
+                            with contextlib.suppress(SyntaxError):  # the file has changed since its import
+                                self._visit_reads(compile(ast.Expression(source), "", "eval"), variables)
+                        self._visit_all()
+        self._origin = None
+
+    @functools.cached_property
+    def _own_modules(self) -> list[dict[str, Any]]:
+        return [vars(each) for name, each in list(sys.modules.items()) if type(each) is types.ModuleType and self._is_own(name)]
+
+    def _names_of(self, values: Sequence[tuple[Any, Chain]]) -> list[tuple[dict[str, Any], Chain]]:
+        """Returns each global that is one of the values, followed by the attributes that come with that."""
+        rests = {id(value): rest for value, rest in values}
+        named = ((variables, name, each) for variables in self._own_modules for name, each in list(variables.items()))
+        return [(variables, (name, *rests[id(each)])) for variables, name, each in named if id(each) in rests]
 
     def _is_own(self, module: object) -> bool:
         file = vars(sys.modules[module]).get("__file__") if isinstance(module, str) and sys.modules.get(module) else None
@@ -106,33 +166,51 @@ class Settings:
             self._unvisited.append(vars(value).get("__wrapped__"))
             if self._is_own(value.__globals__.get("__name__")):
                 self._visit_function(value)
-                self._unvisited += [each.cell_contents for each in value.__closure__ or ()]
+                self._visit_closure(value)
         elif issubclass(kind, type):
             if self._is_own(value.__module__):
                 self._unvisited += [*value.__bases__, *vars(value).values()]
                 for name in [each for each in vars(value) if not each.startswith(("__", "_abc_", "_covey_")) and not each.endswith("_")]:
-                    self._add(value.__module__, f"{value.__qualname__}.{name}", functools.partial(vars(value).get, name))
+                    read = functools.partial(vars(value).get, name)
+                    self._add(value.__module__, f"{value.__qualname__}.{name}", read, [(value, (name,))])
         elif kind in (list, tuple, dict):
             self._unvisited += filter(callable, itertools.islice(value.values() if kind is dict else value, _MAX_SETTINGS))
-        elif kind.__module__ in ("builtins", "functools", "covey._apps.function") and kind is not types.ModuleType:
+        elif kind.__module__ in ("builtins", "functools", "covey._apps.function", "covey._apps.methods") and kind is not types.ModuleType:
             self._unvisited += [getattr(value, each, None) for each in ("__wrapped__", "__func__", "func", "fget", "function")]
         elif kind.__module__.partition(".")[0] in ("fastapi", "starlette"):
             self._unvisited += [*getattr(value, "routes", ()), getattr(value, "endpoint", None)]
         else:
             self._unvisited.append(kind)
 
-    def _visit_function(self, function: Any) -> None:
-        module = function.__globals__["__name__"]
-        if function.__defaults__ or function.__kwdefaults__:
-            self._add(module, f"{function.__qualname__}'s defaults", lambda: (function.__defaults__, function.__kwdefaults__))
-        for chain in _reads_of(function.__code__):
+    def _visit_closure(self, function: Any) -> None:
+        """A variable that the function assigns to is its state, and so is a container that starts empty, such as a cache."""
+        module, codes = function.__globals__["__name__"], _codes_in(function.__code__) if function.__closure__ else ()
+        assigned = {each.argval for code in codes for each in dis.get_instructions(code) if each.opname == "STORE_DEREF"}
+        for variable, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+            with contextlib.suppress(ValueError):  # it has no value yet
+                self._unvisited.append(value := cell.cell_contents)
+                is_state = variable in assigned or (isinstance(value, list | dict | set | collections.deque) and not value)
+                if not is_state and value is not vars(function).get("__wrapped__", _ABSENT):
+                    names = (f"{variable} of {function.__name__}{f' #{count}' if count > 1 else ''}" for count in itertools.count(1))
+                    name = next(each for each in names if self._full_name(module, each) not in self._cells)
+                    self._cells.add(self._full_name(module, name))
+                    self._add(module, name, functools.partial(getattr, cell, "cell_contents", None))
+
+    def _visit_reads(self, code: types.CodeType, variables: dict[str, Any]) -> None:
+        for chain in _reads_of(code):
             if chain[0] == "$":
                 self._add(self._home, f"${chain[1]}", functools.partial(os.environ.__contains__, chain[1]))
             elif chain[:2] == ("sys", "argv"):
                 self._add(self._home, "sys.argv", lambda: sys.argv[1:])
             else:
                 with contextlib.suppress(Exception):
-                    self._visit_global(function.__globals__, chain)
+                    self._visit_global(variables, chain)
+
+    def _visit_function(self, function: Any) -> None:
+        module = function.__globals__["__name__"]
+        if function.__defaults__ or function.__kwdefaults__:
+            self._add(module, f"{function.__qualname__}'s defaults", lambda: (function.__defaults__, function.__kwdefaults__))
+        self._visit_reads(function.__code__, function.__globals__)
         codes, package = (list(_codes_in(function.__code__)), function.__globals__.get("__package__"))
         names = sorted({name for code in codes for name in code.co_names})
         for imported in sorted({each.argval for code in codes for each in dis.get_instructions(code) if each.opname == "IMPORT_NAME"}):
@@ -152,7 +230,10 @@ class Settings:
                     self._add(self._home, f"${chain[1]}", functools.partial(os.environ.__contains__, chain[1]))
 
     def _visit_global(self, variables: dict[str, Any], chain: tuple[str, ...]) -> None:
+        if self._origin is not None and self._origin.variables is variables and self._origin.is_changed_later(chain):
+            return  # its value is no longer the one that was read
         value, length = variables.get(chain[0], _ABSENT), 1
+        holders: list[tuple[Any, Chain]] = []
         for name in chain[1:]:
             if type(value).__module__.startswith("covey.") or (
                 isinstance(value, type) and "_covey_target" in vars(value) and len(chain) > 2
@@ -161,6 +242,7 @@ class Settings:
             has_members = self._is_own(value.__name__) if type(value) is types.ModuleType else self._is_record(value)
             if not has_members or name not in getattr(value, "__dict__", ()):
                 break
+            holders.append((value, chain[length:]))
             value, length = vars(value)[name], length + 1
 
         def read() -> Any:
@@ -171,22 +253,33 @@ class Settings:
 
         if value is not _ABSENT:
             self._unvisited.append(value)
-            self._add(variables["__name__"], ".".join(chain[:length]), read)
+            self._add(variables["__name__"], ".".join(chain[:length]), read, holders)
 
-    def _add(self, module: str, name: str, read: Callable[[], Any]) -> None:
-        value = read()
+    def _full_name(self, module: str, name: str) -> str:
+        return name if module == self._home else f"{module}.{name}"
+
+    def _add(self, module: str, name: str, read: Callable[[], Any], holders: Sequence[tuple[Any, Chain]] = ()) -> None:
+        value, full_name = read(), self._full_name(module, name)
         is_own_name = getattr(value, "__name__", None) == name.rpartition(".")[2] if self._is_code(value) else False
-        is_fixed = is_own_name or issubclass(type(value), types.ModuleType) or type(value).__module__.startswith("covey.")
-        if not is_fixed and not name.startswith("__") and len(self._readers) < _MAX_SETTINGS:
-            self._readers[name if module == self._home else f"{module}.{name}"] = read
+        if self._is_fixed(value) or name.startswith("__") or len(self._readers) >= _MAX_SETTINGS:
+            return
+        if self._origin is not None and full_name not in self._uses:
+            self._needed_for[full_name] = self._origin.name
+        self._uses[full_name] = _Use(full_name, value, holders)
+        if not is_own_name:
+            self._readers[full_name] = read
+
+    @staticmethod
+    def _is_fixed(value: object) -> bool:
+        return issubclass(type(value), types.ModuleType) or type(value).__module__.startswith("covey.")
 
     @staticmethod
     def _is_code(value: object) -> bool:
         return issubclass(type(value), (type, types.FunctionType, types.BuiltinFunctionType))
 
-    def _text_of(self, whole: Any) -> str:
-        """Equal values have the same text in every process."""
-        left = _MAX_PARTS
+    def _text_of(self, whole: Any, opaque: list[Any] | None = None) -> str:
+        """Equal values have the same text in every process. `opaque` gets the parts whose contents it leaves out."""
+        left, omitted = _MAX_PARTS, [] if opaque is None else opaque
 
         def text(value: Any) -> str:
             nonlocal left
@@ -204,17 +297,22 @@ class Settings:
             if kind is functools.partial:
                 return text((value.func, value.args, value.keywords))
             if self._is_code(value):
+                if kind is types.FunctionType and value.__closure__:
+                    omitted.append(value)
                 return str(value.__name__)
             if kind.__module__ == "numpy" and hasattr(kind, "tobytes") and not value.dtype.hasobject:
                 return f"{value.shape}{hashlib.sha256(value.flat[: _MAX_ARRAY_BYTES // value.itemsize].tobytes()).hexdigest()}"
             if self._is_record(value):
                 slots = {name: getattr(value, name, None) for name, each in vars(kind).items() if inspect.ismemberdescriptor(each)}
                 return kind.__name__ + text(getattr(value, "__dict__", {}) | slots)
+            if not self._is_fixed(value):
+                omitted.append(value)
             return _OPAQUE
 
         try:
             return text(whole)
         except Exception:  # noqa: BLE001  # it is large, has a cycle, or another thread changes it
+            omitted.append(whole)
             return f"{len(whole)} items" if type(whole) in (list, tuple, dict, set) else _OPAQUE
 
     def digests(self, key: str) -> dict[str, list[str]]:
@@ -227,10 +325,11 @@ class Settings:
         own = self.digests(key)
         meant = {_OPAQUE} | {form for name in given if name in os.environ for form in (os.environ[name], repr(os.environ[name]))}
         for name, digests in of_script.items():
+            shown = f"{name} (for {self._needed_for[name]})" if name in self._needed_for else name
             if name[0] == "$" and name[1:] not in os.environ:
-                yield f"reads {name}, which the script has and its replicas lack; give it with the option env or secrets"
+                yield f"reads {shown}, which the script has and its replicas lack; give it with the option env or secrets"
             elif name in own and not set(digests) & set(own[name]) and self._texts[name] not in meant:
-                yield f"uses {name}, whose value in its replicas is not the script's, because they import the file anew; {_ADVICE}"
+                yield f"uses {shown}, whose value in its replicas is not the script's, because they import the file anew; {_ADVICE}"
 
     def changes(self) -> list[str]:
         """For the script. Returns each change since its replicas were started, once."""
