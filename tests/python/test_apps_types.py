@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import pickle
 
 import covey
 
@@ -51,3 +52,10 @@ def test_a_direct_call_runs_here_and_has_the_functions_own_signature() -> None:
     results: tuple[str, int, float, list[int]] = repeat("a", count=3), asyncio.run(length("ab")), Model().scale(2), Model().lengths(["a"])
     assert results == ("aaa", 2, 4, [1])
     assert str(inspect.signature(repeat)) == "(text: str, count: int = 2) -> str" and repeat.__doc__ == "Repeats a text."
+
+
+def test_pickles_name_the_module_that_the_replicas_of_all_releases_have() -> None:
+    from covey._apps.targets import _Deployed
+
+    for each in (covey.Function, covey.SpawnedCall, covey.lookup, _Deployed):
+        assert pickle.dumps(each, 0) == f"ccovey._apps.function\n{each.__name__}\np0\n.".encode()

@@ -14,10 +14,11 @@ from .._exceptions import Error
 from .app_state import replica_prefixes
 from .cluster import shared_cluster
 from .digest import digest_of
-from .function import Function, Method, check_callable
+from .function import Function
 from .image import Image
 from .instances import needs_arguments
 from .loading import end_if_loading, main_name
+from .methods import Method, check_callable
 from .notices import warn_once
 from .options import POLICY_OPTIONS, Needs, Policy, Serving, check_name
 from .own_daemon import any_cluster
@@ -336,6 +337,7 @@ class App:
 
         Raises:
             covey.DeploymentError: A secret is missing, an image cannot be built, or a function does not start. All keep their old builds.
+                If only a schedule cannot be added, the new builds stay, and the message says so.
         """
         end_if_loading()
         from .deployment import deploy

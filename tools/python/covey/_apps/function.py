@@ -1,158 +1,36 @@
-"""The caller's view of functions, methods and spawned calls."""
+"""The caller's view of a function. Pickles name this module for its class, and for `SpawnedCall` and `_Deployed`."""
 
 import contextlib
 import copy
 import functools
-import inspect
-import json
 import os
 import re
 import threading
 import time
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable, Mapping
-from concurrent.futures import CancelledError, Future
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, Protocol, TypeVar, overload
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar, overload
 
 from .._control_errors import error_for
-from .._exceptions import CodeMismatchError, CppError, Error, TimedOutError, WorkerLostError
-from .._running import unpickle_exception
+from .._exceptions import CodeMismatchError, Error, WorkerLostError
 from . import host, mapping, stored_calls
 from .channel import Channel
 from .cluster import is_replica, shared_cluster
 from .commits import commit, commit_after_map, commit_called
 from .freshness import check_copies, note_reload
 from .loading import main_name
-from .notices import warn_once
 from .options import POLICY_OPTIONS, REPLICA_OPTIONS, Policy, check_count
-from .routes import Route, Stopper, can_ask_daemons, listed_apps, print_output, route_to, token_in
+from .outcomes import NAME, SpawnedCall, token_of, value_of
+from .routes import Route, Stopper, can_ask_daemons, listed_apps
+from .targets import Target, _Deployed
 from .uncommitted import commit_calls, forget_calls, note_call
-from .values import dump_json, dump_pickle, is_same_secret, load_pickle, sign
+from .values import dump_json, dump_pickle, sign
 from .work import Overrides
 
 P = ParamSpec("P")
 R = TypeVar("R")
-T = TypeVar("T")
-L = TypeVar("L")
 
-CANCELLED = 499
 _MAX_IN_FLIGHT = 240  # `peerd forward` carries 256 connections
-_NAME = r"[A-Za-z0-9_][A-Za-z0-9._-]*"
-
-
-class Target(Protocol):
-    """Where the calls of a function go."""
-
-    is_python: bool
-    retries: int
-
-    def route(self) -> Route: ...
-    def all_routes(self) -> list[Route]: ...  # with those of its variants
-    def token(self) -> str: ...
-    def capacity(self) -> int: ...
-    def web_path(self, name: str) -> str: ...
-    def variant(self, options: Mapping[str, Any]) -> "Target": ...
-
-
-def _token_of(given: str | None) -> str:
-    if given is not None and not (isinstance(given, str) and re.fullmatch("[!-~]*", given.strip())):
-        raise ValueError("a token is a text of visible ASCII characters")
-    return token_in() if given is None else given.strip()
-
-
-def _value_of(route: Route, outcome: Any, token: str) -> Any:
-    if not isinstance(outcome, dict) or "status" not in outcome:
-        raise Error(f"app {route.name} does not serve functions: its answer is no outcome", "protocol_error")
-    status, value = outcome["status"], outcome.get("value")
-    if "pickle" in outcome:
-        key = route.key()
-        if not (is_same_secret(outcome.get("signature"), sign(key, "outcome", outcome["pickle"])) if key else token):
-            raise Error(f"app {route.name}: the result is a pickle, which needs the owner's login or the app's token", "auth_failed")
-        if "warnings" in outcome:
-            warn_once(outcome["warnings"])
-        if "writes" in outcome:
-            route.writes_volumes = True
-        stored_calls.take_over(outcome)
-        if status == 200:
-            try:
-                return load_pickle(outcome["pickle"])
-            except (ImportError, AttributeError) as error:
-                advice = "install the package of its class here, or return plain values such as lists and dicts"
-                raise Error(f"app {route.name} has returned a result that cannot be loaded here: {error}; {advice}") from error
-        failure = unpickle_exception(lambda: load_pickle(outcome["pickle"]), outcome["traceback"], f"app {route.name}")
-        if isinstance(failure, ModuleNotFoundError) and failure.name == Overrides.__module__:
-            raise error_for("too_old", f"app {route.name} was deployed by a covey without options() and bind()", "deploy it again")
-        raise failure
-    if status == 200:
-        return value
-    if status == CANCELLED:
-        raise CancelledError(value)
-    if status == 504 and outcome.get("language") == "python":
-        raise TimedOutError(f"app {route.name}: {value}", "timed_out")
-    if status == 502:
-        raise WorkerLostError(f"app {route.name}: {value}", "link_lost")
-    raise (Error if outcome.get("language") == "python" else CppError)(f"app {route.name}: {value}")
-
-
-class SpawnedCall(Generic[R]):
-    """A stored call, which runs at least once and has one outcome, once its files are committed. That is kept for seven days.
-
-    Args:
-        id: The attribute `id` of what `Function.spawn` has returned, in any program.
-        token: The app's token, if it has one. The default is COVEY_HTTP_TOKEN.
-    """
-
-    def __init__(self, id: str, *, token: str | None = None) -> None:
-        if not isinstance(id, str) or not re.fullmatch(_NAME + "/[0-9a-f]{40}", id):
-            raise ValueError(f"this is not the id of a spawned call: {id!r}")
-        self.id, self._token = id, _token_of(token)
-        self._app, _, self._handle = id.partition("/")
-        self._path = f"/calls/{self._handle}"
-        self._sent_at = 0.0  # known only to the process that has spawned it
-
-    def __repr__(self) -> str:
-        return f"covey.SpawnedCall({self.id!r})"
-
-    def done(self) -> bool:
-        """Returns whether it has an outcome. Raises `covey.ObjectLostError` if it is unknown or has expired."""
-        route = route_to(self._app)
-        known = stored_calls.ask_daemon(route, verb="done", handle=self._handle)
-        return bool(known and known["done"]) or self._ask_if_done(route, stored_calls.PATIENCE_S if known else None)
-
-    def _ask_if_done(self, route: Route, limit: float | None) -> bool:
-        """The request also starts a replica for a call that waits."""
-        return stored_calls.ask_replica(route, limit, "GET", self._path + "/done", self._token) is True
-
-    def result(self, timeout: float | None = None) -> R:
-        """Waits for its result, or raises its exception. Raises TimeoutError after `timeout` seconds, and the call goes on."""
-        route, pause = route_to(self._app), 0.01
-        give_up = time.monotonic() + (float("inf") if timeout is None else timeout)
-        is_known, outcome = stored_calls.find_outcome(route, self._handle)
-        while outcome is None:  # a request that waited in the replica would count as load, and start another
-            has_limit = is_known and timeout is not None  # otherwise it may have ended long ago
-            if self._ask_if_done(route, max(give_up - time.monotonic(), stored_calls.PATIENCE_S) if has_limit else None):
-                outcome = route.request("GET", self._path, self._token)
-                break
-            if (left := give_up - time.monotonic()) <= 0:
-                raise TimeoutError(f"the call {self.id} has not ended within {timeout} s")
-            time.sleep(min(pause, left))
-            pause = min(1.5 * pause, 1)
-        if route.unfetched is not None and self._handle in route.unfetched:
-            route.unfetched.discard(self._handle)
-            for line in outcome.get("output", "").splitlines():
-                print_output(*json.loads(line))
-        if isinstance(outcome, dict):
-            check_copies(outcome, self._sent_at)
-            note_call(outcome, commit_called)
-        value: R = _value_of(route, outcome, self._token)
-        return value
-
-    def cancel(self) -> None:
-        """Cancels it unless it has ended. `result` then raises `concurrent.futures.CancelledError`."""
-        route = route_to(self._app)
-        if not stored_calls.ask_daemon(route, verb="cancel", handle=self._handle):
-            route.request("DELETE", self._path, self._token)
-        if route.unfetched is not None:
-            route.unfetched.discard(self._handle)
 
 
 class Function(Generic[P, R]):
@@ -161,6 +39,8 @@ class Function(Generic[P, R]):
     Calling it directly runs it in this process. Its methods run it in a replica. They raise the function's own exception, with the
     replica's traceback as its cause, `covey.WorkerLostError` if the replica has ended, and `covey.ResourceError` if none can start.
     """
+
+    _has_own_env = False
 
     def __init__(self, name: str, target: Target, local: Callable[..., Any] | None) -> None:
         if local is not None:
@@ -184,7 +64,7 @@ class Function(Generic[P, R]):
         Args:
             options: `timeout`, `retries`, `retry_on` and `retry_delay`, as for `App.function`. In the script of `app.run()`, also `cpus`,
                 `gpus`, `gpu_model`, `memory_mib`, `resources`, `where`, `env`, `secrets`, `max_replicas` and `concurrency`. Each
-                combination of those has replicas of its own, from its first call on.
+                combination of those has replicas of its own, from its first call on. With `env`, it cannot be a durable step.
         """
         if unknown := options.keys() - {*POLICY_OPTIONS, *REPLICA_OPTIONS}:
             raise TypeError(f"a call cannot override {min(unknown)!r}, only {', '.join(POLICY_OPTIONS + REPLICA_OPTIONS)}")
@@ -193,6 +73,7 @@ class Function(Generic[P, R]):
         Policy(**result._overrides)
         if others := {name: each for name, each in options.items() if name in REPLICA_OPTIONS}:
             result._target = self._target.variant(others)
+            result._has_own_env = self._has_own_env or bool(others.get("env"))
         return result
 
     def bind(self, /, *args: Any, **kwargs: Any) -> "Function[P, R]":
@@ -232,7 +113,7 @@ class Function(Generic[P, R]):
 
     def _call(self, args: tuple[Any, ...], kwargs: dict[str, Any], stopper: Stopper | None) -> R:
         route, token = self._target.route(), self._target.token()
-        value: R = _value_of(route, self._send(route, token, dump_json(self._encode(route, args, kwargs)), stopper), token)
+        value: R = value_of(route, self._send(route, token, dump_json(self._encode(route, args, kwargs)), stopper), token)
         return value
 
     def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
@@ -266,8 +147,8 @@ class Function(Generic[P, R]):
         body = dump_json(self._encode(route, args, kwargs))
 
         def fill(items: Channel, stopper: Stopper) -> None:
-            stopper.on_item = lambda item: items.put(_value_of(route, item, token), len(item["pickle"]))
-            rest = _value_of(route, self._send(route, token, body, stopper, items), token)
+            stopper.on_item = lambda item: items.put(value_of(route, item, token), len(item["pickle"]))
+            rest = value_of(route, self._send(route, token, body, stopper, items), token)
             if type(rest) is not list or rest:
                 raise TypeError(f"{self._name} is no generator; use its method call")
 
@@ -299,7 +180,7 @@ class Function(Generic[P, R]):
             try:
                 outcome = self._send(route, token, body, stopper)
                 size = len(outcome.get("pickle") or str(outcome)) if isinstance(outcome, dict) else None
-                return mapping.Ended(_value_of(route, outcome, token), None, size or 0)
+                return mapping.Ended(value_of(route, outcome, token), None, size or 0)
             except Exception as error:  # noqa: BLE001
                 is_fatal = size is None and getattr(error, "code", "") not in ("link_lost", "build_mismatch", "message_too_large")
                 return mapping.Ended(None, error.with_traceback(None), size or 0, is_fatal)  # its frames have the arguments
@@ -469,135 +350,6 @@ if TYPE_CHECKING:
         def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]: ...  # type: ignore[override]
 
 
-class Method(Generic[P, R, L]):
-    """A Function when it is taken from its class, and an ordinary method, of the type L, when it is taken from an instance."""
-
-    def __init__(self, function: Callable[..., Any], max_size: int = 0, max_wait: float = 0) -> None:
-        check_callable(function)
-        self.function, self.max_size, self.max_wait = function, max_size, max_wait
-        self._name = function.__name__
-
-    def __set_name__(self, owner: type, name: str) -> None:
-        self._name = name
-
-    @overload
-    def __get__(self, instance: None, owner: type) -> Function[P, R]: ...
-    @overload
-    def __get__(self, instance: object, owner: type) -> L: ...
-    def __get__(self, instance: object, owner: type) -> Any:
-        if instance is not None:
-            return self.function.__get__(instance, owner)
-        if "_covey_target" not in vars(owner):  # a base class, which need not belong to an app
-            return self.function
-        return Function(self._name, vars(owner)["_covey_target"], self.function)
-
-
-def check_callable(function: object) -> None:
-    if not inspect.isfunction(function):
-        raise TypeError(f"only what `def` or `class` defines can be part of an app, not {function!r}")
-
-
-@overload
-def method(  # type: ignore[misc]
-    function: Callable[Concatenate[Any, P], Coroutine[Any, Any, R]],
-) -> Method[P, R, Callable[P, Coroutine[Any, Any, R]]]: ...
-@overload
-def method(function: Callable[Concatenate[Any, P], R]) -> Method[P, R, Callable[P, R]]: ...
-def method(function: Callable[..., Any]) -> Any:
-    """Lets callers reach a method of a class that has `@app.cls`, as `Class.name.call(...)`.
-
-    Args:
-        function: The method, which may be async.
-
-    Examples:
-        >>> class Model:
-        ...     @covey.method
-        ...     def double(self, number: int) -> int:
-        ...         return 2 * number
-        >>> Model().double(2)
-        4
-    """
-    return Method(function)
-
-
-class _Batcher(Protocol):
-    @overload
-    def __call__(
-        self, function: Callable[[Any, list[T]], Coroutine[Any, Any, list[R]]], /
-    ) -> "Method[[T], R, Callable[[list[T]], Coroutine[Any, Any, list[R]]]]": ...
-    @overload
-    def __call__(self, function: Callable[[Any, list[T]], list[R]], /) -> "Method[[T], R, Callable[[list[T]], list[R]]]": ...
-    @overload
-    def __call__(self, function: Callable[[list[T]], Coroutine[Any, Any, list[R]]], /) -> Callable[[T], Coroutine[Any, Any, R]]: ...
-    @overload
-    def __call__(self, function: Callable[[list[T]], list[R]], /) -> Callable[[T], R]: ...
-
-
-def batched(*, max_size: int = 32, max_wait: float = 0.01) -> _Batcher:
-    """Like `covey.method`, for a method that takes a list of items and returns a list of their results. Each caller passes one item.
-
-    If a batch raises an exception, each of its items runs again alone, so that one bad item fails no other. Below `@app.function`,
-    it batches a plain function.
-
-    Args:
-        max_size: The largest batch.
-        max_wait: The seconds that an item waits for others.
-
-    Examples:
-        >>> class Model:
-        ...     @covey.batched(max_size=8)
-        ...     def double(self, numbers: list[int]) -> list[int]:
-        ...         return [2 * each for each in numbers]
-        >>> Model().double([1, 2])
-        [2, 4]
-    """
-    check_count("max_size", max_size, 1, 1000)
-    if isinstance(max_wait, bool) or not isinstance(max_wait, int | float) or not 0 <= max_wait <= 60:
-        raise ValueError(f"max_wait must be from 0 to 60 seconds, not {max_wait!r}")
-
-    def decorate(function: Callable[..., Any]) -> Any:
-        result: Method[..., Any, Any] = Method(function, max_size, max_wait)
-        kinds = [each.kind for each in inspect.signature(function).parameters.values()]
-        if len(kinds) != 2 and (len(kinds) != 1 or "." in function.__qualname__) or kinds[-1] > inspect.Parameter.POSITIONAL_OR_KEYWORD:
-            raise TypeError(f"{function.__name__} must take self and one list, or as a function only the list, because it is batched")
-        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError(f"{function.__name__} is a generator, but must return a list, because it is batched")
-        return result
-
-    return decorate
-
-
-class _Deployed:
-    """A function that was found by its name."""
-
-    def __init__(self, app: str, is_python: bool, retries: int, token: str) -> None:
-        self._app, self.is_python, self.retries, self._token = app, is_python, retries, token
-
-    def token(self) -> str:
-        return self._token
-
-    def route(self) -> Route:
-        return route_to(self._app)
-
-    def all_routes(self) -> list[Route]:
-        return [self.route()]
-
-    def variant(self, options: Mapping[str, Any]) -> Target:
-        raise TypeError(f"the {min(options)} of a deployed function cannot be overridden; deploy a second function with that option")
-
-    def capacity(self) -> int:
-        return int(self.route().request("GET", "/about", self._token)["capacity"]) if self.is_python else 8
-
-    def web_path(self, name: str) -> str:
-        try:
-            paths = self.route().request("GET", "/about", self._token)["paths"] if self.is_python else {}
-        except CodeMismatchError:  # an ASGI app has no such route
-            return "/"
-        if name not in paths:
-            raise Error(f"{name} of the app {self._app} is no web endpoint; deploy it with the option listen", "bad_argument")
-        return str(paths[name])
-
-
 def lookup(app: str, name: str, *, retries: int = 0, token: str | None = None) -> "Function[..., Any]":
     """Finds a function of a deployed app, which may be a C++ program. It starts no replica.
 
@@ -616,7 +368,7 @@ def lookup(app: str, name: str, *, retries: int = 0, token: str | None = None) -
         >>> embed = covey.lookup("embedder", "embed")  # doctest: +SKIP
         >>> vectors = embed.map(["one text", "another"])  # doctest: +SKIP
     """
-    if not all(isinstance(each, str) and re.fullmatch(_NAME, each) for each in (app, name)):
+    if not all(isinstance(each, str) and re.fullmatch(NAME, each) for each in (app, name)):
         raise ValueError(f"names have letters, digits and '._-', unlike {app!r} or {name!r}")
     check_count("retries", retries, 0, 1000)
     owner, _, member = name.partition(".")
@@ -625,9 +377,9 @@ def lookup(app: str, name: str, *, retries: int = 0, token: str | None = None) -
     if own_name not in known and (can_ask_daemons() or "COVEY_APPS_FILE" not in os.environ):
         known |= shared_cluster(f"find the app {app}").apps()
     if own_name in known:
-        return Function(member or owner, _Deployed(own_name, True, retries, _token_of(token)), None)
+        return Function(member or owner, _Deployed(own_name, True, retries, token_of(token)), None)
     if app in known:
-        return Function(name, _Deployed(app, False, retries, _token_of(token)), None)
+        return Function(name, _Deployed(app, False, retries, token_of(token)), None)
     others = sorted(each.removeprefix(f"{app}.") for each in known if each.startswith(f"{app}."))
     cause = f"the app {app} has no function {owner}, only {', '.join(others)}" if others else f"there is no app {app}"
     raise CodeMismatchError(f"{cause}; see `peerd app list`", "unknown_function")

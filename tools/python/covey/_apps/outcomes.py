@@ -1,0 +1,128 @@
+"""Turns the outcome of a call into its result or exception, and waits for that of a spawned call."""
+
+import json
+import re
+import time
+from concurrent.futures import CancelledError
+from typing import Any, Generic, TypeVar
+
+from .._control_errors import error_for
+from .._exceptions import CppError, Error, TimedOutError, WorkerLostError
+from .._running import unpickle_exception
+from . import stored_calls
+from .commits import commit_called
+from .freshness import check_copies
+from .notices import warn_once
+from .routes import Route, print_output, route_to, token_in
+from .uncommitted import note_call
+from .values import is_same_secret, load_pickle, sign
+from .work import Overrides
+
+R = TypeVar("R")
+
+NAME = r"[A-Za-z0-9_][A-Za-z0-9._-]*"
+CANCELLED = 499
+
+
+def token_of(given: str | None) -> str:
+    if given is not None and not (isinstance(given, str) and re.fullmatch("[!-~]*", given.strip())):
+        raise ValueError("a token is a text of visible ASCII characters")
+    return token_in() if given is None else given.strip()
+
+
+def value_of(route: Route, outcome: Any, token: str) -> Any:
+    if not isinstance(outcome, dict) or "status" not in outcome:
+        raise Error(f"app {route.name} does not serve functions: its answer is no outcome", "protocol_error")
+    status, value = outcome["status"], outcome.get("value")
+    if "pickle" in outcome:
+        key = route.key()
+        if not (is_same_secret(outcome.get("signature"), sign(key, "outcome", outcome["pickle"])) if key else token):
+            raise Error(f"app {route.name}: the result is a pickle, which needs the owner's login or the app's token", "auth_failed")
+        if "warnings" in outcome:
+            warn_once(outcome["warnings"])
+        if "writes" in outcome:
+            route.writes_volumes = True
+        stored_calls.take_over(outcome)
+        if status == 200:
+            try:
+                return load_pickle(outcome["pickle"])
+            except (ImportError, AttributeError) as error:
+                advice = "install the package of its class here, or return plain values such as lists and dicts"
+                raise Error(f"app {route.name} has returned a result that cannot be loaded here: {error}; {advice}") from error
+        failure = unpickle_exception(lambda: load_pickle(outcome["pickle"]), outcome["traceback"], f"app {route.name}")
+        if isinstance(failure, ModuleNotFoundError) and failure.name == Overrides.__module__:
+            raise error_for("too_old", f"app {route.name} was deployed by a covey without options() and bind()", "deploy it again")
+        raise failure
+    if status == 200:
+        return value
+    if status == CANCELLED:
+        raise CancelledError(value)
+    if status == 504 and outcome.get("language") == "python":
+        raise TimedOutError(f"app {route.name}: {value}", "timed_out")
+    if status == 502:
+        raise WorkerLostError(f"app {route.name}: {value}", "link_lost")
+    raise (Error if outcome.get("language") == "python" else CppError)(f"app {route.name}: {value}")
+
+
+class SpawnedCall(Generic[R]):
+    """A stored call, which runs at least once and has one outcome, once its files are committed. That is kept for seven days.
+
+    Args:
+        id: The attribute `id` of what `Function.spawn` has returned, in any program.
+        token: The app's token, if it has one. The default is COVEY_HTTP_TOKEN.
+    """
+
+    __module__ = "covey._apps.function"  # as in the pickles of all releases
+
+    def __init__(self, id: str, *, token: str | None = None) -> None:
+        if not isinstance(id, str) or not re.fullmatch(NAME + "/[0-9a-f]{40}", id):
+            raise ValueError(f"this is not the id of a spawned call: {id!r}")
+        self.id, self._token = id, token_of(token)
+        self._app, _, self._handle = id.partition("/")
+        self._path = f"/calls/{self._handle}"
+        self._sent_at = 0.0  # known only to the process that has spawned it
+
+    def __repr__(self) -> str:
+        return f"covey.SpawnedCall({self.id!r})"
+
+    def done(self) -> bool:
+        """Returns whether it has an outcome. Raises `covey.ObjectLostError` if it is unknown or has expired."""
+        route = route_to(self._app)
+        known = stored_calls.ask_daemon(route, verb="done", handle=self._handle)
+        return bool(known and known["done"]) or self._ask_if_done(route, stored_calls.PATIENCE_S if known else None)
+
+    def _ask_if_done(self, route: Route, limit: float | None) -> bool:
+        """The request also starts a replica for a call that waits."""
+        return stored_calls.ask_replica(route, limit, "GET", self._path + "/done", self._token) is True
+
+    def result(self, timeout: float | None = None) -> R:
+        """Waits for its result, or raises its exception. Raises TimeoutError after `timeout` seconds, and the call goes on."""
+        route, pause = route_to(self._app), 0.01
+        give_up = time.monotonic() + (float("inf") if timeout is None else timeout)
+        is_known, outcome = stored_calls.find_outcome(route, self._handle)
+        while outcome is None:  # a request that waited in the replica would count as load, and start another
+            has_limit = is_known and timeout is not None  # otherwise it may have ended long ago
+            if self._ask_if_done(route, max(give_up - time.monotonic(), stored_calls.PATIENCE_S) if has_limit else None):
+                outcome = route.request("GET", self._path, self._token)
+                break
+            if (left := give_up - time.monotonic()) <= 0:
+                raise TimeoutError(f"the call {self.id} has not ended within {timeout} s")
+            time.sleep(min(pause, left))
+            pause = min(1.5 * pause, 1)
+        if route.unfetched is not None and self._handle in route.unfetched:
+            route.unfetched.discard(self._handle)
+            for line in outcome.get("output", "").splitlines():
+                print_output(*json.loads(line))
+        if isinstance(outcome, dict):
+            check_copies(outcome, self._sent_at)
+            note_call(outcome, commit_called)
+        value: R = value_of(route, outcome, self._token)
+        return value
+
+    def cancel(self) -> None:
+        """Cancels it unless it has ended. `result` then raises `concurrent.futures.CancelledError`."""
+        route = route_to(self._app)
+        if not stored_calls.ask_daemon(route, verb="cancel", handle=self._handle):
+            route.request("DELETE", self._path, self._token)
+        if route.unfetched is not None:
+            route.unfetched.discard(self._handle)
