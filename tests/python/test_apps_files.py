@@ -85,6 +85,29 @@ def test_a_map_warns_of_a_lost_replica_and_a_call_of_a_stale_copy():
     assert "has lost a replica" in after
 
 
+def test_a_commit_and_the_end_of_a_run_warn_of_a_replica_that_a_call_has_lost():
+    text = """
+        import os, sys
+        import covey
+        app = covey.App("lost")
+
+        @app.function(retries=1, volumes={"data": "vol"})
+        def crash(marker):
+            if not os.path.exists(marker):
+                os.mkdir(marker)
+                os._exit(1)
+
+        with app.run():
+            crash.call(os.getcwd())
+            crash.call(os.path.abspath("first"))
+            for _ in range(2):
+                crash.commit()
+                print("committed", file=sys.stderr)
+            crash.call(os.path.abspath("second"))
+    """
+    assert [each.count("has lost a replica") for each in script(text).stderr.split("committed\n")] == [1, 0, 1]
+
+
 def test_a_run_reports_the_calls_that_its_functions_have_spawned():
     text = """
         import time

@@ -5,7 +5,7 @@ from pathlib import Path
 import covey
 import pytest
 from app_support import cluster, home  # noqa: F401
-from support import write
+from support import until, write
 
 pytestmark = pytest.mark.unsanitized
 
@@ -49,6 +49,19 @@ def test_a_job_with_a_volume_and_a_secret():
     for operation in (volume.list, secret.delete, missing.wait, missing.state, missing.logs, missing.stop):
         with pytest.raises(covey.Error, match="data|WORD|missing"):
             operation()
+
+
+@pytest.mark.usefixtures("cluster")
+def test_a_job_reports_a_file_that_it_has_replaced(tmp_path, capfd):
+    volume = covey.Volume("clash")
+    text = 'touch "$TOP/began"; until [ -e "$TOP/go" ]; do sleep 0.1; done; echo own > v/file'
+    job = covey.submit("sh", "-c", text, volumes={"v": volume}, env={"TOP": str(tmp_path)})
+    until((tmp_path / "began").exists)
+    volume.write("file", b"other")
+    (tmp_path / "go").touch()
+    assert job.wait() == 0
+    [(kind, cause)] = job.losses()
+    assert kind == "replaced_file" and "v/file replaces" in cause and f"covey: warning: job {job.id}: {cause}\n" in capfd.readouterr().err
 
 
 @pytest.mark.usefixtures("home")

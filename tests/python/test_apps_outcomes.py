@@ -50,6 +50,70 @@ with pytest.raises(covey.CommitError, match="its files are kept"), app.run():
     assert done.stdout == "the block has ended\n" and done.stderr.count("data/c replaces") == 1 and not apps()
 
 
+def test_a_run_that_cannot_remove_its_apps_fails_only_if_a_commit_is_unconfirmed():
+    text = """
+import pytest
+from unittest import mock
+from covey._apps.cluster import Cluster
+with mock.patch.object(Cluster, "remove_apps", side_effect=covey.Error("it is gone", "unreachable")):
+    with app.run():
+        store.call("a")
+        store.commit()
+    with pytest.raises(covey.CommitError, match="last commits of files-.*store: it is gone"), app.run():
+        store.call("b")
+"""
+    assert script(APP + text).stderr.count("may remain") == 2
+
+
+def test_a_run_that_cannot_delete_its_state_still_reports_its_losses():
+    text = """
+import pytest
+from unittest import mock
+from covey._apps.cluster import Cluster
+
+def ask(self, name, request, asks_all=False, real=Cluster.ask_about_function):
+    if request["verb"] == "end_run":
+        raise covey.Error("it is gone", "unreachable")
+    return real(self, name, request, asks_all)
+
+with pytest.raises(covey.CommitError, match="its files are kept"), mock.patch.object(Cluster, "ask_about_function", ask):
+    with app.run(isolated=True):
+        store.spawn("a").result()
+        [chunks] = pathlib.Path().glob("state/**/volumes/vol/chunks")
+        shutil.rmtree(chunks)
+        chunks.touch()
+        store.call("lost")
+"""
+    assert "the durable state of this run may remain" in script(APP + text).stderr
+
+
+def test_a_deployment_names_the_schedules_that_it_cannot_add():
+    text = """
+        from unittest import mock
+        import covey, pytest
+        from covey._apps.cluster import Cluster
+        app = covey.App("timed")
+
+        @app.function(schedule="@yearly")
+        def first(): pass
+
+        @app.function(schedule="@yearly")
+        def second(): pass
+
+        def add(self, schedule, real=Cluster.add_schedule):
+            if schedule.options["name"] == "timed.first":
+                raise covey.Error("there are 256 schedules already", "overloaded")
+            real(self, schedule)
+
+        if __name__ == "__main__":
+            with mock.patch.object(Cluster, "add_schedule", add):
+                print(pytest.raises(covey.DeploymentError, app.deploy).value, Cluster().schedules())
+    """
+    cause, state = script(text).stdout.splitlines()
+    assert cause == "script.py:7: first: there are 256 schedules already" and len(apps()) == 2
+    assert state == "All apps are deployed, but not these schedules: timed.first is missing. Deploy again. {'timed.second'}"
+
+
 def test_a_failure_has_a_class_a_cause_and_a_remedy():
     with pytest.raises(covey.NotFoundError) as raised:
         covey.Volume("none").list()

@@ -35,13 +35,17 @@ def report_losses(losses: Iterable[tuple[Route, Loss]], may_raise: bool = True) 
         raise error_for("commit_failed", cause, "see `peerd volume kept`", cause)
 
 
+def report_lost_replica(route: Route) -> None:
+    """No daemon lists what a lost one had not committed."""
+    if route.has_lost_replica and route.writes_volumes:
+        route.has_lost_replica = False
+        warn(f"app {route.name} has lost a replica, so its volumes may lack the files of calls that had returned; spawn commits each call")
+
+
 def commit_after_map(route: Route, token: str) -> None:
     """Several replicas may have written, so a map succeeds only with its files. Without the login, each call has committed."""
     if not route.has_cluster():
         return
-    if route.has_lost_replica:
-        route.has_lost_replica = False
-        warn(f"app {route.name} has lost a replica, so its volumes may lack the files of calls that had returned; spawn commits each call")
     try:
         commit(route.cluster("commit"), route, "app.commit", token)
     except UpgradeRequiredError as error:
@@ -56,6 +60,7 @@ def commit_called(app: str) -> None:
 
 
 def commit(client: Client, route: Route, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"], token: str) -> None:
+    report_lost_replica(route)
     try:
         done = client.commit(op, route.name, time.monotonic() - route.began + _EARLIER_S)
     except NotFoundError as error:  # as a call does

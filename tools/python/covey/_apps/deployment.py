@@ -13,13 +13,14 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from .._control import Client, NotDeployed, Options, Program, warn
+from .._control import Client, Loss, NotDeployed, Options, Program, warn
 from .._control_errors import Failure, error_for
 from .._exceptions import DeploymentError, Error
 from .._peerd import find_peerd
 from .app_state import running_apps
 from .cluster import Cluster
-from .commits import order, report_losses
+from .commits import order, report_losses, report_lost_replica
+from .instances import exit_hooks_of
 from .notices import show_notes, warn_once
 from .options import STOP_GRACE_S, TOKEN_SECRET
 from .own_daemon import count_gpus
@@ -29,7 +30,7 @@ from .sidecar import find_sidecar
 from .sources import RUNTIME, CodeCopies, live_imports, root_of, uses_durable
 from .storage import KEY_SECRET
 from .stored_calls import report_unfetched
-from .uncommitted import forget_calls
+from .uncommitted import forget_calls, has_uncommitted_calls
 
 if TYPE_CHECKING:
     from .app import Definition
@@ -135,6 +136,13 @@ class _Plan:
             cause = f"its token is not in {TOKEN_SECRET}" if error.code == "auth_failed" else error
             warn(f"{self.definition.place}: the first call of {self.definition.name} may get its volumes as they are now: {cause}")
 
+    def needs_last_commit(self) -> bool:
+        """Returns whether it may have written since its last commit. The script sees only its calls, and their latest volumes."""
+        definition, written = self.definition, self.definition.needs.written_volumes()
+        has_hooks = definition.is_class and bool(exit_hooks_of(definition.value))
+        writes_unseen = has_hooks or definition.serving.listen is not None or not written <= definition.needs.latest_volumes()
+        return bool(written) and (writes_unseen or has_uncommitted_calls(self.name))
+
     def check(self, cluster: Cluster, secrets: set[str]) -> None:
         serving, needs = self.definition.serving, self.definition.needs
         if serving.schedule is not None:
@@ -196,7 +204,7 @@ def _prepared(cluster: Cluster, prefix: str, definitions: Sequence[Definition], 
                 advice = "move it beside the file, or install it in an image"
                 warn_once(
                     f"{each.path.name} imports {name} from {place}, which is not sent, so an edit there changes the deployed app; {advice}"
-                    for name, place in live_imports(folder)
+                    for name, place in live_imports(folder, each.module, each.path)
                 )
     shared = _shared_volumes(definitions)
     new = [name for name in sorted(shared.keys() - cluster.volumes()) if "~" not in name] if shared else []  # another owner's exists
@@ -277,6 +285,18 @@ class Run:
         definition, route = min(able, key=lambda each: (each[0].needs.counts["gpus"], each[0].is_class))
         return route, definition.token()
 
+    def _remove(self, own: Sequence[Route]) -> list[tuple[Route, Loss]]:
+        """Raises an Error only if the apps may remain."""
+        with self._mutex:
+            losses = self._client.remove_apps([each.name for each in own], time.monotonic() - self._began)
+            self._failures += show_notes(self._client, self._prefix)
+            try:
+                if self._is_isolated:
+                    self._client.ask_about_function(self._prefix, {"verb": "end_run"}, asks_all=True)
+            except Error as obstacle:
+                warn(f"the durable state of this run may remain below apps/{self._prefix}/run in the cluster's storage: {obstacle}")
+        return [(route, each) for route, some in zip(own, losses, strict=True) for each in some]
+
     def end(self, failure: type[BaseException] | None, error: BaseException | None, _: object) -> None:
         if os.getpid() != self._pid or not self._started:
             return
@@ -285,22 +305,25 @@ class Run:
         for _depth in range(_MAX_SPAWN_DEPTH if has_succeeded else 0):  # the outcome of a call names those that it has spawned
             for plan, route in self._started.values():
                 report_unfetched(route, plan.definition.token())
+        writers = [plan.name for plan, _ in self._started.values() if plan.needs_last_commit()]
         for route in own:
+            report_lost_replica(route)
             if has_succeeded and route.unfetched:
                 warn(f"app {route.name}: a chain of its spawned calls may end unfinished with this run; deploy the app")
             routes.pop(route.name, route).close()
             forget_calls(route.name)  # its removal commits
         try:
-            with self._mutex:
-                losses = self._client.remove_apps([each.name for each in own], time.monotonic() - self._began)
-                self._failures += show_notes(self._client, self._prefix)
-                if self._is_isolated:
-                    self._client.ask_about_function(self._prefix, {"verb": "end_run"}, asks_all=True)
+            losses = self._remove(own)
         except Error as obstacle:
-            return warn(f"the apps {self._prefix}.* may remain, and their volumes may lack files; use `peerd app remove`. {obstacle}")
-        if not has_succeeded or any(losses):
+            losses = []
+            warn(f"the apps {self._prefix}.* may remain, and their volumes may lack files; use `peerd app remove`. {obstacle}")
+            if has_succeeded and writers:
+                warn_once(self._failures)
+                cause = f"no daemon has confirmed the last commits of {', '.join(writers)}: {obstacle.cause}"
+                raise error_for("commit_failed", cause, "check their volumes, and `peerd volume kept`") from None
+        if not has_succeeded or losses:
             warn_once(self._failures)
-        report_losses([(route, each) for route, some in zip(own, losses, strict=True) for each in some], has_succeeded)
+        report_losses(losses, has_succeeded)
         if has_succeeded and self._failures:
             raise Error("\n".join(self._failures))
 
@@ -319,6 +342,25 @@ def running(cluster: Cluster, app: str, definitions: Sequence[Definition], is_is
         yield run
 
 
+def _update_schedules(cluster: Cluster, plans: Sequence[_Plan], old_schedules: set[str]) -> None:
+    """Tries each, because the apps have rolled already. Removals come first, and so make room."""
+    failures: dict[str, Error] = {}
+    for plan in sorted(plans, key=lambda each: each.has_schedule):
+        try:
+            with _blaming(plan.definition):
+                if plan.has_schedule:
+                    cluster.add_schedule(plan.schedule())
+                elif plan.name in old_schedules:
+                    cluster.remove_schedule(plan.name)
+        except DeploymentError as error:
+            failures[plan.name] = error
+    if failures:
+        states = ", ".join(f"{name} is {'as before' if name in old_schedules else 'missing'}" for name in failures)
+        text = "\n".join([*map(str, failures.values()), f"All apps are deployed, but not these schedules: {states}. Deploy again."])
+        first = next(iter(failures.values()))
+        raise error_for(first.code, first.cause, first.remedy, text, DeploymentError)
+
+
 def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_run: bool = False) -> list[dict[str, Any]]:
     """Returns peerd's description of each app, or for a dry run, of each thing that it would send."""
     with contextlib.closing(CodeCopies()) as code:
@@ -335,11 +377,7 @@ def deploy(cluster: Cluster, app: str, definitions: Sequence[Definition], dry_ru
         for plan in plans:
             with contextlib.closing(Route(plan.name, cluster, key=key)) as route:
                 plan.expire_trial(route)
-            with _blaming(plan.definition):
-                if plan.has_schedule:
-                    cluster.add_schedule(plan.schedule())
-                elif plan.name in old_schedules:
-                    cluster.remove_schedule(plan.name)
+        _update_schedules(cluster, plans, old_schedules)
     for kind, names in (("app", old_apps), ("schedule", old_schedules)):
         for name in sorted(each for each in names - {plan.name for plan in plans} if each.startswith(f"{app}.")):
             warn(f"{name} is no longer defined, and stays until `peerd {kind} remove {name}`")

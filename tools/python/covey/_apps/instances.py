@@ -39,6 +39,11 @@ def on_exit(function: F) -> F:
     return function
 
 
+def exit_hooks_of(kind: type) -> list[str]:
+    members = [each for base in kind.__mro__ for each in vars(base).items()]
+    return list({name: None for name, each in members if inspect.isfunction(each) and hasattr(each, "_covey_on_exit")})
+
+
 def needs_arguments(value: Callable[..., Any]) -> str:
     """Returns why it cannot be called without any, or an empty text."""
     try:
@@ -71,17 +76,13 @@ class Instances:
     def __init__(self, kind: type, limit: int, finish: Callable[[Any], Any]) -> None:
         self._kind, self._limit, self._finish, self._folder = kind, limit, finish, os.getcwd()
         self._signature = inspect.signature(kind)
-        self._hooks = {name: None for base in kind.__mro__ for name, each in vars(base).items() if self._is_hook(each)}
+        self._hooks = exit_hooks_of(kind)
         self._mutex = threading.Lock()  # guards the next
         self._kept: dict[bytes, _Kept] = {}  # the least recently used first
         self._making = threading.Lock()
         self._has_default = not needs_arguments(kind)
         if self._has_default:
             self._kept[DEFAULT.key] = _Kept(kind())
-
-    @staticmethod
-    def _is_hook(member: object) -> bool:
-        return inspect.isfunction(member) and hasattr(member, "_covey_on_exit")
 
     def choose(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Choice:
         """Raises TypeError."""

@@ -81,12 +81,13 @@ def hidden_neighbours(path: Path) -> list[str]:
     return [name for name in near if getattr(importlib.util.find_spec(name), "origin", None) != str(path.parent / f"{name}.py")]
 
 
-def live_imports(folder: Path) -> Iterator[tuple[str, str]]:
-    """Yields the name and place of each module that a copied folder imports from outside itself and the installed packages."""
+def live_imports(folder: Path, module: str, path: Path) -> Iterator[tuple[str, str]]:
+    """Yields the name and place of each module that the copy of a module imports from outside its folder and the installed packages."""
+    searched = (folder, folder / path.parent.relative_to(root_of(module, path)))  # as in a replica
     names = {name for each in folder.rglob("*.py") if each.is_file() for name in _imports_of(each)}
     for name in sorted(names - sys.stdlib_module_names - {"covey"}):
         with contextlib.suppress(ImportError, ValueError):
-            spec = None if any(_files_of(folder, name)) else importlib.util.find_spec(name)
+            spec = None if any(any(_files_of(each, name)) for each in searched) else importlib.util.find_spec(name)
             if spec and spec.has_location and spec.origin and not re.search("/(site|dist)-packages/", spec.origin):
                 yield name, spec.origin
 
