@@ -62,6 +62,84 @@ def test_settings_of_late_imports_and_of_libraries_are_reported():
     assert sorted(named) == ["$MODEL", "decimal's precision", "late.RATE"]
 
 
+def test_settings_behind_the_objects_of_libraries_and_in_closures_are_reported():
+    write("config.py", "import io, os\nNAME = os.environ.get('MODEL', 'small')\nshared = io.StringIO(NAME)")
+    text = """
+        import argparse, functools, io, logging, os, sys
+        import covey
+        from config import shared
+        app, log, parser = covey.App("opaque"), logging.getLogger(__name__), argparse.ArgumentParser()
+        for option in ("--data", "--rate", "--size", "--unused"):
+            parser.add_argument(option, default="1")
+        args = parser.parse_args(os.environ.get("ARGUMENTS", "").split())
+        MODEL, SAME, REUSED = os.environ.get("MODEL", "small"), "same", "first"
+
+        def load():
+            return io.StringIO(MODEL + SAME)
+
+        def scaled(rate):
+            def decorate(function):
+                cache, count = {}, 0
+
+                @functools.wraps(function)
+                def wrapper():
+                    nonlocal count
+                    count += 1
+                    return cache.setdefault(rate, function())
+
+                return wrapper
+
+            return decorate
+
+        @scaled(args.rate)
+        def differing(): pass
+
+        @scaled(SAME)
+        def equal(): pass
+
+        class Model:
+            weights = io.StringIO(args.size)
+
+        tokenizer, early = load(), io.StringIO(REUSED)
+        with io.StringIO(args.data) as file:
+            tables = {"rows": io.StringIO(file.read())}
+        if __name__ == "__main__":
+            REUSED = "second"
+            equal()
+
+        @app.function()
+        def train():
+            return bool((tokenizer, early, tables, shared, log, differing(), equal(), Model))
+
+        with app.run():
+            globals()["SAME"] = "later"
+            train.call()
+    """
+    errors = script(text, MODEL="large", ARGUMENTS="--data 2 --rate 2 --size 2 --unused 2").stderr
+    through = ["MODEL (for tokenizer)", "args.data (for tables)", "args.size (for Model.weights)", "config.NAME (for shared)"]
+    assert sorted(re.findall("train (?:uses|reads) (.*?),", errors)) == [*through, "rate of differing"]
+    assert "covey: warning" not in script(text).stderr
+
+
+def test_a_step_refuses_variables_that_its_record_would_not_compare():
+    text = """
+        import functools
+        import covey, pytest
+        app = covey.App("steps")
+
+        @app.function()
+        def work():
+            return 1
+
+        other = work.options(env={"MODEL": "large"}).options(timeout=5)
+        with covey.durable.Workflow("journal") as workflow:
+            for function in (other, other.call, functools.partial(other.call)):
+                pytest.raises(TypeError, workflow.step, "work", function).match("work has options.env.*as arguments")
+            assert workflow.step("work", work.options(cpus=1)) == 1
+    """
+    script(text)
+
+
 def test_a_deployment_names_the_modules_that_it_does_not_send():
     write("elsewhere/editable.py", "")
     write("beside.py", "")
@@ -92,7 +170,7 @@ def test_a_file_in_a_package_imports_its_neighbours_and_runs_at_a_period():
         def price():
             return pricing.RATE
     """
-    deploy(write("service/main.py", text))
+    assert "covey: warning" not in deploy(write("service/main.py", text)).stderr
     assert covey.lookup("shop", "price").call() == 7 and "0 */2 * * *" in run(PEERD, "schedule", "list").stdout
 
 

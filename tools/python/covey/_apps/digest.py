@@ -14,6 +14,10 @@ def name_of(function: Any) -> str:
     """Leaves out the module, which is `__main__` in one run and a file's name in another."""
     while isinstance(function, functools.partial):
         function = function.func
+    remote = getattr(function, "__self__", function)
+    if type(remote).__module__ == _FUNCTIONS and getattr(remote, "_has_own_env", False):
+        advice = "pass those values as arguments, or with bind()"
+        raise TypeError(f"{remote._name} has options(env=...), which the record of a step would not compare; {advice}")
     owner = getattr(getattr(function, "__self__", None), "_name", None)  # of a covey.Function
     if isinstance(owner, str) and type(function.__self__).__module__ == _FUNCTIONS and (parameters := function.__self__._parameters):
         owner += f" {digest_of(parameters).hex()}"
