@@ -1,6 +1,10 @@
 """What a replica makes of a web request, without a daemon."""
 
+import dataclasses
+import datetime
+import decimal
 import io
+import re
 import types
 from typing import Annotated
 
@@ -8,7 +12,7 @@ import numpy
 import pytest
 from covey._apps import values
 from covey._apps.calls import Refusal
-from covey._apps.conversion import Parameters, convert
+from covey._apps.conversion import Parameters, check_decimals, convert, from_query
 from covey._apps.web import _parse_query
 from covey._apps.wsgi import completed
 
@@ -32,6 +36,20 @@ def test_the_markers_of_fastapi_are_never_arguments():
     assert [each.split()[1] for each in parameters.doubts(True)] == ["agent"]
     for function in (private, annotated):
         pytest.raises(TypeError, Parameters(function, False).check_for_web).match("Depends of user")
+
+
+def test_a_default_whose_type_a_query_would_not_have_is_reported():
+    def report(flags=re.ASCII, day=datetime.date.min, price=decimal.Decimal(1), name="", other=None): ...
+
+    assert [each.split()[1] for each in Parameters(report, False).doubts(True)] == ["flags", "day", "price"]
+
+
+def test_a_decimal_is_refused_if_its_number_has_lost_digits():
+    order = dataclasses.make_dataclass("Order", [("prices", list[decimal.Decimal]), ("weight", float)])
+    converted = convert({"prices": [9.99, 1.0], "weight": 2.0}, order, "order")
+    check_decimals(converted, "[9.9900000000000002, 1.000, 2.000000000000000001]")
+    pytest.raises(TypeError, check_decimals, converted, "[9.99, 1.000000000000000001]").match("would be rounded to 1.0")
+    pytest.raises(TypeError, from_query, ["[1.000000000000000001]"], list[decimal.Decimal], "prices")
 
 
 def test_json_that_loses_labels_or_units_is_reported(monkeypatch):

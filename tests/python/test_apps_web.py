@@ -5,9 +5,9 @@ import socket
 import typing
 
 import pytest
-from app_support import cluster, home  # noqa: F401
+from app_support import apps, cluster, deploy, home, request  # noqa: F401
 from covey._apps.conversion import Parameters, convert, from_query
-from support import PYTHON_FOR_CPP, script, write
+from support import PEERD, PYTHON_FOR_CPP, run, script, write
 
 pytestmark = [pytest.mark.unsanitized, pytest.mark.usefixtures("cluster")]
 
@@ -57,6 +57,9 @@ def test_an_endpoint_converts_streams_and_hides_the_text_of_libraries():
             assert request(f"{query}?level=1&price=0.1&id={uuid.UUID(int=5)}&mode=2") == (200, [True, "0.3", 5, 2])
             for wrong in ("level=2&price=1", "level=true&price=1", "level=1&price=NaN", "level=1&price=1&id=5", "level=1&price=1&mode=b"):
                 assert request(f"{query}?{wrong}")[0] == 400, wrong
+            call = query.replace("/query", f"/covey/{min(apps())}/call")
+            for path, body in ((query, b'{"level": 1, "price": %b}'), (call, b'{"function": "query", "arguments": [1, %b]}')):
+                assert "would be rounded" in request(path, body % b"1.000000000000000001")[1]["error"]
             visit, later = {"day": "2024-02-28", "levels": [1, 1]}, {"day": "2024-02-29", "levels": [1]}
             assert request(Site.body.url, {"visit": visit}) == request(Site.body.url, visit) == (200, later)
             assert request(Site.fail.url + "?how=own") == (400, {"error": "for the caller"})
@@ -72,6 +75,21 @@ def test_an_endpoint_converts_streams_and_hides_the_text_of_libraries():
     errors = script(text, **PYTHON_FOR_CPP).stderr
     assert "script.py:17: Site cannot convert other to Unknown" in errors and ("\n" + errors).count("\ncovey: warning") == 2
     assert "Site gets count from a URL's query as text; annotate it as int" in errors
+
+
+def test_a_deployed_function_keeps_its_address_until_it_is_removed():
+    def app(listen):
+        return write("app.py", f"import covey\napp = covey.App('site')\n@app.function(listen={listen})\ndef page(): return 1")
+
+    deploy(app(None))
+    url = apps()["site.page"]["url"]
+    deploy(app(0))
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    assert "use peerd app remove first" in deploy(app(port), code=1).stderr and request(url) == (200, 1)
+    run(PEERD, "app", "remove", "site.page")
+    deploy(app(port))
+    assert request(f"http://127.0.0.1:{port}") == (200, 1)
 
 
 def test_an_annotated_list_is_a_list_in_a_batch_and_in_a_union():

@@ -11,7 +11,7 @@ from typing import Any
 from .._control_errors import CommitError
 from .._exceptions import Error, TimedOutError
 from . import host
-from .conversion import convert
+from .conversion import check_decimals, convert
 from .loading import describe
 from .options import Policy
 from .public_errors import Unfit, http_status_of, public_text
@@ -55,7 +55,7 @@ class Calls:
         if "pickle" not in call:
             if not isinstance(call.get("arguments"), list):
                 raise Refusal(400, '"arguments" must be a list')
-            return self.prepare_json(handler, call["arguments"], {}, convert, 422)
+            return self.prepare_json(handler, call["arguments"], {}, convert, 422, call.get("text", b""))
         work = Work(handler, (), {}, functools.partial(self._pickled, handler.name), self._policy)
         try:
             args, kwargs, *more = load_pickle(call["pickle"], call["main"])
@@ -75,11 +75,18 @@ class Calls:
         return work
 
     def prepare_json(
-        self, handler: Handler, args: Sequence[Any], kwargs: Mapping[str, Any], read: Callable[[Any, Any, str], Any], status: int
+        self,
+        handler: Handler,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        read: Callable[[Any, Any, str], Any],
+        status: int,
+        text: bytes,
     ) -> Work:
-        """Raises Refusal with `status` if the arguments do not fit."""
+        """Raises Refusal with `status` if the arguments do not fit. `text` is the JSON that they came from, or empty."""
         try:
             bound = handler.parameters.bind(args, kwargs, read)
+            check_decimals(bound, text)
         except Exception as error:  # noqa: BLE001
             if not isinstance(error, Unfit) or error.__cause__ is not None:
                 self._log(handler.name, error)

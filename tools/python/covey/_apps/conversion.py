@@ -117,6 +117,38 @@ def _parse(value: Any, kind: Any, parts: tuple[Any, ...], where: str) -> Any:
     raise Unfit(f"{where} must be a {kind.__name__}, not {json.dumps(value)[:80]}")
 
 
+def _decimals_in(whole: Any, kind: type) -> set[Any]:
+    found: set[Any] = set()
+    seen: set[int] = set()
+    unvisited = [whole]
+    while unvisited:
+        if type(value := unvisited.pop()) in _SCALARS or id(value) in seen:
+            continue
+        seen.add(id(value))
+        if isinstance(value, kind):
+            found.add(value)
+        elif isinstance(value, dict | list | tuple | set | frozenset):
+            unvisited += value.values() if isinstance(value, dict) else value
+        elif dataclasses.is_dataclass(value):
+            unvisited += [getattr(value, each.name, None) for each in dataclasses.fields(value)]
+        elif hasattr(type(value), "model_validate"):
+            unvisited += vars(value).values()
+    return found
+
+
+def check_decimals(converted: Any, text: str | bytes) -> None:
+    """Raises Unfit if a Decimal was made from a number of this JSON that has lost digits as a float."""
+    if not text or (decimal := sys.modules.get("decimal")) is None or not (found := _decimals_in(converted, decimal.Decimal)):
+        return
+
+    def check(digits: str) -> None:
+        kept, padded = (decimal.Decimal(format(float(digits), form)) for form in ("", ".17g"))  # clients print a float in either form
+        if kept in found and decimal.Decimal(digits) not in (kept, padded):
+            raise Unfit(f"the number {digits[:80]} would be rounded to {kept}; send an exact Decimal as a text")
+
+    json.loads(text, parse_float=check)
+
+
 def _unconverted(hint: Any, seen: set[type]) -> Iterator[Any]:
     """Yields the parts of an annotation for which `convert` passes the value on as it is."""
     kind, parts = _split(hint)
@@ -262,9 +294,11 @@ def from_text(text: str, hint: Any, where: str, fits: bool = False) -> Any:
         return convert(text, hint, where, fits)
     except TypeError as error:
         try:
-            return convert(json.loads(text), hint, where)
+            value = convert(json.loads(text), hint, where)
         except ValueError:
             raise error from None
+    check_decimals(value, text)
+    return value
 
 
 def from_query(texts: Sequence[str], hint: Any, where: str) -> Any:
@@ -327,7 +361,7 @@ class Parameters:
         """Names the parameters that would not get their type. Only a replica can tell that a name in an annotation stays undefined."""
         for name, each in self._signature.parameters.items():
             hint = self._hints.get(name, None if each.annotation is each.empty else str(each.annotation))
-            if each.annotation is each.empty and type(each.default) in (bool, int, float):
+            if each.annotation is each.empty and (type(each.default) in (bool, int, float) or _is_parsed(type(each.default))):
                 yield f"gets {name} from a URL's query as text; annotate it as {type(each.default).__name__}"
             if (marker := _marker_of(each, hint)) not in ("", "Query", "Body"):
                 yield f"gets {name} from the query or the body, and not as FastAPI's {marker}; use asgi=True"

@@ -64,6 +64,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
     server: "Server"
+    _text = b""  # the body of the request in progress
 
     def log_message(self, format: str, *args: Any) -> None:
         pass
@@ -104,7 +105,8 @@ class _Request(http.server.BaseHTTPRequestHandler):
 
     def _read_json(self) -> Any:
         try:
-            return json.loads(self._read_body() or b"{}", parse_constant=_refuse_constant)
+            self._text = self._read_body()
+            return json.loads(self._text or b"{}", parse_constant=_refuse_constant)
         except (ValueError, RecursionError) as error:
             raise Refusal(400, f"the body is not JSON: {error}") from None
 
@@ -123,6 +125,8 @@ class _Request(http.server.BaseHTTPRequestHandler):
             if refusal.status not in (423, 429) and "X-Forwarded-For" in self.headers:  # the others are part of normal operation
                 host.log(f"{self.command} {path!r:.200} was refused with status {refusal.status}: {str(refusal)!r:.1000}")
             self._send(refusal.status, {"error": str(refusal)})
+        finally:
+            self._text = b""
 
     do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = _answer
 
@@ -184,7 +188,7 @@ class _Request(http.server.BaseHTTPRequestHandler):
         if not isinstance(body, dict):
             raise Refusal(400, 'the body must be an object with "function" and "arguments"')
         if "pickle" not in body:
-            return {"function": body.get("function"), "arguments": body.get("arguments")}
+            return {"function": body.get("function"), "arguments": body.get("arguments"), "text": self._text}
         call = {name: str(body.get(name, "")) for name in ("function", "main", "pickle")}
         if not self._has_token() and not is_same_secret(body.get("signature"), sign(service.key, "call", service.app, *call.values())):
             raise Refusal(403, "pickles are accepted only with the owner's login or the app's token; others send JSON")
@@ -287,7 +291,8 @@ class _Request(http.server.BaseHTTPRequestHandler):
         has_head = has_chunks = False
 
         def prepare() -> Work:
-            return prepare_web(service.calls, handler, query, copy.deepcopy(body) if service.retries or handler.max_size else body)
+            own = copy.deepcopy(body) if service.retries or handler.max_size else body
+            return prepare_web(service.calls, handler, query, own, self._text)
 
         def poll(work: Work, _: bool) -> None:
             if self._has_left() and (has_head or service.workers.withdraw(work)):

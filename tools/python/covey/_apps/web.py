@@ -78,10 +78,10 @@ def _parse_query(query: str) -> dict[str, list[str]]:
         raise Refusal(400, "the query must be UTF-8") from None
 
 
-def prepare_web(calls: Calls, handler: Handler, query: str, body: Any) -> Work:
-    """Raises Refusal."""
+def prepare_web(calls: Calls, handler: Handler, query: str, body: Any, text: bytes) -> Work:
+    """Raises Refusal. `text` is the body's JSON."""
     if handler.max_size:
-        return calls.prepare_json(handler, [body], {}, convert, 400)
+        return calls.prepare_json(handler, [body], {}, convert, 400, text)
     if not isinstance(body, dict):
         raise Refusal(400, "the body must be a JSON object with the arguments by name")
     given: dict[str, Any] = {key: (from_query, texts) for key, texts in _parse_query(query).items()}
@@ -90,4 +90,4 @@ def prepare_web(calls: Calls, handler: Handler, query: str, body: Any) -> Work:
     if twice := given.keys() & body.keys():
         raise Refusal(400, f"{min(twice)} is given in both the query and the body")
     given |= {key: (convert, value) for key, value in body.items()}
-    return _allow_streaming(calls.prepare_json(handler, [], given, lambda pair, hint, where: pair[0](pair[1], hint, where), 400))
+    return _allow_streaming(calls.prepare_json(handler, [], given, lambda pair, hint, where: pair[0](pair[1], hint, where), 400, text))
