@@ -56,3 +56,21 @@ def test_a_study_notices_changed_data_and_gives_a_data_frame():
     for _ in range(2):
         done = script(text)
         assert done.stdout == "5\n" and "covey" not in done.stderr
+
+
+def test_the_details_have_the_entries_of_a_sparse_matrix_in_any_order():
+    text = """
+        import pathlib, sys, scipy.sparse
+        from covey._tune.fingerprint import Fingerprint
+
+        pathlib.Path("lib.py").write_text("ROWS = None\\ndef score():\\n    return ROWS")
+        sys.path.insert(0, "")
+        import lib
+
+        def details(*parts):
+            lib.ROWS = scipy.sparse.csr_matrix((*parts, [0, 2]))
+            return Fingerprint(lib.score).details((), True)
+
+        print(details([1, 2], [0, 1]) == details([2, 1], [1, 0]) != details([1, 3], [0, 1]))
+    """
+    assert script(text).stdout == "True\n"

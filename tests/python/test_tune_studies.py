@@ -1,10 +1,13 @@
 """The results of a study stay what they were, and can be read without running it."""
 
+import contextlib
 import functools
 import http
 import math
+import pickle
 import shutil
 import signal
+import sqlite3
 import sys
 from fractions import Fraction
 from pathlib import Path
@@ -36,6 +39,53 @@ def test_studies_that_share_a_folder_keep_their_models(has_files):
     assert Path("trials/best").read_text() == Path("trials/best.txt").read_text() == "forest 1"
     if has_files:
         assert Path(tune.load("boosting.db").checkpoint).read_text() == "boosting 2"
+
+
+@pytest.mark.parametrize("keeps_files", [True, False])
+def test_results_keep_their_models_when_the_name_of_their_study_is_used_again(keeps_files):
+    def search(kind):
+        return grid(saving(kind), {"x": tune.choice(1)}, minimize=kind, checkpoints="model.txt", study="s.db")
+
+    first, loaded = search("forest"), tune.load("s.db")
+    saved = pickle.dumps(first)
+    assert first.best.folder == str(Path("s.db.trials/trial-0").absolute())
+    Path("s.db").unlink()
+    if not keeps_files:
+        shutil.rmtree("s.db.trials")
+    assert Path(search("boosting").checkpoint).read_text() == "boosting 1"
+    for found in (first, loaded, pickle.loads(saved)):
+        for path in map(Path, (found.checkpoint, found.best.checkpoint, found.table()[0]["folder"] + "/model.txt")):
+            assert path.read_text() == "forest 1" if keeps_files else not path.exists()
+    assert "forest (lower" in Path(first.report).read_text() if keeps_files else not Path(first.report).exists()
+
+
+def test_each_trial_keeps_the_names_that_it_ran_with(capfd):
+    def search(metric, *values, **options):
+        return grid(lambda x: {"loss": x, "mae": x / 10}, {"x": tune.choice(*values)}, minimize=metric, study="s.db", **options)
+
+    search("loss", 2)
+    found = search("mae", 2, 3)
+    assert found.best.metrics == {"mae": 0.3} and "loss or mae (lower" in Path(found.report).read_text()
+    assert found.trials[0].metrics == {"loss": 2} and found.trials[0].metrics["mae"] == 2  # as after a rename
+    capfd.readouterr()
+    assert str([(each["loss"], each["mae"]) for each in tune.load("s.db").table()]) == "[(2.0, nan), (nan, 0.3)]"
+    assert 'values of "mae", but is ranked with trial 0, which has "loss"' in capfd.readouterr().err
+    shown = run(TUNE, "--show", "--study=s.db")
+    assert shown.stdout.startswith("best: trial 1, mae 0.3\n") and "is ranked with" in shown.stderr
+    assert [each.metrics for each in search("loss", 2, 3, 4).trials] == [{"loss": 2}, {"mae": 0.3}, {"loss": 4}]
+    capfd.readouterr()
+    search("loss", 2, 3, 4, same_metrics=True)
+    assert tune.load("s.db").best.metrics == {"loss": 0.3} and "is ranked with" not in capfd.readouterr().err
+
+
+def test_an_interrupted_trial_gets_the_names_of_the_run_that_completes_it():
+    write("run.sh", "echo epoch 1 loss 5; test -e once || { touch once; sleep 600; }; echo epoch 1 mae 7")
+    flags = "--study=s.db", "--trials=1", "--step=epoch", "sh", "run.sh"
+    with started(TUNE, "--minimize=loss", *flags) as running:
+        until(lambda: Path("s.db.trials/trial-0/once").exists() and tune.load("s.db").trials[0].reports)
+        running.send_signal(signal.SIGINT)
+        running.wait()
+    assert run(TUNE, "--minimize=mae", *flags).stdout.startswith("best: trial 0, mae 7\n")
 
 
 def test_each_run_warns_of_other_metrics():
@@ -146,6 +196,130 @@ def test_a_resumed_study_notices_a_constant_that_a_module_reads():
     for rate, action, warns in (("1", "", False), ("1", "lib.score(5)", False), ("2", "", True)):
         write("rate", rate)
         assert ("still count" in script(text.format(action)).stderr) == warns
+
+
+DETAILS = """
+    import importlib, os, pathlib, shutil, sys
+    from covey._tune.fingerprint import Fingerprint
+
+    def details(changed):
+        os.chdir(shutil.copytree(sys.path[1] + "/code", f"{sys.path[1]}/copy{changed}/deeper{changed}"))
+        sys.path[0] = os.getcwd() + "/src"
+        for each in range(COUNT):
+            pathlib.Path(str(each)).write_text("2" if each == changed else "1")
+        sys.modules.pop("lib", None)
+        return Fingerprint(importlib.import_module("lib").score).details((), True)
+
+    sys.path[:0] = "", os.getcwd()
+    sys.path.append(os.path.abspath("site-packages"))
+    first = details(None)
+    print([each for each in range(COUNT + 1) if details(each) == first])
+"""
+
+
+def test_the_details_have_the_settings_of_a_module_and_not_its_times_or_location():
+    module = """
+        import configparser, dataclasses, datetime, functools, omegaconf, re, tempfile, threading, time, types
+        from pathlib import Path
+        from uuid import uuid4 as fresh
+        ROOT = Path(__file__).parent.parent
+        def read(name):
+            return (ROOT / name).read_text()
+        DATA, FIXED, FILES = ROOT / read("0"), Path("/data", read("1")), {Path("a"), Path("b"), Path(read("2"))}
+        INI = configparser.ConfigParser()
+        INI.read_dict({"train": {"rate": read("3"), "folder": ROOT}})
+        CFG = omegaconf.DictConfig({"model": {"width": [read("4")]}})
+        DAY, FOLDS, WORDS = datetime.date(2020, 1, int(read("5"))), range(int(read("6"))), re.compile(read("7"))
+        @dataclasses.dataclass(slots=True)
+        class Config:
+            size: str
+            lock: object
+        CONFIG, FROZEN = Config(read("8"), threading.Lock()), types.MappingProxyType({"a": read("9")})
+        parse = functools.partial(int, base=read("10"))
+
+        def stamp():
+            return datetime.datetime.now()
+        START = stamp()
+        OUT = ROOT / f"runs/{START}"
+        SCRATCH = Path(tempfile.mkdtemp(dir=ROOT))
+        RUN = fresh()
+        TIMER = Config(time.time_ns(), None)
+        PLACES = {}
+        PLACES["log"] = OUT / "log"
+        def score():
+            return time.time(), DATA, CFG
+    """
+    library = """
+        class Container:
+            def __init__(self, content):
+                self.content = content
+        class DictConfig(Container):
+            pass
+        class OmegaConf:
+            to_container = staticmethod(lambda config, resolve: config.content)
+    """
+    Path("code").mkdir()
+    write("code/src/lib.py", module)
+    write("site-packages/omegaconf.py", library)
+    assert script(DETAILS.replace("COUNT", "11")).stdout == "[11]\n"
+
+
+def test_a_resumed_study_notices_a_path_and_the_versions_of_late_imports():
+    def warns(data="a", **versions):
+        for each in Path("site-packages").glob("*-info"):
+            shutil.rmtree(each)
+        versions = {"boost": "1.0", "scikit_fit": "1.0", "cloud_disk": "1.0", "cloud_other": "1.0"} | versions
+        for (name, version), file in zip(versions.items(), files, strict=True):
+            write(f"site-packages/{name}-{version}.dist-info/RECORD", f"{file},,\n")
+        return "still count" in script(text, DATA=data).stderr
+
+    files = "boost.py", "skfit/__init__.py", "cloud/disk/__init__.py", "cloud/other.py"
+    Path("site-packages/cloud").mkdir(parents=True)
+    for each in files:
+        write("site-packages/" + each, "import covey.tune\nassert covey.tune.current()")
+    module = """
+        import os, pathlib
+        DATA = pathlib.Path(os.environ["DATA"])
+        def load():
+            import skfit, cloud.disk
+            return DATA
+    """
+    write("lib.py", module)
+    text = """
+        import lib, sys
+        from covey import tune
+        def fit():
+            import boost
+            return len(lib.load().name)
+        sys.path.append("site-packages")
+        tune.run(fit, {}, trials=1, study="s.db")
+    """
+    assert not warns()
+    with contextlib.closing(sqlite3.connect("s.db")) as file:  # a study need not have the details
+        for table in ("command", "revisions"):
+            assert "+" in file.execute(f"SELECT hash FROM {table}").fetchone()[0]
+            file.executescript(f"UPDATE {table} SET hash = substr(hash, 1, instr(hash, '+') - 1)")
+        file.executescript("DROP TABLE revision_metrics")
+    assert not warns()
+    assert warns("b") and warns(boost="1.1") and warns(scikit_fit="1.1") and warns(cloud_disk="1.1")
+    assert not warns(cloud_other="1.1", boost="1.0+cpu")
+
+
+def test_a_trial_has_the_order_of_the_search_path_of_its_script():
+    text = """
+        import os, site, sys
+        from covey import tune
+        site.addsitedir("hooks")
+        sys.path.insert(0, os.path.abspath("first"))
+        sys.path.append("../last")
+        def order():
+            return list(dict.fromkeys(map(os.path.abspath, sys.path)))
+        wanted = order()
+        print(tune.run(lambda: print(order(), wanted) or float(order() == wanted), {}, trials=1).best.value)
+    """
+    write("hooks/project.pth", str(Path("hooks/..").resolve() / "project"))
+    write("project/module.py", "")
+    assert script(text).stdout == "1.0\n", Path("trials/trial-0/output.log").read_text()
 
 
 def test_earlier_trials_keep_the_values_of_their_choices(capfd):

@@ -52,6 +52,7 @@ std::string receive_block() {
 void receive_function(covey::tune::program& what) {
     what.edit_extensions().preamble = receive_block();
     what.edit_study_context().code = receive_block();
+    what.edit_study_context().details = receive_block();
     what.edit_study_context().types = receive_block();
     std::thread([] {
         std::byte ignored{};
@@ -75,11 +76,13 @@ covey::task<void> run_study(covey::peer* self, const arguments* given) {
     settings study = settings::from(*given);
     if (given->has("dialog")) receive_function(study.what);
     study_files files{study.folder, std::string(study.how.report), !study.what.spec().checkpoints.empty()};
+    files.metrics = study.what.spec().metrics;
     const bool has_one_objective = study.what.spec().metrics.size() == 1;
     const bool has_steps = covey::tune::detail::has_step_marker(study.what.spec().checkpoints);
     checkpoint_search search{study.folder, {}, study.what.extensions().takes_best || !has_one_objective || !has_steps};
     const auto on_open = [&](const std::string& id) {
         search.study_id = id;
+        files.id = id;
         claim_folder(study.folder, id, given->has("folder") || !given->has("study"));
         unlink_best(study.folder);
         if (!given->has("json")) return;
@@ -108,6 +111,7 @@ void show_study(const arguments& given) {
     if (given.has("folder")) folder = given.value_of("folder");
     const std::string id = covey::tune::detail::database::read(path).id;
     study_files files{lasting_folder(folder, id), given.value_of("report")};
+    files.id = id;
     if (given.has("csv")) write_output(given, "csv", found.csv());
     if (given.has("report")) write_output(given, "report", found.html());
     for (const covey::tune::trial_record& each : winners_of(found)) {

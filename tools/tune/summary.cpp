@@ -52,6 +52,11 @@ std::vector<std::string> metrics_of(const covey::tune::results& found) {
     return names;
 }
 
+std::vector<std::string> metrics_of(const covey::tune::results& found, const trial_record& trial) {
+    const std::vector<std::string>& own = covey::tune::detail::metrics_of_trial(found.history(), trial.number);
+    return own.empty() ? metrics_of(found) : own;
+}
+
 std::string absolute_or_empty(const std::string& path) { return path.empty() ? path : std::filesystem::absolute(path).string(); }
 
 void add_types(json& document, const covey::tune::detail::provenance& history) {
@@ -64,14 +69,15 @@ void add_types(json& document, const covey::tune::detail::provenance& history) {
 }  // namespace
 
 std::string summary_text(const study_files& study, const covey::tune::results& found) {
-    const std::vector<std::string> metrics = metrics_of(found);
     const std::optional<best_checkpoint>& best = study.best;
     const trial_record& winner = found.best();
+    const std::vector<std::string> metrics = metrics_of(found, winner);
     std::string text;
     for (const trial_record& trial : metrics.size() == 1 ? std::vector{winner} : found.pareto_front()) {
         text.append(metrics.size() == 1 ? "best: trial " : "Pareto front: trial ").append(std::to_string(trial.number));
-        for (std::size_t i = 0; i < metrics.size(); ++i)
-            text.append(", ").append(metrics[i]).append(" ").append(format_number(trial.values[i]));
+        const std::vector<std::string> names = metrics_of(found, trial);
+        for (std::size_t i = 0; i < names.size(); ++i)
+            text.append(", ").append(names[i]).append(" ").append(format_number(trial.values[i]));
         text += "\n";
         for (const covey::tune::parameter& each : trial.parameters)
             text.append("  ").append(each.name).append(" = ").append(each.text()).append("\n");
@@ -91,6 +97,7 @@ std::string summary_text(const study_files& study, const covey::tune::results& f
 std::string summary_json(const study_files& study, const covey::tune::results& found, bool has_types) {
     json trials = json::array(), front = json::array(), importance = json::object(), checkpoint;
     for (const trial_record& each : found.trials()) trials.push_back(trial_json(study, each));
+    for (const trial_record& each : found.trials()) trials[each.number]["metrics"] = metrics_of(found, each);
     for (const trial_record& each : found.pareto_front()) front.push_back(each.number);
     for (const covey::tune::parameter_importance& each : found.importance()) importance[each.name] = each.share;
     for (const auto& each : study.winners) trials[each.first]["checkpoint"] = absolute_or_empty(study.folder + "/" + each.second.target);
@@ -100,14 +107,17 @@ std::string summary_json(const study_files& study, const covey::tune::results& f
                       {"value", number_json(study.best->value)},
                       {"file", file}};
     }
-    json document{{"metrics", metrics_of(found)},
+    json document{{"metrics", study.metrics.empty() ? metrics_of(found) : study.metrics},
                   {"best", front.empty() ? json() : json(found.best().number)},
                   {"pareto_front", front},
                   {"checkpoint", checkpoint},
                   {"importance", importance},
                   {"report", absolute_or_empty(study.report)},
                   {"trials", trials}};
-    if (has_types) add_types(document, found.history());
+    if (has_types) {
+        add_types(document, found.history());
+        document["id"] = study.id;
+    }
     return line_of(document);
 }
 

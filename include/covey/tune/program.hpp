@@ -44,8 +44,9 @@ struct program_extensions {
 
 /// What only the study's peer needs.
 struct program_context {
-    std::string code{};   ///< a hash of what a Python function uses
-    std::string types{};  ///< see `revision`
+    std::string code{};     ///< a hash of what a Python function uses
+    std::string details{};  ///< a hash of more of that, which is compared only if the study has one
+    std::string types{};    ///< see `revision`
     bool accepts_metrics = false;
     /// Gets the study's id before the first trial, while the folder is locked. It may block.
     std::shared_ptr<unique_function<void(const std::string&)>> on_open{};

@@ -31,6 +31,20 @@ void check_winner(const trial_record& winner, const provenance& history, std::sp
         warn(start + " comes from an earlier version of the code, data or options; name another study to leave it out");
 }
 
+void check_metrics(const results& found) {
+    const std::size_t winner = found.best().number;
+    const std::string own = describe_metrics_of_trial(found.history(), winner);
+    for (const trial_record& each : found.trials()) {
+        if (each.state != trial_state::complete) continue;
+        const std::string other = describe_metrics_of_trial(found.history(), each.number);
+        if (other == own) continue;
+        std::string text = "the winning trial " + std::to_string(winner);
+        text.append(" has values of ").append(own).append(", but is ranked with trial ").append(std::to_string(each.number));
+        warn(text.append(", which has ").append(other).append("; name another study, or set `same_metrics` if they mean the same"));
+        return;
+    }
+}
+
 void check_tie(const results& found) {
     const trial_record& winner = found.best();
     const auto is_tied = [&winner](const trial_record& each) {
@@ -68,6 +82,7 @@ void check_unfinished(const results& found) {
 
 void warn_of_doubtful_winners(const results& found, std::span<const parameter> space, bool ranks_by_best) {
     if (found.count(trial_state::complete) == 0) return;
+    check_metrics(found);
     if (found.directions().size() != 1) {
         for (const trial_record& each : found.pareto_front()) check_winner(each, found.history(), space);
         return;

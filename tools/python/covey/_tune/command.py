@@ -12,12 +12,12 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import IO, Any
 
 from .._launch import inherited_environment
-from . import preloading, reporting, script
+from . import preloading, reporting, script, search_path
 from .choices import Choices
 from .edits import warning_of_edits
 from .fingerprint import Fingerprint
 from .ranges import Range, escaped
-from .results import Results, Study, StudyError, Trial
+from .results import Results, Study, StudyError, Trial, metrics_of, stay_with_study
 from .server import Plan
 from .variables import used_by
 
@@ -31,17 +31,11 @@ from covey.tune import _run_trial
 _run_trial()"""
 
 
-def _relative(path: str) -> str:
-    """Returns a path within the working directory relative to that, because another host may have its copy elsewhere."""
-    relative = os.path.relpath(path or ".")
-    return os.path.abspath(path) if relative.split(os.sep)[0] == ".." else relative
-
-
 def _trial_command(function: Callable[..., Any], space: Mapping[str, Range], interpreter: str) -> list[str]:
     inner = inspect.unwrap(getattr(function, "func", function))
     source, file = "", ""
     with contextlib.suppress(OSError, TypeError):
-        source, file = inspect.getsource(inner), _relative(inspect.getfile(inner))
+        source, file = inspect.getsource(inner), search_path.relative(inspect.getfile(inner))
     # By these two, the study notices a corrected function, and a worker that was started by hand finds its checkout.
     version, landmark = hashlib.sha256(source.encode()).hexdigest()[:16], "in={origin}/" + ("" if os.path.isabs(file) else file)
     arguments = ["{origin}", "{trial}", "{seed}", version, landmark, *("{" + name + "}" for name in space)]
@@ -97,7 +91,7 @@ def _call(words: list[str], blocks: Sequence[bytes] = ()) -> Any:
     return document
 
 
-def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
+def _read_study(document: Mapping[str, Any], choices: Choices, asked: Sequence[str] = ()) -> Study:
     def value_of(trial: Mapping[str, Any], name: str, given: Any) -> Any:
         return choices.value_of(name, given, trial.get("revision"), trial["state"] != "failed") if isinstance(given, str) else given
 
@@ -105,7 +99,7 @@ def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
     trials = [
         Trial(
             parameters={name: value_of(each, name, given) for name, given in each["parameters"].items()},
-            metrics=dict(zip(document["metrics"], map(float, each["values"]), strict=False)),
+            metrics=metrics_of(each["metrics"], each["values"], asked),
             reports=[(step, float(value)) for step, value in each["reports"]],
             checkpoint=each.get("checkpoint"),
             **{name: each[name] for name in ("number", "state", "error", "restarts", "seconds", "folder")},
@@ -117,7 +111,11 @@ def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
         print("covey: tune:", each, file=sys.stderr)
     best = None if document["best"] is None else trials[document["best"]]
     checkpoint = document["checkpoint"]["file"] if document["checkpoint"] else None
-    return Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
+    found = Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
+    for trial in trials:
+        stay_with_study(trial, document["id"], trial)
+    stay_with_study(found, document["id"], best)
+    return found
 
 
 def _safe_modules(*uses: Fingerprint) -> list[str]:
@@ -150,10 +148,12 @@ def run_study(
     alternatives = Fingerprint([each.alternatives for each in space.values()])
     arguments = inherited.arguments if uses.names & {"argv", "parse_args", "parse_known_args"} else []
     digest = Fingerprint([uses.digest, constants, arguments]).digest if constants or arguments else uses.digest
+    details = uses.details(inherited.changed_attributes(), has_versions=not has_own_python) if options.get("study") else ""
     method, _, count = str(options.get("combine") or "none").partition(":")
     plan = Plan(
         function=pickled,
         arguments=inherited.arguments,
+        search_path=search_path.of_script(bool(options.get("files")) and not options.get("working_dir")),
         metrics=[name for names in goals.values() for name in names],
         selection=[each.partition("=")[2] for each in _flags({"select": options.get("select")})],
         combines=method != "none",
@@ -162,18 +162,16 @@ def run_study(
         named_modules=[] if isinstance(preload, bool) else _as_list(preload),
         found_modules=[] if preload is False else _safe_modules(uses, alternatives),
     )
-    prefixes = tuple(os.path.join(each, "lib") for each in (sys.prefix, sys.base_prefix))
-    paths = [_relative(each) for each in sys.path if isinstance(each, str) and not each.startswith(prefixes)]
-    if options.get("files") and not options.get("working_dir"):
-        paths += [os.path.abspath(each) for each in paths if not os.path.isabs(each)]  # for the modules that were not sent
     if options.get("address"):
         known["uses_variable"] = used_by(pickled)
-    blocks = pickle.dumps(paths) + pickle.dumps(plan), digest.encode(), choices.dump()
+    blocks = pickle.dumps(plan.search_path.folders) + pickle.dumps(plan), digest.encode(), details.encode(), choices.dump()
     with warning_of_edits(uses.files | alternatives.files):
         document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
-    found = _read_study(document, choices)
+    found = _read_study(document, choices, plan.metrics)
     assert found.best is not None
-    return Results(found.trials, found.best, found.pareto_front, found.checkpoint, found.importance, document["report"])
+    results = Results(found.trials, found.best, found.pareto_front, found.checkpoint, found.importance, document["report"])
+    stay_with_study(results, document["id"], found.best)
+    return results
 
 
 def load_study(path: str, space: Mapping[str, Range]) -> Study:

@@ -17,14 +17,15 @@ import pickle
 import sys
 import types
 import warnings
-from collections.abc import Collection, Container, Iterable
+from collections.abc import Container, Iterable
 from typing import Any
 
 from .. import _pickling
+from .settings import DATA_TYPES, settings_in
+from .versions import installed_versions
 
 _PLAIN = frozenset({type(None), bool, int, float, complex, str})
 _IGNORED_ATTRIBUTES = frozenset({"__dict__", "__doc__", "__firstlineno__", "__slotnames__", "__weakref__", "_abc_impl"})
-_DATA_TYPES = frozenset({"ndarray", "generic", "DataFrame", "Series", "Tensor", "Decimal", "Fraction"})  # by name, to import nothing
 _MAX_OWN_MODULES = 1000
 _END = object()
 
@@ -56,7 +57,7 @@ def _data_in(value: Any, own: Container[str], seen: set[int], depth: int = 32) -
         return value.removeprefix(os.getcwd())  # a project may move
     if issubclass(kind, str | bytes | int | float | complex | None):
         return value
-    if not _DATA_TYPES.isdisjoint(each.__name__ for each in kind.__mro__):
+    if not DATA_TYPES.isdisjoint(each.__name__ for each in kind.__mro__):
         return value
     if issubclass(kind, set | frozenset):
         return {each for each in value if _is_constant(each)}
@@ -77,7 +78,10 @@ def _data_in(value: Any, own: Container[str], seen: set[int], depth: int = 32) -
 
 
 class Fingerprint:
-    """`digest` is the same in each process for the same code and data. It leaves out the `written` variables, by module and name."""
+    """`digest` is the same in each process for the same code and data. It leaves out the `written` variables, by module and name.
+
+    Studies store it, so it must not begin to cover more. They compare `details` only if they have it.
+    """
 
     def __init__(self, value: Any, written: Container[tuple[str, str]] = ()) -> None:
         self.referenced: set[str] = set()  # the modules that its pickle imports
@@ -89,7 +93,16 @@ class Fingerprint:
         own = self._hash(value)
         self._refer_to_inner_modules()
         sources = self._module_sources()
-        self.digest = self._hash([own, sources, self._module_data(sources, written)])
+        self._own_modules = sources.keys()
+        self._variables = self._module_variables(written)
+        seen: set[int] = set()
+        data = [(module, name, _data_in(vars(sys.modules[module])[name], sources, seen)) for module, name in self._variables]
+        self.digest = self._hash([own, sources, data])
+
+    def details(self, changed_attributes: Container[str], has_versions: bool) -> str:
+        """Hashes the other data of own modules, and the versions of the packages that any of the code imports."""
+        versions = installed_versions(self.referenced | self.imported) if has_versions else []
+        return Fingerprint([settings_in(self._variables, self._own_modules, changed_attributes), versions]).digest
 
     def _hash(self, root: Any) -> str:
         hashed = hashlib.sha256()
@@ -200,16 +213,11 @@ class Fingerprint:
                     self.referenced.add(inner)
                     modules.append(inner)
 
-    def _module_data(self, modules: Collection[str], written: Container[tuple[str, str]]) -> list[Any]:
+    def _module_variables(self, written: Container[tuple[str, str]]) -> list[tuple[str, str]]:
         """An own module may take its values from a file or a variable. Needs the names in the code of all these modules."""
-        found = []
-        seen: set[int] = set()
-        for module in sorted(sys.modules.keys() & modules):
-            attributes = vars(sys.modules[module])
-            for name in sorted(self.names & attributes.keys()):
-                if not name.startswith("__") and (module, name) not in written:
-                    found.append((module, name, _data_in(attributes[name], modules, seen)))
-        return found
+        modules = sorted(sys.modules.keys() & self._own_modules)
+        found = [(module, name) for module in modules for name in sorted(self.names & vars(sys.modules[module]).keys())]
+        return [each for each in found if not each[1].startswith("__") and each not in written]
 
     def _module_sources(self) -> dict[str, Any]:
         """Returns the code of the own modules that are imported, also by each other, as their files have it now."""

@@ -21,6 +21,10 @@ class Inheritance(NamedTuple):
     variables: Mapping[_module_state.Variable, Any]
     written: set[_module_state.Variable]  # by the function
 
+    def changed_attributes(self) -> set[str]:
+        """Returns the names of those that the function sets."""
+        return {name.removeprefix(_module_state.LAZY) for _, left_out in self.variables.values() for name in left_out}
+
     def compare_late_imports(self, earlier: set[str]) -> None:
         _module_state.compare({key: each for key, each in self.variables.items() if key[0] not in earlier and key not in self.written})
 

@@ -24,6 +24,7 @@ from . import preloading, script
 from .ending import QuickExit
 from .numbering import Numbering
 from .reporting import Assignment, Dialog
+from .search_path import SearchPath
 
 _SET_CHILD_SUBREAPER = 36
 _STOP_SIGNALS = signal.SIGTERM, signal.SIGINT, signal.SIGHUP
@@ -38,6 +39,7 @@ class Plan(NamedTuple):
 
     function: bytes  # from script.dump
     arguments: list[str]  # of the script
+    search_path: SearchPath
     metrics: list[str]
     selection: list[str]
     combines: bool
@@ -213,6 +215,7 @@ def _fork_trials(plan: Plan, arguments: list[str]) -> Assignment:
 
 def serve() -> None:
     plan: Plan = pickle.load(sys.stdin.buffer)
+    plan.search_path.restore_order()
     arguments = sys.argv[1:]
     sys.argv[1:] = plan.arguments
     _libraries.watch_imports()

@@ -224,6 +224,7 @@ task<results> study_program(options how, std::shared_ptr<const program> what, re
         starts.description = description_of(how, *what, plan->spec.folder);
         sources = find_used_sources(what->spec(), what->extensions(), plan->spec.folder, !how.study.empty());
         starts.description.version.command += sources.hash;
+        if (!what->study_context().details.empty()) starts.description.version.command += "+" + what->study_context().details;
         plan->spec.what.edit_spec().variables[version_variable] = starts.description.version.command;
         lock.emplace(plan->spec.folder, "folder");
         plan->spec.what.edit_spec().variables[origin_variable] = origin_identity(*plan);

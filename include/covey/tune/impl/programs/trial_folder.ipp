@@ -2,6 +2,7 @@
 
 #include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/printed_number.hpp>
+#include <covey/tune/detail/provenance.hpp>
 #include <covey/tune/detail/trial_folder.hpp>
 
 #include <fcntl.h>
@@ -70,11 +71,12 @@ bool trial_folder::may_continue_earlier() {
     bool is_mixed = false, has_failed = false;
     std::uint64_t run = 0;
     for (std::string event, version; earlier >> event >> version >> run;) {
-        if (version != m_identity.version && event == "failed") {
+        const bool is_other = !is_same_version(version, m_identity.version);
+        if (is_other && event == "failed") {
             m_warning = "trials that failed before the change start over, and their earlier files are in trial-N.old-K";
             return false;
         }
-        is_mixed = is_mixed || version != m_identity.version;
+        is_mixed = is_mixed || is_other;
         has_failed = has_failed || (event == "failed" && run != m_identity.run);
     }
     if (is_mixed || has_failed) {

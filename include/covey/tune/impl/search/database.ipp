@@ -42,6 +42,8 @@ constexpr const char* create_optional_tables =
     "CREATE TABLE IF NOT EXISTS metrics (objective INTEGER PRIMARY KEY, name TEXT NOT NULL);"
     "CREATE TABLE IF NOT EXISTS program (rule TEXT NOT NULL, folder TEXT NOT NULL);"
     "CREATE TABLE IF NOT EXISTS revisions (revision INTEGER PRIMARY KEY, hash TEXT NOT NULL, types TEXT NOT NULL);"
+    "CREATE TABLE IF NOT EXISTS revision_metrics (revision INTEGER, objective INTEGER, name TEXT NOT NULL, rule TEXT NOT NULL,"
+    "    PRIMARY KEY (revision, objective)) WITHOUT ROWID;"
     "CREATE TABLE IF NOT EXISTS trial_revisions (trial INTEGER PRIMARY KEY, revision INTEGER NOT NULL);"
     "CREATE TABLE IF NOT EXISTS late_parameters (trial INTEGER, name TEXT, PRIMARY KEY (trial, name)) WITHOUT ROWID";
 
@@ -84,6 +86,7 @@ public:
         read_late_names();
         read_command();
         read_history();
+        read_revision_metrics();
         read_values();
         for (const stored_trial& each : m_study.trials) check(each);
         return std::move(m_study);
@@ -178,6 +181,18 @@ private:
         }
     }
 
+    void read_revision_metrics() {
+        if (query_integer(m_file, "SELECT count(*) FROM sqlite_master WHERE name = 'revision_metrics'") == 0) return;
+        std::vector<revision>& versions = m_study.history.revisions;
+        for (sqlite::statement row(m_file, "SELECT revision, name, rule FROM revision_metrics ORDER BY revision, objective"); row.next();) {
+            require(row.index(0) < versions.size(), "revisions");
+            versions[row.index(0)].metrics.push_back(row.text(1));
+            versions[row.index(0)].rule = row.text(2);
+        }
+        for (const revision& each : versions)
+            require(each.metrics.empty() || each.metrics.size() == m_study.directions.size(), "revision_metrics");
+    }
+
     void read_values() {
         for (sqlite::statement row(m_file, "SELECT trial, value FROM results ORDER BY trial, objective"); row.next();) {
             require(!row.is_null(1), "results");
@@ -240,11 +255,17 @@ sqlite::connection open_study(const std::string& path, stored_study& contents) {
 void write_history(sqlite::connection& file, const provenance& history) {
     if (history.revisions.empty()) return;
     file.execute("DELETE FROM metrics; DELETE FROM program; DELETE FROM revisions; DELETE FROM trial_revisions");
+    file.execute("DELETE FROM revision_metrics");
     sqlite::statement(file, "INSERT INTO program VALUES (?, ?)").run(history.rule, history.folder);
     sqlite::statement metric(file, "INSERT INTO metrics VALUES (?, ?)");
     for (std::size_t i = 0; i < history.metrics.size(); ++i) metric.run(i, history.metrics[i]);
     sqlite::statement version(file, "INSERT INTO revisions VALUES (?, ?, ?)");
     for (std::size_t i = 0; i < history.revisions.size(); ++i) version.run(i, history.revisions[i].command, history.revisions[i].types);
+    sqlite::statement own_metric(file, "INSERT INTO revision_metrics VALUES (?, ?, ?, ?)");
+    for (std::size_t i = 0; i < history.revisions.size(); ++i) {
+        const revision& each = history.revisions[i];
+        for (std::size_t goal = 0; goal < each.metrics.size(); ++goal) own_metric.run(i, goal, each.metrics[goal], each.rule);
+    }
     sqlite::statement trial(file, "INSERT INTO trial_revisions VALUES (?, ?)");
     for (const auto& each : history.revision_of) trial.run(each.first, each.second);
 }

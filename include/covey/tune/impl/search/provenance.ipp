@@ -29,9 +29,31 @@ std::string compare_metrics(const stored_study& contents, const run_description&
            ", and ranks both together; name another study, or set `same_metrics` if they mean the same";
 }
 
+/// Returns the trial's revision if that has its own metrics.
+const revision* revision_with_metrics(const provenance& history, std::size_t trial) {
+    if (history.revisions.empty()) return nullptr;
+    const auto own = history.revision_of.find(trial);
+    const revision& found = own != history.revision_of.end() ? history.revisions.at(own->second) : history.revisions.back();
+    return found.metrics.empty() ? nullptr : &found;
+}
+
 }  // namespace
 
 bool is_other_command(const std::string& a, const std::string& b) noexcept { return !a.starts_with(b) && !b.starts_with(a); }
+
+bool is_same_version(const std::string& stored, const std::string& present) {
+    return stored == present || present.starts_with(stored + "+");
+}
+
+const std::vector<std::string>& metrics_of_trial(const provenance& history, std::size_t trial) {
+    const revision* const own = revision_with_metrics(history, trial);
+    return own != nullptr ? own->metrics : history.metrics;
+}
+
+std::string describe_metrics_of_trial(const provenance& history, std::size_t trial) {
+    const revision* const own = revision_with_metrics(history, trial);
+    return own != nullptr ? describe_metrics(own->metrics, own->rule) : describe_metrics(history.metrics, history.rule);
+}
 
 std::string add_run(stored_study& contents, const run_description& run) {
     if (run.version.command.empty() && contents.command.empty()) return {};
@@ -40,6 +62,13 @@ std::string add_run(stored_study& contents, const run_description& run) {
     std::vector<revision>& versions = known.revisions;
     if (versions.empty() || versions.back().command != contents.command)  // no run so far, or one of an earlier release
         versions.push_back({is_other_command(contents.command, run.version.command) ? contents.command : run.version.command});
+    const bool renames = other_metrics.empty() && (run.accepts_metrics || known.metrics != run.metrics || known.rule != run.rule);
+    for (revision& each : versions) {
+        if (is_same_version(each.command, run.version.command)) each.command = run.version.command;
+        if (renames) each = revision{each.command, each.types};
+    }
+    revision present = run.version;
+    if (!other_metrics.empty()) present = revision{run.version.command, run.version.types, run.metrics, run.rule};
 
     std::size_t outdated = 0;
     for (const stored_trial& each : contents.trials) {
@@ -48,10 +77,12 @@ std::string add_run(stored_study& contents, const run_description& run) {
             known.revision_of.erase(number);
             continue;
         }
-        const std::string& own = versions[known.revision_of.try_emplace(number, versions.size() - 1).first->second].command;
-        if (has_counted_values(each) && own != run.version.command) ++outdated;
+        const revision& own = versions[known.revision_of.try_emplace(number, versions.size() - 1).first->second];
+        if (has_counted_values(each) && own.command != present.command) ++outdated;
+        const bool has_present_metrics = own.metrics == present.metrics && own.rule == present.rule;
+        if (!is_finished(each.record.state) && !has_present_metrics) known.revision_of.erase(number);  // this run gives it its result
     }
-    if (versions.back() != run.version) versions.push_back(run.version);
+    if (versions.back() != present) versions.push_back(std::move(present));
     contents.command = run.version.command;
     known.folder = run.folder;
     if (!other_metrics.empty()) return other_metrics;  // the study keeps its names, so each such run warns

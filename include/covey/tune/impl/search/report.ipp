@@ -83,7 +83,14 @@ private:
     std::size_t objectives() const noexcept { return m_study.directions().size(); }
     std::string label_of(std::size_t goal) const {
         std::string name = objectives() == 1 ? "value" : "objective " + std::to_string(goal);
-        if (goal < m_study.metrics().size()) name = m_study.metrics()[goal];
+        std::vector<std::string> names;
+        for (const trial_record& each : m_study.trials()) {
+            const std::vector<std::string>& own = detail::metrics_of_trial(m_study.history(), each.number);
+            if (each.state == trial_state::failed || (each.values.empty() && each.reports.empty()) || goal >= own.size()) continue;
+            if (std::find(names.begin(), names.end(), own[goal]) == names.end()) names.push_back(own[goal]);
+        }
+        if (goal < m_study.metrics().size()) name = names.empty() ? m_study.metrics()[goal] : names.front();
+        for (std::size_t i = 1; i < names.size(); ++i) name.append(" or ").append(names[i]);
         return name + (m_study.directions()[goal] == maximize ? " (higher is better)" : " (lower is better)");
     }
     /// Complete trials come first, then the others by how far they came, then the failed ones.
