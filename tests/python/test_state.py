@@ -226,6 +226,37 @@ def test_all_workers_hash_alike(launcher, seed):
     )
 
 
+def test_successive_executors_hash_alike():
+    script(
+        """
+        import covey
+        def hash_in_new_workers():
+            with covey.Executor(1) as executor:
+                return executor.submit(hash, "word").result()
+        assert hash_in_new_workers() == hash_in_new_workers()
+        """,
+        PYTHONHASHSEED="random",
+    )
+
+
+@pytest.mark.parametrize("launcher", [[], [*RUN, "-n", "2"]], ids=["alone", "peerd"])
+def test_local_workers_get_no_copy_of_a_large_mapped_file(launcher):
+    script(
+        """
+        import tracemalloc, covey, numpy
+        covey.init(1)
+        def measure_call(array, value):
+            tracemalloc.start()
+            covey.remote(lambda mapped: mapped.put(0, value)).remote(array).result()
+            return array[0] == value and tracemalloc.get_traced_memory()[1] < array.nbytes // 2
+        mapped = numpy.memmap("mapped", "u1", "w+", shape=32 << 20)
+        assert measure_call(mapped, 1)
+        assert covey.remote(measure_call).remote(mapped, 2).result()
+        """,
+        *launcher,
+    )
+
+
 def test_a_mapped_file_stays_mapped_or_is_read_only():
     done = script("""
         import os, time, numpy, covey

@@ -24,6 +24,8 @@ _ORDERLY_END = b"ended 0 exit code 0"  # without it, the job counts as failed
 
 _FOR_WORKERS = ("COVEY_PYTHON_SHARED", "COVEY_PYTHON_STOP_GRACE")  # also for those on other hosts
 
+_HASH_SEED = str(int.from_bytes(os.urandom(4), "little") or 1)  # for all workers that this process starts
+
 _PROGRAM = "import os, sys\n" + WORKER
 
 # What a launcher says about one process, and neither its children nor a job within it must inherit.
@@ -52,7 +54,7 @@ class Launcher:
         self.workers = workers
         self._owner = os.getpid()
         seed = variables.get("PYTHONHASHSEED", os.environ.get("PYTHONHASHSEED", ""))
-        variables = {**variables, "PYTHONHASHSEED": seed if seed.isdigit() else str(int.from_bytes(os.urandom(4), "little") or 1)}
+        variables = {**variables, "PYTHONHASHSEED": seed if seed.isdigit() else _HASH_SEED}
         peers = workers if remote_options else 1
         arguments = ["--attach", "--isolate"] + (["-n", str(peers + 1)] if peers is not None else [])
         if remote_options:

@@ -15,14 +15,15 @@ from typing import TYPE_CHECKING, Any
 
 import cloudpickle
 
-from . import _channel, _devices, _differences, _mapped, _native, _proxy, _settings
+from . import _channel, _devices, _differences, _native, _proxy, _settings
 from ._code import Publisher
 from ._errors import error
 from ._exceptions import Error
 from ._reports import Reporter
 
 if TYPE_CHECKING:
-    from ._future import Future
+    import concurrent.futures
+
     from ._launch import Launcher
     from ._sharing import Arguments
 
@@ -53,7 +54,7 @@ class Session:
         self.settings: Settings = {}
         self.expected_peers = expected_peers  # 0 once they have joined
         self.launcher = launcher
-        self._subscribed: dict[int, Future[Any]] = {}
+        self._subscribed: dict[int, concurrent.futures.Future[Any]] = {}
         self._tokens = itertools.count()
         self._thread = threading.Thread(target=self._receive, name="covey-news", daemon=True)
         self._may_start = threading.Lock()
@@ -64,7 +65,7 @@ class Session:
         if self._may_start.acquire(blocking=False):
             self._thread.start()
 
-    def subscribe(self, future: "Future[Any]", call: _native.Call) -> bool:
+    def subscribe(self, future: "concurrent.futures.Future[Any]", call: _native.Call) -> bool:
         """Returns False if the call is done. Otherwise the session's thread settles the future."""
         self._start_thread()
         token = next(self._tokens)
@@ -225,7 +226,6 @@ def _start(workers: int | None, settings: Settings) -> Session:
         raise
     session = Session(native, launcher, int(launcher.variables["COVEY_PEERS"]))
     session.settings = settings
-    _mapped.are_workers_local = not options
     return session
 
 

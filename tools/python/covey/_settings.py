@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from . import _caches, _channel, _environment, _libraries, _module_state, _observations, _open_files
+from . import _caches, _channel, _environment, _libraries, _mapped, _module_state, _observations, _open_files
 from ._protocol import LOG_RECORD, WARNING
 
 # A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
@@ -37,6 +37,7 @@ class Settings(NamedTuple):
     executors: int  # how many the caller has created
     environment_version: int
     origin: _observations.Origin | None
+    are_workers_local: bool
 
 
 def _directory() -> str:
@@ -57,6 +58,7 @@ def note_start(has_local_workers: bool | None = None) -> None:
     global _current, _start_directory
     _start_directory, _current = _directory(), None
     _environment.note_start(has_local_workers)
+    _mapped.are_workers_local = bool(has_local_workers)
 
 
 def note_executor() -> None:
@@ -94,6 +96,7 @@ def current() -> Settings:
         _executors,
         _environment.version,
         _observations.origin,
+        _mapped.are_workers_local,
     )
     if known is not None and settings == known[1]:
         settings = known[1]
@@ -232,6 +235,7 @@ def apply_before_loading(theirs: Settings) -> None:
     before = Applied.settings
     _environment.apply(theirs.environment, theirs.environment_version)
     _observations.start(theirs.origin, _start_directory)
+    _mapped.are_workers_local = theirs.are_workers_local
     _open_files.script_logs = set(theirs.logs)
     if theirs.authkey is not None and (before is None or theirs.authkey != before.authkey):
         sys.modules["multiprocessing"].current_process().authkey = theirs.authkey
