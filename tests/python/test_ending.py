@@ -1,9 +1,10 @@
 """At an orderly end, work finishes or its loss is reported."""
 
+import zipfile
 from pathlib import Path
 
 from lazy_pytest import pytest
-from support import RUN, script
+from support import RUN, script, write
 
 
 @pytest.mark.parametrize(
@@ -41,6 +42,97 @@ def test_destructors_exit_handlers_and_threads_have_time(ending, launcher):
     )
     assert {each.stem for each in Path().glob("*.saved")} == {"destructor", "handler", "thread", "cycle", "shared", "pool", "task"}
     assert done.stderr == ""
+
+
+def test_destructors_run_although_classes_and_modules_refer_to_their_objects():
+    write(
+        "library.py",
+        """
+        import os, zipfile
+        SUFFIX, kept, archive = ".saved", [], None
+        class Log:
+            is_closed = False
+            def __del__(self):
+                self.is_closed = True
+        class Writer:
+            def __init__(self, log):
+                self.log = log
+            def __del__(self):
+                assert not self.log.is_closed
+                os.mkdir("writer" + SUFFIX)
+        def start():
+            global archive
+            archive = zipfile.ZipFile("global.zip", "w")
+            archive.writestr("entry", "")
+            kept.append(Writer(Log()))
+        """,
+    )
+    done = script("""
+        import functools, os, signal, zipfile, covey, library
+        covey.init(1)
+        SUFFIX = ".saved"
+        class Saver:
+            instances = []
+            def __init__(self, name):
+                self.name, self.archive = name, zipfile.ZipFile(name + ".zip", "w")
+                if name == "cache":
+                    self.cached()
+                elif name == "signal":
+                    signal.signal(signal.SIGTERM, self.handle)
+                elif name == "module":
+                    library.kept.append(self)
+                    library.start()
+                else:
+                    Saver.instances.append(self)
+            @functools.lru_cache
+            def cached(self):
+                pass
+            def handle(self, *arguments):
+                pass
+            def __del__(self):
+                self.archive.writestr("entry", "")
+                os.mkdir(self.name + SUFFIX)
+        actors = [covey.remote(shared=name == "shared")(Saver).remote(name) for name in ("cache", "signal", "module", "class", "shared")]
+        covey.get([each.handle.remote() for each in actors])
+    """)
+    names = {"cache", "signal", "module", "class", "shared"}
+    assert done.stderr == "" and {each.stem for each in Path().glob("*.saved")} == {*names, "writer"}
+    for name in (*names, "global"):
+        with zipfile.ZipFile(f"{name}.zip") as archive:
+            assert archive.namelist() == ["entry"]
+
+
+def test_a_destructor_that_a_daemon_thread_prevents_is_reported():
+    done = script("""
+        import threading, time, covey
+        covey.init(1)
+        class Poller:
+            def start(self):
+                self.thread = threading.Thread(target=self.poll, daemon=True)
+                self.thread.start()
+            def poll(self):
+                while self.thread:
+                    time.sleep(0.01)
+            def __del__(self):
+                self.thread.join()
+        poller = covey.remote(Poller).remote()
+        poller.start.remote().result()
+    """)
+    assert "without running Poller.__del__" in done.stderr and len(done.stderr.splitlines()) == 1
+
+
+def test_the_queued_calls_of_an_actor_pool_are_reported():
+    done = script("""
+        import threading, covey
+        covey.init(1)
+        gate = covey.remote(max_concurrency=4)(threading.Event).remote()
+        pools = [covey.ActorPool([gate]) for _ in range(3)]
+        results = [pool.map(lambda actor, _: actor.wait.remote(), range(count)) for pool, count in zip(pools, (3, 4, 5))]
+        del pools[0], results[0]
+        gate.set.remote()
+        assert all(results[1])
+    """)
+    assert [line.partition("drops them: ")[2][:2] for line in done.stderr.splitlines()] == ["2;", "3;"]
 
 
 def test_a_process_that_does_not_exit_is_killed_and_reported():

@@ -3,9 +3,11 @@
 import collections
 import concurrent.futures
 import time
+import weakref
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from . import _channel, _native
 from ._actors import ActorHandle
 from ._waiting import wait
 
@@ -13,10 +15,16 @@ Submit = Callable[[Any, Any], concurrent.futures.Future[Any]]
 _MAX_QUEUED = 1 << 22
 
 
+def _report_dropped(queued: collections.deque[tuple[Submit, Any]]) -> None:
+    if queued and not _native.is_forked():
+        _channel.warn(f"an ActorPool ends while calls are queued, and drops them: {len(queued)}; take their results with get_next")
+
+
 class ActorPool:
     """Gives each call to a free one of some actors. Unlike a `Pool`, it replaces no actor and repeats no call.
 
-    Queued calls start while the program submits or takes results. Use it from one thread at a time.
+    Queued calls start while the program submits or takes results. A warning counts those that are left when the pool is dropped or the
+    program ends. Use it from one thread at a time.
 
     Args:
         actors: Their handles.
@@ -33,6 +41,7 @@ class ActorPool:
         self._queued: collections.deque[tuple[Submit, Any]] = collections.deque()
         self._running: dict[concurrent.futures.Future[Any], ActorHandle[Any]] = {}
         self._unread: collections.OrderedDict[concurrent.futures.Future[Any], None] = collections.OrderedDict()
+        weakref.finalize(self, _report_dropped, self._queued)
 
     def submit(self, function: Submit, value: Any) -> None:
         """Calls `function(actor, value)` once an actor is free. The function returns the future of a method."""

@@ -41,7 +41,7 @@ from ._actors import Description
 from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
 from ._errors import Raises, dump_exception, error
-from ._exiting import cancel_coroutines, exit_process
+from ._exiting import cancel_coroutines, exit_process, note_actor
 from ._pickling import dump_value
 from ._protocol import (
     CALL,
@@ -313,6 +313,7 @@ class _Runner:
             return self._answer(job, status, result, self._must_be_replaced(type(result) is Failure, has_objects()))
         elif action == CREATE:
             job.actor.instance = result
+            note_actor(result)
             payload = b"%d" % (_anonymous_kib() - _Forked.kib + _COPIED_KIB), None
         elif action != DROP:
             key = job.target, job.number if action == OPEN_METHOD else 0
