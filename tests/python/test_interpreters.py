@@ -361,6 +361,68 @@ def test_a_task_that_resumes_takes_a_worker_again():
     """)
 
 
+@pytest.mark.parametrize("way", ["wait", "timeout", "map"])
+def test_a_task_that_resumes_with_unfinished_calls_takes_a_worker(way):
+    """A task goes on without one, or frees its own, after 5 s, which a slow host can reach."""
+    script(f"""
+        import threading, time, covey
+        covey.init(1)
+        @covey.remote
+        def wait_at(place):
+            return place.wait.remote().result()
+        @covey.remote
+        def work(barrier, gate):
+            asked = time.monotonic()
+            if {way == "map"}:
+                results = wait_at.map_as_completed([gate, barrier], in_flight=2)
+                next(results)
+            else:
+                futures = [gate.wait.remote(), barrier.wait.remote()]
+                while not covey.wait(futures, timeout={0.01 if way == "timeout" else None})[0]:
+                    pass
+            start = time.monotonic()
+            time.sleep(0.2)
+            return start, time.monotonic(), asked
+        barrier = covey.remote(max_concurrency=3)(threading.Barrier).remote(3)
+        gate = covey.remote(max_concurrency=4)(threading.Event).remote()
+        spans = sorted(work.map([barrier] * 3, [gate] * 3))
+        gate.set.remote().result()
+        opened = max(each[2] for each in spans)
+        assert all(later[0] >= min(earlier[1], opened + 5) for earlier, later in zip(spans, spans[1:])), spans
+    """)
+
+
+def test_a_task_that_has_resumed_can_wait_for_its_other_calls_in_any_way():
+    """Each call that it waits for needs the only worker."""
+    script("""
+        import concurrent.futures, os, threading, time, covey
+        covey.init(1)
+        def watch_file(future, name):
+            while not os.path.exists(name):
+                time.sleep(0.02)
+        def call_back(future, name):
+            event = threading.Event()
+            future.add_done_callback(lambda _: event.set())
+            event.wait()
+        @covey.remote
+        def work(gate, name, wait):
+            late = covey.remote(lambda _: os.mkdir(name)).remote(gate.wait.remote())
+            quick = covey.remote(abs).remote(1)
+            assert covey.wait([late, quick]) == ([quick], [late])
+            gate.set.remote()
+            wait(late, name)
+            return os.path.exists(name)
+        ways = [watch_file, call_back, lambda f, _: concurrent.futures.wait([f]), lambda f, _: covey.wait([f])]
+        for number, way in enumerate(ways):
+            assert work.remote(covey.remote(max_concurrency=2)(threading.Event).remote(), str(number), way).result()
+
+        @covey.remote
+        def items():
+            yield from covey.remote(abs).map_as_completed(range(6), in_flight=2)
+        assert sorted(items.remote()) == list(range(6))
+    """)
+
+
 def test_max_calls_replaces_a_process():
     done = script("""
         import collections, os, covey

@@ -84,6 +84,7 @@ class _Connection:
     def __init__(self, session: Session, client: _Client, connection: socket.socket) -> None:
         self._session, self._client, self._connection = session, client, connection
         self._job: _native.Job | None = None
+        self._job_number = 0
         self._is_own_thread = False  # of the job, which cannot go on while it waits
 
     def serve(self) -> None:
@@ -99,6 +100,7 @@ class _Connection:
         for number in released:
             self._client.objects.pop(number, None)
         self._job = _native.find_job(self._client.number, job) if job else None
+        self._job_number = 0 if self._job is None else job
         _native.set_parent_job(self._job)
         try:
             answer = False, getattr(self, operation)(*args)
@@ -193,6 +195,27 @@ class _Connection:
         is_done = call.poll()
         self._resume(call)
         return is_done
+
+    def watch(self, call: _native.Call) -> bool:
+        """As `poll`, for a caller that says with the next two operations when it waits."""
+        is_done = call.poll()
+        if self._job is not None:
+            self._job.note_watch(call)
+        return is_done
+
+    def begin_wait(self) -> int:
+        """Returns the number of the job that waits, or 0."""
+        self._count_waits(1)
+        return self._job_number
+
+    def end_wait(self, begun: int, is_over: bool) -> None:
+        """`begun` is from `begin_wait`, or 0. A wait that has timed out may be repeated, so the task stays without a worker."""
+        if self._job is not None:
+            self._job.count_watched(not is_over)
+        if begun and (job := _native.find_job(self._client.number, begun)) is not None:  # a thread can outlive its task
+            job.count_waits(-1)
+        if is_over:
+            self._resume()
 
     def wait(self, group: _native.Group, seconds: float | None) -> bool:
         self._count_waits(1)

@@ -55,6 +55,7 @@ class Future(concurrent.futures.Future[T]):
     _reading: _native.Call | None = None
     _load_value: Any = staticmethod(_pickling.load_result)
     _is_attached = False
+    _signal: concurrent.futures.Future[None] | None = None  # see _waiting.py
     _condition: threading.Condition
     _done_callbacks: list[Any]
     _from_value: ClassVar[Any]  # makes a future of a value; set by _calls.py, because that takes a call

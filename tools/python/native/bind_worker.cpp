@@ -60,6 +60,8 @@ void bind_worker(nb::module_& m) {
         .def("adopt", [](const py_job& self, const py_call& method) { self.self->adopt(method.self.get(), method.home.get()); })
         .def("set_exception_text", [](const py_job& self, nb::handle text) { self.self->set_exception_text(text_from_python(text)); })
         .def("note_poll", [](const py_job& self, const py_call& other) { self.self->note_poll(other.self.get()); })
+        .def("note_watch", [](const py_job& self, const py_call& other) { self.self->note_watch(other.self.get()); })
+        .def("count_watched", [](const py_job& self, bool as_polled) { self.self->count_watched(as_polled); })
         .def("wait_for_slot", &wait_for_slot)
         .def("count_waits", [](const py_job& self, int change) { self.self->count_waits(change); })
         .def(

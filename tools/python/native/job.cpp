@@ -2,6 +2,7 @@
 #include <python/native/serving.hpp>
 #include <python/native/session.hpp>
 
+#include <covey/task/schedule.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/task/when_any.hpp>
 
@@ -26,6 +27,8 @@ covey::task<void> await_until_set(call_ptr awaited, covey::event* which) {
         // That is how it ends.
     }
 }
+
+covey::task<void> pass_watch_limit() { co_await covey::schedule_after(std::chrono::seconds(5)); }
 
 }  // namespace
 
@@ -55,12 +58,14 @@ covey::task<outcome> job::follow(worker_slot* held) {
     for (;;) {
         call_ptr awaited;
         bool gives_up = false;
+        bool is_watching = false;
         {
             const std::lock_guard lock(m_mutex);
             if (m_answer) break;
             m_changed.reset();
             awaited = m_awaited;
             gives_up = held != nullptr && is_waiting();
+            is_watching = held != nullptr && !gives_up && !m_watched.empty();
             m_lacks_slot = has_given_up = has_given_up || gives_up;
         }
         if (gives_up) {
@@ -72,7 +77,10 @@ covey::task<outcome> job::follow(worker_slot* held) {
         } else if (std::exchange(has_given_up, false)) {
             let_resume();
         }
-        if (awaited != nullptr && awaited->running) {
+        if (is_watching) {
+            const auto first = co_await covey::when_any(wait_until_set(&m_changed), pass_watch_limit());
+            if (first.index() == 1) count_watched(true);
+        } else if (awaited != nullptr && awaited->running) {
             co_await await_until_set(std::move(awaited), &m_changed);
         } else {
             co_await m_changed.wait();
@@ -89,16 +97,35 @@ void job::count_waits(int change) {
     m_changed.set();
 }
 
-void job::note_poll(const call_ptr& other) {
-    const auto is_over = [](const call_ptr& polled) { return polled == nullptr || polled->is_done(); };
+void job::update_calls(const std::function<void()>& change) {
+    const auto is_over = [](const call_ptr& noted) { return noted == nullptr || noted->is_done(); };
     std::unique_lock lock(m_mutex);
     const bool was_waiting = is_waiting();
-    if (!other->is_done()) m_polled.insert(other);
-    if (other->is_done()) m_polled.erase(other);
+    const bool had_none_watched = m_watched.empty();
+    change();
     while (!m_polled.empty() && is_over(m_polled.begin()->lock())) m_polled.erase(m_polled.begin());
-    if (was_waiting == is_waiting()) return;
+    while (!m_watched.empty() && is_over(m_watched.begin()->lock())) m_watched.erase(m_watched.begin());
+    if (was_waiting == is_waiting() && had_none_watched == m_watched.empty()) return;
     lock.unlock();
     m_changed.set();
+}
+
+void job::note_poll(const call_ptr& other) {
+    update_calls([this, &other] {
+        if (!other->is_done()) m_polled.insert(other);
+        if (other->is_done()) m_polled.erase(other);
+    });
+}
+
+void job::note_watch(const call_ptr& other) {
+    update_calls([this, &other] {
+        if (!other->is_done()) m_watched.insert(other);
+        if (other->is_done()) m_watched.erase(other);
+    });
+}
+
+void job::count_watched(bool as_polled) {
+    update_calls([this, as_polled] { m_counts_watched = as_polled; });
 }
 
 bool job::wait_for_slot(covey::duration limit) {

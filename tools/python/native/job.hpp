@@ -37,6 +37,11 @@ public:
     void count_waits(int change);
     /// Python has asked whether a call is done, and may wait for it in any way. That counts as a wait until it finds all such calls done.
     void note_poll(const call_ptr& other);
+    /// Notes a call of `covey.wait` or `map_as_completed`, which count their own waits. Between those, Python may still wait for it in a
+    /// way that the peer cannot see. So it counts as polled once the task has kept its slot for some seconds.
+    void note_watch(const call_ptr& other);
+    /// Says whether the watched calls count as polled.
+    void count_watched(bool as_polled);
     /// Blocks while the task has stopped waiting and lacks its slot. Returns false if the time has passed first.
     bool wait_for_slot(covey::duration limit);
     /// Names the call without which Python cannot go on, or null. The runtime then sees that wait when it looks for deadlocks.
@@ -55,15 +60,21 @@ public:
     void abort_children();
 
 private:
+    using call_set = std::set<std::weak_ptr<call>, std::owner_less<>>;
+
     /// With the mutex held.
-    bool is_waiting() const noexcept { return m_waits > 0 || !m_polled.empty(); }
+    bool is_waiting() const noexcept { return m_waits > 0 || !m_polled.empty() || (m_counts_watched && !m_watched.empty()); }
+    /// Locks the mutex, makes a change to the polled or watched calls, and wakes `follow` if that concerns it.
+    void update_calls(const std::function<void()>& change);
     void let_resume();
 
     covey::event m_changed;
     std::mutex m_mutex;  // guards the rest
     std::optional<outcome> m_answer;
     int m_waits = 0;
-    std::set<std::weak_ptr<call>, std::owner_less<>> m_polled;
+    call_set m_polled;
+    call_set m_watched;
+    bool m_counts_watched = false;
     bool m_lacks_slot = false;
     std::condition_variable m_may_resume;
     call_ptr m_awaited;
