@@ -385,6 +385,11 @@ def test_the_frozen_study_of_a_function_of_release_0_5_resumes_without_a_warning
     assert [(each.parameters, each.metrics) for each in tune.load("study.db").trials] == [({"x": x}, {"cost": x}) for x in (1, 2)]
 
 
+def test_the_frozen_study_with_two_metrics_opens_whole():
+    shutil.copy(SAMPLES / "v1-metrics/study.db", ".")
+    assert [each.metrics for each in tune.load("study.db").trials] == [{"loss": 1.0}, {"mae": 9.0}]
+
+
 def test_the_frozen_study_with_revisions_opens_whole():
     shutil.copy(SAMPLES / "v1-revisions/study.db", ".")
     found = [(each.parameters, each.metrics) for each in tune.load("study.db").trials]
