@@ -12,13 +12,13 @@ from client_support import SERVER, check_all_or_none, check_replaced_file, failu
 from harness import MAX_WAIT_S, PEERD, Process, client, need_state_directories, peerd, run_case, until, wait_for_app, wait_for_job
 
 
-def start(name="one", *options, address="127.0.0.1:0"):
+def start(name="one", *options, address="127.0.0.1:0", shares_storage=True):
     need_state_directories()
     if not Path("key").exists():
         peerd("keygen", "key")
     os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd())
     daemon = Process(PEERD, "up", "--json", "--bind", address, "--name", name, "--state-dir", name, "--secrets-key", "key",
-                     "--job-lease", "300", "--storage", os.path.abspath("storage"), *options)
+                     "--job-lease", "300", *(["--storage", os.path.abspath("storage")] if shares_storage else []), *options)
     os.environ["COVEY_ADDRESS"] = daemon.address = daemon.wait_for("up")["address"]
     return daemon
 
@@ -148,11 +148,28 @@ def losses():
     break_volume("site")
     assert [each["kind"] for each in client().deploy([app])[0]["losses"]] == ["failed_commit"]
     assert "warning: app web: cannot commit the volume site" in warnings_of("app", "remove", "web")
+    client().deploy([shell(f"echo $$ > v/pid; {SERVER}", name="web", volume="other=v", commit_every=0)])
+    break_volume("other")
+    without_volume = warnings_of("deploy", "--name", "web", "--", "sh", "-c", SERVER)
+    assert without_volume.count("warning: app web: cannot commit the volume other") == 1, without_volume
 
     daemon.kill()
     start(address=daemon.address)
     assert [each.kind for each in wait_for_job("clash").losses] == ["replaced_file"]
     assert "warning: job clash: v/file replaces" in warnings_of("wait", "clash")
+
+
+def outage():
+    """A daemon has the only copy of a volume and the replica that writes it, and is killed."""
+    host = start("host", "--label", "name=host", shares_storage=False)
+    put("site", "page", "text")
+    start("two", "--join", host.address, shares_storage=False)
+    start("three", "--join", host.address, shares_storage=False)
+    client().deploy([shell(SERVER, name="web", volume="site=v", on="three", where="name=host", min=1)])
+    host.kill()
+    assert [each.kind for each in client().remove_apps(["web"])[0]] == ["unconfirmed"]
+    error = until(lambda: failure_of(client().read_file, "site", "page"), lambda each: "default storage of daemon host" in each.cause)
+    assert type(error).__name__ == "UnreachableError", error
 
 
 def groups():
@@ -196,4 +213,4 @@ def sessions():
     until(lambda: not Path("/proc", pid).exists())
 
 
-run_case({each.__name__: each for each in (failures, dry_runs, waiting, commits, losses, groups, sessions)}[sys.argv[1]])
+run_case({each.__name__: each for each in (failures, dry_runs, waiting, commits, losses, outage, groups, sessions)}[sys.argv[1]])

@@ -219,8 +219,21 @@ json app_remove(control_session& session, const json& request) {
         if (removals.size() >= max_parallel) removals[removals.size() - max_parallel].wait();
         removals.push_back(std::async(std::launch::async, remove, text_in(each)));
     }
+    std::vector<data_losses> losses(removals.size());
+    std::exception_ptr failure;
+    for (std::size_t i = 0; i < removals.size(); ++i) {
+        try {
+            losses[i] = removals[i].get();
+        } catch (...) {
+            if (!failure) failure = std::current_exception();
+        }
+    }
     json all = json::array();
-    for (std::future<data_losses>& each : removals) all.push_back(result_json(each.get()));
+    for (std::size_t i = 0; i < losses.size(); ++i) {
+        if (failure) print_losses("app " + text_in(request.at("names").at(i)), losses[i]);  // a failure has no result
+        all.push_back(result_json(losses[i]));
+    }
+    if (failure) std::rethrow_exception(failure);
     return all;
 }
 

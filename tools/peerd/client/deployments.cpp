@@ -63,6 +63,12 @@ std::vector<gateway_address> chosen_gateways(const app_directory& mesh, const ap
     return chosen;
 }
 
+std::set<std::string> describe_losses(const std::string& app, const data_losses& losses) {
+    std::set<std::string> lines;
+    for (const data_loss& each : losses) lines.insert(("app " + app + ": ").append(each.cause));
+    return lines;
+}
+
 deployment roll(app_directory& mesh, covey::peer_id daemon, const app_request& request) {
     const covey::call_options there = covey::on(daemon);
     const auto older = [&] {
@@ -88,11 +94,7 @@ deployment roll(app_directory& mesh, covey::peer_id daemon, const app_request& r
                     [&] { app = with_fallback([&] { return mesh.looking.call(there, roll_app, request); }, older); });
     deployment done;
     if (written) done.losses = written->await_last_commits(30, false);
-    for (const data_loss& each : done.losses) {
-        if (each.kind == loss_kind::unconfirmed)
-            std::fprintf(stderr, "peerd: warning: app %s: %s\n", request.name.c_str(), printable(each.cause).c_str());
-    }
-    warn_of_app_volumes(mesh.looking, {{request.name, app}});
+    warn_of_app_volumes(mesh.looking, {{request.name, app}}, describe_losses(request.name, done.losses));
     mesh.daemons = state_daemons(mesh.looking);
     done.now = {request.name, app, survey_app(mesh, request.name, {})};
     warn_of_build(done.now);
@@ -233,7 +235,7 @@ public:
         if (app_directory(m_mesh.looking).app(name).versions.at(0).build.number != m_mesh.app(name).versions.at(0).build.number)
             throw_failure(failure_code::conflict, "the app was changed meanwhile", "see peerd app list");
         if (m_is_new) {
-            delete_app(m_mesh.looking, name);
+            warn_of_app_volumes(m_mesh.looking, {}, describe_losses(name, delete_app(m_mesh.looking, name)));
             return app_outcome::fate::removed;
         }
         roll_back(m_mesh.looking, name);

@@ -115,11 +115,9 @@ std::string describe_volume_state(const volume_state& state) {
     return state.has_ended ? state.failure : "last commit " + std::to_string(state.commit_age_ms / 1000) + " s ago: " + state.failure;
 }
 
-void warn_of_app_volumes(observer& looking, const std::map<std::string, app_definition>& apps) {
+void warn_of_app_volumes(observer& looking, const std::map<std::string, app_definition>& apps, std::set<std::string> lines) {
     const auto has_volumes = [](const auto& each) { return !decode_settings(each.second.versions.at(0).options.extras).volumes.empty(); };
-    if (std::ranges::none_of(apps, has_volumes)) return;
-    std::set<std::string> lines;
-    for (const covey::member& daemon : state_daemons(looking)) {
+    for (const covey::member& daemon : std::ranges::any_of(apps, has_volumes) ? state_daemons(looking) : std::vector<covey::member>()) {
         for (const volume_state& each : read_volume_states(looking, daemon)) {
             const std::string app(is_replica_id(each.job) ? app_of_replica(each.job) : ""), text = describe_volume_state(each);
             if (apps.contains(app) && each.waits_for.empty() && !text.empty()) lines.insert(("app " + app + ": ").append(text));

@@ -52,8 +52,8 @@ void warn_of_several_writers(const std::string& app, const job_settings& setting
 std::vector<volume_state> read_volume_states(observer& looking, const covey::member& daemon);
 /// Returns an empty text if all is well.
 std::string describe_volume_state(const volume_state& state);
-/// Prints the failed commits and lost updates of their replicas.
-void warn_of_app_volumes(observer& looking, const std::map<std::string, app_definition>& apps);
+/// Prints the failed commits and lost updates of their replicas, and the `lines` that are known already, each once.
+void warn_of_app_volumes(observer& looking, const std::map<std::string, app_definition>& apps, std::set<std::string> lines = {});
 /// Returns "2026-03-29T01:00:00Z".
 std::string utc_time_of(std::int64_t seconds);
 

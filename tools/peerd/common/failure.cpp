@@ -35,6 +35,23 @@ failure_report split_advice(failure_code code, const std::string& message) {
     return split_message(code, message, is_advice ? last : std::string::npos);
 }
 
+failure_code code_of_library(covey::errc code) {
+    using covey::errc;
+    switch (code) {
+        case errc::unreachable: return failure_code::unreachable;
+        case errc::timed_out: return failure_code::timed_out;
+        case errc::unknown_function: return failure_code::too_old;
+        case errc::auth_failed:
+        case errc::wrong_cluster: return failure_code::auth_failed;
+        case errc::bad_address:
+        case errc::bad_argument: return failure_code::bad_argument;
+        case errc::insecure_bind: return failure_code::insecure_bind;
+        case errc::address_in_use: return failure_code::conflict;
+        case errc::overloaded: return failure_code::overloaded;
+        default: return failure_code::failed;
+    }
+}
+
 /// Finds the code of a failure of which another process has sent only the text, as daemons up to 0.5 do for all. No other function may
 /// take a failure_code from a message.
 failure_report translate_message(const std::string& message) {
@@ -50,6 +67,11 @@ failure_report translate_message(const std::string& message) {
     for (const auto& [start, meaning] : starts) {
         if (message.starts_with(start)) return split_advice(meaning, message);
     }
+    // The wire does not carry the code of a covey::error that a remote function throws, but its text begins with the code's own words.
+    for (int value = 1; value <= static_cast<int>(covey::last_errc); ++value) {
+        const auto code = static_cast<covey::errc>(value);
+        if (message.starts_with(make_error_code(code).message() + ": ")) return split_advice(code_of_library(code), message);
+    }
     return split_advice(failure_code::failed, message);
 }
 
@@ -61,23 +83,6 @@ failure_report read_remote_error(const covey::remote_error& error) {
     std::from_chars(type.data() + start.size(), type.data() + type.size(), number);
     const auto code = number / 2 < failure_names.size() ? static_cast<failure_code>(number / 2) : failure_code::failed;
     return split_message(code, error.message(), number % 2 != 0 ? error.message().rfind(before_remedy) : std::string::npos);
-}
-
-failure_code code_of_library(const covey::error& error) {
-    using covey::errc;
-    switch (static_cast<errc>(error.code().value())) {
-        case errc::unreachable: return failure_code::unreachable;
-        case errc::timed_out: return failure_code::timed_out;
-        case errc::unknown_function: return failure_code::too_old;
-        case errc::auth_failed:
-        case errc::wrong_cluster: return failure_code::auth_failed;
-        case errc::bad_address:
-        case errc::bad_argument: return failure_code::bad_argument;
-        case errc::insecure_bind: return failure_code::insecure_bind;
-        case errc::address_in_use: return failure_code::conflict;
-        case errc::overloaded: return failure_code::overloaded;
-        default: return failure_code::failed;
-    }
 }
 
 }  // namespace
@@ -92,7 +97,7 @@ failure_report current_failure() {
     } catch (const covey::remote_error& e) {
         return read_remote_error(e);
     } catch (const covey::error& e) {
-        return split_advice(code_of_library(e), e.what());
+        return split_advice(code_of_library(static_cast<covey::errc>(e.code().value())), e.what());
     } catch (const start_failure& e) {
         return split_advice(e.exit_code == 2 ? failure_code::bad_argument : failure_code::start_failed, e.what);
     } catch (const covey::storage::storage_error& e) {
