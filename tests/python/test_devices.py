@@ -106,7 +106,8 @@ def test_a_spoiled_replica_is_replaced_and_its_waiting_calls_run_in_the_next():
 
 @pytest.mark.unsanitized
 @pytest.mark.usefixtures("driver", "cluster")
-def test_a_spoiled_asgi_replica_is_replaced():
+@pytest.mark.parametrize("kind", ["asgi", "server"])
+def test_a_spoiled_web_replica_is_replaced(kind):
     """A web framework catches the exceptions of its handlers. A small server stands in for uvicorn."""
     server = """
         import http.server
@@ -123,9 +124,12 @@ def test_a_spoiled_asgi_replica_is_replaced():
         import covey, cuda, uvicorn
         app = covey.App("site")
 
-        @app.function(gpus=1, listen=0, asgi=True)
+        def answer(path):
+            return cuda.work("caught") if path == "/bad" else os.getpid()
+
+        @app.function(gpus=1, listen=0, KIND=True)
         def web():
-            return lambda path: cuda.work("caught") if path == "/bad" else os.getpid()
+            return answer if "KIND" == "asgi" else uvicorn.run(answer, "127.0.0.1", int(os.environ["PORT"]))
 
         with app.run():
             first = latest = urllib.request.urlopen(web.url + "bad").read()
@@ -134,7 +138,7 @@ def test_a_spoiled_asgi_replica_is_replaced():
                 with contextlib.suppress(OSError):
                     latest = urllib.request.urlopen(web.url).read()
     """
-    script(text, no_proxy="*")
+    script(text.replace("KIND", kind), no_proxy="*")
 
 
 @pytest.mark.parametrize(("visible", "count"), [("2,GPU-a,MIG-b", 3), ("0,-1,1", 1), ("none", 0), ("", 0)])

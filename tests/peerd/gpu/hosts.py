@@ -108,8 +108,12 @@ def device_files():
     assert re.search(advice, cluster.daemons["one"].output())
     assert re.search(advice, doctor(cluster.admin)["GPU devices"])
     assert re.search(advice, cluster.admin.result(*ONE_GPU, *IMAGE, "sh", "-c", ":").stderr)
+    local_run = ["run", "-n", "1", *IMAGE, "sh", "-c", "cd /dev; echo nvidia*"]
+    assert re.search(advice, cluster.admin.result(*local_run).stderr)
     cluster.daemons["one"].stop()
     write("bin/nvidia-modprobe", fake_host.NVIDIA_MODPROBE, 0o755)
+    assert cluster.admin(*local_run).endswith("nvidia-uvm nvidia1 nvidiactl\n")
+    Path("/dev/nvidia-uvm").unlink()
     assert "is missing" not in cluster.start("one", "up").output()
     # A container does not get more GPUs than it was given.
     assert cluster.admin(*ONE_GPU, *IMAGE, "sh", "-c", "cd /dev; echo nvidia*") == "nvidia-uvm nvidia1 nvidiactl\n"

@@ -5,6 +5,7 @@
 #include <peerd/cli/submit.hpp>
 #include <peerd/common/callers.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/gpu_device_files.hpp>
 #include <peerd/launch/ranks.hpp>
 #include <peerd/launch/run_options.hpp>
 #include <peerd/records/record_store.hpp>
@@ -88,6 +89,7 @@ int run_in_queue(run_command chosen, bool is_count_given) {
     if (spec.id.empty()) spec.id = "run-" + to_hex(random_id() >> 24, 10);
     const std::vector<std::string> argv = job.argv;
     const std::shared_ptr<const workspace> image = has_ranks ? nullptr : find_local_image(job, queued.bundle, true);
+    if (image) prepare_local_gpu_device_files();
 
     // The observer's threads take no signals. Until the job begins, those end this process.
     const sigset_t heeded = signals_of_a_job();
@@ -141,6 +143,7 @@ void add_run(command_line& line) {
         if (has_address && !chosen.job.ranks.empty()) return run_ranks_across(chosen.job, chosen.across);
         if (has_address) return run_across(chosen.job, chosen.across, is_given("--peers"));
         const std::shared_ptr<const workspace> image = find_local_image(chosen.job, chosen.across.bundle, false);
+        if (image) prepare_local_gpu_device_files();
         chosen.job.base.environment = job_environment(chosen.across.environment);
         return run_in_image(chosen.job, image);
     };

@@ -7,6 +7,8 @@
 #include <covey/util/cgroup.hpp>
 #include <covey/util/tool.hpp>
 
+#include <cstdio>
+
 namespace peerd {
 
 namespace {
@@ -70,6 +72,12 @@ host_check check_gpu_device_files() {
                 "run `nvidia-smi -L && nvidia-modprobe -u -c 0` as root after each boot; under systemd, also set PrivateDevices=no"};
     }
     return {"/dev/nvidiactl and /dev/nvidia-uvm exist"};
+}
+
+void prepare_local_gpu_device_files() {
+    create_gpu_device_files();
+    if (const host_check files = check_gpu_device_files(); !files.advice.empty())
+        std::fprintf(stderr, "peerd: warning: %s; %s\n", files.found.c_str(), files.advice.c_str());
 }
 
 }  // namespace peerd

@@ -10,5 +10,7 @@ namespace peerd {
 void create_gpu_device_files();
 /// Its `found` is empty on a host without the driver.
 host_check check_gpu_device_files();
+/// For a command that starts processes in an image itself: creates the files, or warns on standard error.
+void prepare_local_gpu_device_files();
 
 }  // namespace peerd

@@ -3,6 +3,7 @@
 #include <peerd/bundles/local_program.hpp>
 #include <peerd/bundles/scripts.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
+#include <peerd/hosting/gpu_device_files.hpp>
 #include <peerd/hosting/launcher_reports.hpp>
 #include <peerd/launch/ranks.hpp>
 #include <peerd/launch/supervisor.hpp>
@@ -324,6 +325,7 @@ int run_across(job_options job, const across_options& where, bool is_count_given
     add_stop_grace(options.environment, job);
     const std::vector<std::string> argv = job.argv;
     const std::shared_ptr<const workspace> image = find_local_image(job, options.bundle, true);
+    if (image) prepare_local_gpu_device_files();
     // The threads of the observer take none of them. Until the job begins they end this process, which has started nothing yet.
     const sigset_t heeded = signals_of_a_job();
     pthread_sigmask(SIG_BLOCK, &heeded, nullptr);

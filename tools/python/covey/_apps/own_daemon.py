@@ -30,8 +30,9 @@ threading.Thread(target=lambda: (fcntl.flock(users, fcntl.LOCK_EX), daemon.termi
 daemon.wait()
 """
 # Scripts share the daemon, so its replicas must not see the variables of whichever has started it.
-_KEPT = ("PATH", "HOME", "USER", "LANG", "TMPDIR", "LD_LIBRARY_PATH", "CUDA_VISIBLE_DEVICES", "COVEY_MEMBERSHIP")
-_KEPT_PREFIXES = ("LC_", "XDG_", "SSL_CERT_", "HF_HUB_", "HF_HOME", "HF_ENDPOINT")
+_KEPT = ("PATH", "HOME", "USER", "LANG", "TMPDIR", "LD_LIBRARY_PATH", "CUDA_VISIBLE_DEVICES", "CUDA_DEVICE_ORDER", "COVEY_MEMBERSHIP")
+_NETWORK_PREFIXES = ("NCCL_", "OFI_NCCL_", "FI_", "UCX_", "RDMAV_", "IBV_", "MLX5_")  # as is_network_setting in covey::process
+_KEPT_PREFIXES = ("LC_", "XDG_", "SSL_CERT_", "HF_HUB_", "HF_HOME", "HF_ENDPOINT", *_NETWORK_PREFIXES)
 _KEPT_SUFFIXES = ("_PROXY", "_CA_BUNDLE")
 
 _mutex = threading.Lock()

@@ -62,7 +62,7 @@ def _report_doubts(definition: Definition, start: dict[str, Any]) -> None:
         warn_of_sharing(definition.app.name)
 
 
-def _end_asgi(cuda_error: str) -> None:
+def _end_server(cuda_error: str) -> None:
     report_replacement(cuda_error)
     os.kill(os.getpid(), signal.SIGTERM)  # uvicorn answers the requests that it has
 
@@ -75,7 +75,7 @@ def _serve_asgi(definition: Definition) -> None:
     application = result_of(definition.value())
     if not callable(application):
         sys.exit(f"{definition.name} must return {'a WSGI' if definition.serving.wsgi else 'an ASGI'} app, not {application!r:.80}")
-    _devices.watch(_end_asgi)
+    _devices.watch(_end_server)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # uvicorn raises it again at its end, which would skip Python's own
     more: dict[str, Any] = {"interface": "wsgi"} if definition.serving.wsgi else {}
     application = completed(application) if definition.serving.wsgi else application
@@ -152,6 +152,7 @@ def main() -> None:
         if output is None and definition.serving.schedule is not None:
             output = Output()
         if server := definition.serving.server:
+            _devices.watch(_end_server)
             own_server.serve(definition.value, None if server is True else server, f"{start['place']}: {name}")
         elif definition.serving.asgi:
             _serve_asgi(definition)
