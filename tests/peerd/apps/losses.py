@@ -9,9 +9,11 @@ import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from bundles.environments import need
+from bundles.projects import compile_c
 from deployments import attempt
 from gateways import GUARDED, TOKEN, certify, running, start_daemon, status_of
-from harness import PEERD, cleanup, peerd, run_case, skip, until
+from harness import PEERD, cleanup, peerd, run_case, skip, until, wait_for_app
 from replicas import start
 
 
@@ -72,6 +74,37 @@ def files():
     get(url + "/write/data/kept")
     get(url + "/write/three")
     assert "has written three, which" in deploy("--keep-options")
+    get(url + "/write/four")
+    assert "has written four, which this removal deletes" in said("app", "remove", "web")
+
+
+def later_build():
+    """A local app keeps its folder while it is idle."""
+    need("cc")
+    start_daemon()
+    shutil.copy2(Path(__file__).with_name("losses_app.py"), "app.py")
+    Path("build/lib").mkdir(parents=True)
+    source = '#include <stdlib.h>\n#include <unistd.h>\nint main(int n, char** words) { setenv("BUILD", "%s", 1); return execv(words[1], words + 1); }'
+    compile_c("build/bin/server", source % "deployed")
+    said("deploy", "--name", "web", "--idle", "1", "--files", "app.py", "--", os.path.abspath("build/bin/server"), sys.executable, "app.py")
+    wait_for_app("web", "idle")
+    compile_c("build/bin/server", source % "later")
+    assert "Build: deployed" in get(status_of("web")["url"] + "/?Build={BUILD}", "-gi")
+
+
+def entering():
+    """Both ids of a first replica reach it, whether the app is local or scheduled."""
+    start_daemon()
+    deploy("--min", "1", "--env", "WORD=local", name="local")
+    deploy("--min", "1", "--max", "2", "--env", "WORD=scheduled", name="scheduled")
+    for name in ("local", "scheduled"):
+        for job in (f"app:{name}", f"app:{name}:0"):
+            assert peerd("exec", job, "printenv", "WORD") == name + "\n", job
+    deploy("--idle", "1", name="idle")
+    wait_for_app("idle", "idle")
+    for job in ("app:idle", "app:idle:0"):
+        errors = peerd("exec", job, "true", code=1)
+        assert "an idle app has no replica" in errors, errors
 
 
 def listener():
@@ -286,5 +319,5 @@ def other_gateway():
 
 if __name__ == "__main__":
     cases = (rollback, files, listener, cut, cookies, redirections, addresses, variables, background, late_options, model_pages,
-             health_redirect, new_secret, repeated, own_port, during_roll, other_gateway)
+             health_redirect, new_secret, repeated, own_port, during_roll, other_gateway, later_build, entering)
     run_case({case.__name__: case for case in cases}[sys.argv[1]])

@@ -5,4 +5,5 @@ covey_add_peerd_script(gateway apps/gateway.py test_apps token tls own_tls shari
 set_tests_properties(gateway.busy PROPERTIES LABELS "cluster;full")
 covey_add_peerd_script(deployments apps/deployments.py test_apps builds options gateways gpus tokens health own_login guard sessions reserved)
 covey_add_peerd_script(app_losses apps/losses.py test_apps rollback files listener cut cookies redirections
-  addresses variables background late_options model_pages health_redirect new_secret repeated own_port during_roll other_gateway)
+  addresses variables background late_options model_pages health_redirect new_secret repeated own_port during_roll other_gateway
+  later_build entering)

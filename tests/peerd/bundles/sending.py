@@ -76,6 +76,10 @@ def changes():
     assert "with zebra, a," in run(*job, "sh", "-c", "touch -r zebra a b c d e f; echo >> zebra; touch -r a zebra")[1]
     errors = run(*job, "--array", "1-6", "--parallel", "1", "sh", "-c", "[ {task} != 6 ] || echo >> zebra")[1]
     assert errors.count("discarded, with zebra;") == 1, errors
+    for name, way in (("plain", []), ("ranks", ["--ranks", "1"]), ("array", ["--array", "1-2"])):
+        run(*job, "--detach", "--id", name, *way, "sh", "-c", "echo >> zebra")
+        assert "discarded, with zebra;" in run("wait", name)[1], name
+        assert [each["kind"] for each in json.loads(run("wait", "--json", name)[0])["losses"]] == ["discarded_files"], name
 
 
 def own_builds():

@@ -148,7 +148,8 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
         const std::pair key(std::string(app_of_replica(spec.id)), each->report.version);
         if (const auto kept = m_workspaces.find(key); kept != m_workspaces.end()) launch.folder = kept->second;
         lock.unlock();
-        if (!launch.folder) launch.folder = std::make_shared<const workspace>(m_programs, spec.program, launch.layout);
+        if (!launch.folder || launch.folder->has_stale_program())
+            launch.folder = std::make_shared<const workspace>(m_programs, spec.program, launch.layout);
         lock.lock();
         if (each->report.is_local) m_workspaces[key] = launch.folder;
     };

@@ -22,8 +22,8 @@ public:
     covey::task<std::unique_ptr<remote_channel>> open(channel_request request) const;
 
 private:
-    bool is_at(const covey::member& daemon, std::uint32_t process, std::string& excuse);
-    bool search(std::uint32_t process, std::string& excuse);
+    bool is_at(const covey::member& daemon, const std::string& job, std::uint32_t process, std::string& excuse);
+    bool search(const std::string& job, std::uint32_t process, std::string& excuse);
 
     observer& m_looking;
     const std::string m_job;
@@ -31,6 +31,7 @@ private:
     const bool m_is_app;
     mutable std::mutex m_mutex;  // guards the rest
     covey::peer_id m_daemon;
+    std::string m_found_job = m_job;
     std::uint32_t m_process = 0;
 };
 

@@ -170,6 +170,11 @@ void workspace::place_program(program_store& store, const bundle_manifest& manif
     const std::string place = is_contained_path(wanted.path) ? folder_as_seen() + "/work/" + wanted.path : own.path;
     if (!place.empty() && has_starter) m_variables.push_back(script_place_variable + ("=" + place));
     if (!place.empty() && !has_starter) m_file = place;
+    if (!own.path.empty() && !wanted.is_any_version) {
+        bundle_manifest& identical = m_identical_one.emplace();
+        identical.place = wanted;
+        identical.libraries = manifest.libraries;
+    }
     if (own.differs) m_warnings.push_back("this host's " + own.path + " runs, which differs from your " + wanted.path);
 
     // A confined job must not learn what the host has, and does not see it anyway.
@@ -183,6 +188,8 @@ void workspace::place_program(program_store& store, const bundle_manifest& manif
     const std::string folder = fs::path(own.path).parent_path();
     if (!folder.empty() && !is_standard_folder(folder) && folder != wanted.environment) m_first_folders += folder + ":";
 }
+
+bool workspace::has_stale_program() const { return m_identical_one && find_host_tool(*m_identical_one, m_is_confined).path.empty(); }
 
 /// The host's own files come first, as on a shared disk.
 void workspace::place_named_files(program_store& store, const bundle_manifest& manifest) {

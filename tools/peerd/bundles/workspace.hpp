@@ -51,6 +51,8 @@ public:
     const std::string& path() const { return m_folder.value().path(); }
     /// Returns a short list of the other files that were sent and have changed, and then of the new ones, or an empty text. Blocks.
     std::string name_discarded_files(bool includes_new) const;
+    /// Returns true if it uses the host's file for a program that was identical, and no longer is. Blocks.
+    bool has_stale_program() const;
 
     /// Returns the warnings for the job's log. Call it after `add_folder` and `keep`.
     std::vector<std::string> warnings() const;
@@ -97,7 +99,8 @@ private:
     std::vector<std::size_t> m_shipped;  // the sorted hashes of their paths and times
     std::vector<named_file> m_named;
     std::vector<std::string> m_variables;
-    std::string m_first_folders;  // for PATH, each with a colon
+    std::string m_first_folders;                     // for PATH, each with a colon
+    std::optional<bundle_manifest> m_identical_one;  // describes only the program, if the host's file stands for it
     std::vector<std::string> m_warnings;
 };
 

@@ -3,6 +3,7 @@
 #include <peerd/cli/gateway_options.hpp>
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/submit.hpp>
+#include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/volume_client.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -94,6 +95,10 @@ int run_app_scale(const app_options& options, const CLI::App& command) {
 
 int run_app_remove(const app_options& options) {
     observer looking(options.job.mesh, "peerd-app");
+    if (app_directory mesh(looking); mesh.apps.contains(options.name)) {
+        if (const std::optional<covey::peer_id> gateway = mesh.find_gateway(mesh.app(options.name).gateways))
+            client::warn_of_written_files(mesh, *gateway, options.name, "this removal deletes");
+    }
     print_losses("app " + options.name, client::delete_app(looking, options.name));
     return worked;
 }

@@ -73,7 +73,7 @@ void warn_of_repeated_build(const app_definition& app) {
     std::fputs("peerd: this build is the same as the last, and only two are kept, so a rollback reaches no earlier one\n", stderr);
 }
 
-void warn_of_written_files(app_directory& mesh, covey::peer_id gateway, const std::string& name) {
+void warn_of_written_files(app_directory& mesh, covey::peer_id gateway, const std::string& name, const char* fate) {
     constexpr std::size_t max_machines = 4;  // replicas run one program, so a few show what it writes
     constexpr std::chrono::seconds deadline(3);
     std::set<std::string> machines, contents;
@@ -92,8 +92,8 @@ void warn_of_written_files(app_directory& mesh, covey::peer_id gateway, const st
     }
     for (const std::string& each : contents) {
         if (!each.starts_with(replica_has_written)) continue;
-        std::fprintf(stderr, "peerd: warning: app %s has written %s, which new replicas do not get; keep such files in a --volume\n",
-                     name.c_str(), printable(each.substr(replica_has_written.size())).c_str());
+        std::fprintf(stderr, "peerd: warning: app %s has written %s, which %s; keep such files in a --volume\n", name.c_str(),
+                     printable(each.substr(replica_has_written.size())).c_str(), fate);
     }
 }
 

@@ -5,8 +5,9 @@
 
 namespace peerd::client {
 
-/// Names the files that the app's replicas have written outside volumes. Call it before they are replaced.
-void warn_of_written_files(app_directory& mesh, covey::peer_id gateway, const std::string& name);
+/// Names the files that the app's replicas have written outside volumes. Call it before they are replaced or removed.
+void warn_of_written_files(app_directory& mesh, covey::peer_id gateway, const std::string& name,
+                           const char* fate = "new replicas do not get");
 /// Names the settings that differ between the two builds of an app that has been rolled back.
 void warn_of_exchanged_options(const app_definition& app);
 /// Warns if new replicas get other paths than they expect, because a gateway follows the previous build until the roll ends.

@@ -85,6 +85,11 @@ std::optional<happening> hosted_job::next() {
     return first;
 }
 
+std::string hosted_job::discarded_files() const {
+    const std::lock_guard lock(m_mutex);
+    return m_discarded_files;
+}
+
 bool hosted_job::has_ended() const {
     const std::lock_guard lock(m_mutex);
     return m_has_ended && m_unread.empty();
@@ -402,9 +407,14 @@ void job_host::name_discarded_files(hosted_job& job, std::uint32_t ended) {
     const bool is_later_batch = job.id().find('+') != std::string::npos && !job.id().ends_with("+1");
     const std::string names = is_last ? job.m_folder->name_discarded_files(!is_later_batch && !job.id().starts_with("app:")) : "";
     if (names.empty()) return;
+    const std::string text =
+        "the working directory is discarded, with " + names + "; `peerd submit` keeps files with --output PATH or --volume";
+    {
+        const std::lock_guard lock(job.m_mutex);
+        job.m_discarded_files = text;
+    }
     job.add({happening::what::error_output, ended, 0,
-             std::string(job.m_open_error_lines.contains(ended) ? "\n" : "") + "peerd: warning: the working directory is discarded, with " +
-                 names + "; `peerd submit` keeps files with --output PATH or --volume\n"});
+             std::string(job.m_open_error_lines.contains(ended) ? "\n" : "") + "peerd: warning: " + text + "\n"});
 }
 
 void job_host::finish(hosted_job& job) {

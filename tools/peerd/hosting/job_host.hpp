@@ -82,6 +82,8 @@ public:
     bool has_host_fault() const noexcept { return m_has_host_fault; }
     /// Returns true if peer 0, or a child of it that has made it fail, was killed for memory.
     bool has_main_lacked_memory() const noexcept { return m_has_main_lacked_memory; }
+    /// Describes what the processes have written to their private folder. It is empty until they have ended.
+    std::string discarded_files() const;
 
     /// What happened next, once; nothing: wait for `changed`. It is set when there is more, or the job has ended here.
     std::optional<happening> next();
@@ -130,6 +132,7 @@ private:
     std::uint64_t m_log_first = 0;  // its number
     std::vector<std::uint32_t> m_running;
     std::vector<running_process> m_published;
+    std::string m_discarded_files;
     bool m_has_ended = false;
     wish m_wish = wish::go_on;
     std::set<int> m_signals;  // to be passed on
