@@ -50,19 +50,15 @@ with pytest.raises(covey.CommitError, match="its files are kept"), app.run():
     assert done.stdout == "the block has ended\n" and done.stderr.count("data/c replaces") == 1 and not apps()
 
 
-def test_a_run_that_cannot_remove_its_apps_fails_only_if_a_commit_is_unconfirmed():
+def test_a_run_that_cannot_remove_its_apps_warns_that_files_may_be_missing():
     text = """
-import pytest
 from unittest import mock
 from covey._apps.cluster import Cluster
 with mock.patch.object(Cluster, "remove_apps", side_effect=covey.Error("it is gone", "unreachable")):
     with app.run():
         store.call("a")
-        store.commit()
-    with pytest.raises(covey.CommitError, match="last commits of files-.*store: it is gone"), app.run():
-        store.call("b")
 """
-    assert script(APP + text).stderr.count("may remain") == 2
+    assert script(APP + text).stderr.count("may remain, and their volumes may lack files") == 1
 
 
 def test_a_run_that_cannot_delete_its_state_still_reports_its_losses():

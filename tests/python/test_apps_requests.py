@@ -48,6 +48,8 @@ def test_a_decimal_is_refused_if_its_number_has_lost_digits():
     order = dataclasses.make_dataclass("Order", [("prices", list[decimal.Decimal]), ("weight", float)])
     converted = convert({"prices": [9.99, 1.0], "weight": 2.0}, order, "order")
     check_decimals(converted, "[9.9900000000000002, 1.000, 2.000000000000000001]")
+    for precision in range(3, 30):
+        check_decimals(converted, f"[{9.99:.{precision}g}, {9.99:.{precision}f}]")
     pytest.raises(TypeError, check_decimals, converted, "[9.99, 1.000000000000000001]").match("would be rounded to 1.0")
     pytest.raises(TypeError, from_query, ["[1.000000000000000001]"], list[decimal.Decimal], "prices")
 

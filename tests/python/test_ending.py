@@ -44,27 +44,16 @@ def test_destructors_exit_handlers_and_threads_have_time(ending, launcher):
     assert done.stderr == ""
 
 
-def test_destructors_run_although_classes_and_modules_refer_to_their_objects():
+def test_an_actor_ends_although_it_is_referred_to_and_other_objects_are_reported():
     write(
         "library.py",
         """
-        import os, zipfile
-        SUFFIX, kept, archive = ".saved", [], None
-        class Log:
-            is_closed = False
-            def __del__(self):
-                self.is_closed = True
-        class Writer:
-            def __init__(self, log):
-                self.log = log
-            def __del__(self):
-                assert not self.log.is_closed
-                os.mkdir("writer" + SUFFIX)
-        def start():
-            global archive
-            archive = zipfile.ZipFile("global.zip", "w")
-            archive.writestr("entry", "")
-            kept.append(Writer(Log()))
+        import os
+        class Cache:
+            def __del__(self, owner=int(os.environ.setdefault("OWNER", str(os.getpid()))), getpid=os.getpid, mkdir=os.mkdir):
+                if getpid() != owner:
+                    mkdir("stale.saved")
+        kept, cache = [], Cache()
         """,
     )
     done = script("""
@@ -81,7 +70,6 @@ def test_destructors_run_although_classes_and_modules_refer_to_their_objects():
                     signal.signal(signal.SIGTERM, self.handle)
                 elif name == "module":
                     library.kept.append(self)
-                    library.start()
                 else:
                     Saver.instances.append(self)
             @functools.lru_cache
@@ -96,8 +84,9 @@ def test_destructors_run_although_classes_and_modules_refer_to_their_objects():
         covey.get([each.handle.remote() for each in actors])
     """)
     names = {"cache", "signal", "module", "class", "shared"}
-    assert done.stderr == "" and {each.stem for each in Path().glob("*.saved")} == {*names, "writer"}
-    for name in (*names, "global"):
+    assert {each.stem for each in Path().glob("*.saved")} == names
+    assert done.stderr and all("without running Cache.__del__" in line for line in done.stderr.splitlines())
+    for name in names:
         with zipfile.ZipFile(f"{name}.zip") as archive:
             assert archive.namelist() == ["entry"]
 

@@ -47,54 +47,37 @@ def _variables_of(instance: Any) -> dict[str, Any]:
     return {}
 
 
-def _owners_first(roots: list[Any]) -> list[Any]:
-    """Returns the roots and what they refer to, but not through classes or globals. Of independent roots, the last comes first."""
-    namespaces = [*_kept.namespaces.values(), *map(_variables_of, list(sys.modules.values()))]
-    seen = set(map(id, namespaces))
-    found: list[Any] = []
-    path: list[tuple[Any, Any]] = [(None, iter(roots))]
-    while path:
-        for each in path[-1][1]:
-            if gc.is_tracked(each) and id(each) not in seen and not issubclass(type(each), (type, types.ModuleType)):
-                seen.add(id(each))
-                path.append((each, iter(gc.get_referents(each))))
-                break
-        else:
-            found.append(path.pop()[0])
-    return found[-2::-1]
+def _reachable_from(roots: list[Any]) -> set[int]:
+    """Returns the ids of the roots and of what they refer to, but not through classes or globals."""
+    namespaces = set(map(id, [*_kept.namespaces.values(), *map(_variables_of, list(sys.modules.values()))]))
+    found: set[int] = set()
+    while roots:
+        each = roots.pop()
+        if gc.is_tracked(each) and id(each) not in found and id(each) not in namespaces:
+            found.add(id(each))
+            roots += () if issubclass(type(each), (type, types.ModuleType)) else gc.get_referents(each)
+    return found
 
 
-def _with_destructors(modules: set[str]) -> list[Any]:
-    """Returns the actors that have a `__del__`, and then the other objects that have one from these modules."""
-    objects = gc.get_objects()
+def _finalize_actors() -> None:
+    """Ends the actors that classes, modules or handlers still refer to, while all globals are there."""
+    threads = [each for each in threading.enumerate() if each is not threading.current_thread() and not each.name.startswith("covey-")]
+    in_use = _reachable_from(threads) if _actors else set()
+    ending = [each for each in _actors.values() if id(each) not in in_use]
+    for each in ending:
+        ctypes.pythonapi.PyObject_CallFinalizer(ctypes.py_object(each))  # after which Python does not run it again
+    for each in ending:
+        _variables_of(each).clear()
+
+
+def _report_destructors(objects: list[Any]) -> None:
+    """These do not run, because such an object may be a copy of the script's, whose destructor would delete or overwrite its files."""
+    modules = {"__main__", *(name for name, mark in _modules.listing()[1].items() if not mark.startswith("version"))}
     kinds = {id(type(each)): type(each) for each in objects}
     own = {key for key, kind in kinds.items() if any("__del__" in vars(base) and base.__module__ in modules for base in kind.__mro__)}
-    others = [each for each in objects if id(type(each)) in own and id(each) not in _actors]
-    if len(others) > 1:
-        wanted = set(map(id, others))
-        others = [each for each in _owners_first(others) if id(each) in wanted]
-    return [each for each in _actors.values() if hasattr(type(each), "__del__")] + others
-
-
-def _finalize_survivors() -> None:
-    """Runs the destructors of the user's objects that classes, modules or handlers still refer to, while all globals are there."""
-    modules = [name for name, mark in _modules.listing()[1].items() if not mark.startswith("version")]
-    threads = [each for each in threading.enumerate() if each is not threading.current_thread() and not each.name.startswith("covey-")]
-    due = _with_destructors({"__main__", *modules})
-    in_use = set(map(id, _owners_first(threads))) if threads and (due or _actors) else set()
-    for name in sorted({type(each).__qualname__ for each in due if id(each) in in_use}):
-        _channel.warn(f"an actor ends without running {name}.__del__, because a daemon thread uses the object; clean up with atexit")
-    for each in due:
-        if id(each) not in in_use:
-            ctypes.pythonapi.PyObject_CallFinalizer(ctypes.py_object(each))  # after which Python does not run it again
-    # The objects of libraries end only when they are released, because others may share them.
-    for each in list(_actors.values()):
-        if id(each) not in in_use:
-            _variables_of(each).clear()
-    for variables in [_variables_of(sys.modules.get(name)) for name in modules]:
-        for name, kind in [(name, type(value)) for name, value in variables.copy().items()]:
-            if hasattr(kind, "__del__") and not issubclass(kind, io.IOBase):  # files are flushed later
-                variables[name] = None
+    for name in sorted({type(each).__qualname__ for each in objects if id(type(each)) in own and not gc.is_finalized(each)}):
+        cause = "a module, class or daemon thread still refers to the object"
+        _channel.warn(f"an actor ends without running {name}.__del__, because {cause}; clean up with atexit")
 
 
 def _drop_globals() -> None:
@@ -102,8 +85,7 @@ def _drop_globals() -> None:
     variables = vars(sys.modules["__main__"])
     _kept.forget_all()
     gc.collect()
-    if _has_had_actor:
-        _finalize_survivors()
+    _finalize_actors()
     for name in [name for name, value in variables.items() if hasattr(type(value), "__del__")]:
         variables[name] = None
     variables.clear()
@@ -120,6 +102,8 @@ def exit_process() -> NoReturn:
         with contextlib.suppress(Exception):
             (each.close if type(each).__module__ in ("gzip", "bz2", "lzma") else each.flush)()
     _report_programs(objects)
+    if _has_had_actor:
+        _report_destructors(objects)
     with contextlib.suppress(Exception):
         _running.flush_output()
     os._exit(0)

@@ -128,7 +128,8 @@ def _decimals_in(whole: Any, kind: type) -> set[Any]:
         if isinstance(value, kind):
             found.add(value)
         elif isinstance(value, dict | list | tuple | set | frozenset):
-            unvisited += value.values() if isinstance(value, dict) else value
+            items = value.values() if isinstance(value, dict) else value
+            unvisited += () if set(map(type, items)).issubset(_SCALARS) else items
         elif dataclasses.is_dataclass(value):
             unvisited += [getattr(value, each.name, None) for each in dataclasses.fields(value)]
         elif hasattr(type(value), "model_validate"):
@@ -142,8 +143,10 @@ def check_decimals(converted: Any, text: str | bytes) -> None:
         return
 
     def check(digits: str) -> None:
-        kept, padded = (decimal.Decimal(format(float(digits), form)) for form in ("", ".17g"))  # clients print a float in either form
-        if kept in found and decimal.Decimal(digits) not in (kept, padded):
+        sent, kept = decimal.Decimal(digits), decimal.Decimal(repr(float(digits)))
+        if kept not in found or sent == kept:
+            return
+        if sent != decimal.Decimal(format(float(digits), f".{len(sent.as_tuple().digits)}g")):  # a client may print a float with any precision
             raise Unfit(f"the number {digits[:80]} would be rounded to {kept}; send an exact Decimal as a text")
 
     json.loads(text, parse_float=check)

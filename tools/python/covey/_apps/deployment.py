@@ -20,7 +20,6 @@ from .._peerd import find_peerd
 from .app_state import running_apps
 from .cluster import Cluster
 from .commits import order, report_losses, report_lost_replica
-from .instances import exit_hooks_of
 from .notices import show_notes, warn_once
 from .options import STOP_GRACE_S, TOKEN_SECRET
 from .own_daemon import count_gpus
@@ -30,7 +29,7 @@ from .sidecar import find_sidecar
 from .sources import RUNTIME, CodeCopies, live_imports, root_of, uses_durable
 from .storage import KEY_SECRET
 from .stored_calls import report_unfetched
-from .uncommitted import forget_calls, has_uncommitted_calls
+from .uncommitted import forget_calls
 
 if TYPE_CHECKING:
     from .app import Definition
@@ -135,13 +134,6 @@ class _Plan:
         except Error as error:
             cause = f"its token is not in {TOKEN_SECRET}" if error.code == "auth_failed" else error
             warn(f"{self.definition.place}: the first call of {self.definition.name} may get its volumes as they are now: {cause}")
-
-    def needs_last_commit(self) -> bool:
-        """Returns whether it may have written since its last commit. The script sees only its calls, and their latest volumes."""
-        definition, written = self.definition, self.definition.needs.written_volumes()
-        has_hooks = definition.is_class and bool(exit_hooks_of(definition.value))
-        writes_unseen = has_hooks or definition.serving.listen is not None or not written <= definition.needs.latest_volumes()
-        return bool(written) and (writes_unseen or has_uncommitted_calls(self.name))
 
     def check(self, cluster: Cluster, secrets: set[str]) -> None:
         serving, needs = self.definition.serving, self.definition.needs
@@ -305,7 +297,6 @@ class Run:
         for _depth in range(_MAX_SPAWN_DEPTH if has_succeeded else 0):  # the outcome of a call names those that it has spawned
             for plan, route in self._started.values():
                 report_unfetched(route, plan.definition.token())
-        writers = [plan.name for plan, _ in self._started.values() if plan.needs_last_commit()]
         for route in own:
             report_lost_replica(route)
             if has_succeeded and route.unfetched:
@@ -317,10 +308,6 @@ class Run:
         except Error as obstacle:
             losses = []
             warn(f"the apps {self._prefix}.* may remain, and their volumes may lack files; use `peerd app remove`. {obstacle}")
-            if has_succeeded and writers:
-                warn_once(self._failures)
-                cause = f"no daemon has confirmed the last commits of {', '.join(writers)}: {obstacle.cause}"
-                raise error_for("commit_failed", cause, "check their volumes, and `peerd volume kept`") from None
         if not has_succeeded or losses:
             warn_once(self._failures)
         report_losses(losses, has_succeeded)

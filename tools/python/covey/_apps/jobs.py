@@ -48,7 +48,10 @@ class Job:
         return ended.exit_code
 
     def losses(self) -> list[tuple[str, str]]:
-        """Returns the kind and cause of each loss so far: "failed_commit", "replaced_file", "unseen_commit", "dropped_output" or "unconfirmed"."""
+        """Returns the kind and cause of each loss so far.
+
+        The kinds are "failed_commit", "replaced_file", "unseen_commit", "dropped_output", "discarded_files" and "unconfirmed".
+        """
         return [(each.kind, each.cause) for each in self._cluster().wait_for_job(self.id, "queued").losses]
 
     def commit(self) -> None:

@@ -19,10 +19,6 @@ def note_call(outcome: Mapping[str, Any], commit_app: Callable[[str], None]) -> 
             _pending[app, volume] = commit_app
 
 
-def has_uncommitted_calls(app: str) -> bool:
-    return any(each[0] == app for each in _pending.copy())
-
-
 def forget_calls(app: str) -> None:
     for each in [each for each in _pending.copy() if each[0] == app]:
         _pending.pop(each, None)
