@@ -57,5 +57,6 @@ def test_a_direct_call_runs_here_and_has_the_functions_own_signature() -> None:
 def test_pickles_name_the_module_that_the_replicas_of_all_releases_have() -> None:
     from covey._apps.targets import _Deployed
 
-    for each in (covey.Function, covey.SpawnedCall, covey.lookup, _Deployed):
-        assert pickle.dumps(each, 0) == f"ccovey._apps.function\n{each.__name__}\np0\n.".encode()
+    named = {"Function": covey.Function, "SpawnedCall": covey.SpawnedCall, "lookup": covey.lookup, "_Deployed": _Deployed}
+    for name, each in named.items():
+        assert pickle.dumps(each, 0) == f"ccovey._apps.function\n{name}\np0\n.".encode()

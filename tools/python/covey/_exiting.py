@@ -42,7 +42,8 @@ def _report_programs(objects: list[Any]) -> None:
 def _variables_of(instance: Any) -> dict[str, Any]:
     """Unlike `vars`, it does not load a lazy module."""
     with contextlib.suppress(AttributeError):
-        if type(variables := object.__getattribute__(instance, "__dict__")) is dict:
+        variables: dict[str, Any] = object.__getattribute__(instance, "__dict__")
+        if type(variables) is dict:
             return variables
     return {}
 

@@ -60,7 +60,7 @@ class _Pause:
         if is_interpreter() and not self._begun:
             self._begun = _proxy.request("begin_wait")
 
-    def __enter__(self) -> "_Pause":
+    def __enter__(self) -> "_Pause":  # noqa: PYI034
         return self
 
     def __exit__(self, *failure: object) -> None:

@@ -141,12 +141,13 @@ def check_decimals(converted: Any, text: str | bytes) -> None:
     """Raises Unfit if a Decimal was made from a number of this JSON that has lost digits as a float."""
     if not text or (decimal := sys.modules.get("decimal")) is None or not (found := _decimals_in(converted, decimal.Decimal)):
         return
+    exact = decimal.Decimal
 
     def check(digits: str) -> None:
-        sent, kept = decimal.Decimal(digits), decimal.Decimal(repr(float(digits)))
+        sent, kept = exact(digits), exact(repr(float(digits)))
         if kept not in found or sent == kept:
             return
-        if sent != decimal.Decimal(format(float(digits), f".{len(sent.as_tuple().digits)}g")):  # a client may print a float with any precision
+        if sent != exact(format(float(digits), f".{len(sent.as_tuple().digits)}g")):  # a client may print a float with any precision
             raise Unfit(f"the number {digits[:80]} would be rounded to {kept}; send an exact Decimal as a text")
 
     json.loads(text, parse_float=check)

@@ -170,7 +170,7 @@ def settings_in(variables: Iterable[Variable], own: Collection[str], left_out: C
     flows = [flow for each in loaded for flow in _flows_in(each, packages)]
     of_run, of_location = _derived_from(_OF_RUN, flows), _derived_from(_OF_LOCATION, flows)
     files = [str(vars(sys.modules[each]).get("__file__")) for each in loaded]
-    folders = {os.getcwd(), *(os.path.dirname(form(each)) for each in files for form in (os.path.abspath, os.path.realpath))}
+    folders = {os.getcwd(), *(os.path.dirname(form) for each in files for form in (os.path.abspath(each), os.path.realpath(each)))}
     return [
         (module, name, [_portable(each, folders if name in of_location else ()) for each in leaves])
         for module, name, leaves in found
