@@ -206,7 +206,7 @@ def send_output(kind: int, data: bytes) -> bool:
 
 def warn_without_script(text: str) -> None:
     """A tuning trial replaces this, because its output goes to a file."""
-    print(f"covey: warning: {text}", file=sys.stderr, flush=True)
+    print(f"covey: warning: {text}\n", end="", file=sys.stderr, flush=True)  # one write, because processes share the stream
 
 
 def warn(text: str) -> None:

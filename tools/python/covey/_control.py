@@ -67,7 +67,7 @@ class NotDeployed(Exception):
 
 
 def warn(text: str) -> None:
-    print(f"covey: warning: {text}", file=sys.stderr, flush=True)
+    print(f"covey: warning: {text}\n", end="", file=sys.stderr, flush=True)  # one write, because processes share the stream
 
 
 def _losses_in(listed: Sequence[Any]) -> list[Loss]:
