@@ -4,6 +4,7 @@
 #include <peerd/hosting/nccl_network.hpp>
 
 #include <covey/sched/detail/gpu_devices.hpp>
+#include <covey/sched/machine.hpp>
 #include <covey/util/cgroup.hpp>
 #include <covey/util/tool.hpp>
 
@@ -75,6 +76,7 @@ host_check check_gpu_device_files() {
 }
 
 void prepare_local_gpu_device_files() {
+    if (covey::machine_gpus().empty()) return;
     create_gpu_device_files();
     if (const host_check files = check_gpu_device_files(); !files.advice.empty())
         std::fprintf(stderr, "peerd: warning: %s; %s\n", files.found.c_str(), files.advice.c_str());
