@@ -87,9 +87,12 @@ def later_build():
     source = '#include <stdlib.h>\n#include <unistd.h>\nint main(int n, char** words) { setenv("BUILD", "%s", 1); return execv(words[1], words + 1); }'
     compile_c("build/bin/server", source % "deployed")
     said("deploy", "--name", "web", "--idle", "1", "--files", "app.py", "--", os.path.abspath("build/bin/server"), sys.executable, "app.py")
+    url = status_of("web")["url"]
+    get(url + "/write/state")
     wait_for_app("web", "idle")
     compile_c("build/bin/server", source % "later")
-    assert "Build: deployed" in get(status_of("web")["url"] + "/?Build={BUILD}", "-gi")
+    assert "Build: deployed" in get(url + "/?Build={BUILD}", "-gi")
+    assert "has written state, which" in said("app", "remove", "web")
 
 
 def entering():

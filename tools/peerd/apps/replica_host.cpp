@@ -147,9 +147,9 @@ covey::task<void> replica_host::add_files(const job_spec& spec, launch_options& 
         if (launch.folder) return;  // a replica with volumes has its workspace already
         const std::pair key(std::string(app_of_replica(spec.id)), each->report.version);
         if (const auto kept = m_workspaces.find(key); kept != m_workspaces.end()) launch.folder = kept->second;
+        launch.layout.is_reused = each->report.is_local;
         lock.unlock();
-        if (!launch.folder || launch.folder->has_stale_program())
-            launch.folder = std::make_shared<const workspace>(m_programs, spec.program, launch.layout);
+        if (!launch.folder) launch.folder = std::make_shared<const workspace>(m_programs, spec.program, launch.layout);
         lock.lock();
         if (each->report.is_local) m_workspaces[key] = launch.folder;
     };

@@ -75,7 +75,7 @@ std::vector<std::string> files_beside_program(const std::string& root) {
 }  // namespace
 
 workspace::workspace(program_store& store, const std::string& hash, const workspace_layout& layout)
-    : m_file(require_blob(store, hash)), m_is_confined(layout.is_confined) {
+    : m_file(require_blob(store, hash)), m_is_confined(layout.is_confined), m_is_reused(layout.is_reused) {
     if (const std::string fault = find_exec_fault(store.directory()); !fault.empty()) throw_failure(failure_code::start_failed, fault);
     std::optional<bundle_manifest> manifest = read_manifest(m_file);
     // A script may write beside itself, so it must not run in the store, which all jobs share.
@@ -162,19 +162,21 @@ void workspace::place_program(program_store& store, const bundle_manifest& manif
     const program_place& wanted = manifest.place;
     const bool has_starter = wanted.hash != manifest.program;
     const host_tool own = wanted.path.starts_with('/') && !has_base() ? find_host_tool(manifest, m_is_confined) : host_tool();
-    if (own.path.empty() || has_starter) {
+    const bool may_change = m_is_reused && !own.path.empty() && !wanted.is_any_version;
+    if (own.path.empty() || has_starter || may_change) {
         m_file = folder_as_seen() + "/bin/" + manifest.name;
         place_binary(require_blob(store, manifest.program), fs::path(m_folder->path()) / "bin" / manifest.name);
         place_libraries(store, manifest);
     }
-    const std::string place = is_contained_path(wanted.path) ? folder_as_seen() + "/work/" + wanted.path : own.path;
-    if (!place.empty() && has_starter) m_variables.push_back(script_place_variable + ("=" + place));
-    if (!place.empty() && !has_starter) m_file = place;
-    if (!own.path.empty() && !wanted.is_any_version) {
-        bundle_manifest& identical = m_identical_one.emplace();
-        identical.place = wanted;
-        identical.libraries = manifest.libraries;
+    if (may_change) {
+        bundle_manifest& sent = m_sent_program.emplace();
+        sent.place = wanted;
+        sent.libraries = manifest.libraries;
+        m_sent_file = m_file;
     }
+    const std::string place = is_contained_path(wanted.path) ? folder_as_seen() + "/work/" + wanted.path : own.path;
+    if (!place.empty() && has_starter) m_script_place = place;
+    if (!place.empty() && !has_starter) m_file = place;
     if (own.differs) m_warnings.push_back("this host's " + own.path + " runs, which differs from your " + wanted.path);
 
     // A confined job must not learn what the host has, and does not see it anyway.
@@ -188,8 +190,6 @@ void workspace::place_program(program_store& store, const bundle_manifest& manif
     const std::string folder = fs::path(own.path).parent_path();
     if (!folder.empty() && !is_standard_folder(folder) && folder != wanted.environment) m_first_folders += folder + ":";
 }
-
-bool workspace::has_stale_program() const { return m_identical_one && find_host_tool(*m_identical_one, m_is_confined).path.empty(); }
 
 /// The host's own files come first, as on a shared disk.
 void workspace::place_named_files(program_store& store, const bundle_manifest& manifest) {
@@ -403,18 +403,21 @@ void workspace::share_launcher_files(program& what) const {
 }
 
 void workspace::apply(program& what) const {
-    what.libraries = m_libraries;
-    what.spare_libraries = m_spare_libraries;
+    const bool has_changed = m_sent_program && find_host_tool(*m_sent_program, m_is_confined).path.empty();
+    const std::string& file = has_changed ? m_sent_file : m_file;
+    const bool has_own_libraries = !m_sent_program || file == m_sent_file;
+    what.libraries = has_own_libraries ? m_libraries : "";
+    what.spare_libraries = has_own_libraries ? m_spare_libraries : "";
     what.image = m_image;
     what.mounts = m_mounts;
     const auto as_shown = [this](std::string text) {
         const std::size_t at = m_shown_path.empty() ? std::string::npos : text.find(path() + "/work");
         return at == std::string::npos ? text : text.replace(at, path().size(), m_shown_path);
     };
-    what.file = as_shown(m_file);
+    what.file = as_shown(file);
     if (!m_directory.empty()) what.directory = as_shown(m_directory);
     use_named_files(what);
-    for (const std::string& each : m_variables) what.environment.push_back(as_shown(each));
+    if (!m_script_place.empty() && !has_changed) what.environment.push_back(script_place_variable + ("=" + as_shown(m_script_place)));
     if (!m_first_folders.empty() && !value_in(what.environment, "PATH")) {
         const char* const own = m_is_confined ? nullptr : std::getenv("PATH");
         what.environment.push_back("PATH=" + m_first_folders + (own != nullptr ? own : launching::default_path));

@@ -23,6 +23,7 @@ inline constexpr const char* app_addresses_file = "/app-addresses/list";
 struct workspace_layout {
     bool is_confined = false;    ///< the processes see the folder where those of an image do, and start in it
     std::string program_name{};  ///< not empty: a plain program gets this name, because something else will start it
+    bool is_reused = false;      ///< for several starts, between which the host's program may change
 };
 
 /// The folder is removed with the object. Thread-safe.
@@ -51,13 +52,10 @@ public:
     const std::string& path() const { return m_folder.value().path(); }
     /// Returns a short list of the other files that were sent and have changed, and then of the new ones, or an empty text. Blocks.
     std::string name_discarded_files(bool includes_new) const;
-    /// Returns true if it uses the host's file for a program that was identical, and no longer is. Blocks.
-    bool has_stale_program() const;
-
     /// Returns the warnings for the job's log. Call it after `add_folder` and `keep`.
     std::vector<std::string> warnings() const;
 
-    /// Adds the program, its libraries, its image and its mounts. Call it once `environment` names the launcher's files.
+    /// Adds the program, its libraries, its image and its mounts. Call it once `environment` names the launcher's files. May block.
     void apply(program& what) const;
     /// Returns true if the processes see an image's files in place of the host's.
     bool has_base() const noexcept { return m_image && m_image->has_base; }
@@ -95,12 +93,15 @@ private:
     std::shared_ptr<const void> m_image_hold;
     bool m_is_local = false;
     bool m_is_confined = false;
+    bool m_is_reused = false;
     std::set<std::string> m_kept;
     std::vector<std::size_t> m_shipped;  // the sorted hashes of their paths and times
     std::vector<named_file> m_named;
-    std::vector<std::string> m_variables;
-    std::string m_first_folders;                     // for PATH, each with a colon
-    std::optional<bundle_manifest> m_identical_one;  // describes only the program, if the host's file stands for it
+    std::string m_script_place;   // of the file that the starter is to run in place of its copy
+    std::string m_first_folders;  // for PATH, each with a colon
+    // For a reused workspace in which the host's file stands for the program: what it must stay identical to, and the copy.
+    std::optional<bundle_manifest> m_sent_program;
+    std::string m_sent_file;
     std::vector<std::string> m_warnings;
 };
 
