@@ -5,7 +5,7 @@ import sys
 
 from fake_driver import install_fake_driver
 from lazy_pytest import pytest
-from support import RUN, script
+from support import RUN, script, write
 
 FOUR_GPUS = {"CUDA_VISIBLE_DEVICES": "4,5,6,7"}
 
@@ -42,6 +42,29 @@ def test_an_actor_has_its_own_state_on_its_main_thread():
             time.sleep(0.01)
         assert actors[1].step.remote().result()[1] == [1, 2] and Actor.remote(0).step.remote().result()[1] == [1]
     """)
+
+
+def test_a_new_actor_inherits_the_modules_that_covey_needs():
+    """The finder does what the standard one does from Python 3.11.9 on, which is to import a library when its caches are cleared."""
+    write("hooks/library.py", "import os\nimporter = os.getpid()")
+    write("hooks/sitecustomize.py", """
+        import sys
+        class Finder:
+            find_spec = staticmethod(lambda *arguments: None)
+            invalidate_caches = staticmethod(lambda: __import__("library"))
+        sys.meta_path.append(Finder)
+    """)
+    script("""
+        import os, sys, covey
+        covey.init(1)
+
+        @covey.remote
+        class Cell:
+            def has_inherited(self):
+                return sys.modules["library"].importer == os.getppid()
+
+        assert covey.get(Cell.remote().has_inherited.remote())
+    """, PYTHONPATH=os.path.abspath("hooks"))
 
 
 @pytest.mark.unsanitized

@@ -6,6 +6,7 @@ import contextvars
 import faulthandler
 import functools
 import gc
+import importlib
 import inspect
 import itertools
 import os
@@ -498,6 +499,7 @@ class _MainRunner(_Runner):
 def prepare() -> None:
     """Does once, before the forks, what each interpreter needs."""
     sys.path[:] = [os.path.abspath(each) for each in sys.path]  # tasks follow the script to other folders
+    importlib.invalidate_caches()  # in newer Pythons, the first call imports some 60 modules
     _settings.note_start()
     _settings.keep_directory()
     _libraries.watch_imports()
