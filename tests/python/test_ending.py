@@ -93,10 +93,14 @@ def test_an_actor_ends_although_it_is_referred_to_and_other_objects_are_reported
 
 def test_a_destructor_that_a_daemon_thread_prevents_is_reported():
     done = script("""
-        import threading, time, covey
+        import sys, threading, time, covey
         covey.init(1)
+        class Slow:
+            def __del__(self, sleep=time.sleep):
+                sleep(0.2)  # so that the thread misses its globals
         class Poller:
             def start(self):
+                sys.modules["__main__"].slow = [Slow()]
                 self.thread = threading.Thread(target=self.poll, daemon=True)
                 self.thread.start()
             def poll(self):

@@ -81,12 +81,21 @@ def _report_destructors(objects: list[Any]) -> None:
         _channel.warn(f"an actor ends without running {name}.__del__, because {cause}; clean up with atexit")
 
 
+def _silence_daemon_threads() -> None:
+    """Python's own exit stops them before their globals go. Here they run on, and fail for lack of those."""
+    report = threading.excepthook
+    running = [each for each in threading.enumerate() if each.daemon]
+    failures: list[threading.ExceptHookArgs] = []  # they keep the threads' objects, as stopped threads would
+    threading.excepthook = lambda failure: failures.append(failure) if failure.thread in running else report(failure)
+
+
 def _drop_globals() -> None:
     """Data goes first, because its destructors need the modules, functions and constants."""
     variables = vars(sys.modules["__main__"])
     _kept.forget_all()
     gc.collect()
     _finalize_actors()
+    _silence_daemon_threads()
     for name in [name for name, value in variables.items() if hasattr(type(value), "__del__")]:
         variables[name] = None
     variables.clear()
