@@ -44,8 +44,10 @@ def cluster(python: str) -> Iterator[Callable[[], dict[str, float]]]:
         variables["COVEY_KEY_FILE"] = f"{folder}/key"
         Path(folder, "work").mkdir()
         Path(folder, "work/script.py").write_text(SCRIPT)
-        subprocess.run([peerd, "keygen", f"{folder}/key"], capture_output=True, check=True)
+        for key in ("key", "secrets.key"):
+            subprocess.run([peerd, "keygen", f"{folder}/{key}"], capture_output=True, check=True)
         command = [peerd, "up", "--json", "--bind", "127.0.0.1:0", "--state-dir", f"{folder}/state", "--storage", f"{folder}/storage"]
+        command += ["--secrets-key", f"{folder}/secrets.key"]
         with subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, text=True) as daemon:
             try:
                 assert daemon.stdout is not None
