@@ -163,3 +163,27 @@ def test_what_tasks_and_actors_leave_unfinished_is_reported():
     for text in ("are unfinished, and drop them: 1", "background tasks: Server.upload", "kills the program sleep", "ZeroDivisionError"):
         assert text in done.stderr
     assert Path("closed").exists()
+
+
+def test_a_cancelled_method_ends_although_it_has_missed_the_signal():
+    """Python misses a signal that arrives just before a blocking call. This method takes the first one away instead."""
+    script("""
+        import os, signal, time, covey
+        covey.init(1)
+        class Sleeper:
+            def sleep(self):
+                interruption = {signal.SIGRTMIN + 2}
+                signal.pthread_sigmask(signal.SIG_BLOCK, interruption)
+                os.mkdir("started")
+                signal.sigwait(interruption)
+                signal.pthread_sigmask(signal.SIG_UNBLOCK, interruption)
+                time.sleep(600)
+            def answer(self):
+                return 42
+        sleeper = covey.remote(Sleeper).remote()
+        call = sleeper.sleep.remote()
+        while not os.path.exists("started"):
+            time.sleep(0.01)
+        covey.cancel(call)
+        assert sleeper.answer.remote().result() == 42
+    """)

@@ -198,10 +198,18 @@ void interpreter::stop(const job_ptr& work, outcome answer) {
 
 covey::task<void> interpreter::expect_end(std::shared_ptr<interpreter> self, std::uint64_t job_number) {
     const std::weak_ptr<interpreter> weak = std::exchange(self, nullptr);
-    co_await covey::schedule_after(std::chrono::seconds(10));
-    self = weak.lock();
-    const job_ptr work = self != nullptr && self->is_alive() ? self->find(job_number) : nullptr;
-    if (work == nullptr) co_return;
+    job_ptr work;
+    static constexpr std::array pauses{1, 2, 7};
+    for (const int seconds : pauses) {
+        self = nullptr;
+        work = nullptr;
+        co_await covey::schedule_after(std::chrono::seconds(seconds));
+        self = weak.lock();
+        work = self != nullptr && self->is_alive() ? self->find(job_number) : nullptr;
+        if (work == nullptr) co_return;
+        // Python overlooks a signal that arrives between its last check and a blocking system call.
+        self->m_pool->command(interpreter_pool::verb::interrupt, *self);
+    }
     std::string text = work->what.how.title + " has not ended 10 s after it was stopped";
     text +=
         work->replace_instance ? ", so its pool replaces the instance" : ", and keeps its thread until it returns or its process is killed";
