@@ -1,4 +1,4 @@
-# This workflow has been checked with actionlint. It has not run on a hosted service.
+# tools/lint checks this workflow with actionlint. It has not run on a hosted service.
 #
 # Each job runs as root in a Debian 12 container, where the project's scripts install the other packages that they need.
 # --init reaps orphaned processes, which the container's first process would leave as zombies.
