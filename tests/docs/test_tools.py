@@ -1,4 +1,4 @@
-"""Tests tools/docs-check, tools/readme-check and the page generation of bench/all.py on temporary trees."""
+"""Tests tools/docs-check, tools/readme-check, tools/how-to-check and the page generation of bench/all.py on temporary trees."""
 
 import shutil
 import subprocess
@@ -126,6 +126,72 @@ class ReadmeCheck(InTemporaryTree):
         self.check(0, f"{grow}  # repeat until there are two\nxx")
         self.check(1, f"{grow}\nxx")
         self.check(1, f"$ false\n{grow}  # repeat until there are two\nxx")
+
+
+class HowToCheck(InTemporaryTree):
+    def prepare(self, page, plan=None):
+        self.write("README.md", "[a](docs/how-to/a.md)\n")
+        self.write("docs/how-to/a.md", page)
+        if plan is not None:
+            self.write("tests/docs/how_to/a.plan", plan)
+            self.write(".ci/suites.ini", "[docs]\nrun = check pages tools/how-to-check a\n")
+
+    def problems(self, status):
+        return self.script(status, TOP / "tools/docs-check", "--root", self.root).splitlines()
+
+    def run_plan(self, status):
+        if subprocess.run(["unshare", "-rnpf", "--mount-proc", "true"], capture_output=True, check=False).returncode != 0:
+            self.skipTest("this user cannot create namespaces")
+        self.script(status, TOP / "tools/how-to-check", "--root", self.root, "a")
+
+    def test_finds_commands_in_every_kind_of_shell_block(self):
+        for block in ("sh\nls", "bash\nls \\\n  -l", "\nls", "console\n$ ls\nfile", "console\nls", "text\none$ ls"):
+            self.prepare(f"```{block}\n```\n")
+            [problem] = self.problems(1)
+            self.assertIn("docs/how-to/a.md:2: no test runs this command", problem)
+
+    def test_ignores_code_output_and_blocks_for_hardware(self):
+        self.prepare("```python\nf()\n```\n```text\nan error\n```\n```sh\n# Needs a GPU.\nnvidia-smi\n```\n")
+        self.problems(0)
+        self.prepare("```sh\n# Needs a lot of time.\nsleep 9\n```\n")
+        self.problems(1)
+
+    def test_a_skipped_command_needs_another_plan_in_a_suite(self):
+        self.prepare("```sh\nfirst\nsecond\nthird\n```\n", "@run until second\n@skip until third\n@run\n")
+        [problem] = self.problems(1)
+        self.assertIn("a.md:3: no test runs", problem)
+        self.write("tests/docs/how_to/a.rest.plan", "@skip until second\n@run until third\n")
+        [problem] = self.problems(1)
+        self.assertIn("a.rest.plan: no suite runs it", problem)
+        self.write(".ci/suites.ini", "run = check pages tools/how-to-check a \\\n    a.rest\n")
+        self.problems(0)
+
+    def test_a_plan_must_fit_its_page(self):
+        for plan, cause in (("@run until cp", "begins with `cp`"), ("@not-run ls", "cannot read"), ("@save a.py f()", "0 blocks")):
+            self.prepare("```sh\nls\n```\n", plan)
+            [problem] = self.problems(1)
+            self.assertRegex(problem, f"a.plan:1: .*{cause}")
+
+    def test_another_test_must_read_the_page_or_have_the_same_command(self):
+        self.prepare("```sh\nls -l    # all files\n```\n", "@run-by test.sh ls")
+        for status, test in ((0, "ls -l\n"), (1, "ls -l -a\n"), (0, "grep ls docs/how-to/a.md | sh\n")):
+            self.write("test.sh", test)
+            self.problems(status)
+
+    def test_runs_the_page_between_the_steps_of_its_plan(self):
+        page = "```toml\na = 1\n```\n```console\n$ cat a.toml word\na = 1\none\n$ cat word\n%s\n```\n"
+        plan = "@save a.toml a =\n$ echo one > word\n@run until cat word\n$ echo two > word\n@run\n"
+        self.prepare(page % "two", plan)
+        self.run_plan(0)
+        self.prepare(page % "one", plan)
+        self.run_plan(1)
+
+    def test_a_copy_of_the_checkout_keeps_only_what_is_built(self):
+        self.prepare(f"```console\n$ touch key build/program && ls README.md && pwd\n{self.root.resolve()}\n```\n", "@checkout\n@run\n")
+        self.write("build/other", "")
+        self.run_plan(0)
+        self.assertTrue((self.root / "build/program").exists())
+        self.assertFalse((self.root / "key").exists())
 
 
 class BenchmarkPage(InTemporaryTree):

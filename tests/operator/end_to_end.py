@@ -3,6 +3,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -11,15 +12,24 @@ import tempfile
 import time
 from pathlib import Path
 
-from control_plane import PROGRAMS, ControlPlane, until
+from control_plane import PROGRAMS, ControlPlane, run, until
 from kubelet import Kubelet, persist
 
-OPERATOR = Path(__file__).resolve().parents[2] / "tools/operator"
+TOP = Path(__file__).resolve().parents[2]
+OPERATOR = TOP / "tools/operator"
+MANUAL = TOP / "docs/how-to/kubernetes.md"
+REGISTRY = "localhost"  # nothing is pulled
 IMAGE, NEW_IMAGE, MISSING_IMAGE = (f"registry.example.org/app:{tag}" for tag in ["1", "2", "missing"])
 OPERATOR_POD = {"app.kubernetes.io/name": "covey-operator"}
 RESOURCES = "/apis/covey.io/v1alpha1/namespaces/work"
 NETWORK = os.readlink("/proc/self/ns/net")
 PRIMES = "1270607 primes below 20000000"
+
+
+def in_manual(start):
+    """Returns the manual's command that begins so, and the lines that it prints."""
+    [(command, output)] = re.findall(rf"^\$ ({start}(?:.*\\\n)*.*)\n((?:[^$`].*\n)*)", MANUAL.read_text(), re.MULTILINE)
+    return command, set(output.splitlines()) - {"..."}
 
 
 def condition(resource, name):
@@ -32,15 +42,23 @@ class Scenarios:
     def __init__(self, programs, built, folder):
         self.api = ControlPlane(programs, folder)
         app = {"peerd": built / "peerd", "primes": built / "primes", "nightly": built / "nightly", "shop": built / "docs_http"}
-        self.node = Kubelet(self.api, folder, {"operator": {"covey-operator": built / "covey-operator"}, IMAGE: app, NEW_IMAGE: app})
-        for space in ["system", "work"]:
+        operator = in_manual("helm install")[0].rpartition("image=")[2].replace("$REGISTRY", REGISTRY)
+        self.node = Kubelet(self.api, folder, {operator: {"covey-operator": built / "covey-operator"}, IMAGE: app, NEW_IMAGE: app})
+        for space in ["covey-system", "work"]:
             labels = {"pod-security.kubernetes.io/enforce": "restricted"}
             self.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": space, "labels": labels}})
-        self.install()
+        self.follow_manual("helm install")
         self.node.one(OPERATOR_POD)
 
-    def install(self, *settings):
-        self.api.helm("upgrade", "--install", "covey", OPERATOR / "chart", "--namespace=system", "--set=image=operator", *settings)
+    def follow_manual(self, start):
+        command, expected = in_manual(start)
+        variables = {"REGISTRY": REGISTRY, "PATH": f"{self.api.programs}:{os.environ['PATH']}"}
+        script = f'cd "$0" && kubectl() {{ command kubectl --namespace=work "$@"; }} && {command}'
+        printed = run("bash", "-c", script, TOP, env=self.api.environment() | variables)
+        assert expected <= set(printed.splitlines()), printed
+
+    def upgrade(self, *settings):
+        self.api.helm("upgrade", "covey", OPERATOR / "chart", "--namespace=covey-system", "--reuse-values", *settings)
 
     def kubectl(self, *arguments, stdin=None):
         return self.api.kubectl("--namespace=work", *arguments, stdin=stdin)
@@ -91,9 +109,10 @@ class Scenarios:
             raise AssertionError(f"not refused: {message}")
 
     def test_job(self):
-        self.apply_example("job")
-        self.kubectl("wait", "--for=condition=Complete", "--timeout=500s", "coveyjob/primes")
-        assert f"{PRIMES}, counted in 20 pieces on 3 peers" in self.logs({"covey.io/job": "primes"})
+        self.follow_manual("kubectl apply")
+        self.follow_manual("kubectl wait")
+        [result] = in_manual("kubectl logs")[1]
+        assert result in self.logs({"covey.io/job": "primes", "covey.io/group": "main"})
         assert self.get("coveyjobs/primes")["status"]["exitCode"] == 0
         until("only the main pod remains", lambda: len(self.node.select({"covey.io/job": "primes"})) == 1)
         assert "Succeeded" in self.kubectl("get", "covey")
@@ -233,10 +252,10 @@ class Scenarios:
         self.delete(path)
 
     def test_permissions(self):
-        account = "--as=system:serviceaccount:system:covey"
+        account = "--as=system:serviceaccount:covey-system:covey"
         for request in ["get secrets", "list secrets", "create pods", "delete coveyjobs", "delete statefulsets", "create rolebindings"]:
             self.refuses(": no", self.kubectl, "auth", "can-i", account, *request.split())
-        self.install("--set=watchNamespace=work")
+        self.upgrade("--set=watchNamespace=work")
         review = {"spec": {"user": account.removeprefix("--as="),
                            "resourceAttributes": {"namespace": "default", "verb": "create", "group": "batch", "resource": "jobs"}}}
         until("other namespaces are denied",  # the authorizer reads roles from a cache
@@ -249,8 +268,8 @@ class Scenarios:
     def test_new_token_and_api_server_restart(self):
         operator = self.node.one(OPERATOR_POD)
         restarts = operator.restarts
-        self.api.kubectl("delete", "serviceaccount", "covey", "--namespace=system")  # which invalidates its tokens
-        self.api.kubectl("create", "serviceaccount", "covey", "--namespace=system")
+        self.api.kubectl("delete", "serviceaccount", "covey", "--namespace=covey-system")  # which invalidates its tokens
+        self.api.kubectl("create", "serviceaccount", "covey", "--namespace=covey-system")
         operator.mount(operator.pod["spec"]["volumes"][0])
         self.api.api_server.kill()
         self.api.api_server.wait()

@@ -12,14 +12,13 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-import gguf
 import grpc
 import httpx
-import numpy
 import openai
 import websockets.sync.client
 from gateways import GUARDED, TOKEN, certify, deploy, in_place, running, start_daemon, status_of
 from harness import peerd, run_case, until
+from tiny_model import write_tiny_model
 
 HERE = Path(__file__).resolve().parent
 LLAMA = HERE.parents[2] / "build/tools/llama/bin/llama-server"
@@ -229,23 +228,7 @@ def grpc_calls():
 def engine(alias):
     """Returns the arguments of llama.cpp's server with a tiny model of random weights."""
     if not Path("tiny.gguf").exists():
-        words = [b"<unk>", b"<s>", b"</s>", *(b"<0x%02X>" % each for each in range(256)), *(b"w%d" % each for each in range(61))]
-        writer, chance = gguf.GGUFWriter("tiny.gguf", "llama"), numpy.random.default_rng(1)
-        for name, value in (("context_length", 512), ("embedding_length", 32), ("block_count", 1), ("feed_forward_length", 32), ("head_count", 1),
-                            ("layer_norm_rms_eps", 1e-5), ("tokenizer_model", "llama"), ("token_list", words), ("token_scores", [0.0] * 320),
-                            ("token_types", [2, 3, 3] + [6] * 256 + [1] * 61)):
-            getattr(writer, "add_" + name)(value)
-        shapes = {"token_embd": (320, 32), "output": (320, 32), "output_norm": (32,), "blk.0.attn_norm": (32,), "blk.0.ffn_norm": (32,)}
-        shapes |= {f"blk.0.{name}": (32, 32) for name in ("attn_q", "attn_k", "attn_v", "attn_output", "ffn_gate", "ffn_up", "ffn_down")}
-        for name, shape in shapes.items():
-            weights = chance.normal(size=shape).astype(numpy.float32)
-            if name == "output":
-                weights[:259] = 0  # so that it writes whole words
-            writer.add_tensor(name + ".weight", weights)
-        writer.write_header_to_file()
-        writer.write_kv_data_to_file()
-        writer.write_tensors_to_file()
-        writer.close()
+        write_tiny_model("tiny.gguf")
     return in_place(LLAMA, "--model", "tiny.gguf", "--port", "{port}", "--alias", alias, "--threads", "1", "--chat-template", "chatml", "--offline")
 
 
