@@ -344,7 +344,7 @@ def run_variables():
     assert output == "file,option\n" and "remote peers" not in errors, (output, errors)
     output, errors = run(*command, *job)
     assert output == ",\n" and "sets B only for the remote peers" in errors, (output, errors)
-    output, errors = run(*command, *job, B="own")
+    output, errors = run(*command, "--env", "_COVEY_TUNE_SENT=1", *job, B="own")
     assert output == ",own\n" and "remote peers" not in errors, (output, errors)
 
 

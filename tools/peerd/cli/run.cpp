@@ -63,7 +63,7 @@ void set_local_variables(job_options& job, const std::vector<std::string>& given
         if (name == each || std::ranges::count(of_launcher, std::string_view(name)) != 0) continue;
         if (has_file) {
             job.base.environment.push_back(each);
-        } else if (!name.starts_with("COVEY_") && std::getenv(name.c_str()) == nullptr) {
+        } else if (!name.starts_with("COVEY_") && !name.starts_with("_COVEY_") && std::getenv(name.c_str()) == nullptr) {
             unset.append(unset.empty() ? "" : ", ").append(name);
         }
     }
