@@ -51,6 +51,9 @@ def without_authority():
     script = '"$0" accounts || exit 1'  # the harness would repeat the command for its own exit code
     assert "needs the daemon with the authority's key" in admin("submit", "sh", "-c", script, PEERD, code=1)
     assert alice("run", "--address", first.address, "--ranks", "1", "echo", "ran") == "ran\n"
+    assert alice("submit", "--address", first.address, "echo", "ran") == "ran\n"
+    assert "does not answer; using" in alice.result("secret", "list", "--address", first.address).stderr
+    assert alice.attempt("state", "--address", first.address).returncode == 3
     assert b"PRIVATE KEY" not in b"".join(each.read_bytes() for each in Path("two").glob("state.db*"))
 
 

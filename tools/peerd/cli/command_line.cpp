@@ -8,6 +8,7 @@
 #include <covey/util/tool.hpp>
 
 #include <algorithm>
+#include <array>
 
 namespace peerd {
 
@@ -74,14 +75,25 @@ void add_trust_options(CLI::App& command, mesh_options& options) {
     add_certificate_options(command, options);
 }
 
+/// Returns true if the command's result depends on which daemon it asks.
+static bool concerns_its_address(const CLI::App& command) {
+    constexpr std::array<std::string_view, 7> names{"members", "state", "calls", "trace", "drain", "keys", "deploy"};
+    const CLI::App* first = &command;
+    while (first->get_parent() != nullptr && first->get_parent()->get_parent() != nullptr) first = first->get_parent();
+    return std::ranges::count(names, first->get_name()) != 0;
+}
+
 void add_mesh_options(CLI::App& command, mesh_options& options, const char* json) {
     if (json != nullptr) add_json_option(command, options.json, json);
     add_value(command, "--address", "HOST:PORT", options.address, "The member to ask", "COVEY_ADDRESS")
         ->transform(as_address())
         ->capture_default_str();
     add_trust_options(command, options);
-    command.parse_complete_callback(
-        [&command, &options] { use_login(options, command.count("--address") != 0, command.count("--cluster") != 0); });
+    command.parse_complete_callback([&command, &options] {
+        const bool has_address = command.count("--address") != 0;
+        use_login(options, has_address, command.count("--cluster") != 0);
+        if (has_address && !concerns_its_address(command)) avoid_absent_daemon(options);
+    });
 }
 
 void add_view_options(CLI::App& command, view_options& options) {
