@@ -32,6 +32,9 @@ def exact():
         output, errors = child.communicate(data)
         assert (child.returncode, output == data, b"warning" in errors) == (0, True, False), (len(data), len(output), errors)
     assert b"output is binary" in start("submit", "head", "-c", "10", "/dev/zero").communicate()[1]
+    endless = start("submit", "-i", "sh", "-c", "while echo line; do sleep 0.1; done")
+    endless.stdout.close()
+    assert endless.wait(240) == -signal.SIGPIPE
     with Path("/dev/full").open("wb") as full:
         for command in (["submit", "--id", "full", "echo", "text"], ["submit", "-i", "echo", "text"], ["logs", "full"]):
             done = subprocess.run([PEERD, *command], stdin=subprocess.DEVNULL, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
@@ -59,13 +62,18 @@ def slow_reader():
 def absent_reader():
     start_daemon()
     Path("lines").write_bytes(LINES)
-    reader = start("submit", "--id", "loud", "sh", "-c", 'echo up; until [ -e "$0.go" ]; do sleep 0.1; done; cat "$0"', os.path.abspath("lines"))
-    assert reader.stdout.readline() == b"up\n"
-    reader.send_signal(signal.SIGSTOP)
+    prints = ["sh", "-c", 'cat; echo up; until [ -e "$0.go" ]; do sleep 0.1; done; cat "$0"', os.path.abspath("lines")]
+    piped, reader = start("submit", "-i", *prints), start("submit", "--id", "loud", *prints)
+    for each in (piped, reader):
+        assert each.stdout.readline() == b"up\n"
+        each.send_signal(signal.SIGSTOP)
     Path("lines.go").touch()
     assert wait_for_job("loud").state == "succeeded"
     reader.send_signal(signal.SIGCONT)
     assert b"is incomplete, although it has succeeded" in reader.communicate()[1] and reader.returncode == 1
+    # With -i, the job waits as long as a shell does.
+    piped.send_signal(signal.SIGCONT)
+    assert piped.communicate()[0] == LINES and piped.returncode == 0
 
 
 def array_log():

@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -65,6 +66,54 @@ def outputs():
     assert kept == {f"{task}/{name}": f"{task}\n" for task in range(1, 5) for name in ("result", "plots/loss")}
     log = run("logs", "--task", "3", "sweep")
     assert log.stdout == "[3] task 3\n" and log.stderr.count("tasks replace each other's files in output-sweep") == 1, log
+    assert "only tasks-sweep has them all" in run("wait", "sweep").stderr and losses("sweep") == ["replaced_file"]
+
+
+def losses(name):
+    return sorted({each["kind"] for each in json.loads(peerd("wait", "--json", name)).get("losses", [])})
+
+
+def lost_results():
+    """Whoever waits hears of them, whichever task or start has had them."""
+    start_daemon()
+    script = "[ {task} != 3 ] || touch hit"
+    assert "discarded, with hit" in run("submit", "--id", "late", "--array", "1-4", "--files", write("in", ""), "sh", "-c", script).stderr
+    assert losses("late") == ["discarded_files"]
+    said = run("submit", "--id", "missing", "--array", "1-2", "--output", "r{task}", "--env", "SEED={task}", "true").stderr
+    assert "not in --output r{task}" in said and "not in --env SEED" in said and losses("missing") == ["missing_output"], said
+
+    # The first start fails. The second has the same file, or another.
+    script = 'mkdir table; if [ -e "$HERE/$COVEY_JOB_ID" ]; then touch table/$0; else touch table/first "$HERE/$COVEY_JOB_ID"; exit 1; fi'
+    for name, options, file in (("same", [], "first"), ("mixed", [], "second"), ("task", ["--array", "7"], "second")):
+        said = run("submit", "--id", name, *options, "--env", "HERE", "--max-restarts", "1", "--output", "table", "sh", "-c", script, file).stderr
+        assert ("table/first" in said, losses(name)) == ((False, []) if name == "same" else (True, ["stale_output"])), said
+
+
+def orphans():
+    cluster = Cluster()
+    script = "[ ${COVEY_TASK:-3} = 3 ] || exit 0; sleep 3600 & until grep -q sleep /proc/$!/comm; do :; done"
+    for person in (cluster.admin, cluster.add("alice")):
+        for name, options in (("plain", []), ("array", ["--array", "1-4"])):
+            assert "still ran (sleep)" in person.result("submit", "--id", name, *options, "sh", "-c", script).stderr
+            assert [each["kind"] for each in person.json("wait", name)["losses"]] == ["stopped_processes"]
+        assert "warning" not in person.result("submit", "sh", "-c", "true & wait").stderr
+
+
+def resuming():
+    start_daemon()
+    script = 'trap "" TERM; echo rate $RATE; until [ -e "$HERE/end" ]; do sleep 0.1; done'
+    words = ["submit", "-d", "--id", "train", "--stop-grace", "1h", "--env", "HERE"]
+    peerd(*words, "--env", "RATE=1", "sh", "-c", script)
+    until(lambda: "rate 1" in peerd("logs", "train"))
+    for options in ([], ["--resume"]):
+        assert "keeps the options that it had" in run(*words, *options, "--env", "RATE=2", "sh", "-c", script).stderr
+    peerd("stop", "train")
+    resumed = Process(PEERD, *words, "--resume", "--env", "RATE=3", "sh", "-c", script)
+    resumed.expect("(is being stopped)")
+    Path("end").touch()
+    assert resumed.child.wait(240) == 0
+    peerd("wait", "train")
+    assert peerd("logs", "train") == "rate 1\nrate 3\n"
 
 
 def chains():
@@ -109,6 +158,7 @@ def after_each():
     peerd("submit", "-d", "--id", "use", "--array", "1-4", "--after-each", "make", "--env", "HERE", "sh", "-c", 'rm "$HERE/made-{task}"')
     peerd("submit", "-d", "--id", "idle", "--array", "1", "--after-each", "make", "true")
     until(lambda: job("use"), lambda use: use["tasks"] == {"total": 4, "succeeded": 2, "failed": 1, "running": 0} and "job make" in use["reason"])
+    assert "job use has failed tasks" in peerd("rerun", "--dependents", "make", code=1)
     peerd("stop", "idle")
     peerd("wait", "idle", code=143)
     Path("go").touch()
@@ -119,6 +169,9 @@ def after_each():
     assert "has no task 5" in peerd("submit", "--array", "4-5", "--after-each", "make", "true", code=1)
     assert "no array other" in peerd("submit", "--array", "1", "--after-each", "other", "true", code=1)
     assert "needs --array" in peerd("submit", "--after-each", "make", "true", code=2)
+    peerd("submit", "--id", "all", "--each-line", write("all", "a\nb\n"), "true")
+    for lines, differs in (("a\nb\n", False), ("b\n", True)):
+        assert ("has other lines" in run("submit", "--after-each", "all", "--each-line", write("some", lines), "true").stderr) == differs
 
 
 def warnings():
@@ -127,6 +180,7 @@ def warnings():
         result = run("submit", "sh", "-s", stdin=script)
         assert "standard input" in result.stderr and script.read() == "echo ran\n"
     assert "warning" not in peerd("submit", "--each-line", "-", "sh", "-c", "exit 1", stdin="line", code=1)
+    assert peerd("submit", "--array", "1", "--env", "app.mode=a b", "printenv", "app.mode") == "[1] a b\n"
     assert "only 1 of its 3 processes has run" in peerd("submit", "-n", "3", "sh", "-c", "exit 1", code=1)
 
     # The environment is gone by the time that the tasks start.
@@ -157,5 +211,5 @@ def demand():
     until(metrics, lambda text: "\ncovey_demand_cores 108\n" in text)
 
 
-cases = (folders, folders_of_user, folders_in_image, outputs, chains, leftovers, after_each, warnings, demand)
+cases = (folders, folders_of_user, folders_in_image, outputs, lost_results, orphans, resuming, chains, leftovers, after_each, warnings, demand)
 run_case({each.__name__: each for each in cases}[sys.argv[1]])

@@ -62,6 +62,15 @@ def records():
     assert shutil.disk_usage("a").free >= 1 << 20 and peerd("submit", "true") == ""
 
 
+def output():
+    """The job goes on while its output is dropped, and the command that waits for that fails."""
+    disk = small_disk("a", 40)
+    start("a")
+    filler = shutil.disk_usage(disk).free - (1 << 20)
+    script = f"head -c {filler} /dev/zero > {disk}/other; yes $(printf %0999d 1) | head -n 7000; rm {disk}/other; echo last"
+    assert "is incomplete, although it has succeeded: a daemon could not write" in shell(script, code=1)
+
+
 def culprit():
     """The job that fills the disk is ended, also if it has no volume, and another is not."""
     small_disk("a", 64)

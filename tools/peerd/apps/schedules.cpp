@@ -6,6 +6,7 @@
 #include <peerd/bundles/exclusions.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/jobs/user_jobs.hpp>
 #include <peerd/records/record_changes.hpp>
@@ -38,13 +39,21 @@ std::string schedule_key(const std::string& name) {
 constexpr const char* manual_infix = "-now-";
 constexpr std::size_t manual_digits = 8;
 
-/// Returns the id of a queued or running job of the latest firing or a manual run, or an empty text.
-covey::task<std::string> unfinished_run(record_store& records, std::string name, std::int64_t firing) {
+/// Takes what follows the schedule's name in an id.
+bool is_time_of_firing(std::string_view rest) {
+    constexpr std::string_view form = "-00000000T0000Z";
+    const auto fits = [](char wanted, char found) { return wanted == '0' ? found >= '0' && found <= '9' : found == wanted; };
+    return std::ranges::equal(form, rest.substr(0, form.size()), fits);
+}
+
+/// Returns the id of a queued or running job of a firing other than `pending`, or of a manual run, or an empty text.
+covey::task<std::string> unfinished_run(record_store& records, std::string name, std::int64_t pending) {
     const std::string prefix = active_jobs_prefix + name + "-";
     const record_map active = co_await records.list(prefix);
     for (const auto& each : active) {
         std::string id = each.first.substr(std::string_view(active_jobs_prefix).size());
-        if (id.starts_with(scheduled_job_id(name, firing)) || is_manual_run(id, name)) co_return id;
+        if (id.starts_with(scheduled_job_id(name, pending))) continue;
+        if (is_time_of_firing(std::string_view(id).substr(name.size())) || is_manual_run(id, name)) co_return id;
     }
     co_return std::string();
 }
@@ -55,7 +64,7 @@ covey::task<void> advance_schedule(job_service& service, std::string name) {
     const record stored = co_await service.records().get(key);
     if (stored.version == 0) co_return;
     schedule_record schedule = decode_schedule(stored.value);
-    const std::string previous = co_await unfinished_run(service.records(), name, schedule.progress.started);
+    const std::string previous = co_await unfinished_run(service.records(), name, schedule.progress.pending);
     const std::int64_t now = wall_clock_ms() / 1000;
     const schedule_step step = step_schedule(schedule.rule, schedule.progress, now, !previous.empty());
     if (step.next == schedule.progress) co_return;
@@ -191,7 +200,7 @@ covey::task<std::string> run_schedule(covey::context& ctx, std::string name, std
     if (stored.version == 0)
         throw_failure(failure_code::not_found, "there is no schedule " + who.shown(name), "`peerd schedule list` lists them");
     const schedule_record schedule = decode_schedule(stored.value);
-    const std::string previous = co_await unfinished_run(service.records(), name, schedule.progress.started);
+    const std::string previous = co_await unfinished_run(service.records(), name, 0);
     if (!previous.empty() && !is_forced && schedule.rule.overlap != overlap_policy::allow)
         throw_failure(failure_code::conflict, "job " + who.shown(previous) + " of this schedule has not ended",
                       "wait for it, or add --force");
@@ -226,8 +235,16 @@ covey::task<std::vector<schedule_summary>> list_schedules(covey::context& ctx) {
         try {
             const schedule_record schedule = decode_schedule(each.second.value);
             summary = {summary.name, schedule.rule, schedule.progress, decode_job(schedule.job).spec.argv.at(0), next_firing_of(schedule)};
+            if (schedule.progress.pending == 0) continue;
+            job_spec spec = decode_job(schedule.job).spec;
+            spec.id = scheduled_job_id(name, schedule.progress.pending);
+            if (is_array(spec)) begin_array(spec, nullptr);
+            co_await state_service<job_service>().check_admission(spec);
+        } catch (const covey::error&) {
+            // The records do not answer just now.
         } catch (const std::exception& e) {
-            summary.program = e.what();  // it must not hide the others
+            summary.next = 0;
+            summary.program = words_of(e);  // it must not hide the others
         }
     }
     co_return summaries;

@@ -12,7 +12,7 @@ struct schedule_summary {
     schedule_rule rule;
     schedule_progress progress;
     std::string program;
-    std::int64_t next = 0;  ///< 0: the record cannot be read, and `program` says why
+    std::int64_t next = 0;  ///< 0: the record cannot be read or its job is refused, and `program` says why
 };
 
 /// Returns whether the job was submitted by `peerd schedule run`.

@@ -40,7 +40,7 @@ struct channel_request {
         command,  ///< runs `words` beside the process, or a shell
         port,     ///< connects to the port `number` on the process's host
         app,      ///< connects to the gateway of the app `job`
-        input,    ///< takes the input or terminal of the main process
+        input,    ///< takes the input or terminal of the main process; `tunnel` may be the number of a log_hold, which lasts as the channel
         tunnel,   ///< stands for the attached main process on the daemon's network
         dial,     ///< connects from `tunnel` to the address `words[0]`
         accept,   ///< takes the connection `number` at `tunnel`

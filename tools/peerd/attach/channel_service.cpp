@@ -5,6 +5,7 @@
 #include <peerd/attach/job_ports.hpp>
 #include <peerd/attach/lasting_channel.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
 
@@ -139,7 +140,7 @@ struct channel_opening {
         host.has_read();
         if (request.kind == channel_request::type::input) {
             if (attachment->what == attached::terminal) resize_terminal(attachment->outer, request.number);
-            return make_input_end(host, job);
+            return make_input_end(host, job, request.tunnel != 0);
         }
         try {
             auto tunnel = std::make_shared<tunnel_end>(
@@ -214,6 +215,9 @@ covey::task<void> await_end_of_client(lasting_channel* channel, channel_request 
 covey::task<void> keep_lasting_channel(std::shared_ptr<channel_table> table, channel_table::key key, channel_request request,
                                        std::chrono::seconds timeout) {
     const std::shared_ptr<lasting_channel> channel = table->find_lasting(key);
+    std::optional<log_hold_table::entry> log_held;
+    if (request.kind == channel_request::type::input && request.tunnel != 0)
+        log_held.emplace(state_service<job_agent>().runner.log_holds(), request.job, request.tunnel);
     covey::task<void> sending = close_after(channel->send_all(), channel.get()),
                       delivering = close_after(channel->deliver_all(), channel.get());
     covey::task<void> watching = await_end_of_client(channel.get(), request, timeout);

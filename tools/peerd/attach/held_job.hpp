@@ -23,6 +23,7 @@ public:
     ~held_job();
 
     const std::string& id() const noexcept { return m_job.spec.id; }
+    std::uint64_t log_hold_number() const noexcept { return m_log_hold.number(); }
     /// Returns the daemons of the job's latest start that are known, first that of its main process.
     std::vector<covey::peer_id> daemons();
     /// Returns the one through which it is held.

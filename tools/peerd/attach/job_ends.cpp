@@ -11,7 +11,8 @@ namespace {
 
 class input_end final : public channel_end {
 public:
-    input_end(job_host& host, std::shared_ptr<hosted_job> job) : m_host(host), m_job(std::move(job)), m_file(m_job->attachment()->outer) {}
+    input_end(job_host& host, std::shared_ptr<hosted_job> job, bool outlasts_input)
+        : m_host(host), m_job(std::move(job)), m_file(m_job->attachment()->outer), m_outlasts_input(outlasts_input) {}
     input_end(const input_end&) = delete;
     input_end& operator=(const input_end&) = delete;
     /// The pipe stays open, so that the program does not take a part of its input for the whole.
@@ -26,7 +27,8 @@ public:
             if (!item.text.empty()) co_return item;
             m_has_all = true;
         }
-        while (!m_has_all && !m_job->describe().here.empty()) co_await covey::schedule_after(std::chrono::milliseconds(20));
+        while ((!m_has_all || m_outlasts_input) && !m_job->describe().here.empty())
+            co_await covey::schedule_after(std::chrono::milliseconds(20));
         co_return std::nullopt;
     }
 
@@ -44,6 +46,7 @@ private:
     job_host& m_host;
     const std::shared_ptr<hosted_job> m_job;
     descriptor& m_file;
+    const bool m_outlasts_input;
     std::atomic<bool> m_has_all{false};
 };
 
@@ -65,8 +68,8 @@ private:
 
 std::shared_ptr<channel_end> make_hold_end(const job_host* host) { return std::make_shared<hold_end>(host); }
 
-std::shared_ptr<channel_end> make_input_end(job_host& host, std::shared_ptr<hosted_job> job) {
-    return std::make_shared<input_end>(host, std::move(job));
+std::shared_ptr<channel_end> make_input_end(job_host& host, std::shared_ptr<hosted_job> job, bool outlasts_input) {
+    return std::make_shared<input_end>(host, std::move(job), outlasts_input);
 }
 
 void resize_terminal(const descriptor& master, std::uint64_t size) {

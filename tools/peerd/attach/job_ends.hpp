@@ -13,7 +13,8 @@ class record_store;
 std::shared_ptr<channel_end> start_command(const running_process& beside, const channel_request& request, std::string& note);
 
 /// Gives the client the input or terminal of a job's main process. The job ends with the channel, unless its input has ended before.
-std::shared_ptr<channel_end> make_input_end(job_host& host, std::shared_ptr<hosted_job> job);
+/// `outlasts_input`: the channel stays open until the job ends.
+std::shared_ptr<channel_end> make_input_end(job_host& host, std::shared_ptr<hosted_job> job, bool outlasts_input);
 
 /// The address at which a job's peers find its attached main process. That counts as ended when the channel closes.
 class tunnel_end final : public channel_end {

@@ -166,6 +166,8 @@ void wrap_in_view(launch& what) {
     if (is_in_image) view.mounts.insert(reset.mounts.begin(), reset.mounts.end());
     if (is_in_image || view.confined) how.directory = std::exchange(what.directory, {});
     if (view.confined) {
+        // Otherwise its PID namespace would end with the program, and the descendants be killed before process_group can see them.
+        how.dies_with_parent = view.confined->pid_namespace >= 0 || view.confined->is_shared;
         inside = hide_variables(what, is_in_image ? reset.in_image : reset.on_host);
     } else if (is_in_image) {
         // These name the image's libraries, which the wrappers must not load.

@@ -109,10 +109,14 @@ std::string starter_script::copy_of(const std::string& script) {
     return "\"${0%/*/*}\"/lib/" + shell_line({script.substr(script.rfind('/') + 1)});
 }
 
-std::string starter_script::finish(const std::string& command, const std::vector<std::string>& environment) const {
+std::string restore_variables(const std::vector<std::string>& environment) {
     std::vector<std::string> restored{"env", "--"};
     std::remove_copy_if(environment.begin(), environment.end(), std::back_inserter(restored), has_shell_name);
-    return "#!/bin/sh\n" + m_lines + "exec " + (restored.size() > 2 ? shell_line(restored) + " " : "") + command + " \"$@\"\n";
+    return restored.size() > 2 ? shell_line(restored) + " " : "";
+}
+
+std::string starter_script::finish(const std::string& command, const std::vector<std::string>& environment) const {
+    return "#!/bin/sh\n" + m_lines + "exec " + restore_variables(environment) + command + " \"$@\"\n";
 }
 
 }  // namespace peerd

@@ -17,6 +17,9 @@ inline constexpr const char* script_place_variable = "COVEY_SCRIPT_PLACE";
 /// `modules` is the job's PYTHONPATH. Blocks.
 void warn_of_editable_install(const std::string& python, const std::string& folder, const std::string& modules);
 
+/// Returns the start of a shell's command that sets those of the variables which shells drop, or an empty text.
+std::string restore_variables(const std::vector<std::string>& environment);
+
 /// Each step adds lines, in the order of the calls.
 class starter_script {
 public:

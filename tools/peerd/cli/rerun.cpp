@@ -28,7 +28,8 @@ std::vector<job_record> find_dependents(observer& looking, const std::string& id
     std::vector<job_record> unstarted, found, ordered;
     for (const job_record& each : list_submitted(looking, true)) {
         const bool may_lack_another = kind_of_reason(each) == reason_kind::awaited_failed || each.spec.settings.array.after_each;
-        if (each.phase != job_phase::suspended && (each.phase != job_phase::failed || !may_lack_another)) continue;
+        const bool is_failing = !each.has_ended() && each.spec.settings.array.after_each && each.spec.settings.array.failed > 0U;
+        if (!is_failing && each.phase != job_phase::suspended && (each.phase != job_phase::failed || !may_lack_another)) continue;
         if (std::optional<job_record> whole = find_submitted(looking, each.spec.id)) unstarted.push_back(std::move(*whole));
     }
     const auto awaits_any = [](const job_record& job, const std::set<std::string>& ids) {
@@ -40,6 +41,12 @@ std::vector<job_record> find_dependents(observer& looking, const std::string& id
         for (const job_record& each : unstarted) {
             if (awaits_any(each, left) && left.insert(each.spec.id).second) found.push_back(each);
         }
+    }
+    for (const job_record& each : found) {
+        if (!each.has_ended())
+            throw_failure(failure_code::conflict,
+                          "job " + each.spec.id + " has failed tasks, and cannot run again until its others have ended",
+                          "wait for it or stop it; meanwhile `peerd rerun " + id + "` runs only that job again");
     }
     left.erase(id);
     for (std::size_t known = 0; std::exchange(known, left.size()) != left.size();) {
@@ -71,7 +78,7 @@ void warn_of_removed_owner(observer& looking, const std::string& id) {
 
 int run_rerun(const rerun_command& options) {
     observer looking(options.mesh, "peerd-submit", following_members());
-    const std::optional<job_record> first = find_submitted(looking, options.id);
+    const std::optional<job_record> first = client::find_resumable(looking, options.id);
     if (!first) throw_failure(failure_code::not_found, "no job " + options.id + " is known", "`peerd ps --all` lists the jobs");
     std::vector<job_record> jobs = options.has_dependents ? find_dependents(looking, first->spec.id) : std::vector<job_record>();
     if (first->has_ended() && first->phase != job_phase::succeeded) jobs.insert(jobs.begin(), *first);

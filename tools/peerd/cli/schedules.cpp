@@ -62,6 +62,11 @@ int run_schedule_list(const mesh_options& options) {
             all.rows.back().push_back(each.at(key).is_null() ? "-" : printable(each.at(key).get<std::string>()));
     }
     all.print(options.json);
+    for (const nlohmann::json& each : all.objects) {
+        if (each.at("next").is_null())
+            std::fprintf(stderr, "peerd: warning: the schedule %s does not fire: %s\n",
+                         printable(each.at("name").get<std::string>()).c_str(), printable(each.at("program").get<std::string>()).c_str());
+    }
     return worked;
 }
 

@@ -51,7 +51,8 @@ int run_attached(submit_options job, bool has_terminal, const std::vector<std::s
     held_job held(looking, submit_held_job(looking, job, argv));
     std::fprintf(stderr, "peerd: submitted job %s; it ends if this command does%s\n", held.id().c_str(),
                  has_terminal ? "" : " before its input");
-    if (auto channel = held.attach({.kind = channel_request::type::input, .number = terminal_size()})) {
+    const std::uint64_t hold = has_terminal ? 0 : held.log_hold_number();
+    if (auto channel = held.attach({.kind = channel_request::type::input, .number = terminal_size(), .tunnel = hold})) {
         try {
             use_channel(looking, std::move(channel), has_terminal);
         } catch (const covey::error& e) {
@@ -85,6 +86,8 @@ int run_submit(submit_command options, const CLI::App& command) {
                      made.job.phase == job_phase::succeeded ? "use another --id" : "add --resume");
     }
     if (options.detaches) {
+        if (!made.is_new && !is_old && !options.resumes)
+            std::fprintf(stderr, "peerd: job %s was submitted before, and keeps the options that it had\n", id.c_str());
         if (mesh.json) {
             print_json(result_json(made), -1);
         } else {
@@ -138,6 +141,12 @@ void add_duration(CLI::App& command, const char* name, setting& value, const cha
         ->check(CLI::Range(min, 1U << 30));
 }
 
+void print_losses_of(const job_record& job) {
+    data_losses losses = client::losses_of(job);
+    std::erase_if(losses, [&job](const data_loss& each) { return each.cause == job.reason; });
+    print_losses("job " + job.spec.id, losses);
+}
+
 struct wait_command {
     mesh_options mesh;
     std::string id;
@@ -146,15 +155,14 @@ struct wait_command {
 int run_wait(const wait_command& options) {
     observer looking(options.mesh, "peerd-wait", following_members());
     const job_record job = client::await_job(looking, options.id);
-    data_losses losses = client::losses_of(job);
-    std::erase_if(losses, [&job](const data_loss& each) { return each.cause == job.reason; });
-    if (!options.mesh.json) print_losses("job " + options.id, losses);  // the commands that follow a log have them in that
+    if (!options.mesh.json && !is_array(job.spec)) print_losses_of(job);  // the commands that follow a log have them in that
     return report_job_end(job, options.mesh.json);
 }
 
 }  // namespace
 
 int report_job_end(const job_record& job, bool json) {
+    if (!json && is_array(job.spec)) print_losses_of(job);
     if (json) {
         print_json(result_json(job), -1);
     } else if (job.phase != job_phase::succeeded) {

@@ -3,7 +3,7 @@
 
 #include <peerd/client/app_directory.hpp>
 #include <peerd/client/app_options.hpp>
-#include <peerd/jobs/losses.hpp>
+#include <peerd/common/losses.hpp>
 
 namespace peerd::client {
 

@@ -33,6 +33,17 @@ void warn_of_blank_task(std::string_view text) {
     }
 }
 
+void warn_of_placeholders(const job_spec& spec) {
+    const auto examine = [](const char* option, const std::string& text, const std::string& name, const char* remedy) {
+        if (text.find("{task}") != std::string::npos || text.find("{line}") != std::string::npos)
+            std::fprintf(stderr, "peerd: warning: {task} and {line} are replaced only in arguments, and not in %s %s; %s\n", option,
+                         printable(name).c_str(), remedy);
+    };
+    for (const std::string& each : spec.environment) examine("--env", each, variable_name(each), "read COVEY_TASK or COVEY_TASK_LINE");
+    for (const auto& each : spec.settings.outputs) examine("--output", each.first, each.first, "name a folder for those files");
+    for (const auto& [path, folder] : spec.settings.volume_folders) examine("--volume", folder, folder, "mount the folder around it");
+}
+
 constexpr std::size_t max_examined_tasks = 1000;
 
 std::vector<std::string> first_task_lines(std::string_view text) {
@@ -149,6 +160,7 @@ job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_optio
     for (const auto& each : spec.settings.outputs) outline.outputs.push_back(each.first);
     bundle files = collect_command_line(spec.argv, options.bundle, outline);
     if (is_array(spec)) {
+        warn_of_placeholders(spec);
         const std::vector<std::string> words = arguments_of_first_tasks(spec, first_lines);
         warn_of_task_files(find_named_files(words, 0, options.bundle, outline), files);
         warn_of_unsent_folders(words, options.bundle, outline, files);

@@ -48,16 +48,33 @@ covey::task<std::optional<std::string>> read_direct_log(std::vector<covey::membe
     co_return text;
 }
 
+void warn_of_other_lines(observer& looking, const array_settings& array) {
+    if (!array.after_each || !array.lines) return;
+    const std::optional<job_record> awaited = find_submitted(looking, *array.after_each);
+    if (!awaited || !awaited->spec.settings.array.lines || awaited->spec.settings.array.lines == array.lines) return;
+    std::fprintf(stderr, "peerd: warning: job %s has other lines; each task waits for the line with its number there, whatever its text\n",
+                 array.after_each->c_str());
+}
+
 }  // namespace
+
+std::optional<job_record> find_resumable(observer& looking, const std::string& id) {
+    std::optional<job_record> job = find_submitted(looking, id);
+    if (!job || job->has_ended() || job->stopped_by.empty()) return job;
+    std::fprintf(stderr, "peerd: job %s is being stopped; waiting for its end\n", id.c_str());
+    return wait_for_job(looking, looking.options(), id, std::nullopt,
+                        [](const job_record* seen) { return seen != nullptr && seen->stopped_by.empty(); });
+}
 
 std::string new_job_id() { return "job-" + to_hex(random_id() >> 24, 10); }
 
 submission submit(observer& looking, const job_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
     const job_spec spec = completed(send_draft(looking, daemon, draft_job(looking, daemon, request.job, request.argv)));
-    if (request.resumes && !find_submitted(looking, spec.id))
+    if (request.resumes && !find_resumable(looking, spec.id))
         std::fprintf(stderr, "peerd: warning: no earlier job %s is known, so --resume starts afresh, with a new journal\n",
                      spec.id.c_str());
+    warn_of_other_lines(looking, spec.settings.array);
     submission made;
     try {
         made = ask_daemon(looking, daemon, 30min, submit_job, spec, request.resumes);
@@ -66,6 +83,9 @@ submission submit(observer& looking, const job_request& request) {
     }
     if (made.job.spec.program != spec.program || made.job.spec.argv != spec.argv)
         std::fprintf(stderr, "peerd: job %s exists with another program or arguments, which are kept\n", spec.id.c_str());
+    if (request.resumes && !made.is_new && !made.job.has_ended())
+        std::fprintf(stderr, "peerd: warning: job %s has not ended, so it is not resumed, and keeps the options that it had\n",
+                     spec.id.c_str());
     return made;
 }
 

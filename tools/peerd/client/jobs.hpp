@@ -13,6 +13,8 @@ struct job_request {
 };
 /// Returns a random id, as a job without one gets.
 std::string new_job_id();
+/// As find_submitted, but it waits for the end of a job that is being stopped.
+std::optional<job_record> find_resumable(observer& looking, const std::string& id);
 submission submit(observer& looking, const job_request& request);
 /// Throws what `submit` would, and changes nothing.
 sent_items check(observer& looking, const job_request& request);

@@ -30,6 +30,7 @@ public:
     void print_bytes(std::string_view bytes);
     /// Prints last lines that have no end.
     void finish();
+    bool has_lost_reader() const noexcept { return m_out.has_lost_reader(); }
     /// Returns true if standard output has not taken everything.
     bool has_failed() const noexcept { return m_out.has_failed() || (m_json && std::ferror(stdout) != 0); }
 

@@ -1,6 +1,7 @@
 #include <peerd/hosting/job_host.hpp>
 
 #include <peerd/bundles/workspace.hpp>
+#include <peerd/common/text.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
 #include <peerd/hosting/drain.hpp>
 #include <peerd/hosting/host_faults.hpp>
@@ -85,9 +86,9 @@ std::optional<happening> hosted_job::next() {
     return first;
 }
 
-std::string hosted_job::discarded_files() const {
+data_losses hosted_job::losses() const {
     const std::lock_guard lock(m_mutex);
-    return m_discarded_files;
+    return m_losses;
 }
 
 bool hosted_job::has_ended() const {
@@ -382,6 +383,11 @@ void job_host::take(hosted_job& job, happening event) {
         return;
     }
     if (event.kind == what::exited) return;
+    if (event.kind == what::orphaned) {
+        const std::string cause = "the program has ended while processes that it had started still ran (" + printable(event.text) +
+                                  "), so they were stopped and their results may be incomplete; let it wait for them, or end them";
+        return note_loss(job, number, {loss_kind::stopped_processes, cause});
+    }
     if (event.kind == what::error_output && event.text.ends_with('\n')) job.m_open_error_lines.erase(number);
     if (event.kind == what::error_output && !event.text.ends_with('\n')) job.m_open_error_lines.insert(number);
     if (event.kind == what::failed && job.m_processes->start_error()) {
@@ -404,17 +410,22 @@ void job_host::take(hosted_job& job, happening event) {
 void job_host::name_discarded_files(hosted_job& job, std::uint32_t ended) {
     const auto is_left = [ended](std::uint32_t number) { return number != ended; };
     const bool is_last = job.m_has_main ? ended == 0 : std::ranges::none_of(job.describe().here, is_left);
-    const bool is_later_batch = job.id().find('+') != std::string::npos && !job.id().ends_with("+1");
-    const std::string names = is_last ? job.m_folder->name_discarded_files(!is_later_batch && !job.id().starts_with("app:")) : "";
+    const std::string names = is_last ? job.m_folder->name_discarded_files(!job.id().starts_with("app:")) : "";
     if (names.empty()) return;
     const std::string text =
         "the working directory is discarded, with " + names + "; `peerd submit` keeps files with --output PATH or --volume";
+    note_loss(job, ended, {loss_kind::discarded_files, text});
+}
+
+/// Every task of an array may have one, so only the first batch also logs it.
+void job_host::note_loss(hosted_job& job, std::uint32_t number, data_loss loss) {
+    const std::string line = "peerd: warning: " + loss.cause + "\n";
     {
         const std::lock_guard lock(job.m_mutex);
-        job.m_discarded_files = text;
+        job.m_losses.push_back(std::move(loss));
     }
-    job.add({happening::what::error_output, ended, 0,
-             std::string(job.m_open_error_lines.contains(ended) ? "\n" : "") + "peerd: warning: " + text + "\n"});
+    if (job.id().find('+') != std::string::npos && !job.id().ends_with("+1")) return;
+    job.add({happening::what::error_output, number, 0, (job.m_open_error_lines.erase(number) != 0 ? "\n" : "") + line});
 }
 
 void job_host::finish(hosted_job& job) {

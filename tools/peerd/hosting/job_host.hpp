@@ -1,6 +1,7 @@
 // The processes that a machine runs for jobs of others.
 #pragma once
 
+#include <peerd/common/losses.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/hosting/job_roots.hpp>
 #include <peerd/hosting/launch_options.hpp>
@@ -82,8 +83,8 @@ public:
     bool has_host_fault() const noexcept { return m_has_host_fault; }
     /// Returns true if peer 0, or a child of it that has made it fail, was killed for memory.
     bool has_main_lacked_memory() const noexcept { return m_has_main_lacked_memory; }
-    /// Describes what the processes have written to their private folder. It is empty until they have ended.
-    std::string discarded_files() const;
+    /// Returns what was lost when the processes ended: files of their private folder, and the work of their descendants.
+    data_losses losses() const;
 
     /// What happened next, once; nothing: wait for `changed`. It is set when there is more, or the job has ended here.
     std::optional<happening> next();
@@ -132,7 +133,7 @@ private:
     std::uint64_t m_log_first = 0;  // its number
     std::vector<std::uint32_t> m_running;
     std::vector<running_process> m_published;
-    std::string m_discarded_files;
+    data_losses m_losses;
     bool m_has_ended = false;
     wish m_wish = wish::go_on;
     std::set<int> m_signals;  // to be passed on
@@ -206,6 +207,7 @@ private:
     static void heed_wish(hosted_job& job);
     void take(hosted_job& job, happening event);
     static void name_discarded_files(hosted_job& job, std::uint32_t ended);
+    static void note_loss(hosted_job& job, std::uint32_t number, data_loss loss);
     static void finish(hosted_job& job);
     /// Kills the process that is furthest above its reservation.
     static void free_memory(const std::vector<std::shared_ptr<hosted_job>>& all);

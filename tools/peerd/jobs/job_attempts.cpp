@@ -187,9 +187,7 @@ covey::task<void> job_runner::add_to_log(attempt& each, std::string line) {
 
 /// Ends the log, makes it durable here and on another daemon, and then lets the outcome be reported.
 covey::task<void> job_runner::save_log(attempt& each) {
-    data_losses losses;
-    if (std::string text = each.processes ? each.processes->discarded_files() : ""; !text.empty())
-        losses.push_back({loss_kind::discarded_files, std::move(text)});
+    data_losses losses = each.processes ? each.processes->losses() : data_losses();
     const auto sync = [&]() -> std::optional<std::uint64_t> {
         const std::lock_guard lock(each.log->mutex);
         if (!is_batch_id(each.report.id))

@@ -1,9 +1,9 @@
 // Runs what the scheduler has assigned to this daemon, for as long as the daemon's lease lasts.
 #pragma once
 
+#include <peerd/common/losses.hpp>
 #include <peerd/jobs/attempt.hpp>
 #include <peerd/jobs/log_hold_table.hpp>
-#include <peerd/jobs/losses.hpp>
 
 #include <covey/task/scope.hpp>
 

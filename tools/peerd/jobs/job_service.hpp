@@ -1,6 +1,7 @@
 // Jobs that the daemons own: the operations on their records, and the remote functions for clients.
 #pragma once
 
+#include <peerd/common/losses.hpp>
 #include <peerd/common/options.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/deploy.hpp>
@@ -8,7 +9,6 @@
 #include <peerd/jobs/job_files.hpp>
 #include <peerd/jobs/job_log.hpp>
 #include <peerd/jobs/job_record.hpp>
-#include <peerd/jobs/losses.hpp>
 
 #include <functional>
 #include <optional>

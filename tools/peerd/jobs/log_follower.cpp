@@ -2,13 +2,17 @@
 
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/kept_logs.hpp>
 #include <peerd/jobs/task_set.hpp>
 
 #include <algorithm>
+#include <csignal>
 #include <cstdio>
+
+#include <unistd.h>
 
 namespace peerd {
 
@@ -167,7 +171,11 @@ void log_follower::print(const log_piece& piece, const source* from) {
     if (may_change && piece.text.find('\0') != std::string::npos && !std::exchange(m_has_warned_of_binary, true))
         std::fprintf(stderr, "peerd: warning: the job's output is binary, and is printed as lines, which may change it; %s\n",
                      is_exact ? "upgrade its daemon" : "`peerd submit -i` passes that of one process on unchanged");
-    if (is_exact) return m_printer.print_bytes(piece.text);
+    if (is_exact) {
+        m_printer.print_bytes(piece.text);
+        if (m_printer.has_lost_reader()) kill(getpid(), SIGPIPE);  // this thread has blocked its own
+        return;
+    }
     if (!m_options.has_timestamps) return m_printer.print(piece.peer, piece.is_error, piece.text);
     for (std::size_t at = 0, end = 0; at != piece.text.size(); at = end + 1) {
         end = piece.text.find('\n', at);
@@ -210,9 +218,14 @@ void log_follower::require_whole(const job_record& job) const {
     };
     for (const auto& [id, from] : m_sources) {
         if (from.lines.was_trimmed() || (m_options.is_exact && from.lines.gap() != nullptr)) fail(from.lines.gap());
+        if (from.lines.was_dropped()) fail("a daemon could not write to its disk");
     }
-    if (!m_options.is_exact || job.shares.empty()) return;
+    if (job.shares.empty() || is_array(job.spec)) return;
     const auto main = m_sources.find(job.shares[0].daemon);
+    const auto is_of_last_start = [&job](const log_lines& lines) { return lines.token() == job.token || lines.token() == 0; };
+    if (main != m_sources.end() && main->second.lines.lacks_end() && is_of_last_start(main->second.lines))
+        fail("its daemon was lost, or could not write to its disk");
+    if (!m_options.is_exact) return;
     const bool is_read =
         main != m_sources.end() && (main->second.lines.token() == job.token || (main->second.is_in_mesh && !main->second.has_failed));
     if (!is_read) fail("its daemon does not answer");

@@ -68,7 +68,10 @@ void log_lines::add_mark(const log_piece& mark, std::uint64_t segment) {
         case log_mark::follows:
             if (m_position != log_cursor{segment - 1, number}) note_gap(number == 0 ? unwritten_cause : trimmed_cause);
             break;
-        case log_mark::lost: note_gap(unwritten_cause); break;
+        case log_mark::lost:
+            m_was_dropped = true;
+            note_gap(unwritten_cause);
+            break;
         case log_mark::open_line:
             if (m_is_after_gap) m_cut.emplace(static_cast<std::uint32_t>(number), mark.is_error);
             break;
@@ -123,7 +126,7 @@ void log_lines::note_gap(const char* cause) {
 
 std::vector<log_piece> log_lines::finish(bool has_job_ended) {
     end_lines();
-    if (has_job_ended && ((m_is_running && m_has_main) || m_ends_unwritten)) note_gap(unwritten_cause);
+    if (has_job_ended && lacks_end()) note_gap(unwritten_cause);
     return std::exchange(m_ready, {});
 }
 

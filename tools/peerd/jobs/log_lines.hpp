@@ -27,6 +27,10 @@ public:
     const char* gap() const noexcept { return m_gap; }
     /// Returns true if output was removed before it was read.
     bool was_trimmed() const noexcept { return m_was_trimmed; }
+    /// Returns true if a start has gone on although its daemon could not write its output.
+    bool was_dropped() const noexcept { return m_was_dropped; }
+    /// Returns true if the main peer's last start has no end in what was read.
+    bool lacks_end() const noexcept { return (m_is_running && m_has_main) || m_ends_unwritten; }
 
 private:
     using stream = std::pair<std::uint32_t, bool>;
@@ -40,7 +44,7 @@ private:
     std::uint64_t m_min_segment;
     bool m_is_exact;
     bool m_is_next_added = false;  // the next piece is not the program's
-    bool m_was_trimmed = false;
+    bool m_was_trimmed = false, m_was_dropped = false;
     const char* m_gap = nullptr;
     log_cursor m_position;  // after the last piece
     std::int64_t m_time_ms = 0;

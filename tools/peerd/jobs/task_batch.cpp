@@ -46,7 +46,9 @@ task_batch::task_batch(const job_spec& spec, std::uint64_t token, const std::str
 /// A task that was asked to end gets no mark, whatever its exit code. Each task has a journal of its own.
 void task_batch::wrap(program& what, const std::string& folder_check) const {
     const bool has_lines = !m_lines.empty();
-    std::string command = shell_line({what.file.empty() ? what.argv[0] : what.file});
+    std::vector<std::string> variables = what.environment;
+    std::erase_if(variables, [](const std::string& each) { return each.find('=') == std::string::npos; });  // removals
+    std::string command = restore_variables(variables) + shell_line({what.file.empty() ? what.argv[0] : what.file});
     for (std::size_t i = 1; i < what.argv.size(); ++i) command.append(" ").append(word_for_task(what.argv[i], has_lines));
     if (has_lines && command.find(R"("$COVEY_TASK_LINE")") == std::string::npos) command += R"( "$COVEY_TASK_LINE")";
     const std::string mark = "printf %s " + shell_line({m_mark}) + "$covey_code";

@@ -20,6 +20,7 @@ struct happening {
         rank_failed,  ///< only for ranks; `text` is an encoded rank_failure, and `ended` follows
         started,      ///< or replaced; `status` is its pid. It is never sent
         exited,       ///< the main process has, although its descendants may still run; it is never sent
+        orphaned,     ///< it has succeeded, and its descendants with the names in `text` were stopped. Only if hosted; it is never sent
     };
     /// The status of one that has ended because its machine was lost or has shut down.
     static constexpr std::int32_t lost_status = -1;

@@ -152,13 +152,21 @@ std::string raised_oom_score() {
     return std::to_string(std::min(own + 100, 1000));
 }
 
+constexpr std::chrono::milliseconds linger{250};  // for a helper that is about to end by itself, such as tee
+
+struct process_facts {
+    std::string name;
+    char state = 'X';
+    pid_t parent = 0;
+};
+
 /// Returns an empty name for a process that is gone.
-std::pair<std::string, pid_t> name_and_parent_of(pid_t pid) {
+process_facts facts_of(pid_t pid) {
     std::string line;
     std::getline(std::ifstream("/proc/" + std::to_string(pid) + "/stat"), line);
     const std::size_t begin = line.find('('), end = line.rfind(") ");
     if (begin == std::string::npos || end == std::string::npos || end + 4 > line.size()) return {};
-    return {line.substr(begin, end - begin), static_cast<pid_t>(std::strtol(line.c_str() + end + 4, nullptr, 10))};
+    return {line.substr(begin + 1, end - begin - 1), line[end + 2], static_cast<pid_t>(std::strtol(line.c_str() + end + 4, nullptr, 10))};
 }
 
 sigset_t stop_signals() {
@@ -241,11 +249,11 @@ void process_group::signal(int number) const {
 void process_group::signal_program(int number) const {
     if (!is_leader_running()) return;
     if (!m_is_wrapped) return static_cast<void>(::kill(m_pid, number));
-    const std::string wrapper = name_and_parent_of(m_pid).first;
+    const std::string wrapper = facts_of(m_pid).name;
     for_each_numbered("/proc", [&](int, const char*, pid_t pid) {
         if (!has_member(pid)) return;
-        const auto [name, parent] = name_and_parent_of(pid);
-        if (name != wrapper && name_and_parent_of(parent).first == wrapper) ::kill(pid, number);
+        const process_facts facts = facts_of(pid);
+        if (facts.name != wrapper && facts_of(facts.parent).name == wrapper) ::kill(pid, number);
     });
 }
 
@@ -274,8 +282,27 @@ process_group::clock::time_point process_group::watch(std::vector<pollfd>& fds, 
     return m_awaited ? m_deadline : clock::now() + std::chrono::milliseconds(50);  // Linux before 5.3 has no pidfd
 }
 
+/// After a success, descendants that are busy get a little more time.
+void process_group::end_lingering() {
+    constexpr std::size_t max_names = 5;
+    if (status() != 0) return stop(m_orphan_grace);
+    const std::string wrapper = m_is_wrapped ? facts_of(m_pid).name : "";
+    std::set<std::string> names;
+    bool is_busy = false;
+    for_each_numbered("/proc", [&](int, const char*, pid_t pid) {
+        const process_facts facts = has_member(pid) ? facts_of(pid) : process_facts();
+        is_busy = is_busy || facts.state == 'R' || facts.state == 'D';
+        if (facts.state != 'X' && facts.state != 'Z' && facts.name != wrapper && names.size() < max_names) names.insert(facts.name);
+    });
+    if (is_busy && m_lingers_left != 0) {
+        --m_lingers_left;
+        return enter(phase::lingering, linger);
+    }
+    m_stopped_orphans = std::move(names);
+    stop(m_orphan_grace);
+}
+
 bool process_group::update() {
-    constexpr std::chrono::milliseconds linger{250};  // for a helper that is about to end by itself, such as tee
     if (has_ended()) return false;
     siginfo_t end{};
     if (!m_status && waitid(P_PID, static_cast<id_t>(m_pid), &end, WEXITED | WNOHANG | WNOWAIT) == 0 && is_end_of_child(end)) {
@@ -293,7 +320,7 @@ bool process_group::update() {
         waitpid(m_pid, nullptr, 0);
         m_phase = phase::ended;
     } else if (is_late && m_phase == phase::lingering) {
-        stop(m_orphan_grace);
+        end_lingering();
     } else if (is_late) {
         m_has_timed_out = m_has_timed_out || m_phase == phase::stopping;
         kill();

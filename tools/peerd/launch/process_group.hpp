@@ -4,6 +4,7 @@
 #include <peerd/launch/process.hpp>
 
 #include <optional>
+#include <set>
 #include <string_view>
 
 #include <poll.h>
@@ -43,6 +44,8 @@ public:
     bool has_ended() const noexcept { return m_phase == phase::ended; }
     /// Returns true if a process was killed because its time to stop was over.
     bool has_timed_out() const noexcept { return m_has_timed_out; }
+    /// Returns the names of some descendants that were stopped after their leader had succeeded.
+    const std::set<std::string>& stopped_orphans() const noexcept { return m_stopped_orphans; }
     /// May be null.
     const control_group* cgroup() const noexcept { return m_cgroup.get(); }
     group_membership membership() const { return {m_pid, m_mark, m_cgroup}; }
@@ -69,6 +72,7 @@ private:
     enum class phase { running, lingering, stopping, killing, ended };
 
     bool has_member(pid_t pid) const noexcept;
+    void end_lingering();
     void enter(phase next, clock::duration limit) noexcept;
 
     const bool m_is_detached, m_is_wrapped;
@@ -80,6 +84,8 @@ private:
     phase m_phase = phase::running;
     clock::time_point m_deadline = clock::time_point::max();
     bool m_has_timed_out = false;
+    unsigned m_lingers_left = 12;  // further ones, for descendants that are busy
+    std::set<std::string> m_stopped_orphans;
     descriptor m_awaited;  // a pidfd of the leader, and later of any remaining process
     pipe_ends m_tie;
     descriptor m_out, m_err;

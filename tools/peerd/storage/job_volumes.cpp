@@ -242,6 +242,15 @@ covey::task<void> job_volumes::share::add_outputs(const job_spec& spec) {
     const volume_mount how{output_volume_of(spec.id), "."};
     co_await add_volume(m_outputs, how, spec);
     m_output_paths = spec.settings.outputs;
+    if (m_has_main) {
+        mounted_volume& own = m_outputs.front();
+        co_await own.store().refresh();
+        const std::string prefix = own.how().folder.empty() ? "" : own.how().folder + "/";
+        const volumes::file_set& files = own.store().files();
+        for (auto each = files.lower_bound(prefix); each != files.end() && each->first.starts_with(prefix); ++each) {
+            if (each->second.kind != volumes::entry_kind::folder) m_earlier_outputs.push_back(each->first);
+        }
+    }
     const auto wants = [this, mounted = spec.settings.volumes](const std::string& path) {
         return !mounted.contains(path) && std::ranges::any_of(m_output_paths, [&path](const auto& each) {
             return each.first == "." || (path + "/").starts_with(each.first + "/") || each.first.starts_with(path + "/");

@@ -1,6 +1,7 @@
 // The part of job_volumes that commits: while a job runs, jointly with other daemons, and at its end.
 #include <peerd/storage/volume_share.hpp>
 
+#include <peerd/bundles/named_files.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/job_freezer.hpp>
@@ -291,6 +292,27 @@ covey::task<std::string> job_volumes::share::commit_last(mounted_volume& volume)
     co_return failure;
 }
 
+/// Tells of the outputs that are missing, and of those that this start has not made. They may be wanted, so they stay.
+void job_volumes::share::compare_outputs() {
+    const bool is_task = is_batch_id(m_result->job);
+    const auto tell = [this](const char* kind, const std::string& cause) {
+        log("warning: " + cause);
+        if (m_may_commit_last) m_result->add_loss(kind, cause);
+    };
+    for (const auto& each : m_output_paths) {
+        if (!m_has_main || each.first == "." || m_outputs.back().committed().contains(each.first)) continue;
+        const std::string cause =
+            "--output " + each.first + " is not in the working directory" + (is_task ? " of a task" : "") + ", outside its volumes";
+        m_is_alone ? tell(loss_kind::missing_output, cause) : log("warning: " + cause);  // another daemon may have it
+    }
+    const mounted_volume& own = m_outputs.front();
+    std::erase_if(m_earlier_outputs, [&own](const std::string& path) { return own.committed().contains(path); });
+    if (m_earlier_outputs.empty()) return;
+    tell(loss_kind::stale_output, "the volume " + without_owner(own.how().name) +
+                                      " also has files of an earlier start, which this one has not " +
+                                      (m_is_alone ? "written: " : "written on its first daemon: ") + list_of_names(m_earlier_outputs, 5));
+}
+
 /// Returns why that has failed, or an empty text.
 covey::task<std::string> job_volumes::share::commit_outputs() {
     if (m_outputs.empty()) co_return std::string();
@@ -299,10 +321,7 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
         if (!failure.empty()) co_return failure;
     }
     mounted_volume& outputs = m_outputs.back();
-    for (const auto& each : m_output_paths) {
-        if (m_leads && each.first != "." && !outputs.committed().contains(each.first))
-            log("warning: --output " + each.first + " is not in the working directory, outside its volumes");
-    }
+    compare_outputs();
     for (const auto& [path, entry] : outputs.committed()) {
         if (!entry || entry->kind != volumes::entry_kind::link || entry->target.starts_with('/')) continue;
         if (!outputs.store().files().contains(volumes::resolve_links(outputs.store().files(), path).value_or("")))
@@ -318,8 +337,11 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
         log("warning: " + cause);
         m_result->add_loss(loss_kind::replaced_file, cause);
     }
-    if (own != merged && outputs.has_replaced_files() && !m_outputs.front().has_replaced_files())
-        log("tasks replace each other's files in " + merged + "; only " + own + " has them all");
+    if (own != merged && outputs.has_replaced_files() && !m_outputs.front().has_replaced_files()) {
+        const std::string cause = "tasks replace each other's files in " + merged + "; only " + own + " has them all";
+        log(cause);
+        m_result->add_loss(loss_kind::replaced_file, cause);
+    }
     co_return std::string();
 }
 

@@ -1,7 +1,7 @@
 // What a client can ask of the volumes that a running job or app has on one daemon.
 #pragma once
 
-#include <peerd/jobs/losses.hpp>
+#include <peerd/common/losses.hpp>
 
 #include <covey/call/context.hpp>
 #include <covey/task/task.hpp>

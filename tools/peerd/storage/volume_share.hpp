@@ -74,6 +74,7 @@ private:
     covey::task<std::string> keep_files(mounted_volume* volume, std::string failure, bool is_its_failure);
     covey::task<void> tell_of_others();
     covey::task<std::string> commit_outputs();
+    void compare_outputs();
     covey::task<std::string> agree_on_last_commit();
     covey::task<std::string> ask_shares(rank_commit_step step);
     covey::task<void> ask_share(const job_share& which, rank_commit_step step, std::string& first_failure);
@@ -124,7 +125,8 @@ private:
     std::string m_folder;  // of the workspace
     bool m_follows_reader = false;
     std::map<std::string, std::uint64_t> m_output_paths;
-    mounted_volume::logger m_early_log;  // until the processes start
+    std::vector<std::string> m_earlier_outputs;  // the files that earlier starts have put in the first of m_outputs
+    mounted_volume::logger m_early_log;          // until the processes start
 
     std::atomic<bool> m_may_commit_last{false}, m_has_written{false}, m_is_outdated{false}, m_is_retired{false}, m_is_replaced{false};
     std::atomic<bool> m_is_state_taken{false};  // it ends because another kind of writer has changed its files

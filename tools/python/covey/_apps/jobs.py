@@ -50,7 +50,8 @@ class Job:
     def losses(self) -> list[tuple[str, str]]:
         """Returns the kind and cause of each loss so far.
 
-        The kinds are "failed_commit", "replaced_file", "unseen_commit", "dropped_output", "discarded_files" and "unconfirmed".
+        The kinds are "failed_commit", "replaced_file", "unseen_commit", "dropped_output", "discarded_files", "missing_output",
+        "stale_output", "stopped_processes" and "unconfirmed".
         """
         return [(each.kind, each.cause) for each in self._cluster().wait_for_job(self.id, "queued").losses]
 

@@ -16,6 +16,9 @@ inline constexpr const char* unseen_commit = "unseen_commit";  ///< an app that 
 inline constexpr const char* dropped_output = "dropped_output";
 inline constexpr const char* discarded_files = "discarded_files";  ///< a job has changed or added them in its private folder
 inline constexpr const char* unconfirmed = "unconfirmed";          ///< a daemon has not said whether its last commit has succeeded
+inline constexpr const char* missing_output = "missing_output";
+inline constexpr const char* stale_output = "stale_output";            ///< the output of an earlier start is mixed with the last one's
+inline constexpr const char* stopped_processes = "stopped_processes";  ///< a program has succeeded before its descendants had ended
 }  // namespace loss_kind
 
 /// Sent in calls.
