@@ -35,6 +35,13 @@ class Faults:
         with self.during(f"{kind.__name__} {host.name}"):
             kind(host, [each for each in self.cluster.hosts if each is not host], self.random.choice([1, 3, LEASE_S, 1.6 * LEASE_S]))
 
+    def lose_each_in_turn(self, meanwhile):
+        for host in self.random.sample(self.cluster.hosts, len(self.cluster.hosts)):
+            with self.during(f"absence {host.name}"):
+                host.power_off()
+                meanwhile(host)
+                host.start()
+
     def kill(self, host, _, seconds):
         host.daemons[-1].kill()
         time.sleep(seconds)

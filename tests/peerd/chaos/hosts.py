@@ -12,7 +12,8 @@ from pathlib import Path
 
 from apps.hosts import ip
 from chaos.history import now
-from harness import Process, cleanup
+from harness import PEERD, Process, cleanup
+from shared_cluster import share_own_libraries
 
 NAMES = ("one", "two", "three")
 LAPTOP = "10.77.0.100"
@@ -35,7 +36,7 @@ def eventually(holds):
 @dataclass
 class Result:
     code: int | None  # None if it was killed at its time limit
-    out: str
+    out: str  # or bytes, as the next
     err: str
     begin: float
     end: float
@@ -118,6 +119,7 @@ class Host:
         if command != "up":
             options += ("--name", self.name, "--bind", self.address, "--label", f"name={self.name}", "--cpus", str(CPUS), "--gpus", str(GPUS))
             options += ("--resource", "slot=4", "--job-lease", str(LEASE_S), "--replace-after", "10", "--drain-timeout", "3")
+            options += ("--share-path", os.path.dirname(PEERD), *share_own_libraries())  # for the jobs that submit jobs
         home = self.cluster.admin.home
         variables = ["env", "-u", "XDG_CONFIG_HOME", "-u", "XDG_STATE_HOME", "-u", "XDG_CACHE_HOME", f"HOME={home}"]
         daemon = Process(*self.enter, *wrapper, *variables, self.cluster.peerd, command, *options, "--json", "--state-dir", str(self.state))

@@ -17,6 +17,7 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from chaos.errands import run_errands
 from chaos.faults import Faults
 from chaos.history import History, now
 from chaos.hosts import CPUS, LONG_S, NAMES, Cluster, Person
@@ -45,7 +46,7 @@ class Run:
         self.pairs: set[str] = set()
         make_files()
         Path("program").mkdir()
-        self.program, self.hello = shutil.copy(PROGRAM, "./program/program"), HELLO
+        self.program, self.hello = shutil.copy(PROGRAM, "./program/program"), shutil.copy(HELLO, "./hello")
         self.cluster = Cluster(history, PEERD if self.is_current else OLD_PEERD)
         if limits := self.cluster.admin.insist("state", "--json").json()[0]["limits"]:
             skip(limits[0])
@@ -96,6 +97,9 @@ class Run:
                 self.cluster.admin.insist("remove", each.name)
         self.for_each_person(Workload.release)
 
+    def run_errands(self, absent):
+        run_errands(self.random.choice(self.workloads[1:]).peerd, absent, self.random)
+
     def play(self):
         guest = self.cluster.invite("carol")
         self.work_during(lambda: time.sleep(5))
@@ -107,6 +111,9 @@ class Run:
             self.restore(guest)
         else:
             self.remove_somebody(guest)
+        if self.seed % 3 == 0:
+            self.work_during(lambda: self.faults.lose_each_in_turn(self.run_errands))
+            return
         for _ in range(self.random.randint(1, 2)):
             self.work_during(self.faults.cause_one)
 

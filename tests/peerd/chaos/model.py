@@ -1,6 +1,7 @@
 """Judges the runs that the witness has seen, and the states that peerd reports, by what was asked for."""
 
 import math
+import re
 
 from chaos.plans import FAILURE, LINES, SENT
 
@@ -63,6 +64,33 @@ def check_starts(history, job):
         if "--parallel" in job.names and is_calm:
             at_once = sum(each.begin <= run.begin < each.end and each.code is not None for each in job.runs)
             history.expect(at_once <= job.values["--parallel"], "options", f"{at_once} tasks of {job.key} have run at once")
+
+
+def check_output(history, job, out, err):
+    """Takes all output of a job that has succeeded. A start that was killed may have printed a part of its own."""
+    texts = dict.fromkeys(job.units, "")
+    for line in re.findall(r".*\n|.+", out):
+        prefix = re.match(r"\[(\d+)\] ", line)
+        unit = prefix[1] if prefix else "0"
+        texts[unit] = texts.get(unit, "") + line[prefix.end() if prefix else 0 :]
+    says_so = re.search("no output from|may be missing", err) and history.had_fault(job.begin)
+    for unit, text in texts.items():
+        is_right = text == job.text(unit) if sum(run.unit == unit for run in job.runs) <= 1 else job.text(unit) in text
+        history.expect(is_right or says_so, "lost log", f"{job.key}[{unit}] has {len(text)} of {len(job.text(unit))} characters: {err}")
+
+
+def check_child(history, job, records):
+    child = job.child
+    for run in (each for each in job.runs if each.submitted):
+        code, out, err = (run.submitted[each] for each in ("code", "out", "err"))
+        if code != 0:
+            has_cause = child.may_be_stopped or history.had_fault(job.begin, run.end)
+            history.expect(has_cause, "failed without cause", f"{job.key} cannot run {child.key}: {code} {err}")
+            continue
+        history.expect(has_succeeded(child, run.end), "untrue status", f"{job.key} was told that {child.key} has succeeded")
+        check_output(history, child, out, err)
+        parent = records.get(child.name, {}).get("parent")
+        history.expect(parent == job.name or history.had_fault(job.begin, what="restore"), "lost job", f"{child.key} has the parent {parent}")
 
 
 def cause_of_failure(history, job, record):

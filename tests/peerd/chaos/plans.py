@@ -5,6 +5,7 @@ from pathlib import Path
 
 from chaos.history import now
 from chaos.hosts import NAMES
+from harness import PEERD
 
 FAILURE = 7
 ENDLESS_S = 100_000
@@ -122,6 +123,8 @@ class Job(Plan):
         self.max_restarts = self.values.get("--max-restarts", 3 if "--ranks" in names else 0)
         self.requeues = 0 if "--interactive" in names else self.values.get("--requeues", 100)
         self.input = f"input of {self.key}" if "--interactive" in names else None
+        self.lines = random.choice([0, 3, 300])  # that follow its result
+        self.child = None  # the job that it submits and waits for
         self.is_acknowledged = False
         self.may_be_stopped = False
         self.reruns = 0
@@ -129,11 +132,17 @@ class Job(Plan):
         self.ended_periods: list[tuple[float, float]] = []
         self.held_period = (math.inf, math.inf)
 
+    def text(self, unit):
+        """Returns what a start prints before it succeeds."""
+        lines = (f" {number}\tof {self.key} {unit} \u00e9\u4e16 " * (number % 23) + "\n" for number in range(self.lines))
+        return f"result of {self.key} {unit}\n" + "".join(lines)
+
     def orders(self, run):
         failed = sum(each.code == FAILURE for each in self.runs)
         code = FAILURE if run.unit == self.units[0] and failed < self.failures else 0
         seconds = ENDLESS_S if self.is_endless else self.seconds / (3 if self.is_array else 1)
-        own = {"seconds": seconds, "code": code, "reads_input": self.input is not None}
+        own = {"seconds": seconds, "code": code, "reads_input": self.input is not None, "prints": self.text(run.unit)}
+        own["submits"] = self.child and [[PEERD, "submit", "--id", self.child.name, *self.child.words()], self.child.key]
         return super().orders(run) | own | {"has_output": "--output" in self.names and run.host != "laptop"}
 
     def may_run_again(self):

@@ -57,6 +57,13 @@ def work(orders, stem):
     return None
 
 
+def submit(words, key):
+    import subprocess  # jobs start faster without it
+
+    done = subprocess.run([*words, sys.argv[0], sys.argv[1], key], stdin=subprocess.DEVNULL, capture_output=True, check=False)
+    return {"code": done.returncode, "out": done.stdout.decode(errors="replace"), "err": done.stderr.decode(errors="replace")}
+
+
 def serve(orders, key):
     from http.server import BaseHTTPRequestHandler, HTTPServer  # jobs start faster without it
     from socketserver import TCPServer, ThreadingMixIn
@@ -121,13 +128,15 @@ def main():
     if "fault" in orders:
         serve(orders, key)
     work(orders, stem if folder and os.path.isdir(folder) else None)
+    submitted = orders["submits"] and submit(*orders["submits"])
     if orders["code"] == 0:
         if folder and os.path.isdir(folder):
             replace(stem + ".done", key)
         if orders["has_output"]:
             replace("result", f"{key} {unit}")
-        print(f"result of {key} {unit}", flush=True)
-    ask(code=orders["code"])
+        sys.stdout.buffer.write(orders["prints"].encode())
+        sys.stdout.buffer.flush()
+    ask(code=orders["code"], submitted=submitted)
     os._exit(orders["code"])
 
 

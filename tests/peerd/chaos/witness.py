@@ -18,6 +18,7 @@ class Run:
     end: float = math.inf
     code: int | None = None  # None if it was killed
     found: dict | None = None
+    submitted: dict | None = None  # the result of its `peerd submit`
 
 
 class Witness(socketserver.ThreadingTCPServer):
@@ -54,7 +55,8 @@ class Connection(socketserver.StreamRequestHandler):
         self.server.history.note(f"{name} starts")
         try:
             run.found = self.exchange(orders)
-            run.code = self.exchange({})["code"]
+            last = self.exchange({})
+            run.code, run.submitted = last["code"], last["submitted"]
             run.end = now()
             self.wfile.write(b"{}\n")
         except (OSError, ValueError):

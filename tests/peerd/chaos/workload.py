@@ -8,8 +8,9 @@ import time
 from pathlib import Path
 
 from chaos import model
+from chaos.clients import Clients
 from chaos.history import Register, now
-from chaos.hosts import eventually
+from chaos.hosts import CPUS, NAMES, eventually
 from chaos.plans import Build, Job
 
 # What is asked of the older release before an upgrade.
@@ -31,13 +32,15 @@ class Workload:
         self.app = Register()
         self.gateways = random.sample(self.cluster.hosts, random.choice([1, 2, 3]))
         self.rows: list[tuple[str, float]] = []  # that the app has acknowledged
+        self.clients = Clients(person, self.history)
         person.insist("secret", "set", "SECRET", stdin=self.secrets[0])
         person.insist("secret", "set", "COVEY_HTTP_TOKEN", stdin=self.token)
 
     def step(self):
         operations = [self.submit] * 6 + [self.look] * 2 + [self.stop, self.rerun, self.set_secret, self.put_files, self.get_files]
         operations += [self.deploy, self.deploy, self.request, self.request, self.schedule, self.pry]
-        self.random.choice(operations + [self.attach, self.attach, self.inspect_volume] * self.run.is_current)()
+        newer = [self.attach, self.attach, self.inspect_volume, self.submit_parent, self.start_client, self.start_client]
+        self.random.choice(operations + newer * self.run.is_current)()
         time.sleep(self.random.random())
 
     def address(self):
@@ -49,8 +52,11 @@ class Workload:
         if not any(each.is_acknowledged for each in self.jobs):
             names -= {"--after", "--after-any"}
         self.run.pairs |= table.pairs_in(names)
+        return self.next_name(), names
+
+    def next_name(self):
         self.count += 1
-        return f"{self.owner[0] if self.owner != 'admin' else 'x'}{self.count}", names
+        return f"{self.owner[0] if self.owner != 'admin' else 'x'}{self.count}"
 
     def plan_job(self, command):
         name, names = self.draw(command)
@@ -76,6 +82,28 @@ class Workload:
             result = self.peerd(*words, "-d", *self.program(job), stdin=piped)
             job.is_acknowledged |= result.code == 0
             self.history.expect(not piped or result.code != 0 or "input" in result.err, "input", f"{job.key} drops its input in silence")
+
+    def plan_plain_job(self, values):
+        job = Job(self.owner, self.next_name(), set(), True, "submit", self.random, None)
+        job.names, job.values, job.is_endless, job.failures = set(values), values, False, 0
+        self.run.witness.plans[job.key] = job
+        self.jobs.append(job)
+        return job
+
+    def submit_parent(self):
+        """It waits for its child, which may have to pass a job that cannot start beside the parent."""
+        place = {"--where": f"name={self.random.choice(NAMES)}"}
+        reserves = not any(each.child and not each.seen_ended for each in self.jobs)  # enough parents would leave no CPU
+        child = self.plan_plain_job({"--cpus": 1} | place)
+        submitted = [self.plan_plain_job({"--cpus": int(reserves)} | place)]
+        submitted[0].child = child
+        if self.random.random() < 0.3:
+            submitted.append(self.plan_plain_job({"--cpus": CPUS} | place))
+        for job in submitted:
+            job.is_acknowledged = self.peerd("submit", "-d", "--id", job.name, *self.address(), *job.words(), *self.program(job)).code == 0
+
+    def start_client(self):
+        self.clients.start(self.random.getrandbits(32), ["--address", self.random.choice(self.cluster.hosts).address])
 
     def attach(self):
         job = self.plan_job("run")
@@ -281,6 +309,7 @@ class Workload:
             self.history.expect(eventually(self.get_files), "lost upload", f"{self.owner} has no volume")
 
     def finish_jobs(self):
+        self.clients.finish()
         records: dict[str, dict] = {}
 
         def have_ended():
@@ -300,6 +329,8 @@ class Workload:
             self.history.expect(job.name in records or not job.is_acknowledged, "lost job", f"{job.key} is not listed")
             if job.seen_ended and job.seen_ended[0] == "succeeded" and job.units and job.name in records:
                 self.check_results(job)
+            if job.child:
+                model.check_child(self.history, job, records)
 
     def check_results(self, job):
         if job.folder():
@@ -311,9 +342,8 @@ class Workload:
             missing = [unit for unit in job.units if f"{job.key} {unit}" not in kept]
             is_whole = len(missing) < len(job.units) if "--ranks" in job.names else not missing  # ranks write the same file
             self.history.expect(is_whole, "lost output", f"{job.key} has not kept {missing}")
-        log = self.peerd("logs", job.name, is_quiet=True)
-        missing = [unit for unit in job.units if f"result of {job.key} {unit}" not in log.out]
-        self.history.expect(not missing or log.err, "lost log", f"the log of {job.key} lacks {missing}, and does not say so")
+        log = self.peerd.insist("logs", job.name)
+        model.check_output(self.history, job, log.out, log.err)
 
     def check_runs(self):
         plans = [*self.jobs, *(job for job, _ in self.schedules.values()), *self.builds.values()]
