@@ -82,6 +82,17 @@ def lost_results():
     said = run("submit", "--id", "missing", "--array", "1-2", "--output", "r{task}", "--env", "SEED={task}", "true").stderr
     assert "not in --output r{task}" in said and "not in --env SEED" in said and losses("missing") == ["missing_output"], said
 
+    script = 'case {task} in 1) touch hit;; 2) [ -e "$HERE/fixed" ];; esac'
+    peerd("submit", "--id", "twice", "--array", "1-2", "--files", "in", "--env", "HERE", "sh", "-c", script, code=1)
+    Path("fixed").touch()
+    assert "discarded, with hit" in run("rerun", "twice").stderr
+
+    peerd("submit", "-d", "--id", "gate", "--gpus", "1", "true")
+    peerd("submit", "-d", "--id", "queued", "--after-any", "gate", "cat", Path(write("settings", "old")).absolute())
+    write("settings", "new")
+    peerd("stop", "gate")
+    assert losses("queued") == ["other_files"]
+
     # The first start fails. The second has the same file, or another.
     script = 'mkdir table; if [ -e "$HERE/$COVEY_JOB_ID" ]; then touch table/$0; else touch table/first "$HERE/$COVEY_JOB_ID"; exit 1; fi'
     for name, options, file in (("same", [], "first"), ("mixed", [], "second"), ("task", ["--array", "7"], "second")):
@@ -107,6 +118,10 @@ def resuming():
     until(lambda: "rate 1" in peerd("logs", "train"))
     for options in ([], ["--resume"]):
         assert "keeps the options that it had" in run(*words, *options, "--env", "RATE=2", "sh", "-c", script).stderr
+    assert "with other variables" in run(*words, "--env", "RATE=2", "sh", "-c", script).stderr
+    peerd("submit", "--id", "list", "--each-line", write("lines", "a\n"), "true")
+    assert "exists with" not in run("submit", "--id", "list", "--each-line", "lines", "true").stderr
+    assert "with other tasks" in run("submit", "--id", "list", "--each-line", write("lines", "b\n"), "true").stderr
     peerd("stop", "train")
     resumed = Process(PEERD, *words, "--resume", "--env", "RATE=3", "sh", "-c", script)
     resumed.expect("(is being stopped)")
@@ -133,6 +148,39 @@ def chains():
     assert Path("runs").read_text().split() == ["cleanup", "second", "last"]
     assert job("unrelated")["state"] == "failed"
     assert "nothing is left" in peerd("rerun", "--dependents", "first", code=1)
+
+
+def reruns():
+    start_daemon()
+    peerd("submit", "--id", "brief", "sh", "-c", "echo the cause >&2; exit 1", code=1)
+    for _ in range(3):
+        assert peerd("rerun", "brief", code=1).count("the cause") == 1
+
+    # A chain is stopped before its later jobs have started, and its last job gathers whatever there is.
+    step = ["--env", "HERE", "sh", "-c", 'until [ -e "$HERE/go" ]; do sleep 0.1; done; echo $COVEY_JOB_ID | tee -a "$HERE/runs"']
+    peerd("submit", "-d", "--id", "step1", *step)
+    for number in (2, 3):
+        peerd("submit", "-d", "--id", f"step{number}", "--after", f"step{number - 1}", *step)
+    peerd("submit", "-d", "--id", "gather", "--after-any", "step3", "--env", "HERE", "sh", "-c", 'cat "$HERE/runs"')
+    peerd("submit", "-d", "--id", "report", "--after-any", "step3", "true")
+    peerd("stop", "step*")
+    peerd("wait", "gather", code=1)
+    peerd("wait", "report")
+    again = Process(PEERD, "rerun", "--dependents", "step1")
+    again.expect("(job report has run after the earlier outcome)")
+    until(lambda: job("gather")["reason"], lambda reason: "until job step3 has ended" in reason)
+    Path("go").touch()
+    assert again.child.wait(240) == 0 and peerd("logs", "gather") == "step1\nstep2\nstep3\n"
+
+
+def child_volumes():
+    cluster = Cluster("--share-path", str(Path(PEERD).parent))
+    alice = cluster.add("alice")
+    script = 'echo $1 > data/input; "$0" submit --volume data=data:ro cat data/input && "$0" submit --volume data=data true'
+    said = alice.result("submit", "--commit-every", "1h", "--volume", "data=data", "sh", "-c", script, PEERD, "first")
+    assert said.stdout == "first\n" and said.stderr.count("will not show what the new job writes") == 1, said
+    said = alice.result("submit", "--commit-every", "0", "--volume", "data=data", "sh", "-c", script, PEERD, "second")
+    assert said.stdout == "first\n" and "may not see what this job has written" in said.stderr, said
 
 
 def leftovers():
@@ -181,6 +229,7 @@ def warnings():
         assert "standard input" in result.stderr and script.read() == "echo ran\n"
     assert "warning" not in peerd("submit", "--each-line", "-", "sh", "-c", "exit 1", stdin="line", code=1)
     assert peerd("submit", "--array", "1", "--env", "app.mode=a b", "printenv", "app.mode") == "[1] a b\n"
+    assert "replaced in ${task} too" in run("submit", "--array", "1", "echo", "${task}").stderr
     assert "only 1 of its 3 processes has run" in peerd("submit", "-n", "3", "sh", "-c", "exit 1", code=1)
 
     # The environment is gone by the time that the tasks start.
@@ -211,5 +260,4 @@ def demand():
     until(metrics, lambda text: "\ncovey_demand_cores 108\n" in text)
 
 
-cases = (folders, folders_of_user, folders_in_image, outputs, lost_results, orphans, resuming, chains, leftovers, after_each, warnings, demand)
-run_case({each.__name__: each for each in cases}[sys.argv[1]])
+run_case(globals()[sys.argv[1]])

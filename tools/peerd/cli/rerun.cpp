@@ -4,11 +4,13 @@
 #include <peerd/common/owners.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/log_follower.hpp>
 
 #include <covey/call/remote.hpp>
 
 #include <algorithm>
 #include <cstdio>
+#include <map>
 #include <set>
 
 namespace peerd {
@@ -22,20 +24,30 @@ struct rerun_command {
     bool has_dependents = false;
 };
 
-/// Returns the jobs that have failed for want of that one, or were suspended while they awaited it, also through others. Each follows
-/// those that it awaits.
+/// Takes a listed job, which does not say whom it awaits.
+bool may_lack_another(const job_record& job) {
+    const job_settings& settings = job.spec.settings;
+    if (!job.has_ended()) return settings.array.after_each && settings.array.failed > 0U;
+    if (job.phase == job_phase::succeeded) return false;
+    const bool is_unstarted = job.phase == job_phase::stopped ? job.started_ms == 0 : kind_of_reason(job) == reason_kind::awaited_failed;
+    return is_unstarted || job.phase == job_phase::suspended || settings.array.after_each || !settings.after_any.empty();
+}
+
+bool awaits_any(const job_record& job, const std::set<std::string>& ids) {
+    const job_settings& settings = job.spec.settings;
+    const auto is_among = [&ids](const std::string& each) { return ids.contains(each); };
+    return is_among(settings.array.after_each.value_or("")) || std::ranges::any_of(settings.after, is_among) ||
+           std::ranges::any_of(settings.after_any, is_among);
+}
+
+/// Returns the jobs that await that one, also through others, and have ended without success. Each follows those that it awaits.
 std::vector<job_record> find_dependents(observer& looking, const std::string& id) {
+    const std::vector<job_record> listed = list_submitted(looking, true);
     std::vector<job_record> unstarted, found, ordered;
-    for (const job_record& each : list_submitted(looking, true)) {
-        const bool may_lack_another = kind_of_reason(each) == reason_kind::awaited_failed || each.spec.settings.array.after_each;
-        const bool is_failing = !each.has_ended() && each.spec.settings.array.after_each && each.spec.settings.array.failed > 0U;
-        if (!is_failing && each.phase != job_phase::suspended && (each.phase != job_phase::failed || !may_lack_another)) continue;
+    for (const job_record& each : listed) {
+        if (!may_lack_another(each)) continue;
         if (std::optional<job_record> whole = find_submitted(looking, each.spec.id)) unstarted.push_back(std::move(*whole));
     }
-    const auto awaits_any = [](const job_record& job, const std::set<std::string>& ids) {
-        return ids.contains(job.spec.settings.array.after_each.value_or("")) ||
-               std::ranges::any_of(job.spec.settings.after, [&ids](const std::string& each) { return ids.contains(each); });
-    };
     std::set<std::string> left{id};
     for (std::size_t known = 0; std::exchange(known, left.size()) != left.size();) {
         for (const job_record& each : unstarted) {
@@ -47,6 +59,12 @@ std::vector<job_record> find_dependents(observer& looking, const std::string& id
             throw_failure(failure_code::conflict,
                           "job " + each.spec.id + " has failed tasks, and cannot run again until its others have ended",
                           "wait for it or stop it; meanwhile `peerd rerun " + id + "` runs only that job again");
+    }
+    for (const job_record& each : listed) {
+        const bool has_begun = each.phase == job_phase::succeeded || each.phase == job_phase::running;
+        if (has_begun && !each.spec.settings.after_any.empty() && awaits_any(each, left))
+            std::fprintf(stderr, "peerd: warning: job %s has run after the earlier outcome, and does not run again\n",
+                         each.spec.id.c_str());
     }
     left.erase(id);
     for (std::size_t known = 0; std::exchange(known, left.size()) != left.size();) {
@@ -63,6 +81,10 @@ void submit_again(observer& looking, job_spec spec) {
         throw_failure(failure_code::conflict, "job " + spec.id + " was attached to the command that submitted it",
                       "run that command again");
     spec.settings.progress = {};
+    // The scheduler has struck off those that had ended, and they may run again now.
+    for (const std::string& each : spec.settings.after_any) {
+        if (std::ranges::count(spec.settings.after, each) == 0 && find_submitted(looking, each)) spec.settings.after.push_back(each);
+    }
     if (has_ranks(spec)) spec.peers = rank_range_of(spec).min;
     ask_daemon(looking, find_state_daemon(looking), std::chrono::minutes(30), submit_job, spec, true);
 }
@@ -86,15 +108,22 @@ int run_rerun(const rerun_command& options) {
         throw_failure(failure_code::conflict, "job " + options.id + (first->has_ended() ? " has succeeded" : " has not ended") +
                                                   ", so nothing is left to run again");
     warn_of_removed_owner(looking, first->spec.id);
+    // Only the first is held, because the others could keep their CPUs from it while nobody reads them.
+    std::optional<log_hold> hold;
+    if (!options.detaches) hold.emplace(looking, jobs[0].spec.id);
+    std::map<std::string, log_follower> logs;  // each has passed over the earlier output
     for (const job_record& each : jobs) {
+        if (hold) {
+            const log_options only_new{.tail = 0, .hold = hold->number()};
+            logs.try_emplace(each.spec.id, options.mesh.json, only_new).first->second.poll(looking, each, state_daemons(looking), true);
+        }
         submit_again(looking, each.spec);
         if (options.detaches) std::puts(each.spec.id.c_str());
     }
     if (options.detaches) return worked;
     int first_failure = worked;
     for (const job_record& each : jobs) {
-        const log_options only_new = each.spec.id == first->spec.id ? log_options{.tail = 0} : log_options();
-        const int code = report_job_end(wait_for_job(looking, options.mesh, each.spec.id, only_new), options.mesh.json);
+        const int code = report_job_end(follow_job(looking, options.mesh, each.spec.id, logs.at(each.spec.id)), options.mesh.json);
         if (first_failure == worked) first_failure = code;
     }
     return first_failure;

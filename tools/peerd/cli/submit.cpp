@@ -85,9 +85,9 @@ int run_submit(submit_command options, const CLI::App& command) {
                      options.detaches ? "" : ", and this is its old output",
                      made.job.phase == job_phase::succeeded ? "use another --id" : "add --resume");
     }
+    if (!made.is_new && !is_old && !options.resumes)
+        std::fprintf(stderr, "peerd: job %s was submitted before, and keeps the options that it had\n", id.c_str());
     if (options.detaches) {
-        if (!made.is_new && !is_old && !options.resumes)
-            std::fprintf(stderr, "peerd: job %s was submitted before, and keeps the options that it had\n", id.c_str());
         if (mesh.json) {
             print_json(result_json(made), -1);
         } else {

@@ -39,6 +39,11 @@ void warn_of_placeholders(const job_spec& spec) {
             std::fprintf(stderr, "peerd: warning: {task} and {line} are replaced only in arguments, and not in %s %s; %s\n", option,
                          printable(name).c_str(), remedy);
     };
+    for (const char* const each : {"${task}", "${line}"}) {
+        if (std::ranges::any_of(spec.argv, [each](const std::string& word) { return word.find(each) != std::string::npos; }))
+            std::fprintf(stderr, "peerd: warning: %s is replaced in %s too, and the $ stays; leave out the braces of a shell's variable\n",
+                         each + 1, each);
+    }
     for (const std::string& each : spec.environment) examine("--env", each, variable_name(each), "read COVEY_TASK or COVEY_TASK_LINE");
     for (const auto& each : spec.settings.outputs) examine("--output", each.first, each.first, "name a folder for those files");
     for (const auto& [path, folder] : spec.settings.volume_folders) examine("--volume", folder, folder, "mount the folder around it");

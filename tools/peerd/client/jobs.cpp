@@ -2,6 +2,7 @@
 
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/hosting/deploy.hpp>
+#include <peerd/jobs/task_set.hpp>
 #include <peerd/launch/job_monitor.hpp>
 
 #include <covey/call/remote.hpp>
@@ -9,6 +10,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <map>
+#include <set>
 
 namespace peerd::client {
 
@@ -16,13 +18,19 @@ namespace {
 
 using namespace std::chrono_literals;
 
+/// Returns the job in which this command runs.
+std::optional<std::string> enclosing_job() {
+    const char* const id = std::getenv("COVEY_JOB_ID");
+    if (id == nullptr || std::getenv("COVEY_JOB_LOGIN") == nullptr) return std::nullopt;
+    return id;
+}
+
 job_spec completed(job_spec spec) {
     job_settings& settings = spec.settings;
     std::erase_if(settings.after_any, [&settings](const std::string& each) { return std::ranges::count(settings.after, each) != 0; });
     settings.after.insert(settings.after.end(), settings.after_any.begin(), settings.after_any.end());
     if (spec.id.empty()) spec.id = new_job_id();
-    if (const char* const parent = std::getenv("COVEY_JOB_ID"); parent != nullptr && std::getenv("COVEY_JOB_LOGIN") != nullptr)
-        settings.ancestors = {parent};
+    if (const std::optional<std::string> parent = enclosing_job()) settings.ancestors = {*parent};
     return spec;
 }
 
@@ -56,6 +64,52 @@ void warn_of_other_lines(observer& looking, const array_settings& array) {
                  array.after_each->c_str());
 }
 
+std::set<std::string> mounted_names(const job_settings& settings, bool only_writable) {
+    std::set<std::string> names;
+    for (const auto& [path, name] : settings.volumes) {
+        if (!only_writable || !settings.read_only_volumes.contains(path)) names.insert(name);
+    }
+    return names;
+}
+
+/// A job that is submitted by another must find what that has written to their common volumes.
+void commit_parent(observer& looking, const job_settings& child) {
+    const std::optional<std::string> id = child.volumes.empty() ? std::nullopt : enclosing_job();
+    const std::optional<job_record> parent = id ? find_submitted(looking, *id) : std::nullopt;
+    if (!parent || parent->has_ended()) return;
+    const job_settings& own = parent->spec.settings;
+    const std::set<std::string> mounted = mounted_names(own, false), written = mounted_names(own, true);
+    for (const std::string& each : mounted_names(child, true)) {
+        if (mounted.contains(each))
+            std::fprintf(
+                stderr,
+                "peerd: this job's folder of the volume %s will not show what the new job writes; `peerd volume get` fetches that\n",
+                printable(each).c_str());
+    }
+    if (std::ranges::none_of(mounted_names(child, false), [&written](const std::string& each) { return written.contains(each); })) return;
+    std::string obstacle = "it has --commit-every 0";
+    try {
+        if (own.commit_every_s != 0U) {
+            running_volumes(looking, *parent).commit();
+            return;
+        }
+    } catch (const std::exception& e) {
+        obstacle = words_of(e);
+    }
+    std::fprintf(stderr, "peerd: warning: the new job may not see what this job has written to its volumes: %s\n", obstacle.c_str());
+}
+
+/// Says what differs in a job that had the id already.
+void warn_of_kept_request(const job_spec& given, job_spec kept) {
+    std::erase_if(kept.environment, [](const std::string& each) { return variable_name(each) == instance_variable; });
+    const auto tasks_of = [](const job_spec& spec) { return task_set::parse(spec.settings.array.tasks.value_or("")).text(); };
+    const char* other = nullptr;
+    if (kept.environment != given.environment) other = "other variables";
+    if (tasks_of(kept) != tasks_of(given) || kept.settings.array.lines != given.settings.array.lines) other = "other tasks";
+    if (kept.program != given.program || kept.argv != given.argv) other = "another program or arguments";
+    if (other != nullptr) std::fprintf(stderr, "peerd: job %s exists with %s, which are kept\n", given.id.c_str(), other);
+}
+
 }  // namespace
 
 std::optional<job_record> find_resumable(observer& looking, const std::string& id) {
@@ -70,7 +124,9 @@ std::string new_job_id() { return "job-" + to_hex(random_id() >> 24, 10); }
 
 submission submit(observer& looking, const job_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
-    const job_spec spec = completed(send_draft(looking, daemon, draft_job(looking, daemon, request.job, request.argv)));
+    const job_draft draft = draft_job(looking, daemon, request.job, request.argv);
+    commit_parent(looking, draft.spec.settings);
+    const job_spec spec = completed(send_draft(looking, daemon, draft));
     if (request.resumes && !find_resumable(looking, spec.id))
         std::fprintf(stderr, "peerd: warning: no earlier job %s is known, so --resume starts afresh, with a new journal\n",
                      spec.id.c_str());
@@ -81,8 +137,7 @@ submission submit(observer& looking, const job_request& request) {
     } catch (const covey::error& e) {
         throw covey::error(covey::errc::unreachable, words_of(e) + "; the job may have been recorded, so retry with --id " + spec.id);
     }
-    if (made.job.spec.program != spec.program || made.job.spec.argv != spec.argv)
-        std::fprintf(stderr, "peerd: job %s exists with another program or arguments, which are kept\n", spec.id.c_str());
+    if (!made.is_new) warn_of_kept_request(spec, made.job.spec);
     if (request.resumes && !made.is_new && !made.job.has_ended())
         std::fprintf(stderr, "peerd: warning: job %s has not ended, so it is not resumed, and keeps the options that it had\n",
                      spec.id.c_str());

@@ -29,6 +29,7 @@ namespace {
 using steady = std::chrono::steady_clock;
 
 constexpr std::uint32_t peers_max = 1024;
+constexpr const char* loss_of_other_files = "other_files";  // a loss_kind: the host's files take the place of the user's
 
 job_part part_of_order(const job_order& order) {
     if (order.argv.empty() || order.job.empty() || order.count == 0 || order.count > peers_max + 1)  // with an attached main process
@@ -60,6 +61,8 @@ hosted_job::hosted_job(job_order order, const launch_options& launch)
     m_pause.set_paused(false);
     for (std::uint32_t i = 0; i < order.count; ++i) m_running.push_back(order.first + i);
     m_plan = std::make_shared<process_plan>(make_plan(std::move(order), launch, m_pause));
+    for (const std::string& each : m_folder ? m_folder->warnings() : std::vector<std::string>())
+        m_losses.push_back({loss_of_other_files, each.substr(each.find(' ') + 1)});
 }
 
 job_part hosted_job::describe() const {

@@ -222,11 +222,16 @@ void for_each_machine(observer& looking, const std::function<void(const covey::m
 
 job_record wait_for_job(observer& looking, const mesh_options& mesh, const std::string& id, const std::optional<log_options>& log,
                         const std::function<bool(const job_record*)>& is_enough) {
-    log_follower follower(mesh.json, log.value_or(log_options()));
-    job_record job = job_waiter(looking, mesh, id, log ? &follower : nullptr).wait(is_enough);
-    if (!log) return job;
-    follower.finish(job);
-    follower.require_whole(job);
+    if (!log) return job_waiter(looking, mesh, id, nullptr).wait(is_enough);
+    log_follower follower(mesh.json, *log);
+    return follow_job(looking, mesh, id, follower, is_enough);
+}
+
+job_record follow_job(observer& looking, const mesh_options& mesh, const std::string& id, log_follower& log,
+                      const std::function<bool(const job_record*)>& is_enough) {
+    job_record job = job_waiter(looking, mesh, id, &log).wait(is_enough);
+    log.finish(job);
+    log.require_whole(job);
     return job;
 }
 

@@ -34,6 +34,8 @@ void inherit_job_history(job_record& job, const job_record& ended) {
     job.token = ended.token;
     job.shares = ended.shares;
     job.spec.settings.history = ended.spec.settings.history;
+    // The tasks that have succeeded do not run again, so what they have lost stays lost.
+    if (ended.spec.settings.array.succeeded > 0U) job.spec.settings.progress.losses = ended.spec.settings.progress.losses;
 }
 
 /// A job's record under either prefix.
@@ -317,6 +319,7 @@ covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_en
         shown.array.parallel = all.array.parallel;
         shown.array.batch = all.array.batch;
         shown.array.after_each = all.array.after_each;
+        shown.after_any = all.after_any;
         if (!all.ancestors.empty()) shown.ancestors = {all.ancestors.back()};
         shown.history.usage = all.history.usage;
         shown.history.instance = all.history.instance;

@@ -66,4 +66,8 @@ private:
     bool m_has_warned_of_binary = false;
 };
 
+/// As wait_for_job, with a follower that may have read a part of the log.
+job_record follow_job(observer& looking, const mesh_options& mesh, const std::string& id, log_follower& log,
+                      const std::function<bool(const job_record*)>& is_enough = {});
+
 }  // namespace peerd

@@ -51,7 +51,7 @@ class Job:
         """Returns the kind and cause of each loss so far.
 
         The kinds are "failed_commit", "replaced_file", "unseen_commit", "dropped_output", "discarded_files", "missing_output",
-        "stale_output", "stopped_processes" and "unconfirmed".
+        "stale_output", "stopped_processes", "other_files" and "unconfirmed".
         """
         return [(each.kind, each.cause) for each in self._cluster().wait_for_job(self.id, "queued").losses]
 
