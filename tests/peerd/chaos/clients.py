@@ -11,7 +11,7 @@ import time
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from chaos.history import now
-from chaos.hosts import LONG_S, NAMES, Result
+from chaos.hosts import NAMES, Result
 from harness import cleanup
 
 LONG_SLEEP_S = 25  # after which the daemons have given its links up
@@ -38,9 +38,12 @@ class Clients:
         kind = random.Random(seed).choice([self.pipe, self.pipe, self.pipe, self.follow, self.follow, self.workers])
         self.started.append(self.threads.submit(kind, random.Random(seed + 1), f"client{len(self.started)}", address))
 
-    def finish(self):
+    def unfinished(self):
+        """Returns their names, and raises what an ended one has."""
         for each in self.started:
-            each.result()
+            if each.done():
+                each.result()
+        return [f"client{number}" for number, each in enumerate(self.started) if not each.done()]
 
     def pipe(self, draw, name, address):
         host = draw.choice(NAMES)
@@ -85,10 +88,8 @@ class Clients:
                     os.killpg(child.pid, number)
 
             cleanup.callback(send, signal.SIGKILL)
-            limit = threading.Timer(2 * LONG_S, send, [signal.SIGKILL])
-            for each in (limit, threading.Thread(target=feed, args=(child.stdin, data))):
-                each.daemon = True
-                each.start()
+            cleanup.callback(self.threads.shutdown, wait=False, cancel_futures=True)
+            threading.Thread(target=feed, args=(child.stdin, data), daemon=True).start()
             first = child.stdout.read(1)
             if first and sleep_s:
                 self.history.note(f"{command} sleeps for {sleep_s} s")
@@ -97,13 +98,11 @@ class Clients:
                 send(signal.SIGCONT)
             time.sleep(pause_s)
             out, code = first + child.stdout.read(), child.wait()
-            limit.cancel()
             errors.seek(0)
             result = Result(code, out, errors.read(), begin, now())
         self.history.note(f"{command}  -> {code} and {len(out)} bytes at {result.end:.2f}  {result.err[-600:]}", begin)
-        self.history.expect(code != -signal.SIGKILL, "hung client", command)
         self.history.expect(code != 2, "refused", f"{command}: {result.err}")
-        self.history.expect((code >= 0 or code == -signal.SIGKILL) and b"Sanitizer" not in result.err, "crash", f"{command}: {result.err}")
+        self.history.expect(code >= 0 and b"Sanitizer" not in result.err, "crash", f"{command}: {result.err}")
         return result, bool(first)
 
     def compare(self, name, result, expected):

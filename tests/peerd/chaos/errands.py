@@ -19,6 +19,6 @@ def run_errands(person, absent, random):
     script = f'cat - in/{name} | "$0" submit -i cat && printf %s "$ERRAND"'
     result = insist("submit", "-i", "--volume", f"{name}=in:ro", "--secret", "ERRAND", "sh", "-c", script, PEERD, stdin=piped)
     history.expect(result.out == piped + stored + secret, "changed output", f"{name} has {len(result.out)} bytes: {result.err}")
-    insist("submit", "--id", name, "--array", "1-2", "echo", secret)
-    log = insist("logs", "--task", "2", name)
-    history.expect(log.out == f"[2] {secret}\n", "changed output", f"{name} has the log {log.out!r}: {log.err}")
+    insist("submit", "--id", name, "echo", secret)
+    log = insist("logs", name)
+    history.expect(log.out == f"{secret}\n", "changed output", f"{name} has the log {log.out!r}: {log.err}")

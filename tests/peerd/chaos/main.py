@@ -97,9 +97,6 @@ class Run:
                 self.cluster.admin.insist("remove", each.name)
         self.for_each_person(Workload.release)
 
-    def run_errands(self, absent):
-        run_errands(self.random.choice(self.workloads[1:]).peerd, absent, self.random)
-
     def play(self):
         guest = self.cluster.invite("carol")
         self.work_during(lambda: time.sleep(5))
@@ -112,7 +109,8 @@ class Run:
         else:
             self.remove_somebody(guest)
         if self.seed % 3 == 0:
-            self.work_during(lambda: self.faults.lose_each_in_turn(self.run_errands))
+            user = self.cluster.invite("erin")  # whose quota is unused
+            self.work_during(lambda: self.faults.lose_each_in_turn(lambda absent: run_errands(user, absent, self.random)))
             return
         for _ in range(self.random.randint(1, 2)):
             self.work_during(self.faults.cause_one)

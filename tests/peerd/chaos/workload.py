@@ -93,9 +93,12 @@ class Workload:
     def submit_parent(self):
         """It waits for its child, which may have to pass a job that cannot start beside the parent."""
         place = {"--where": f"name={self.random.choice(NAMES)}"}
-        reserves = not any(each.child and not each.seen_ended for each in self.jobs)  # enough parents would leave no CPU
+        parents = sum(bool(each.child) and not each.seen_ended for each in self.jobs)
+        if parents >= 2:  # enough of them would leave their children no CPU or quota
+            self.look()
+            return
         child = self.plan_plain_job({"--cpus": 1} | place)
-        submitted = [self.plan_plain_job({"--cpus": int(reserves)} | place)]
+        submitted = [self.plan_plain_job({"--cpus": 1 - parents} | place)]
         submitted[0].child = child
         if self.random.random() < 0.3:
             submitted.append(self.plan_plain_job({"--cpus": CPUS} | place))
@@ -309,10 +312,10 @@ class Workload:
             self.history.expect(eventually(self.get_files), "lost upload", f"{self.owner} has no volume")
 
     def finish_jobs(self):
-        self.clients.finish()
         records: dict[str, dict] = {}
 
         def have_ended():
+            clients = self.clients.unfinished()  # a quota may hold them until the endless jobs are stopped
             found = self.records()
             records.clear()
             records.update(found or {})
@@ -320,11 +323,11 @@ class Workload:
             for job in self.jobs:
                 if job.is_endless and job.name in waiting and job.command == "submit":
                     self.stop(job)
-            return found is not None and not waiting
+            return found is not None and not waiting and not clients
 
         if not eventually(have_ended):
             left = {name: (each.get("state"), each.get("reason")) for name, each in records.items() if each.get("state") not in model.ENDED}
-            self.history.expect(False, "unsettled", f"the jobs of {self.owner}: {left}")
+            self.history.expect(False, "unsettled", f"the jobs of {self.owner}: {left} {self.clients.unfinished()}")
         for job in self.jobs:
             self.history.expect(job.name in records or not job.is_acknowledged, "lost job", f"{job.key} is not listed")
             if job.seen_ended and job.seen_ended[0] == "succeeded" and job.units and job.name in records:
