@@ -117,6 +117,7 @@ class Run:
 
     def settle(self):
         self.history.note("SETTLING")
+        self.for_each_person(Workload.stop_endless_jobs)
         self.for_each_person(Workload.finish_services)
         self.for_each_person(Workload.finish_jobs)
         for guest, _ in self.removed:

@@ -290,6 +290,13 @@ class Workload:
                 else:
                     self.peerd.insist("rerun", "-d", job.name)
 
+    def stop_endless_jobs(self):
+        """They, and the jobs that wait behind them, may keep an app's replicas from starting."""
+        records = eventually(lambda: [found] if (found := self.records()) is not None else None) or [{}]
+        for job in self.jobs:
+            if job.is_endless and job.name in records[0] and not job.seen_ended and job.command == "submit":
+                self.stop(job)
+
     def finish_services(self):
         begin = now()
         listed = {each["name"] for each in self.peerd.insist("schedule", "list", "--json").json()}
