@@ -69,3 +69,10 @@ def test_what_outlives_a_script_needs_a_cluster():
     for operation in (lambda: covey.submit("true"), covey.App("a").deploy, lambda: covey.lookup("a", "f")):
         with pytest.raises(covey.Error, match="there is no cluster; .*peerd init"):
             operation()
+
+
+@pytest.mark.usefixtures("cluster")
+def test_an_env_file_outranks_the_image():
+    image = covey.Image().env({"A": "image", "B": "image", "C": "image"})
+    job = covey.submit("sh", "-c", "echo $A $B $C", image=image, env_file=write("prod.env", "export B=file\nC=file\n"), env={"C": "own"})
+    assert (job.wait(), job.logs()) == (0, "image file own\n")

@@ -32,6 +32,7 @@ def exact():
         output, errors = child.communicate(data)
         assert (child.returncode, output == data, b"warning" in errors) == (0, True, False), (len(data), len(output), errors)
     assert b"output is binary" in start("submit", "head", "-c", "10", "/dev/zero").communicate()[1]
+    assert b"use -i for input that is not typed" in start("submit", "-t", "true").communicate()[1]
     endless = start("submit", "-i", "sh", "-c", "while echo line; do sleep 0.1; done")
     endless.stdout.close()
     assert endless.wait(240) == -signal.SIGPIPE
@@ -47,8 +48,14 @@ def slow_reader():
     prints = ["sh", "-c", 'cat "$0"; touch "$0.$COVEY_JOB_ID"', os.path.abspath("lines")]
     readers = {name: start("submit", "--id", name, *prints) for name in ("plain", "stopped", "left")}
     readers["piped"] = start("submit", "--id", "piped", "-i", *prints)
+    peerd("schedule", "add", "--name", "fired", "--cron", "@yearly", "sh", "-c", 'until [ -e "$0.read" ]; do echo; sleep 0.1; done; cat "$0"', prints[-1])
+    fired = start("schedule", "run", "fired")
+    fired.stdout.readline()
     until(lambda: all(segments_of(name) >= 4 for name in readers))
     assert not list(Path().glob("lines.*"))
+    Path("lines.read").touch()
+    until(lambda: len(list(Path("state/logs").glob("fired-*/*"))) >= 4)
+    assert fired.stdout.read().lstrip(b"\n") == LINES and fired.wait() == 0
     for name in ("piped", "plain"):
         assert readers[name].communicate()[0] == LINES and readers[name].returncode == 0
 

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from bundles import environments
-from harness import PEERD, Process, peerd, run_case, until, until_answered
+from harness import PEERD, Process, peerd, run_case, skip, until, until_answered
 from jobs.arrays import job, start_daemon
 from shared_cluster import Cluster, write
 
@@ -100,6 +100,38 @@ def lost_results():
         assert ("table/first" in said, losses(name)) == ((False, []) if name == "same" else (True, ["stale_output"])), said
 
 
+def image_results():
+    """The job starts in its image's own working directory."""
+    environments.start()
+    environments.make_root("root", "sh", "cat")
+    write("root/srv/run.sh", "echo of the image\n")
+    layers = [subprocess.check_output(["tar", "-c", "-C", "root", "."])]
+    config = environments.config_of(layers, Env=["PATH=/bin"], WorkingDir="/srv")
+    Path("app.tar").write_bytes(environments.tar_of(environments.layout_of((layers, config))))
+    submit = ["submit", "--image", "app.tar"]
+    write("run.sh", "echo of the image\n")
+    for program in ("sh", "cat"):
+        assert "warning" not in run(*submit, program, "run.sh").stderr
+    write("run.sh", "echo edited\n")
+    assert "the image's run.sh runs, which differs" in run(*submit, "sh", "run.sh").stderr
+    assert "the image's run.sh is used, which differs" in run(*submit, "--id", "data", "cat", "run.sh").stderr
+    assert losses("data") == ["other_files"]
+
+    said = run(*submit, "--id", "model", "sh", "-c", "echo > model; echo > .cache; echo /covey/.layer-*")
+    if "*" in said.stdout:
+        skip("this host cannot put an image's layer on its disk")
+    assert "discarded, with /srv/model;" in said.stderr and losses("model") == ["discarded_files"], said
+
+
+def home_results():
+    cluster = Cluster()
+    alice = cluster.add("alice")
+    said = alice.result("submit", "--id", "home", "--volume", "kept=~/kept", "sh", "-c", "cd; mkdir .cache; touch .cache/a kept/b model; exit 1")
+    assert "discarded, with ~/model;" in said.stderr, said
+    cluster.admin("rerun", "alice~home", code=1)
+    assert [each["job"] for each in cluster.admin.json("ps", "--all", "--owner", "alice")] == ["alice~home"]
+
+
 def orphans():
     cluster = Cluster()
     script = "[ ${COVEY_TASK:-3} = 3 ] || exit 0; sleep 3600 & until grep -q sleep /proc/$!/comm; do :; done"
@@ -121,6 +153,7 @@ def resuming():
     assert "with other variables" in run(*words, "--env", "RATE=2", "sh", "-c", script).stderr
     peerd("submit", "--id", "list", "--each-line", write("lines", "a\n"), "true")
     assert "exists with" not in run("submit", "--id", "list", "--each-line", "lines", "true").stderr
+    assert "with other volumes" in run("submit", "--id", "list", "--each-line", "lines", "--volume", "v=v", "true").stderr
     assert "with other tasks" in run("submit", "--id", "list", "--each-line", write("lines", "b\n"), "true").stderr
     peerd("stop", "train")
     resumed = Process(PEERD, *words, "--resume", "--env", "RATE=3", "sh", "-c", script)

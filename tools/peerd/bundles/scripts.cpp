@@ -5,6 +5,7 @@
 #include <peerd/bundles/local_program.hpp>
 #include <peerd/bundles/named_files.hpp>
 #include <peerd/bundles/path_warnings.hpp>
+#include <peerd/bundles/program_store.hpp>
 #include <peerd/bundles/starter.hpp>
 #include <peerd/bundles/unsent_inputs.hpp>
 #include <peerd/launch/ranks.hpp>
@@ -72,12 +73,16 @@ std::string active_environment() {
     return "";
 }
 
-/// `path` is absolute, or relative to the image's working directory.
-bool image_has_file(const bundle_options& options, const std::string& path) {
+/// `path` is absolute, or relative to the image's working directory. Warns if this machine has another file at a relative one.
+bool prefers_file_of_image(const bundle_options& options, const std::string& path) {
     if (options.image.empty()) return false;
     const held_folder root = unpack_image(*options.built);
     const std::string inside = path.starts_with('/') ? path : options.built->directory + "/" + path;
-    return fs::exists(root.path + covey::detail::images::resolve_in(root.path, inside));
+    const std::string own = root.path + covey::detail::images::resolve_in(root.path, inside);
+    if (!path.starts_with('/') && fs::is_regular_file(own) && fs::is_regular_file(path) && hash_of_file(own) != hash_of_file(path))
+        std::fprintf(stderr, "peerd: warning: the image's %s runs, which differs from yours; send yours with --files or --working-dir\n",
+                     covey::util::printable(path).c_str());
+    return fs::exists(own);
 }
 
 /// Returns the path of a file relative to the folder, or an empty text if it is elsewhere. A link beside its target keeps its name.
@@ -370,7 +375,7 @@ private:
         };
         const bool is_sent = !path_within(m_options.working_directory, script).empty() || std::ranges::any_of(m_options.files, names_it);
         if (!m_job.has_ranks && !(has_files && is_contained_path(name)) && !is_sent) {
-            if (!fs::is_regular_file(script) || image_has_file(m_options, name)) return false;
+            if (!fs::is_regular_file(script) || prefers_file_of_image(m_options, name)) return false;
             m_options.script = {script, ""};
             if (m_options.image.empty()) return true;
         }
@@ -447,7 +452,7 @@ std::string locate_local_script(std::vector<std::string>& argv, const bundle_opt
         return "";
     }
     const bool starts_in_image = options.working_directory.empty() && options.files.empty() && options.built->directory.size() > 1;
-    if ((is_valid && !starts_in_image) || image_has_file(options, script)) return "";
+    if ((is_valid && !starts_in_image) || prefers_file_of_image(options, script)) return "";
     if (!is_valid) warn_of_followed_link(script, inside.empty() ? fs::canonical(script).string() : inside);
     script = inside.empty() ? fs::canonical(script).string() : launching::folder_in_image + ("/work/" + inside);
     return inside.empty() ? script : "";

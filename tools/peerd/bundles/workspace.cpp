@@ -72,6 +72,34 @@ std::vector<std::string> files_beside_program(const std::string& root) {
     return found;
 }
 
+/// Adds the files below `path`, which starts with a slash, under names that start with `shown`. It passes over hidden ones, which are
+/// caches and settings, and follows no link.
+void add_visible_files(const std::string& root, const std::string& path, const std::string& shown, std::set<std::string>& to) {
+    constexpr std::size_t max_examined = 10'000;
+    std::error_code failure, unknown;
+    const std::string top = fs::canonical(root, unknown).string() + path;
+    if (fs::is_symlink(root, unknown) || fs::canonical(top, unknown) != top) return;
+    std::size_t examined = 0;
+    for (fs::recursive_directory_iterator at(top, fs::directory_options::skip_permission_denied, failure), end;
+         at != end && ++examined < max_examined; at.increment(failure)) {
+        const std::string name = at->path().filename();
+        if (name.starts_with('.') || name == "__pycache__") {
+            at.disable_recursion_pending();
+        } else if (fs::is_regular_file(at->symlink_status(unknown))) {
+            to.insert(shown + at->path().string().substr(top.size()));
+        }
+    }
+}
+
+/// Adds the files that processes have written below a folder of their image, as far as their layers are in `workspace`.
+void add_files_of_layers(const std::string& workspace, const std::string& folder, std::set<std::string>& to) {
+    std::error_code failure, unknown;
+    for (fs::directory_iterator at(workspace, failure), end; at != end; at.increment(failure)) {
+        if (at->path().filename().string().starts_with(".layer-") && !at->is_symlink(unknown))
+            add_visible_files(at->path() / "upper", folder, folder, to);
+    }
+}
+
 }  // namespace
 
 workspace::workspace(program_store& store, const std::string& hash, const workspace_layout& layout)
@@ -140,11 +168,6 @@ void workspace::use_image(const held_folder& root, bool has_base, const std::vec
     m_image_hold = root.hold;
     m_image = launching::inspect_image(root.path, has_base, variables);
     if (has_base) m_directory = workspace_in_image + "/work";
-    if (has_base && !m_image->is_writable) {
-        m_warnings.emplace_back(
-            "the image is read-only on this host; a writable one needs bubblewrap 0.11, and Linux 6.6, or 5.11 with the cache on a file "
-            "system that has user attributes, such as ext4");
-    }
 }
 
 workspace::~workspace() = default;
@@ -224,9 +247,11 @@ void workspace::place_named_files(program_store& store, const bundle_manifest& m
     }
     for (named_file& each : m_named) {
         std::error_code unreadable;
-        if (has_base() || !each.is_on_host || !fs::is_regular_file(each.word, unreadable) || access(each.word.c_str(), R_OK) != 0) continue;
-        each.differs =
-            fs::file_size(each.word, unreadable) != fs::file_size(each.copy) || hash_of_file(each.word) != hash_of_file(each.copy);
+        const std::string own =
+            has_base() ? m_image->root + images::resolve_in(m_image->root, fs::path(m_directory) / each.word) : each.word;
+        const std::string copy = m_folder->path() + each.copy.substr(folder_as_seen().size());
+        if (!each.is_on_host || !fs::is_regular_file(own, unreadable) || access(own.c_str(), R_OK) != 0) continue;
+        each.differs = fs::file_size(own, unreadable) != fs::file_size(copy) || hash_of_file(own) != hash_of_file(copy);
     }
     if (lacks_one && m_directory.empty()) m_directory = folder_as_seen() + "/work";
 }
@@ -254,8 +279,18 @@ std::vector<std::string> workspace::warnings() const {
         return each.differs && (each.word.starts_with('/') || !starts_in_own_folder());
     };
     if (const auto found = std::ranges::find_if(m_named, is_stale); found != m_named.end())
-        all.push_back("this host's " + found->word + " is used, which differs from yours; send yours with --files or --working-dir");
+        all.push_back((has_base() ? "the image's " : "this host's ") + found->word +
+                      " is used, which differs from yours; send yours with --files or --working-dir");
     for (std::string& each : all) each = "warning: " + covey::util::printable(each);
+    // These are no warnings, because a program that minds them fails.
+    if (has_base() && !m_image->is_writable) {
+        all.emplace_back(
+            "the image is read-only on this host; a writable one needs bubblewrap 0.11, and Linux 6.6, or 5.11 with the cache on a file "
+            "system that has user attributes, such as ext4");
+    } else if (has_base() && m_is_confined && geteuid() == 0 && !starts_in_own_folder()) {
+        all.push_back("the image is read-only for a user's job, which starts in its " + covey::util::printable(m_directory) +
+                      "; it can write to " + workspace_in_image + "/work, its home and its volumes");
+    }
     return all;
 }
 
@@ -377,6 +412,9 @@ std::string workspace::name_discarded_files(bool includes_new) const {
         if (includes_new && !is_shipped(stamp_of_name(each)))
             added.insert(each.substr(each.find('/', 1) + 1) + " (beside the program; add --working-dir)");
     }
+    if (includes_new && has_fixed_path()) add_visible_files(m_folder->path(), "/home", "~", added);
+    if (includes_new && has_base() && !starts_in_own_folder())
+        add_files_of_layers(m_folder->path(), covey::detail::images::resolve_in(m_image->root, m_directory), added);
     std::vector<std::string> found(changed.begin(), changed.end());
     found.insert(found.end(), added.begin(), added.end());
     if (found.empty() && examined >= max_examined) return "too many files to examine";
@@ -430,6 +468,8 @@ void workspace::apply(program& what) const {
     }
     if (!has_fixed_path()) return;
     what.folder = m_folder->path();
+    // For name_discarded_files. In a folder that is reused, the layers would pile up.
+    if (has_base() && !starts_in_own_folder() && !m_is_reused && !m_is_local) mkdir((what.folder + "/.disk-layers").c_str(), 0700);
     if (m_is_local) what.temporary = what.folder + "/tmp";
     share_launcher_files(what);
 }

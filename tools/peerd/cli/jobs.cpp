@@ -103,9 +103,7 @@ std::vector<std::string> jobs_to_stop(observer& looking, const job_filter& chose
     std::vector<std::string> ids;
     for (const job_record& each : jobs) {
         const std::string& id = each.spec.id;
-        if (!is_replica_id(id) && !is_batch_id(id) &&
-            chosen.matches(id, phase_name(each.phase), each.spec.settings.owner.value_or(each.spec.by)))
-            ids.push_back(id);
+        if (!is_replica_id(id) && !is_batch_id(id) && chosen.matches(id, phase_name(each.phase), owner_of(each.spec))) ids.push_back(id);
     }
     if (ids.empty()) throw_failure(failure_code::not_found, "no queued or running job matches", "`peerd ps` lists them");
     return ids;

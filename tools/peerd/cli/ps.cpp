@@ -182,9 +182,7 @@ std::string state_text(const known_job& job) {
     return phase_name(job.submitted->phase) + tasks + (reason.empty() ? "" : ": " + printable(reason));
 }
 
-std::string owner_of_known(const known_job& job) {
-    return job.submitted && job.submitted->spec.settings.owner ? *job.submitted->spec.settings.owner : job.first.by;
-}
+std::string owner_of_known(const known_job& job) { return job.submitted ? owner_of(job.submitted->spec) : job.first.by; }
 
 /// A daemon tells only the owner, or any holder of the cluster's key.
 std::vector<std::string> own_arguments(const known_job& job, const mesh_options& viewer) {

@@ -79,7 +79,8 @@ int run_schedule_now(const schedule_options& options) {
         return worked;
     }
     std::fprintf(stderr, "peerd: submitted job %s; it outlives this command\n", id.c_str());
-    return report_job_end(wait_for_job(looking, mesh, id, log_options()), false);
+    const log_hold hold(looking, id);
+    return report_job_end(wait_for_job(looking, mesh, id, log_options{.tail = {}, .hold = hold.number(), .must_be_whole = true}), false);
 }
 
 int run_schedule_remove(const schedule_options& options) {

@@ -45,6 +45,8 @@ int run_attached(submit_options job, bool has_terminal, const std::vector<std::s
     job.spec.settings.attachment = has_terminal ? "terminal" : "input";
     job.spec.max_requeues = 0;
     if (has_terminal) job.environment.insert(job.environment.begin(), "TERM=" + terminal_name());
+    if (has_terminal && isatty(STDIN_FILENO) == 0)
+        std::fputs("peerd: warning: a terminal changes its input, and cuts long lines; use -i for input that is not typed\n", stderr);
     block_terminal_signals(false);
     observer looking(job.mesh, "peerd-submit", following_members());
     block_terminal_signals(true);

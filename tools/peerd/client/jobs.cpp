@@ -103,7 +103,12 @@ void commit_parent(observer& looking, const job_settings& child) {
 void warn_of_kept_request(const job_spec& given, job_spec kept) {
     std::erase_if(kept.environment, [](const std::string& each) { return variable_name(each) == instance_variable; });
     const auto tasks_of = [](const job_spec& spec) { return task_set::parse(spec.settings.array.tasks.value_or("")).text(); };
-    const char* other = nullptr;
+    const auto options_of = [](const job_spec& spec) {
+        const job_settings& all = spec.settings;
+        return std::tie(all.volumes, all.volume_folders, all.outputs, all.secrets, all.time_limit_s, spec.where, spec.needs.gpus,
+                        spec.needs.memory_mib);
+    };
+    const char* other = options_of(kept) != options_of(given) ? "other volumes or options" : nullptr;
     if (kept.environment != given.environment) other = "other variables";
     if (tasks_of(kept) != tasks_of(given) || kept.settings.array.lines != given.settings.array.lines) other = "other tasks";
     if (kept.program != given.program || kept.argv != given.argv) other = "another program or arguments";

@@ -61,8 +61,10 @@ hosted_job::hosted_job(job_order order, const launch_options& launch)
     m_pause.set_paused(false);
     for (std::uint32_t i = 0; i < order.count; ++i) m_running.push_back(order.first + i);
     m_plan = std::make_shared<process_plan>(make_plan(std::move(order), launch, m_pause));
-    for (const std::string& each : m_folder ? m_folder->warnings() : std::vector<std::string>())
-        m_losses.push_back({loss_of_other_files, each.substr(each.find(' ') + 1)});
+    constexpr std::string_view warning = "warning: ";
+    for (const std::string& each : m_folder ? m_folder->warnings() : std::vector<std::string>()) {
+        if (each.starts_with(warning)) m_losses.push_back({loss_of_other_files, each.substr(warning.size())});
+    }
 }
 
 job_part hosted_job::describe() const {

@@ -1,6 +1,7 @@
 """Submitted jobs."""
 
 import os
+import re
 from collections.abc import Mapping, Sequence
 
 from .._control import Options, Program, warn
@@ -69,6 +70,14 @@ class Job:
         self._cluster().stop_job(self.id)
 
 
+def _names_in(env_file: str | os.PathLike[str] | None) -> set[str]:
+    """Leaves a pipe unread."""
+    if env_file is None or not os.path.isfile(env_file) or not os.access(env_file, os.R_OK):
+        return set()
+    with open(env_file, encoding="utf-8-sig", errors="replace") as file:
+        return set(re.findall(r"^[ \t]*(?:export[ \t]+)?([^\s=#]+)[ \t]*=", file.read(), re.MULTILINE))
+
+
 def submit(
     *command: str | os.PathLike[str],
     id: str | None = None,
@@ -107,7 +116,7 @@ def submit(
         restarts: How often it starts again after a failure.
         time_limit: The seconds after which each start is stopped, with exit code 124.
         exclude: Lines as in .gitignore, which keep back files of `working_dir` and files that the arguments name.
-        env_file: A .env file with further variables, which `env` outranks.
+        env_file: A .env file with further variables, which outrank those of `image`, and which `env` outranks.
 
     Raises:
         covey.Error: There is no cluster, the image cannot be built, or the job is refused.
@@ -118,6 +127,8 @@ def submit(
         0
     """
     needs = Needs(locals())
+    for name in _names_in(env_file) - set(env or ()):
+        needs.pairs["env"].pop(name, None)  # the image's, which the file outranks
     if not command or not all(isinstance(each, str | os.PathLike) for each in command):
         raise TypeError(f"submit takes a program and its arguments as separate strings, not {command!r}")
     options: Options = {

@@ -40,15 +40,15 @@ bool does_layer_work(const std::string& root, const std::string& folder) {
 }
 
 /// The answer depends on bubblewrap's version, the kernel and the file system of the cache, which also has the programs' private folders.
-layer_place place_of_layer(const std::string& root) {
+layer_place place_of_layer(const std::string& root, bool prefers_disk = false) {
     static std::mutex mutex;
     static auto* const known = new std::map<std::string, layer_place>;
     const std::lock_guard lock(mutex);
-    const std::string key = images::parent_of(root) + ":" + util::find_in_path("bwrap");
+    const std::string key = images::parent_of(root) + ":" + util::find_in_path("bwrap") + (prefers_disk ? ":disk" : "");
     if (const auto found = known->find(key); found != known->end()) return found->second;
     if (images::type_of_target(root) != S_IFDIR) return layer_place::nowhere;
     try {
-        if (does_layer_work(root, "")) return (*known)[key] = layer_place::memory;
+        if (!prefers_disk && does_layer_work(root, "")) return (*known)[key] = layer_place::memory;
         const images::scratch_directory scratch(images::parent_of(images::parent_of(root)) + "/workspaces");
         return (*known)[key] = does_layer_work(root, scratch.path()) ? layer_place::disk : layer_place::nowhere;
     } catch (const std::system_error&) {
@@ -81,7 +81,9 @@ public:
         const bool is_rebuilt = m_view.sandbox || is_confined_to_host() || (!m_missing.empty() && !m_has_layer);
         if (m_has_layer) {
             const auto own = m_view.mounts.find(folder_in_image);
-            const bool is_on_disk = own != m_view.mounts.end() && place_of_layer(m_view.root) == layer_place::disk;
+            // A launcher that will look into the layer asks for that with a folder of this name.
+            const bool prefers_disk = own != m_view.mounts.end() && images::type_of(own->second.source + "/.disk-layers") == S_IFDIR;
+            const bool is_on_disk = own != m_view.mounts.end() && place_of_layer(m_view.root, prefers_disk) == layer_place::disk;
             for (std::string& each : layer_options(m_view.root, "/", is_on_disk ? own->second.source : ""))
                 m_argv.push_back(std::move(each));
         } else {
