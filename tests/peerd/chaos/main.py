@@ -17,6 +17,7 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from chaos.errands import run_errands
 from chaos.faults import Faults
 from chaos.history import History, now
 from chaos.hosts import CPUS, LONG_S, NAMES, Cluster, Person
@@ -45,7 +46,7 @@ class Run:
         self.pairs: set[str] = set()
         make_files()
         Path("program").mkdir()
-        self.program, self.hello = shutil.copy(PROGRAM, "./program/program"), HELLO
+        self.program, self.hello = shutil.copy(PROGRAM, "./program/program"), shutil.copy(HELLO, "./hello")
         self.cluster = Cluster(history, PEERD if self.is_current else OLD_PEERD)
         if limits := self.cluster.admin.insist("state", "--json").json()[0]["limits"]:
             skip(limits[0])
@@ -107,11 +108,16 @@ class Run:
             self.restore(guest)
         else:
             self.remove_somebody(guest)
+        if self.seed % 3 == 0:
+            user = self.cluster.invite("erin")  # whose quota is unused
+            self.work_during(lambda: self.faults.lose_each_in_turn(lambda absent: run_errands(user, absent, self.random)))
+            return
         for _ in range(self.random.randint(1, 2)):
             self.work_during(self.faults.cause_one)
 
     def settle(self):
         self.history.note("SETTLING")
+        self.for_each_person(Workload.stop_endless_jobs)
         self.for_each_person(Workload.finish_services)
         self.for_each_person(Workload.finish_jobs)
         for guest, _ in self.removed:

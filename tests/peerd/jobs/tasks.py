@@ -2,12 +2,13 @@
 
 import contextlib
 import http.client
+import json
 import subprocess
 import sys
 from pathlib import Path
 
 from bundles import environments
-from harness import PEERD, Process, peerd, run_case, until, until_answered
+from harness import PEERD, Process, peerd, run_case, skip, until, until_answered
 from jobs.arrays import job, start_daemon
 from shared_cluster import Cluster, write
 
@@ -65,6 +66,102 @@ def outputs():
     assert kept == {f"{task}/{name}": f"{task}\n" for task in range(1, 5) for name in ("result", "plots/loss")}
     log = run("logs", "--task", "3", "sweep")
     assert log.stdout == "[3] task 3\n" and log.stderr.count("tasks replace each other's files in output-sweep") == 1, log
+    assert "only tasks-sweep has them all" in run("wait", "sweep").stderr and losses("sweep") == ["replaced_file"]
+
+
+def losses(name):
+    return sorted({each["kind"] for each in json.loads(peerd("wait", "--json", name)).get("losses", [])})
+
+
+def lost_results():
+    """Whoever waits hears of them, whichever task or start has had them."""
+    start_daemon()
+    script = "[ {task} != 3 ] || touch hit"
+    assert "discarded, with hit" in run("submit", "--id", "late", "--array", "1-4", "--files", write("in", ""), "sh", "-c", script).stderr
+    assert losses("late") == ["discarded_files"]
+    said = run("submit", "--id", "missing", "--array", "1-2", "--output", "r{task}", "--env", "SEED={task}", "true").stderr
+    assert "not in --output r{task}" in said and "not in --env SEED" in said and losses("missing") == ["missing_output"], said
+
+    script = 'case {task} in 1) touch hit;; 2) [ -e "$HERE/fixed" ];; esac'
+    peerd("submit", "--id", "twice", "--array", "1-2", "--files", "in", "--env", "HERE", "sh", "-c", script, code=1)
+    Path("fixed").touch()
+    assert "discarded, with hit" in run("rerun", "twice").stderr
+
+    peerd("submit", "-d", "--id", "gate", "--gpus", "1", "true")
+    peerd("submit", "-d", "--id", "queued", "--after-any", "gate", "cat", Path(write("settings", "old")).absolute())
+    write("settings", "new")
+    peerd("stop", "gate")
+    assert losses("queued") == ["other_files"]
+
+    # The first start fails. The second has the same file, or another.
+    script = 'mkdir table; if [ -e "$HERE/$COVEY_JOB_ID" ]; then touch table/$0; else touch table/first "$HERE/$COVEY_JOB_ID"; exit 1; fi'
+    for name, options, file in (("same", [], "first"), ("mixed", [], "second"), ("task", ["--array", "7"], "second")):
+        said = run("submit", "--id", name, *options, "--env", "HERE", "--max-restarts", "1", "--output", "table", "sh", "-c", script, file).stderr
+        assert ("table/first" in said, losses(name)) == ((False, []) if name == "same" else (True, ["stale_output"])), said
+
+
+def image_results():
+    """The job starts in its image's own working directory."""
+    environments.start()
+    environments.make_root("root", "sh", "cat")
+    write("root/srv/run.sh", "echo of the image\n")
+    layers = [subprocess.check_output(["tar", "-c", "-C", "root", "."])]
+    config = environments.config_of(layers, Env=["PATH=/bin"], WorkingDir="/srv")
+    Path("app.tar").write_bytes(environments.tar_of(environments.layout_of((layers, config))))
+    submit = ["submit", "--image", "app.tar"]
+    write("run.sh", "echo of the image\n")
+    for program in ("sh", "cat"):
+        assert "warning" not in run(*submit, program, "run.sh").stderr
+    write("run.sh", "echo edited\n")
+    assert "the image's run.sh runs, which differs" in run(*submit, "sh", "run.sh").stderr
+    assert "the image's run.sh is used, which differs" in run(*submit, "--id", "data", "cat", "run.sh").stderr
+    assert losses("data") == ["other_files"]
+
+    said = run(*submit, "--id", "model", "sh", "-c", "echo > model; echo > .cache; echo /covey/.layer-*")
+    if "*" in said.stdout:
+        skip("this host cannot put an image's layer on its disk")
+    assert "discarded, with /srv/model;" in said.stderr and losses("model") == ["discarded_files"], said
+
+
+def home_results():
+    cluster = Cluster()
+    alice = cluster.add("alice")
+    said = alice.result("submit", "--id", "home", "--volume", "kept=~/kept", "sh", "-c", "cd; mkdir .cache; touch .cache/a kept/b model; exit 1")
+    assert "discarded, with ~/model;" in said.stderr, said
+    cluster.admin("rerun", "alice~home", code=1)
+    assert [each["job"] for each in cluster.admin.json("ps", "--all", "--owner", "alice")] == ["alice~home"]
+
+
+def orphans():
+    cluster = Cluster()
+    script = "[ ${COVEY_TASK:-3} = 3 ] || exit 0; sleep 3600 & until grep -q sleep /proc/$!/comm; do :; done"
+    for person in (cluster.admin, cluster.add("alice")):
+        for name, options in (("plain", []), ("array", ["--array", "1-4"])):
+            assert "still ran (sleep)" in person.result("submit", "--id", name, *options, "sh", "-c", script).stderr
+            assert [each["kind"] for each in person.json("wait", name)["losses"]] == ["stopped_processes"]
+        assert "warning" not in person.result("submit", "sh", "-c", "true & wait").stderr
+
+
+def resuming():
+    start_daemon()
+    script = 'trap "" TERM; echo rate $RATE; until [ -e "$HERE/end" ]; do sleep 0.1; done'
+    words = ["submit", "-d", "--id", "train", "--stop-grace", "1h", "--env", "HERE"]
+    peerd(*words, "--env", "RATE=1", "sh", "-c", script)
+    until(lambda: "rate 1" in peerd("logs", "train"))
+    for options in ([], ["--resume"]):
+        assert "keeps the options that it had" in run(*words, *options, "--env", "RATE=2", "sh", "-c", script).stderr
+    assert "with other variables" in run(*words, "--env", "RATE=2", "sh", "-c", script).stderr
+    peerd("submit", "--id", "list", "--each-line", write("lines", "a\n"), "true")
+    assert "exists with" not in run("submit", "--id", "list", "--each-line", "lines", "true").stderr
+    assert "with other volumes" in run("submit", "--id", "list", "--each-line", "lines", "--volume", "v=v", "true").stderr
+    assert "with other tasks" in run("submit", "--id", "list", "--each-line", write("lines", "b\n"), "true").stderr
+    peerd("stop", "train")
+    resumed = Process(PEERD, *words, "--resume", "--env", "RATE=3", "sh", "-c", script)
+    resumed.expect("(is being stopped)")
+    Path("end").touch()
+    assert resumed.child.wait(240) == 0
+    peerd("wait", "train")
+    assert peerd("logs", "train") == "rate 1\nrate 3\n"
 
 
 def chains():
@@ -84,6 +181,39 @@ def chains():
     assert Path("runs").read_text().split() == ["cleanup", "second", "last"]
     assert job("unrelated")["state"] == "failed"
     assert "nothing is left" in peerd("rerun", "--dependents", "first", code=1)
+
+
+def reruns():
+    start_daemon()
+    peerd("submit", "--id", "brief", "sh", "-c", "echo the cause >&2; exit 1", code=1)
+    for _ in range(3):
+        assert peerd("rerun", "brief", code=1).count("the cause") == 1
+
+    # A chain is stopped before its later jobs have started, and its last job gathers whatever there is.
+    step = ["--env", "HERE", "sh", "-c", 'until [ -e "$HERE/go" ]; do sleep 0.1; done; echo $COVEY_JOB_ID | tee -a "$HERE/runs"']
+    peerd("submit", "-d", "--id", "step1", *step)
+    for number in (2, 3):
+        peerd("submit", "-d", "--id", f"step{number}", "--after", f"step{number - 1}", *step)
+    peerd("submit", "-d", "--id", "gather", "--after-any", "step3", "--env", "HERE", "sh", "-c", 'cat "$HERE/runs"')
+    peerd("submit", "-d", "--id", "report", "--after-any", "step3", "true")
+    peerd("stop", "step*")
+    peerd("wait", "gather", code=1)
+    peerd("wait", "report")
+    again = Process(PEERD, "rerun", "--dependents", "step1")
+    again.expect("(job report has run after the earlier outcome)")
+    until(lambda: job("gather")["reason"], lambda reason: "until job step3 has ended" in reason)
+    Path("go").touch()
+    assert again.child.wait(240) == 0 and peerd("logs", "gather") == "step1\nstep2\nstep3\n"
+
+
+def child_volumes():
+    cluster = Cluster("--share-path", str(Path(PEERD).parent))
+    alice = cluster.add("alice")
+    script = 'echo $1 > data/input; "$0" submit --volume data=data:ro cat data/input && "$0" submit --volume data=data true'
+    said = alice.result("submit", "--commit-every", "1h", "--volume", "data=data", "sh", "-c", script, PEERD, "first")
+    assert said.stdout == "first\n" and said.stderr.count("will not show what the new job writes") == 1, said
+    said = alice.result("submit", "--commit-every", "0", "--volume", "data=data", "sh", "-c", script, PEERD, "second")
+    assert said.stdout == "first\n" and "may not see what this job has written" in said.stderr, said
 
 
 def leftovers():
@@ -109,6 +239,7 @@ def after_each():
     peerd("submit", "-d", "--id", "use", "--array", "1-4", "--after-each", "make", "--env", "HERE", "sh", "-c", 'rm "$HERE/made-{task}"')
     peerd("submit", "-d", "--id", "idle", "--array", "1", "--after-each", "make", "true")
     until(lambda: job("use"), lambda use: use["tasks"] == {"total": 4, "succeeded": 2, "failed": 1, "running": 0} and "job make" in use["reason"])
+    assert "job use has failed tasks" in peerd("rerun", "--dependents", "make", code=1)
     peerd("stop", "idle")
     peerd("wait", "idle", code=143)
     Path("go").touch()
@@ -119,6 +250,9 @@ def after_each():
     assert "has no task 5" in peerd("submit", "--array", "4-5", "--after-each", "make", "true", code=1)
     assert "no array other" in peerd("submit", "--array", "1", "--after-each", "other", "true", code=1)
     assert "needs --array" in peerd("submit", "--after-each", "make", "true", code=2)
+    peerd("submit", "--id", "all", "--each-line", write("all", "a\nb\n"), "true")
+    for lines, differs in (("a\nb\n", False), ("b\n", True)):
+        assert ("has other lines" in run("submit", "--after-each", "all", "--each-line", write("some", lines), "true").stderr) == differs
 
 
 def warnings():
@@ -127,6 +261,8 @@ def warnings():
         result = run("submit", "sh", "-s", stdin=script)
         assert "standard input" in result.stderr and script.read() == "echo ran\n"
     assert "warning" not in peerd("submit", "--each-line", "-", "sh", "-c", "exit 1", stdin="line", code=1)
+    assert peerd("submit", "--array", "1", "--env", "app.mode=a b", "printenv", "app.mode") == "[1] a b\n"
+    assert "replaced in ${task} too" in run("submit", "--array", "1", "echo", "${task}").stderr
     assert "only 1 of its 3 processes has run" in peerd("submit", "-n", "3", "sh", "-c", "exit 1", code=1)
 
     # The environment is gone by the time that the tasks start.
@@ -157,5 +293,4 @@ def demand():
     until(metrics, lambda text: "\ncovey_demand_cores 108\n" in text)
 
 
-cases = (folders, folders_of_user, folders_in_image, outputs, chains, leftovers, after_each, warnings, demand)
-run_case({each.__name__: each for each in cases}[sys.argv[1]])
+run_case(globals()[sys.argv[1]])

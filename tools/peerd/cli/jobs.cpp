@@ -103,9 +103,7 @@ std::vector<std::string> jobs_to_stop(observer& looking, const job_filter& chose
     std::vector<std::string> ids;
     for (const job_record& each : jobs) {
         const std::string& id = each.spec.id;
-        if (!is_replica_id(id) && !is_batch_id(id) &&
-            chosen.matches(id, phase_name(each.phase), each.spec.settings.owner.value_or(each.spec.by)))
-            ids.push_back(id);
+        if (!is_replica_id(id) && !is_batch_id(id) && chosen.matches(id, phase_name(each.phase), owner_of(each.spec))) ids.push_back(id);
     }
     if (ids.empty()) throw_failure(failure_code::not_found, "no queued or running job matches", "`peerd ps` lists them");
     return ids;
@@ -121,6 +119,9 @@ int run_stop(const jobs_options& options) {
             stop_one(looking, each, options.mesh.json);
         } catch (const std::runtime_error& e) {
             if (dynamic_cast<const covey::error*>(&e) != nullptr && dynamic_cast<const covey::remote_error*>(&e) == nullptr) throw;
+            const bool is_named = std::ranges::count(options.chosen.ids, each) != 0;
+            const std::optional<job_record> job = is_named ? std::nullopt : find_submitted(looking, each);
+            if (job && job->has_ended()) continue;  // meanwhile, as in a chain
             print_failure(current_failure(), options.mesh.json);
             code = failed;
         }

@@ -62,6 +62,11 @@ int run_schedule_list(const mesh_options& options) {
             all.rows.back().push_back(each.at(key).is_null() ? "-" : printable(each.at(key).get<std::string>()));
     }
     all.print(options.json);
+    for (const nlohmann::json& each : all.objects) {
+        if (each.at("next").is_null())
+            std::fprintf(stderr, "peerd: warning: the schedule %s does not fire: %s\n",
+                         printable(each.at("name").get<std::string>()).c_str(), printable(each.at("program").get<std::string>()).c_str());
+    }
     return worked;
 }
 
@@ -74,7 +79,8 @@ int run_schedule_now(const schedule_options& options) {
         return worked;
     }
     std::fprintf(stderr, "peerd: submitted job %s; it outlives this command\n", id.c_str());
-    return report_job_end(wait_for_job(looking, mesh, id, log_options()), false);
+    const log_hold hold(looking, id);
+    return report_job_end(wait_for_job(looking, mesh, id, log_options{.tail = {}, .hold = hold.number(), .must_be_whole = true}), false);
 }
 
 int run_schedule_remove(const schedule_options& options) {
