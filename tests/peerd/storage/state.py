@@ -33,7 +33,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.path != "/":
             db.execute("insert into t values(?)", [self.path[1:]])
         self.wfile.write(" ".join(row[0] for row in db.execute("select text from t")).encode())
-signal.signal(signal.SIGTERM, lambda *_: (db.close(), os._exit(0)))
+signal.signal(signal.SIGTERM, lambda *_: ("STAYS_OPEN" in os.environ or db.close(), os._exit(0)))
 http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler).serve_forever()
 """
 MIGRATION = "import sqlite3; sqlite3.connect('v/app.db', isolation_level=None).execute('insert into t values(\"migrated\")')"
@@ -82,7 +82,7 @@ def restore():
     deploy("--commit-every", "0")
     assert ask("late") == "one two late"
     peerd("volume", "restore", f"v@{good}")
-    assert ask() == "one" and fetch("v") == fetch(f"v@{good}")
+    assert ask() == "one" and fetch("v") == fetch(f"v@{good}") and not listing("volume", "kept")
     assert "one two late" in [rows(f"v@{each['version']}") for each in listing("volume", "history", "v", "--limit", "4")]
     assert "VERSION" in peerd("volume", "restore", "v", code=1) and "the latest is" in peerd("volume", "restore", "v@999", code=1)
 
@@ -101,16 +101,17 @@ def migration():
     put("v", {"model": b"old"})
     deploy("--commit-every", "1")
     ask("one")
-    deploy("--commit-every", "1")
+    deploy("--commit-every", "1", "--env", "STAYS_OPEN=1")
     peerd("volume", "prune", "v")
     write_tree("new", {"model": b"new"})
     assert "warning: app web keeps version" in said("volume", "put", "v", "new")
     until(lambda: "app.db-wal" in peerd("volume", "list", "v"))
-    assert "warning: app web is running" in said("submit", "--id", "job", "--volume", "v=v", "--commit-every", "0", PYTHON, "-c", MIGRATION)
-    assert [each["kind"] for each in listing("wait", "job")["losses"]] == ["unseen_commit"]
-    until(lambda: subprocess.getoutput(f"'{PEERD}' app logs web"), lambda log: "has changed its files in the volume v" in log)
-    assert ask("two") == "one migrated two"
+    assert "app web restarts" in said("submit", "--id", "job", "--volume", "v=v", "--commit-every", "0", PYTHON, "-c", MIGRATION)
+    assert "losses" not in listing("wait", "job") and ask("two") == "one migrated two"
     version_with("one migrated two")
+    deploy("--commit-every", "1", "--env", "STAYS_OPEN=1", volume="v@latest")
+    assert "warning: app web is running" in said("submit", "--id", "beside", "--volume", "v=v", "--commit-every", "0", PYTHON, "-c", MIGRATION)
+    assert [each["kind"] for each in listing("wait", "beside")["losses"]] == ["unseen_commit"]
     assert "replace each other's files" in said("app", "scale", "web", "--max", "2")
 
 

@@ -1,6 +1,7 @@
 // `peerd drain`.
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/logins.hpp>
+#include <peerd/client/volume_warnings.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/deploy.hpp>
@@ -43,6 +44,7 @@ int run_drain(const drain_options& options) {
     observer looking(options.mesh, "peerd-drain");
     const covey::member daemon = find_daemon_to_drain(looking.view(), options.node);
     looking.wait_for(daemon.id());
+    client::warn_of_only_copies(looking, daemon);
     const std::uint64_t killed = looking.self().run(await_drain(daemon.id(), options.timeout_s));
     // The next daemon needs its port. A proxy, or a daemon that was started again at once, keeps that open.
     const auto give_up = std::chrono::steady_clock::now() + std::chrono::seconds(30);

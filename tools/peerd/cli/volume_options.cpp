@@ -17,7 +17,7 @@ void add_volume_options(CLI::App& command, job_settings& settings) {
         command
             .add_option("--volume", CLI::callback_t(add),
                         "Volume, NAME@VERSION or NAME/FOLDER, to provide as the folder PATH, whose changes are committed; "
-                        "PATH:ro is read-only; may be repeated")
+                        "PATH:ro is read-only; with PATH:exclusive, apps and other writers wait for the job; may be repeated")
             ->type_name("NAME=PATH")
             ->take_all();
     const auto keep = [&settings](unsigned seconds) { settings.commit_every_s = seconds; };

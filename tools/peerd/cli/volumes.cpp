@@ -126,9 +126,10 @@ void add_volumes(command_line& line) {
         add_storage_command(line, group, "prune", "Remove the old versions that no job, schedule or build needs, and free their space",
                             run_volume_prune, false);
     add_name(prune)->required();
-    add_value(prune.syntax, "--keep", "N", prune.options.count = 1, "Number of the latest versions to keep")
+    add_value(prune.syntax, "--keep", "N", prune.options.count,
+              "Number of the latest versions to keep; without it, a retention of the volume applies")
         ->check(CLI::Range(1U, 1U << 30))
-        ->capture_default_str();
+        ->default_str("1");
 
     const auto restore = add_storage_command(
         line, group, "restore", "Make NAME@VERSION the latest version, and restart the apps that write it", run_volume_restore, false);

@@ -9,6 +9,7 @@
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/secrets.hpp>
 #include <peerd/client/volume_client.hpp>
+#include <peerd/client/volume_warnings.hpp>
 #include <peerd/relay/relay.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
@@ -201,6 +202,7 @@ public:
         m_previous = previous_version(m_mesh, m_daemon, m_options);
         if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
         if (m_previous) warn_of_changed_prefix(*m_previous, m_options.job.spec.settings.gateway);
+        if (m_previous) warn_of_repeated_version(name, m_given, decode_settings(m_previous->options.extras));
         if (m_previous) warn_of_written_files(m_mesh, m_daemon, name);
         if (m_previous && m_previous->options.max == 1 && m_options.replicas.max > 1)
             warn_of_several_writers(name, m_options.job.spec.settings);
@@ -346,6 +348,7 @@ deployment roll_back(observer& looking, const std::string& name) {
     warn_of_written_files(mesh, gateway, name);
     deployment done = roll(mesh, gateway, {name, {}, {}, {}});
     warn_of_exchanged_options(done.now.app);
+    warn_of_lost_inputs(looking, name, decode_settings(done.now.app.versions.at(0).options.extras));
     return done;
 }
 

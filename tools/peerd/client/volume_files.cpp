@@ -1,4 +1,6 @@
 // Stores and fetches the files of a volume.
+#include <peerd/client/app_turns.hpp>
+#include <peerd/client/database_journals.hpp>
 #include <peerd/client/volumes.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
@@ -104,11 +106,33 @@ volumes::file_set contents_of_folder(const volumes::file_set& files, const std::
     return volumes::files_below(files, path);
 }
 
-void fetch_into(storage_client& client, const volumes::volume_store& volume, volumes::file_set files, const std::string& folder,
+/// The fetched files would be a blend of two versions with those.
+void warn_of_local_leftovers(volumes::file_set files, const std::string& folder) {
+    std::vector<std::string> folders{""}, found;
+    volumes::complete_files(files, 0);
+    for (const auto& [path, entry] : files) {
+        if (entry.kind == entry_kind::folder) folders.push_back(path);
+    }
+    for (const std::string& each : folders) {
+        std::error_code absent;
+        for (const auto& local : std::filesystem::directory_iterator(path_below(folder, each), absent)) {
+            if (!files.contains(path_below(each, local.path().filename()))) found.push_back(local.path().lexically_normal());
+        }
+    }
+    if (found.empty()) return;
+    std::fprintf(
+        stderr,
+        "peerd: warning: %zu local files or folders that this version lacks stay, such as %s; a new folder gets exactly the version\n",
+        found.size(), printable(std::ranges::min(found)).c_str());
+}
+
+/// Returns true if it has replaced a file.
+bool fetch_into(storage_client& client, const volumes::volume_store& volume, volumes::file_set files, const std::string& folder,
                 bool overwrites) {
     const mode_t mask = umask(077);
     umask(mask);
     volumes::complete_files(files, std::time(nullptr) - 3, mask);
+    bool replaces = false;
     for (const auto& [path, entry] : files) {
         const std::string file = folder == "." ? path : path_below(folder, path);
         const std::filesystem::file_status status = std::filesystem::symlink_status(file);
@@ -117,10 +141,20 @@ void fetch_into(storage_client& client, const volumes::volume_store& volume, vol
         if (!is_regular_file(status) && !(is_symlink(status) && entry.kind == entry_kind::link))
             throw_failure(failure_code::conflict, printable(file) + " exists, and is not a regular file");
         if (!overwrites) throw_failure(failure_code::conflict, printable(file) + " exists", "add --force to replace it");
+        replaces = true;
     }
+    const std::vector<std::string> stale = find_stale_local_journals(client, volume, files, folder);
+    if (!stale.empty() && !overwrites)
+        throw_failure(failure_code::conflict, printable(stale[0]) + " exists, and would damage the fetched database",
+                      "add --force to remove it");
     std::filesystem::create_directories(folder);
     volumes::transfer_progress progress(progress_printer("fetched"));
     client.self().run(volumes::download_files(&volume, &files, volumes::open_folder(folder).get(), {}, &progress));
+    for (const std::string& each : stale) {
+        std::filesystem::remove(each);
+        std::fprintf(stderr, "peerd: %s is removed, because it belongs to the database that this replaces\n", printable(each).c_str());
+    }
+    return replaces;
 }
 
 /// Returns what the volume has below that path, and the upload lacks.
@@ -179,6 +213,14 @@ file_count put_files(storage_client& client, const storage_options& options) {
     if (!is_folder && (path.empty() || options.item.ends_with('/') || is_folder_in(volume.files(), path)))
         path = path_in_volume(path_below(path, std::filesystem::path(options.local).filename()));
     if (!is_folder) changes[path] = single;
+    for (const std::string& suffix : find_local_journals(source)) changes[path_in_volume(path + suffix)] = change_for(source + suffix);
+    volume_turn turn(client, found);
+    const auto list_paths = [&] {
+        std::vector<std::string> paths = options.mirrors ? find_leftovers(volume.files(), path, changes) : std::vector<std::string>();
+        for (const auto& each : changes) paths.push_back(each.first);
+        return paths;
+    };
+    if (found.exists()) turn.take_for_paths(list_paths);
     std::size_t count = 0;
     std::set<std::string> given;
     for (const auto& [name, change] : changes) {
@@ -227,8 +269,14 @@ file_count get_files(storage_client& client, const storage_options& options, std
     const volumes::file_entry* const entry = volumes::find_file(files, path);
     const bool is_single = entry != nullptr && entry->kind != entry_kind::folder;
     const volumes::file_set contents = is_single ? volumes::file_set() : contents_of_folder(files, path, options.name);
-    file_count fetched{found.name, volume.version(), is_single ? 1 : count_files(contents), found.version.has_value()};
+    std::vector<std::string> journals = find_journals(client, volume, files, path);
+    std::erase_if(journals, [&files](const std::string& each) { return each.ends_with("-shm") || files.at(each).size() == 0U; });
+    file_count fetched{found.name, volume.version(), is_single ? 1 + journals.size() : count_files(contents), found.version.has_value()};
     if (stream != nullptr) {
+        if (!journals.empty())
+            std::fprintf(stderr,
+                         "peerd: warning: this leaves out %s, which may have the database's latest transactions; fetch it to a file\n",
+                         printable(journals[0]).c_str());
         print_volume_file(client, volume, path, entry, stream);
         return fetched;
     }
@@ -236,11 +284,12 @@ file_count get_files(storage_client& client, const storage_options& options, std
     std::filesystem::path target = options.local.empty() ? name : options.local;
     if (is_single && (!target.has_filename() || std::filesystem::is_directory(options.local))) target /= name;
     const bool is_new = !exists(target) && target.has_filename();
-    if (!is_single) fetch_into(client, volume, contents, target, options.overwrites);
+    if (!is_single && fetch_into(client, volume, contents, target, options.overwrites)) warn_of_local_leftovers(contents, target);
     if (const auto mode = volume.latest().top_mode(); mode && path.empty() && is_new) chmod(target.c_str(), *mode | S_IRWXU);
-    if (is_single || (entry != nullptr && is_new))
-        fetch_into(client, volume, {{target.filename(), *entry}}, target.has_parent_path() ? target.parent_path() : ".",
-                   options.overwrites);
+    if (!is_single && (entry == nullptr || !is_new)) return fetched;
+    volumes::file_set own{{target.filename(), *entry}};
+    for (const std::string& each : journals) own[target.filename().string() + each.substr(path.size())] = files.at(each);
+    fetch_into(client, volume, std::move(own), target.has_parent_path() ? target.parent_path() : ".", options.overwrites);
     return fetched;
 }
 

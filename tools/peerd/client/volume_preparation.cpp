@@ -63,6 +63,11 @@ void prepare_volumes(observer& looking, job_settings& settings, bool keeps_versi
         if (e.code() != covey::errc::unknown_function) throw;
         throw too_old("the daemon");
     }
+    if (keeps_versions && !settings.exclusive_volumes.empty())
+        throw_failure(failure_code::bad_argument, ":exclusive is for jobs", "leave it out: an app with --max 1 has one replica at a time");
+    const std::optional<std::string> unaware = find_daemon_without_rules(state_daemons(looking));
+    if (unaware && !settings.exclusive_volumes.empty())
+        throw_failure(failure_code::too_old, "daemon " + printable(*unaware) + " would ignore :exclusive", "upgrade its peerd");
     const std::optional<std::string> old = find_daemon_of_first_format(state_daemons(looking));
     const bool has_new_mounts = !settings.volume_folders.empty() || std::ranges::any_of(volume_mounts(settings), &volume_mount::is_in_home);
     for (const covey::member& each : has_new_mounts ? state_daemons(looking) : std::vector<covey::member>()) {

@@ -1,8 +1,10 @@
 #include <peerd/client/volumes.hpp>
 
+#include <peerd/client/app_turns.hpp>
+#include <peerd/client/database_journals.hpp>
 #include <peerd/storage/counted_storage.hpp>
-#include <peerd/storage/volume_control.hpp>
 #include <peerd/storage/volume_mounts.hpp>
+#include <peerd/storage/volume_retention.hpp>
 
 namespace peerd::client {
 
@@ -45,17 +47,19 @@ void delete_whole_volume(storage_client& client, const covey::storage::store& st
     if (keys.empty() && is_first_attempt) std::fputs("peerd: warning: that storage had nothing of this volume\n", stderr);
 }
 
-/// A replica whose daemon misses the order still cannot commit over a restore, and ends at its next commit.
-void order_replicas(observer& looking, const std::vector<covey::member>& daemons, const std::string& app, volume_action action) {
-    for (const covey::member& daemon : daemons) {
-        if (daemon.state() != covey::member_state::alive) continue;
-        std::string failure;
-        try {
-            failure = ask_daemon(looking, daemon.id(), std::chrono::hours(2), control_volumes, volume_order{action, app, true}).failure;
-        } catch (const std::runtime_error& e) {
-            failure = "daemon " + daemon.name() + ": " + e.what();
-        }
-        if (!failure.empty()) std::fprintf(stderr, "peerd: warning: app %s: %s\n", printable(app).c_str(), printable(failure).c_str());
+volume_retention retention_for_prune(storage_client& client, const std::string& name) {
+    if (find_daemon_without_rules(state_daemons(client.looking()))) return {};
+    return client.ask(retain_volume, name, std::optional<volume_retention>(), false).value_or(volume_retention());
+}
+
+/// Only a rollback would start such a build.
+void warn_of_earlier_builds(storage_client& client, const std::string& name) {
+    if (find_daemon_of_first_format(state_daemons(client.looking()))) return;
+    for (const volumes::volume_pin& each : client.ask(find_volume_pins, name)) {
+        if (!each.owner.starts_with("app ")) continue;
+        std::fprintf(
+            stderr, "peerd: warning: an earlier build of an app has version %s of this volume; a rollback to it cannot get that any more\n",
+            std::to_string(each.version).c_str());
     }
 }
 
@@ -97,12 +101,15 @@ file_count remove_files(storage_client& client, const storage_options& options) 
     check_unused(client, store, options.name);
     if (options.item.empty()) {
         delete_whole_volume(client, store, options.name);
+        warn_of_earlier_builds(client, options.name);
         client.ask(forget_volume, options.name, site.daemon);
         return {options.name};
     }
     volumes::volume_store volume = read_volume(client.looking(), site, options.name);
     if (volume.version() == 0) throw_no_volume(options.name);
-    const volumes::file_set chosen = select_files(volume.files(), path_in_volume(options.item), options.name);
+    const std::string path = path_in_volume(options.item);
+    volumes::file_set chosen = select_files(volume.files(), path, options.name);
+    for (const std::string& each : find_journals(client, volume, volume.files(), path)) chosen.insert(*volume.files().find(each));
     volumes::file_changes removals;
     for (const auto& each : chosen) removals[each.first] = std::nullopt;
     client.self().run(volume.commit(&removals));
@@ -114,22 +121,16 @@ file_count restore_files(storage_client& client, const storage_options& options)
     if (!found.version)
         throw_failure(failure_code::bad_argument, "no version is named",
                       "write " + printable(found.name) + "@VERSION, as `peerd volume history` lists them");
-    const std::vector<covey::member> daemons = state_daemons(client.looking());
-    if (const std::optional<std::string> old = find_daemon_without_rules(daemons))
+    if (const std::optional<std::string> old = find_daemon_without_rules(state_daemons(client.looking())))
         throw_failure(failure_code::too_old, "daemon " + printable(*old) + " would let its jobs and apps undo a restore",
                       "upgrade its peerd");
     volumes::volume_store& volume = found.store.value();
     client.self().run(volume.files_at(*found.version));
-    const auto order_apps = [&](volume_action action) {
-        for (const volume_app& app : list_volume_apps(client, found.name)) {
-            if (app.is_running) order_replicas(client.looking(), daemons, app.shown, action);
-        }
-    };
-    order_apps(volume_action::commit);  // so the history has what the restore replaces
+    // A replica whose daemon misses the order to stop still cannot commit over a restore, and ends at its next commit.
+    volume_turn turn(client, found);
+    turn.take_for_restore();
     const std::size_t count = client.self().run(volumes::restore_version(&volume, *found.version));
-    const std::uint64_t version = volume.version();
-    order_apps(volume_action::reload);
-    return {found.name, version, count};
+    return {found.name, volume.version(), count};
 }
 
 pruned_volume prune_versions(storage_client& client, const storage_options& options) {
@@ -140,7 +141,11 @@ pruned_volume prune_versions(storage_client& client, const storage_options& opti
     if (const std::optional<std::string> old = find_daemon_of_first_format(state_daemons(client.looking())))
         throw_failure(failure_code::too_old, "daemon " + printable(*old) + " could not read a pruned volume", "upgrade its peerd");
     const std::function<std::vector<volumes::volume_pin>()> find_pins = [&] { return client.ask(find_volume_pins, found.name); };
-    const volumes::prune_result done = client.self().run(volumes::prune_volume(&found.store.value(), options.count, &find_pins));
+    const volume_retention rule = options.count != 0 ? volume_retention{options.count} : retention_for_prune(client, found.name);
+    const auto age_ms = static_cast<std::int64_t>(std::min<std::uint64_t>(rule.age_s, UINT32_MAX) * 1000);
+    const std::int64_t since_ms = age_ms != 0 ? wall_clock_ms() - age_ms : INT64_MAX;
+    const volumes::prune_result done =
+        client.self().run(volumes::prune_volume(&found.store.value(), rule.keep, &find_pins, nullptr, since_ms));
     return {found.name, found.store.value().version(), done};
 }
 

@@ -21,6 +21,7 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("volume-version/", all.volume_versions);
     visit("volume-since/", all.own_writes_since);
     visit("volume-named/", all.named_volumes);
+    visit("volume-exclusive/", all.exclusive_volumes);
     visit("volume-folder/", all.volume_folders);
     visit("output/", all.outputs);
     visit("secrets", all.secrets);

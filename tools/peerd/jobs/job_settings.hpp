@@ -132,7 +132,7 @@ struct job_settings {
     setting commit_every_s;                      ///< 0: only at the end
     std::map<std::string, std::string> volumes;  ///< their names, by normalized path
     /// By the same paths; see volume_mount.
-    std::map<std::string, std::uint64_t> read_only_volumes, volume_versions, own_writes_since, named_volumes;
+    std::map<std::string, std::uint64_t> read_only_volumes, volume_versions, own_writes_since, named_volumes, exclusive_volumes;
     std::map<std::string, std::string> volume_folders;
     std::map<std::string, std::uint64_t> outputs;  ///< 1 for each path
     std::vector<std::string> secrets;

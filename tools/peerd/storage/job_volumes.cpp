@@ -176,9 +176,11 @@ covey::task<void> job_volumes::share::fetch_all(const job_spec& spec, std::vecto
     if (!names.empty()) co_await m_owner.recover(names);
     if (is_replica && !m_replica.is_sole) co_await commit_other_replicas();
     try {
-        for (const volume_mount& each : mounts) {
-            co_await add_volume(m_volumes, each, spec);
-            co_await m_volumes.back().open(is_restart);
+        for (const volume_mount& each : mounts) co_await add_volume(m_volumes, each, spec);
+        co_await await_turn(spec);
+        for (mounted_volume& each : m_volumes) {
+            set_waiting(each.source());
+            co_await each.open(is_restart);
         }
         co_await fetch_together();
     } catch (const covey::error& e) {
@@ -204,14 +206,16 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
     if (site.daemon == 0) throw_failure(failure_code::not_found, "there is no volume " + how.name, "`peerd volume list` lists them");
     record_store& records = m_owner.m_jobs.records();
     const bool is_own = site.daemon == records.id();
-    set_waiting("the volume " + how.name + (is_own ? "" : " from daemon " + site.name));
+    const std::string source = "the volume " + how.name + (is_own ? "" : " from daemon " + site.name);
+    set_waiting(source);
     const bool is_replica = is_replica_id(spec.id), has_old_daemon = find_daemon_of_first_format(records.daemons()).has_value();
     // The next build may keep a version although this one does not, and must find the app's writes all the same.
     const bool has_own_writes = how.version || (is_replica && !has_old_daemon);
+    const std::string job_name = ("job " + array_of_batch(spec.id)).append(how.is_exclusive ? volumes::exclusive_suffix : "");
     volumes::volume_store store =
         m_owner.open_volume(site, how.name,
                             {m_replica.is_sole ? m_writer : journal_name(spec), m_replica.is_sole ? m_token : m_result->token,
-                             has_own_writes ? m_writer : "", is_replica ? m_writer : "job " + array_of_batch(spec.id)});
+                             has_own_writes ? m_writer : "", is_replica ? m_writer : job_name});
     mounted_volume::surroundings around{[this](const std::string& line) { log(line); },
                                         [this](const std::string& line) {
                                             m_result->add_loss(loss_kind::replaced_file, line);
@@ -222,12 +226,15 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
                                         m_replica.is_sole ? m_writer : "",
                                         m_writer,
                                         {},
-                                        !m_commits_jointly};
+                                        !m_commits_jointly,
+                                        source};
     if (m_replica.is_sole) around.alert = [this](const std::string& line) { warn(line); };
     if (!has_old_daemon) around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
     mounted_volume& added = to.emplace_back(how, std::move(store), std::move(around));
     if (m_replica.is_sole)
         added.set_veto([this, &added](const std::vector<std::string>& conflicts) { return find_objection(added, conflicts); });
+    if (!is_replica && !how.is_exclusive)
+        added.set_borrower([this, &added](std::set<std::string> holders) { return borrow_state(&added, std::move(holders)); });
     m_result->volumes.push_back(how.name);
 }
 

@@ -199,6 +199,14 @@ const volumes::file_entry* mounted_volume::base_for_change(const std::string& pa
     return m_forced.contains(path) ? nullptr : base_of(path);
 }
 
+std::string mounted_volume::find_file_of_others() const {
+    for (const auto& [path, entry] : m_store.files()) {
+        const bool is_in_folder = m_folder.empty() || path.starts_with(m_folder + "/");
+        if (is_in_folder && entry.kind != volumes::entry_kind::folder && !m_committed.contains(path)) return path;
+    }
+    return {};
+}
+
 // ---- Committing
 
 covey::task<std::string> mounted_volume::commit(bool is_last, steps which) {
@@ -212,6 +220,7 @@ covey::task<std::string> mounted_volume::commit(bool is_last, steps which) {
         bool is_full = false;
         try {
             if (which == steps::stage || which == steps::both || retry != 0) co_await stage(is_last);
+            if (which != steps::stage) co_await borrow_state();
             if (which == steps::check) co_await check();
             if (which == steps::publish || which == steps::both) co_await publish();
         } catch (const std::exception& e) {
@@ -283,6 +292,7 @@ void mounted_volume::prepare(staged_changes& next) {
         changes.emplace_hint(changes.end(), stored, std::move(change));
     }
     for (const auto& [path, why] : next.found.notes) note(path, why);
+    leave_out_read_databases(changes, next.left_out);
     next.upload.emplace(m_store, std::move(changes), [this](const std::string& path) { return base_for_change(path); }, m_storing);
 }
 
@@ -309,6 +319,12 @@ void mounted_volume::note(const std::string& path, const std::string& what) {
     m_around.log("warning: " + (m_noted.size() <= max_notes ? line : "further files of the volume " + m_how.name + " are not named"));
 }
 
+/// A look enters no folder in which nothing has changed.
+void mounted_volume::look_again_at(const std::string& path) {
+    const std::string local = local_path_of(path);
+    for (std::size_t end = 0; end != std::string::npos;) m_tracker.value().doubt(local.substr(0, end = local.find('/', end + 1)));
+}
+
 std::vector<std::string> mounted_volume::inspect_changes(const volumes::file_changes& staged) {
     if (is_restored()) throw covey::durable::fenced("another version has been restored since this start");
     const volumes::writer_base base{
@@ -319,14 +335,13 @@ std::vector<std::string> mounted_volume::inspect_changes(const volumes::file_cha
         volumes::find_missing_paths(m_store.latest(), staged, base, m_how.version ? m_around.creator : "");
     std::vector<std::string> contested = replaced;
     contested.insert(contested.end(), missing.begin(), missing.end());
+    refuse_to_overrun_app(contested);
     if (const std::string objection = m_veto ? m_veto(contested) : ""; !objection.empty()) throw covey::durable::fenced(objection);
     bool is_complete = true;
     for (const std::string& path : missing) {
         if (!m_around.is_alone || !m_forced.insert(path).second) continue;
         is_complete = false;
-        // A look enters no folder in which nothing has changed.
-        const std::string local = local_path_of(path);
-        for (std::size_t end = 0; end != std::string::npos;) m_tracker.value().doubt(local.substr(0, end = local.find('/', end + 1)));
+        look_again_at(path);
     }
     if (!is_complete) throw incomplete_commit();
     return replaced;
@@ -392,6 +407,7 @@ covey::task<void> mounted_volume::publish() {
         if (m_record && has_changes) m_record->add_commit(upload.staged(), m_committed);
         if (next->is_last) return;
         m_tracker.value().accept();
+        for (const std::string& each : next->left_out) look_again_at(each);
         if (has_changes) m_intermediate.insert(m_store.version());
         if (has_changes) ++m_own_versions;
         m_has_new_versions = m_has_new_versions || has_changes;

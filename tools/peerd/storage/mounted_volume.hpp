@@ -34,11 +34,13 @@ public:
         std::string owner;              ///< whose writes a kept version shows
         logger alert;                   ///< for other warnings that `app list` shows; may be empty
         bool is_alone = true;           ///< no other daemon has a part of its commits
+        std::string source{};           ///< says which volume it is, and where
     };
 
     mounted_volume(volume_mount how, volumes::volume_store store, surroundings around);
 
     const volume_mount& how() const noexcept { return m_how; }
+    const std::string& source() const noexcept { return m_around.source; }
     volumes::volume_store& store() noexcept { return m_store; }
 
     /// Finds the latest version. `fences`: writers of its name with a lower token can commit nothing from now on.
@@ -71,6 +73,8 @@ public:
     covey::task<std::string> commit(bool is_last, steps which = steps::both);
     /// Returns the changes of the commits so far, by their paths in the volume.
     const volumes::file_changes& committed() const noexcept { return m_committed; }
+    /// Returns a file of its folder in the store's version that it has not committed, or an empty text.
+    std::string find_file_of_others() const;
     /// Returns true if a commit has replaced a file that another writer had committed.
     bool has_replaced_files() const noexcept { return m_has_replaced_files; }
     /// Returns true if it follows the latest version, and the store knows of one that it has neither fetched nor made.
@@ -78,7 +82,9 @@ public:
     /// These ask the store's version whether the folder is out of date. @{
     bool is_restored() const { return m_seen_version && volumes::is_restored_after(m_store.latest(), *m_seen_version); }
     bool is_state_taken() const {
-        return m_how.version && volumes::is_state_taken_after(m_store.latest(), m_around.owner, m_seen_version.value_or(0));
+        const std::uint64_t seen = m_seen_version.value_or(0);
+        return volumes::is_taken_exclusively_after(m_store.latest(), seen) ||
+               (m_how.version && volumes::is_state_taken_after(m_store.latest(), m_around.owner, seen));
     }
     /// @}
     /// Returns the bytes that its commits have stored, once, when that has become many times the size of the files. Otherwise 0.
@@ -87,6 +93,13 @@ public:
     /// it returns an empty text, the commit is fenced.
     using veto = std::function<std::string(const std::vector<std::string>&)>;
     void set_veto(veto find_objection) { m_veto = std::move(find_objection); }
+
+    // In app_state.cpp.
+    /// For a job: `borrow` gets the owners whose state a commit is about to change, and stops them.
+    using borrower = std::function<covey::task<void>(std::set<std::string>)>;
+    void set_borrower(borrower borrow) { m_borrow = std::move(borrow); }
+    /// Names a deployed app with one replica. Commits leave out those of its databases that the job has only read.
+    void add_app(std::string owner) { m_apps.insert(std::move(owner)); }
 
     // In volume_reload.cpp.
     /// Where the daemon can change the files that the program sees.
@@ -109,6 +122,7 @@ private:
     struct staged_changes {
         folder_tracker::changes found;
         std::optional<volumes::volume_upload> upload;
+        std::set<std::string> left_out;  // by `leave_out_read_databases`
         bool is_last = false;
     };
 
@@ -135,6 +149,14 @@ private:
     std::vector<std::string> inspect_changes(const volumes::file_changes& staged);
     void look_for_temporary_path(const std::string& path, const volumes::local_change& change);
     void tell_conflicts(const std::vector<std::string>& paths);
+    /// Makes the next look find that path of the volume, changed or not.
+    void look_again_at(const std::string& path);
+
+    // In app_state.cpp.
+    covey::task<void> borrow_state();
+    void refuse_to_overrun_app(const std::vector<std::string>& contested) const;
+    void leave_out_read_databases(volumes::local_changes& changes, std::set<std::string>& left_out);
+    bool has_only_read(const std::string& database, const volumes::local_changes& changes) const;
 
     const volume_mount m_how;
     const surroundings m_around;
@@ -158,6 +180,8 @@ private:
     std::uint64_t m_next_growth_check = std::uint64_t{256} << 20;
     bool m_has_replaced_files = false, m_needs_look = false;
     veto m_veto;
+    borrower m_borrow;
+    std::set<std::string> m_apps;
     std::set<std::string> m_noted;
     std::unique_ptr<staged_changes> m_staged;
     std::set<std::uint64_t> m_intermediate;  // the versions that it has committed while the job ran

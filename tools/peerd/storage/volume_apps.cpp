@@ -2,6 +2,7 @@
 
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/storage/job_volumes.hpp>
+#include <peerd/storage/kept_inputs.hpp>
 #include <peerd/storage/volume_catalog.hpp>
 
 #include <covey/call/expose.hpp>
@@ -72,11 +73,18 @@ unseen_commit judge_commit_for(const volume_app& app, const volumes::manifest& l
 
 covey::task<std::vector<unseen_commit>> find_unseen_commits(const volumes::volume_store* volume, const std::vector<volume_app>* apps,
                                                             const volumes::file_changes* changes) {
+    const volumes::file_changes none;
     std::vector<unseen_commit> all;
     for (const volume_app& app : *apps) {
         volumes::file_set pinned;
         if (app.version) pinned = co_await volume->files_at(*app.version);
         const volumes::mount_terms terms{owner_for_app(app.name), app.version, app.since, app.is_named, true, app.folder};
+        // What a commit changes together with the app's state is meant for the app.
+        const auto is_state = [&](const auto& each) { return volumes::is_state_of(volume->latest(), terms.owner, each.first); };
+        const bool is_for_app = std::ranges::any_of(*changes, is_state) || volume->writer().by.ends_with(volumes::exclusive_suffix);
+        const std::string lost = find_lost_input(volume->latest(), pinned, terms, is_for_app ? *changes : none);
+        if (!lost.empty() && (is_for_app || changes->contains(lost)))
+            all.push_back({describe_lost_input(app.shown, app.version.value_or(0), lost), false});
         unseen_commit found =
             judge_commit_for(app, volume->latest(), volumes::view_at_start(volume->latest(), std::move(pinned), terms), *changes);
         if (!found.text.empty()) all.push_back(std::move(found));

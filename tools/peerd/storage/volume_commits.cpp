@@ -29,6 +29,8 @@ namespace {
 
 using namespace std::chrono_literals;
 
+constexpr const char* earlier_output = "earlier_output";  // a kind of loss
+
 covey::task<void> until_set(covey::event& happened) { co_await happened.wait(); }
 
 }  // namespace
@@ -72,6 +74,7 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
         first_failure = "cannot commit the volumes: " + words_of(e);
         self->log(first_failure);
     }
+    co_await release_locks(&self->m_locks);
     if (!first_failure.empty()) self->m_result->add_loss(loss_kind::failed_commit, first_failure);
     co_await self->record_losses();
     self->m_result->done_at = steady_ms();
@@ -137,8 +140,15 @@ void job_volumes::share::note_commit(const std::string& failure, time began) {
 
 /// Returns the first failure.
 covey::task<std::string> job_volumes::share::commit_all(mounted_volume::steps which, bool is_last) {
-    constexpr int max_looks = 3;
     const auto alone = co_await m_committing.lock();
+    const std::string failure = co_await look_and_commit(which, is_last);
+    m_borrowed.clear();
+    co_await release_locks(&m_commit_locks);
+    co_return failure;
+}
+
+covey::task<std::string> job_volumes::share::look_and_commit(mounted_volume::steps which, bool is_last) {
+    constexpr int max_looks = 3;
     for (int look = 1;; ++look) {
         std::string failure;
         if (!is_last && which != mounted_volume::steps::publish) failure = co_await take_all();
@@ -211,7 +221,8 @@ covey::task<void> job_volumes::share::tell_of_others() {
                          " of storage since this start; limit them with: peerd volume retain " + without_owner(name) + " --for 1h");
             }
             if (is_replica_id(m_result->job) || !(m_compared.insert(&each).second || m_has_ended.is_set())) continue;
-            const std::vector<volume_app> apps = co_await read_volume_apps(name, owner_in(m_result->job));
+            std::vector<volume_app> apps = co_await read_volume_apps(name, owner_in(m_result->job));
+            for (volume_app& app : apps) app.is_running = app.is_running && !m_stopped_apps.contains(app.name);
             const std::vector<unseen_commit> found = co_await find_unseen_commits(&each.store(), &apps, &each.committed());
             for (const unseen_commit& one : found) {
                 if (!m_told.insert(one.text).second) continue;
@@ -312,6 +323,13 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
     const std::string merged = without_owner(outputs.how().name), own = without_owner(m_outputs.front().how().name);
     log(own == merged ? "the output is kept; fetch it with: peerd volume get " + own
                       : "the output is kept, in a folder for each task; fetch it with: peerd volume get " + own);
+    // They stay, because a start may skip what an earlier one has finished.
+    if (const std::string path = m_is_alone ? m_outputs.front().find_file_of_others() : ""; !path.empty()) {
+        const std::string cause = own + " also has files that only an earlier start has written, such as " + path +
+                                  "; unless they belong to the result, delete them with `peerd volume remove`";
+        log("warning: " + cause);
+        m_result->add_loss(earlier_output, cause);
+    }
     if (own == merged && !m_is_alone && outputs.has_replaced_files()) {
         const std::string cause =
             "this replaces files that another daemon or an earlier start has put in " + merged + "; its history has those";

@@ -114,7 +114,9 @@ covey::task<volume_answer> job_volumes::control(volume_order order) {
     std::vector<std::shared_ptr<share>> chosen = shares(), retired;
     std::erase_if(chosen, [&order](const auto& each) { return each->is_done() || !is_subject_of(order, each->state().job); });
     for (const auto& each : chosen) {
-        if (order.action == volume_action::commit) co_await each->commit_now(&answer, false);
+        const bool commits =
+            order.action == volume_action::commit || (order.action == volume_action::catch_up && each->commits_while_running());
+        if (commits) co_await each->commit_now(&answer, false);
         if (order.action == volume_action::update) co_await each->commit_now(&answer, true);
         bool must_end = order.action == volume_action::reload;
         if (order.action == volume_action::refresh) must_end = co_await each->differs_from_volumes();

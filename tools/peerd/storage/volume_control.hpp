@@ -13,10 +13,11 @@ namespace peerd {
 /// Values are part of the wire format: never renumber.
 enum class volume_action : std::uint8_t {
     inspect,
-    commit,   ///< while the processes go on
-    refresh,  ///< restarts the replicas that lack a version, or have files open for writing
-    reload,   ///< restarts all replicas. Each finishes its requests and commits first
-    update,   ///< brings the latest versions into the folders of the running processes
+    commit,    ///< while the processes go on
+    refresh,   ///< restarts the replicas that lack a version, or have files open for writing
+    reload,    ///< restarts all replicas. Each finishes its requests and commits first
+    update,    ///< brings the latest versions into the folders of the running processes
+    catch_up,  ///< for daemons: `commit`, except with --commit-every 0
 };
 
 /// Sent in calls, as is the next.

@@ -225,7 +225,7 @@ covey::task<std::string> job_volumes::share::check_still_assigned(bool is_last) 
 
 std::string job_volumes::share::find_objection(mounted_volume& volume, const std::vector<std::string>& conflicts) {
     if (m_is_replaced) return "this replica was cut off, and has been replaced";
-    if (m_is_state_taken && !conflicts.empty()) return "a job or an upload has changed " + conflicts[0] + " meanwhile";
+    if (!conflicts.empty() && volume.is_state_taken()) return "a job or an upload has changed " + conflicts[0] + " meanwhile";
     return is_outdated(volume) && !conflicts.empty() ? "another replica of this app has written " + conflicts[0] + " meanwhile" : "";
 }
 
@@ -237,10 +237,8 @@ covey::task<void> job_volumes::share::retire_if_outdated() {
         try {
             co_await each.store().refresh();
             if (m_replica.is_sole) is_outdated(each);
-            if (m_replica.is_sole && each.is_state_taken()) {
-                m_is_state_taken = true;
+            if (m_replica.is_sole && each.is_state_taken())
                 cause = "a job or an upload has changed its files in the volume " + each.how().name;
-            }
             if (each.is_restored()) cause = "another version of the volume " + each.how().name + " has been restored";
         } catch (const std::exception&) {
             // A commit reports that.

@@ -25,7 +25,7 @@ void check_mount(const volume_mount& mount, const std::vector<volume_mount>& oth
     if (!covey::durable::detail::is_contained(std::string_view(mount.path).substr(mount.path.starts_with('/') ? 1 : 0)))
         throw_failure(failure_code::bad_argument, "a volume needs a folder of its own, such as data or /data, without \"..\"");
     if (mount.path.find(':') != std::string::npos)
-        throw_failure(failure_code::bad_argument, "the path of a volume has no colon, and its only option is :ro");
+        throw_failure(failure_code::bad_argument, "the path of a volume has no colon, and only one of the options :ro and :exclusive");
     for (const char* const reserved : {"/proc/", "/sys/", "/dev/", "/covey/"}) {
         if (folder.starts_with(reserved)) throw_failure(failure_code::bad_argument, std::string("a volume cannot be in ") + reserved);
     }
@@ -53,8 +53,8 @@ std::string volume_folder(const std::string& name) {
 void add_volume_mount(job_settings& settings, const std::string& text) {
     const std::size_t sign = text.rfind('=');
     if (sign == text.npos) throw_failure(failure_code::bad_argument, "write NAME=PATH, such as models=models");
-    const bool is_read_only = text.ends_with(":ro");
-    const std::string path = text.substr(sign + 1, text.size() - sign - (is_read_only ? 4 : 1));
+    const bool is_read_only = text.ends_with(":ro"), is_exclusive = text.ends_with(":exclusive");
+    const std::string path = text.substr(0, is_read_only || is_exclusive ? text.rfind(':') : text.npos).substr(sign + 1);
     const std::size_t slash = std::min(text.find('/'), sign);
     volume_mount mount{text.substr(0, slash), std::filesystem::path(path).lexically_normal(), is_read_only};
     if (mount.path.ends_with('/')) mount.path.pop_back();
@@ -65,6 +65,7 @@ void add_volume_mount(job_settings& settings, const std::string& text) {
     if (!mount.folder.empty()) settings.volume_folders[mount.path] = mount.folder;
     settings.volumes[mount.path] = mount.name;
     if (is_read_only) settings.read_only_volumes[mount.path] = 1;
+    if (is_exclusive) settings.exclusive_volumes[mount.path] = 1;
 }
 
 void add_output_path(job_settings& settings, const std::string& text) {
@@ -103,6 +104,7 @@ std::vector<volume_mount> volume_mounts(const job_settings& settings) {
             mount.own_writes_since = found->second;
         if (const auto found = settings.volume_folders.find(path); found != settings.volume_folders.end()) mount.folder = found->second;
         mount.is_named = settings.named_volumes.contains(path);
+        mount.is_exclusive = settings.exclusive_volumes.contains(path);
         check_mount(mount, all);
         all.push_back(mount);
     }

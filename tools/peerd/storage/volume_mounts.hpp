@@ -15,6 +15,7 @@ struct volume_mount {
     std::uint64_t own_writes_since = 0;  ///< with a version: it also has what its app or job has committed after this one
     std::string folder{};                ///< the one of the volume that is mounted; empty: all
     bool is_named = false;               ///< a person has chosen the version of an app
+    bool is_exclusive = false;           ///< its job has the volume's lock while it runs
 
     bool is_in_home() const { return (path + "/").starts_with("~/"); }
 };
@@ -45,7 +46,7 @@ void add_output_path(job_settings& settings, const std::string& text);
 std::string volume_folder(const std::string& name);
 /// Throws std::runtime_error if the paths of two mounts overlap.
 void check_mounts_apart(const volume_mount& one, const volume_mount& other);
-/// Adds "NAME[/FOLDER]=PATH[:ro]". Throws std::runtime_error if that is invalid, or overlaps another mount.
+/// Adds "NAME[/FOLDER]=PATH[:ro|:exclusive]". Throws std::runtime_error if that is invalid, or overlaps another mount.
 void add_volume_mount(job_settings& settings, const std::string& text);
 /// Throws likewise.
 std::vector<volume_mount> volume_mounts(const job_settings& settings);

@@ -2,6 +2,8 @@
 #pragma once
 
 #include <peerd/storage/job_volumes.hpp>
+#include <peerd/storage/volume_apps.hpp>
+#include <peerd/storage/volume_lock.hpp>
 #include <peerd/storage/volume_sharing.hpp>
 
 #include <covey/durable/detail/joint_commit.hpp>
@@ -37,6 +39,7 @@ public:
     covey::task<void> await_last_commit(volume_answer* answer);
     /// Returns true if a new start could see other files than this one.
     covey::task<bool> differs_from_volumes();
+    bool commits_while_running() const { return m_interval.count() != 0; }
     bool is_ending() const { return m_has_ended.is_set() || roots().is_ending; }
 
     // In volume_space.cpp.
@@ -67,6 +70,7 @@ private:
     covey::task<std::string> commit_once();
     void note_commit(const std::string& failure, time began);
     covey::task<std::string> commit_all(mounted_volume::steps which, bool is_last);
+    covey::task<std::string> look_and_commit(mounted_volume::steps which, bool is_last);
     covey::task<std::string> take_all();
     covey::task<std::string> commit_together(mounted_volume::steps which, bool is_last);
     covey::task<std::string> commit_last(mounted_volume& volume);
@@ -89,6 +93,15 @@ private:
     covey::task<std::string> check_still_assigned(bool is_last);
     std::string find_objection(mounted_volume& volume, const std::vector<std::string>& conflicts);
     covey::task<void> retire_if_outdated();
+
+    // In volume_turns.cpp.
+    covey::task<void> await_turn(const job_spec& spec);
+    void hold(std::list<volume_lock_guard>& to, const std::shared_ptr<volume_lock>& lock);
+    static covey::task<void> release_locks(std::list<volume_lock_guard>* all);
+    covey::task<void> prepare_apps(mounted_volume* volume);
+    covey::task<void> stop_app(const volume_app* app, time limit);
+    /// Stops the apps whose state the present commit changes, until `commit_all` returns.
+    covey::task<void> borrow_state(mounted_volume* volume, std::set<std::string> holders);
 
     // In volume_reload.cpp.
     covey::task<void> reload_in_place();
@@ -127,15 +140,17 @@ private:
     mounted_volume::logger m_early_log;  // until the processes start
 
     std::atomic<bool> m_may_commit_last{false}, m_has_written{false}, m_is_outdated{false}, m_is_retired{false}, m_is_replaced{false};
-    std::atomic<bool> m_is_state_taken{false};  // it ends because another kind of writer has changed its files
     covey::event m_has_ended;
     std::uint64_t m_recorded_loss = 0;  // the id of the latest; only `run` uses it
     covey::async_mutex m_round;         // keeps the steps of two joint commits apart
 
-    covey::async_mutex m_committing;  // guards the next seven once they are mounted
+    covey::async_mutex m_committing;  // guards this group once the volumes are mounted
     volumes::joint_commits m_joint;
-    std::set<std::string> m_told;                // by tell_of_others
-    std::set<const mounted_volume*> m_compared;  // with the apps, while the job runs
+    std::set<std::string> m_told;                          // lines about apps
+    std::set<const mounted_volume*> m_compared;            // with the apps, while the job runs
+    std::list<volume_lock_guard> m_locks, m_commit_locks;  // of its exclusive volumes, and for the present commit
+    std::set<const mounted_volume*> m_borrowed;            // whose apps that commit has stopped
+    std::set<std::string> m_stopped_apps;                  // their next replicas have its last commit
     std::shared_ptr<workspace> m_workspace;
     placed_volumes m_placed;
     std::list<mounted_volume> m_volumes, m_outputs;  // the second has at most one, or two in a batch

@@ -7,6 +7,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -23,6 +24,19 @@ bool may_share(const mounted_volume& volume, mount_privilege how) {
     if (tree == nullptr || how == mount_privilege::root) return tree != nullptr;
     const auto is_folder = [](const auto& each) { return each.second.kind == volumes::entry_kind::folder; };
     return is_large_tree(*tree) && std::ranges::none_of(tree->files, is_folder);
+}
+
+/// A file that is mapped for reading before its first write would stay that of the layer, and LMDB's readers map theirs. Opening it for
+/// writing makes the overlay copy it now.
+void unshare_mapped_databases(const mounted_volume& volume, int top, const std::string& folder, const mounted_volume::logger& log) {
+    constexpr std::uint64_t max_bytes = std::uint64_t{1} << 30;
+    const volumes::file_set& files = volume.tree()->files;
+    for (const auto& [path, entry] : files) {
+        if (entry.kind != volumes::entry_kind::file || !(path.ends_with("data.mdb") || files.contains(path + "-lock"))) continue;
+        if (disk_bytes_of(entry) <= max_bytes && volumes::open_below(top, (folder + "/").append(path), O_WRONLY)) continue;
+        log("warning: a process that opens " + path + " of the volume " + volume.how().name +
+            " read-only before any has opened it for writing misses later writes; add :ro to the path if none writes");
+    }
 }
 
 /// A read-only volume that follows the latest version shows this folder of the workspace, which a reload can change.
@@ -125,6 +139,7 @@ covey::task<placed_volumes> place_volumes(std::list<mounted_volume>* all, std::v
                 each.set_inlet({placed.top_as_seen(), inlet_for(next - folders.begin())});
             }
             if (each.how().is_read_only) return;
+            if (is_shared) unshare_mapped_databases(each, placed.top_as_seen(), folder.substr(top.size() + 1), log);
             std::vector<std::string> paths;
             if (is_temporary) paths.push_back(std::filesystem::canonical(folder));
             if (is_temporary && !placed.plan.second_path.empty()) paths.push_back(placed.plan.second_path + folder.substr(top.size()));

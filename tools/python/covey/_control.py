@@ -27,7 +27,7 @@ class Program(NamedTuple):
 class Loss(NamedTuple):
     """Only that of an app has an `id` and an age."""
 
-    kind: Literal["failed_commit", "replaced_file", "dropped_output", "unconfirmed", "unseen_commit"]
+    kind: Literal["failed_commit", "replaced_file", "dropped_output", "unconfirmed", "unseen_commit", "earlier_output"]
     cause: str
     id: str = ""
     age_s: float = 0
@@ -216,14 +216,14 @@ class Client:
         return [each["path"] for each in self._ask("volume.files", name=volume, path=path)]
 
     def put_files(self, volume: str, source: str, path: str = "") -> None:
-        self._ask("volume.put", name=volume, path=path, local=source)
+        self._ask("volume.put", shows_notes=True, name=volume, path=path, local=source)
 
     def get_files(self, volume: str, path: str, target: str, force: bool = False) -> None:
-        self._ask("volume.get", name=volume, path=path, local=target, force=force)
+        self._ask("volume.get", shows_notes=True, name=volume, path=path, local=target, force=force)
 
     def read_file(self, volume: str, path: str) -> bytes:
         with tempfile.TemporaryDirectory(prefix="covey-") as folder:
-            self._ask("volume.read", name=volume, path=path, local=f"{folder}/file")
+            self._ask("volume.read", shows_notes=True, name=volume, path=path, local=f"{folder}/file")
             return Path(folder, "file").read_bytes()
 
     def remove_files(self, volume: str, path: str | None) -> None:

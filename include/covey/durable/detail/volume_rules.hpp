@@ -12,6 +12,8 @@ namespace covey::durable::detail {
 
 /// The `job` of a commit that restores a version.
 inline constexpr const char* restoring_job = "/restore";
+/// Ends the `by` of the commits of a job that has the volume to itself. They count as a change of every app's state.
+inline constexpr std::string_view exclusive_suffix = " (exclusive)";
 
 /// Returns the path of a database and those that its journals could have. One of them is `path`.
 std::vector<std::string> companions_of(const std::string& path);
@@ -42,6 +44,10 @@ void record_first_start(manifest& next, const mount_terms& terms, std::uint64_t 
 bool is_restored_after(const manifest& latest, std::uint64_t seen);
 /// Returns true if a job or an upload has changed the app's state after `seen`.
 bool is_state_taken_after(const manifest& latest, const std::string& owner, std::uint64_t seen);
+/// Returns true if a job that had the volume to itself has changed it after `seen`.
+bool is_taken_exclusively_after(const manifest& latest, std::uint64_t seen);
+/// Returns the owners that are apps with one replica, and have state at one of these paths.
+std::set<std::string> find_state_holders(const manifest& latest, const std::vector<std::string>& paths);
 
 // ---- Commits
 
@@ -57,6 +63,10 @@ std::vector<std::string> find_replaced_files(const file_set& latest, const file_
 /// the companions that another has changed. `sole_owner`: if not empty, an app whose whole state goes with such a commit.
 std::set<std::string> find_missing_paths(const manifest& latest, const file_changes& changes, const writer_base& base,
                                          const std::string& sole_owner);
+/// Returns the app whose writes after `seen` a job's commit must not replace, or an empty text. `contested`: the results of the two
+/// functions above. A single file may be replaced, because that blends nothing, unless it is a database.
+std::string find_overrun_app(const manifest& latest, const std::vector<std::string>& contested, std::uint64_t seen,
+                             const std::function<bool(const std::string&)>& is_database);
 /// For an upload, which has no base: returns the journals that it would leave beside a database that it replaces.
 std::vector<std::string> find_stale_journals(const file_set& latest, const file_changes& changes);
 /// Returns the changes that turn one set into the other.

@@ -50,7 +50,7 @@ class Job:
     def losses(self) -> list[tuple[str, str]]:
         """Returns the kind and cause of each loss so far.
 
-        The kinds are "failed_commit", "replaced_file", "unseen_commit", "dropped_output", "discarded_files" and "unconfirmed".
+        The kinds are "failed_commit", "replaced_file", "unseen_commit", "earlier_output", "dropped_output", "discarded_files" and "unconfirmed".
         """
         return [(each.kind, each.cause) for each in self._cluster().wait_for_job(self.id, "queued").losses]
 
@@ -98,7 +98,8 @@ def submit(
         memory_mib: The memory to reserve.
         resources: Custom resources to reserve.
         where: Labels that its daemon must have.
-        volumes: Maps each folder to a volume. A folder with ":ro" at its end is read-only.
+        volumes: Maps each folder to a volume. A folder with ":ro" at its end is read-only. With ":exclusive", apps and
+            other writers of the volume wait for the job.
         secrets: The secrets that it gets as variables.
         env: Other variables, which are stored in plain text.
         files: Files and folders for its working directory.

@@ -10,6 +10,7 @@ constexpr std::array<std::string_view, 4> journal_suffixes{"-wal", "-shm", "-jou
 
 /// A mark is the number of a version, stored as a removal by `owner_of_top`. Its name sorts after that owner's first write.
 constexpr const char* restored_mark = "v/restored";
+constexpr const char* exclusive_mark = "v/exclusive";
 std::string shared_mark(const std::string& owner) { return "v/shared/" + owner; }
 std::string taken_mark(const std::string& owner) { return "v/taken/" + owner; }
 std::string first_start_mark(const std::string& owner, std::uint64_t since) { return "v/named/" + std::to_string(since) + "/" + owner; }
@@ -24,6 +25,8 @@ std::uint64_t read_mark(const manifest& latest, const std::string& name) {
 void write_mark(manifest& next, const std::string& name, std::uint64_t number) { next.own_writes[owner_of_top][name] = {number, {}}; }
 
 bool is_app_owner(const std::string& owner) { return owner.starts_with("app "); }
+/// Only the sole replica of an app commits under the app's name.
+bool is_sole_app(const manifest& latest, const std::string& owner) { return is_app_owner(owner) && latest.token_of(owner) != 0; }
 
 const file_entry* unless_folder(const file_entry* entry) { return entry != nullptr && entry->kind != entry_kind::folder ? entry : nullptr; }
 const file_entry* pointer_to_entry(const std::optional<file_entry>& entry) { return entry ? &*entry : nullptr; }
@@ -66,7 +69,9 @@ bool follows_latest(const manifest& latest, const file_set& pinned, const mount_
     if (!terms.version) return true;
     if (!has_rules_of_apps(terms)) return false;
     const std::uint64_t begin = begin_of_own_writes(latest, terms);
-    if (read_mark(latest, restored_mark) > begin || read_mark(latest, shared_mark(terms.owner)) > begin) return true;
+    if (is_restored_after(latest, begin) || is_taken_exclusively_after(latest, begin) ||
+        read_mark(latest, shared_mark(terms.owner)) > begin)
+        return true;
     const std::string prefix = terms.folder.empty() ? "" : terms.folder + "/";
     const auto is_input = [&](const auto& each) {
         return each.second.kind != entry_kind::folder && each.first.starts_with(prefix) && !is_state_of(latest, terms.owner, each.first);
@@ -108,6 +113,34 @@ bool is_state_taken_after(const manifest& latest, const std::string& owner, std:
     return read_mark(latest, taken_mark(owner)) > seen;
 }
 
+bool is_taken_exclusively_after(const manifest& latest, std::uint64_t seen) { return read_mark(latest, exclusive_mark) > seen; }
+
+std::set<std::string> find_state_holders(const manifest& latest, const std::vector<std::string>& paths) {
+    const auto exists = [&latest](const std::string& path) { return unless_folder(find_file(latest.files, path)) != nullptr; };
+    std::set<std::string> holders;
+    for (const auto& writes : latest.own_writes) {
+        const std::string& owner = writes.first;
+        const auto is_state = [&](const std::string& path) {
+            return is_state_of(latest, owner, path) && std::ranges::any_of(companions_of(path), exists);
+        };
+        if (is_sole_app(latest, owner) && std::ranges::any_of(paths, is_state)) holders.insert(owner);
+    }
+    return holders;
+}
+
+std::string find_overrun_app(const manifest& latest, const std::vector<std::string>& contested, std::uint64_t seen,
+                             const std::function<bool(const std::string&)>& is_database) {
+    for (const auto& [owner, writes] : latest.own_writes) {
+        if (!is_sole_app(latest, owner)) continue;
+        for (const std::string& path : contested) {
+            const auto write = writes.find(path);
+            if (write == writes.end() || write->second.version <= seen) continue;
+            if (contested.size() > 1 || is_database(companions_of(path)[0])) return owner;
+        }
+    }
+    return {};
+}
+
 std::vector<std::string> find_replaced_files(const file_set& latest, const file_changes& changes, const writer_base& base) {
     const auto is_unseen = [&base](const std::string& path, const file_entry& other) {
         return other.kind != entry_kind::folder && base.knows(path) && !other.has_contents_of(base.find(path));
@@ -117,6 +150,8 @@ std::vector<std::string> find_replaced_files(const file_set& latest, const file_
         const file_entry* const other = find_file(latest, path);
         if (other != nullptr && is_unseen(path, *other) && !other->has_contents_of(pointer_to_entry(entry))) found.insert(path);
         if (!entry || entry->kind == entry_kind::folder) continue;
+        if (other == nullptr && base.knows(path) && unless_folder(base.find(path)) != nullptr)
+            found.insert(path);  // another has removed it
         for (auto below = latest.lower_bound(path + '/'); below != latest.end() && below->first.starts_with(path + '/'); ++below) {
             if (is_unseen(below->first, below->second)) found.insert(below->first);
         }
@@ -177,6 +212,7 @@ file_changes changes_between(const file_set& from, const file_set& to) {
 
 void note_effects(manifest& next, const file_changes& changes, const volume_writer& writer, std::uint64_t number) {
     if (writer.job == restoring_job) write_mark(next, restored_mark, number);
+    if (!changes.empty() && next.note.by.ends_with(exclusive_suffix)) write_mark(next, exclusive_mark, number);
     const auto exists = [&next](const std::string& path) { return next.files.contains(path); };
     for (const auto& writes : next.own_writes) {
         const std::string& owner = writes.first;
@@ -192,7 +228,7 @@ void note_effects(manifest& next, const file_changes& changes, const volume_writ
 }
 
 void forget_own_writes(manifest& latest, const std::vector<volume_pin>& pins, std::uint64_t known) {
-    std::set<std::string> marks{"top", restored_mark};
+    std::set<std::string> marks{"top", restored_mark, exclusive_mark};
     for (const volume_pin& each : pins)
         marks.insert({shared_mark(each.owner), taken_mark(each.owner), first_start_mark(each.owner, each.since)});
     for (auto& [owner, writes] : latest.own_writes) {

@@ -1,0 +1,133 @@
+"""Commands either keep files together that belong together, or say that they do not: blends.py CASE"""
+
+import contextlib
+import shutil
+import sqlite3
+import subprocess
+import sys
+from pathlib import Path
+
+from harness import PEERD, client, need_state_directories, peerd, run_case, until
+from storage.disk import PYTHON
+from storage.handover import OPENER, url_of_app
+from storage.manage import fetch, gate, listing, put, shell, start
+from storage.state import said
+
+ADD_ROWS = """import os, sqlite3, sys
+db = sqlite3.connect("v/n.db", isolation_level=None)
+db.executescript("pragma journal_mode=wal; create table if not exists t(x)")
+db.executemany("insert into t values(randomblob(900))", [()] * int(sys.argv[1]))
+db.close() if sys.argv[2] == "close" else os._exit(0)
+"""
+
+
+def count_rows(path):
+    with contextlib.closing(sqlite3.connect(path)) as database:
+        return database.execute("select count(*) from t").fetchone()[0]
+
+
+def journals():
+    start("a")
+    for count, end in (("10", "close"), ("10", "die")):
+        peerd("submit", "--volume", "v=v", PYTHON, "-c", ADD_ROWS, count, end)
+    peerd("volume", "get", "v", "n.db", "single.db")
+    peerd("volume", "put", "copy", "single.db", "other.db")
+    assert sorted(fetch("copy")) == ["other.db", "other.db-wal"] and count_rows("single.db") == 20
+    assert "leaves out n.db-wal" in subprocess.run([PEERD, "volume", "get", "v", "n.db", "-"], capture_output=True, check=True).stderr.decode()
+    with contextlib.redirect_stderr(Path("errors").open("w")) as errors, errors:
+        client().read_file("v", "n.db")
+    assert "leaves out n.db-wal" in Path("errors").read_text()
+    peerd("volume", "remove", "copy", "other.db")
+    assert fetch("copy") == {}
+
+    peerd("volume", "get", "v", "/", "mirror")
+    shutil.copy("mirror/n.db-wal", "orphan.db-wal")
+    peerd("submit", "--volume", "v=v", PYTHON, "-c", ADD_ROWS, "100", "close")
+    assert "warning" not in said("volume", "get", "--force", "v", "/", "mirror") and count_rows("mirror/n.db") == 120
+    assert "orphan.db-wal exists" in peerd("volume", "get", "v", "n.db", "orphan.db", code=1)
+    Path("mirror/old").touch()
+    assert "such as mirror/old" in said("volume", "get", "--force", "v", "/", "mirror") and Path("mirror/old").exists()
+
+    put("texts", {"travel": b"no database", "travel-journal": b"1"})
+    peerd("volume", "get", "texts", "travel")
+    peerd("volume", "remove", "texts", "travel")
+    assert not Path("travel-journal").exists() and list(fetch("texts")) == ["travel-journal"]
+
+
+def inputs():
+    """Whoever makes an app lose the version of its model, or its own writes, is told."""
+    def deploy(build, volume="v"):
+        script = f"echo {build} >> v/state; exec '{PYTHON}' -m http.server --bind 127.0.0.1 --directory v $PORT"
+        return said("deploy", "--name", "web", "--commit-every", "1", "--ready-limit", "4m", "--volume", volume + "=v", "sh", "-c", script)
+
+    start("a")
+    put("v", {"model": b"old", "state": b""})
+    deploy("one")
+    shell("echo migrated >> v/state", "--volume", "v=v")
+    Path("model").write_text("new")
+    assert "gets the latest model, not that of version 1" in said("volume", "put", "v", "model")
+    deploy("two")
+    assert "warning: app web gets the latest model, not that of version 1" in said("app", "rollback", "web")
+    with OPENER.open(url_of_app() + "/state", timeout=240) as answer:
+        assert b"migrated" in answer.read()
+    assert "exactly v@1 again" not in deploy("three", "v@1") and "exactly v@1 again" in deploy("four", "v@1")
+    deploy("five", "w")
+    until(lambda: len(listing("app", "list")[0]["replicas"]) == 1)
+    assert "an earlier build of an app has version 1" in until(
+        lambda: subprocess.run([PEERD, "volume", "remove", "v"], capture_output=True, text=True, check=False), lambda done: done.returncode == 0).stderr
+
+
+def outputs():
+    start("a")
+    options = ["--id", "job", "--output", "out"]
+    script = f"mkdir out; touch out/one; [ -e '{Path.cwd()}/repaired' ] || {{ touch out/two; exit 4; }}"
+    assert "earlier start" not in shell(script, *options, code=4)
+    Path("repaired").touch()
+    assert "only an earlier start has written, such as out/two" in said("submit", "--resume", *options, "/bin/sh", "-ec", script)
+    assert "earlier_output" in [each["kind"] for each in listing("wait", "job")["losses"]]
+
+
+def removed():
+    """A file that another has removed comes back only with a warning."""
+    start("a")
+    put("v", {"f": b"0"})
+    shell(f"echo ready; {gate('go')}; echo 1 >> v/f", "-d", "--id", "slow", "--volume", "v=v")
+    until(lambda: "ready" in peerd("logs", "slow"))
+    shell("mv v/f v/g", "--volume", "v=v")
+    Path("go").touch()
+    assert "v/f replaces" in said("wait", "slow")
+
+
+MAPPER = """import mmap
+with open("v/db/data.mdb", "rb") as file:
+    memory = mmap.mmap(file.fileno(), 3, prot=mmap.PROT_READ)
+with open("v/db/data.mdb", "r+b") as file:
+    file.write(b"new")
+print(memory[:].decode())
+"""
+
+
+def mapped():
+    """A reader of LMDB maps its file before a writer opens it."""
+    start("a")
+    put("v", {"db/data.mdb": b"old"})
+    shell("true", "--volume", "v=v")
+    assert listing("volume", "list")[0]["version"] == 1
+    assert peerd("submit", "--volume", "v=v", PYTHON, "-c", MAPPER) == "new\n"
+
+
+def upkeep():
+    daemon = start("a")
+    for i in range(3):
+        put("v", {"f": b"%d" % i})
+    peerd("volume", "retain", "v", "--keep", "2")
+    peerd("volume", "prune", "v")
+    assert fetch("v@2") == {"f": b"1"}
+    peerd("volume", "prune", "v", "--keep", "1")
+    assert "pruned" in peerd("volume", "get", "v@2", code=1)
+    assert "only copy of these volumes: v;" in said("drain", "a") and daemon.child.wait(240) == 0
+
+
+if __name__ == "__main__":
+    need_state_directories()
+    run_case(globals()[sys.argv[1]])

@@ -1,0 +1,143 @@
+"""Jobs and uploads take turns with an app at its state: turns.py CASE"""
+
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from storage.disk import PYTHON
+from storage.manage import fetch, gate, listing, log_of, put, shell, start, write_tree
+from storage.state import MIGRATION, SERVER, ask, deploy, rows, said
+
+MIGRATE = f"'{PYTHON}' migration.py"
+
+
+def submit_gated(job, script, mount):
+    """Returns when it runs. It goes on once the file `job` exists."""
+    Path("migration.py").write_text(MIGRATION)
+    shell(f"echo ready; {gate(job)}; {script}", "-d", "--id", job, "--files", "migration.py", "--volume", mount, "--commit-every", "0")
+    until(lambda: "ready" in peerd("logs", job))
+
+
+def exclusive():
+    """The app, which has committed nothing, a job and an upload all wait. No write of any is lost."""
+    start("a", "--cpus", "4")
+    start("b", "--worker")
+    put("v", {"model": b"1"})
+    deploy("--commit-every", "0", "--where", "node=b")
+    ask("one")
+    submit_gated("first", MIGRATE, "v=v:exclusive")
+    assert "app web stops" in log_of("first")
+    answers = []
+    request = threading.Thread(target=lambda: answers.append(ask("two")), daemon=True)
+    request.start()
+    shell("test -e v/app.db; touch v/result", "-d", "--id", "second", "--volume", "v=v", "--where", "node=a")
+    write_tree("source", {"uploaded": b""})
+    upload = Process(PEERD, "volume", "put", "v", "source")
+    upload.expect("(which job first has to itself)")
+    for command in ("logs second", "app logs web"):
+        until(lambda command=command: subprocess.getoutput(f"'{PEERD}' {command}"), lambda log: "which job first has to itself" in log)
+    assert not answers and not {"result", "uploaded"} & set(fetch("v"))
+    Path("first").touch()
+    assert "losses" not in listing("wait", "first") and upload.child.wait(240) == 0
+    peerd("wait", "second")
+    request.join()
+    assert answers == ["one migrated two"] and {"result", "uploaded"} <= set(fetch("v")) and not listing("volume", "kept")
+    assert "job first (exclusive)" in peerd("volume", "history", "v")
+    assert "is for jobs" in peerd("deploy", "--name", "other", "--volume", "v=v:exclusive", "/bin/true", code=1)
+    assert "one process" in shell("true", "-n", "2", "--volume", "v=v:exclusive", code=1)
+
+
+def unwritten():
+    """An app that has only read so far gets what an exclusive job has changed, with a kept version or the latest."""
+    start("a")
+    Path("reader.py").write_text(SERVER.replace('db.executescript("pragma journal_mode=wal; create table if not exists t(text)")', ""))
+    peerd("submit", "--volume", "v=v", PYTHON, "-c", "import sqlite3; sqlite3.connect('v/app.db').execute('create table t(text)')")
+    for count, volume in enumerate(("v", "v@latest"), 1):
+        peerd("deploy", "--name", "web", "--volume", volume + "=v", "--health", "none", "--ready-limit", "4m", PYTHON, "reader.py")
+        assert ask().split() == ["migrated"] * (count - 1)
+        errors = said("submit", "--volume", "v=v:exclusive", PYTHON, "-c", MIGRATION)
+        assert "warning: app" not in errors and "warning: this job" not in errors, errors
+        assert ask().split() == ["migrated"] * count
+
+
+def expiry():
+    """The lock of a job whose daemon is gone for good ends by itself, and that of a job which is stopped ends at once."""
+    start("a", "--no-jobs")
+    worker = start("b", "--worker")
+    put("v", {"f": b"1"})
+    lock = Path("a/storage/volumes/v/lock")
+    submit_gated("stopped", "true", "v=v:exclusive")
+    assert lock.exists()
+    peerd("stop", "stopped")
+    peerd("wait", "stopped", code=143)
+    assert not lock.exists()
+    submit_gated("lost", "true", "v=v:exclusive")
+    first = lock.read_bytes()
+    until(lambda: lock.read_bytes() != first)
+    worker.kill()
+    put("v", {"f": b"2"})
+    assert not lock.exists() and fetch("v") == {"f": b"2"}
+
+
+def overrun():
+    """Without :exclusive, the app's rows stay, also those that it has not committed, and the job fails with the remedy."""
+    start("a")
+    deploy("--commit-every", "1h")
+    ask("one")
+    submit_gated("job", MIGRATE, "v=v")
+    ask("two")
+    Path("job").touch()
+    errors = peerd("wait", "job", code=1)
+    assert "app web has written v/app.db" in errors and ":exclusive" in errors and ask() == "one two"
+    [kept] = listing("volume", "kept")
+    peerd("volume", "kept", kept["id"], "kept")
+    peerd("volume", "put", "copy", "kept")
+    assert rows("copy") == "one migrated"
+
+
+def side_by_side():
+    """A job that reads the app's database, calls the app and writes its own files does not disturb it. One that then writes does."""
+    start("a")
+    deploy("--commit-every", "1h")
+    ask("one")
+    [replica] = listing("app", "list")[0]["replicas"]
+    Path("report.py").write_text("""import sqlite3
+db = sqlite3.connect('v/app.db')
+open('v/report', 'a').write(' '.join(row[0] for row in db.execute('select text from t')) + ';')
+db.close()""")
+    script = f"'{PYTHON}' report.py"
+    shell(f"echo ready; {gate('go')}; {script}", "-d", "--id", "report", "--files", "report.py", "--volume", "v=v")
+    until(lambda: "ready" in peerd("logs", "report"))
+    assert ask("two") == "one two"
+    Path("go").touch()
+    assert "losses" not in listing("wait", "report") and fetch("v")["report"] == b"one;"
+    assert listing("app", "list")[0]["replicas"] == [replica] and rows() == "one"
+
+    Path("migration.py").write_text(MIGRATION)
+    shell(f"{script}; {gate('on')}; {MIGRATE}", "-d", "--id", "late", "--files", "report.py", "--files", "migration.py", "--volume", "v=v",
+          "--commit-every", "1")
+    until(lambda: fetch("v")["report"] == b"one;one two;")
+    peerd("app", "remove", "web")
+    Path("on").touch()
+    assert ":exclusive" in peerd("wait", "late", code=1) and rows() == "one two"
+
+
+def upload():
+    """The app stops before its database is replaced, so the history has its last rows, and it starts from exactly the upload."""
+    start("a")
+    deploy("--commit-every", "1h")
+    ask("one")
+    deploy("--commit-every", "1h")
+    peerd("volume", "get", "v", "/", "saved")
+    ask("two")
+    errors = said("volume", "put", "v", "saved", "--mirror")
+    assert "app web restarts" in errors and "warning" not in errors and not Path("a/storage/volumes/v/lock").exists()
+    assert ask() == "one" and not listing("volume", "kept")
+    assert "one two" in [rows(f"v@{each['version']}") for each in listing("volume", "history", "v", "--limit", "4")]
+
+
+if __name__ == "__main__":
+    need_state_directories()
+    run_case(globals()[sys.argv[1]])

@@ -1,0 +1,17 @@
+// Keeps a database of SQLite or DuckDB together with its journals when the client stores, fetches or deletes single files.
+#pragma once
+
+#include <peerd/client/volume_client.hpp>
+
+namespace peerd::client {
+
+/// Returns the paths of the journals in `files`, if `path` is such a database.
+std::vector<std::string> find_journals(storage_client& client, const volumes::volume_store& volume, const volumes::file_set& files,
+                                       const std::string& path);
+/// Returns the suffixes of the journals that have transactions of a local file, if that is such a database.
+std::vector<std::string> find_local_journals(const std::string& path);
+/// Returns the local journals that would stay beside the databases among `files`, if those were fetched into the folder.
+std::vector<std::string> find_stale_local_journals(storage_client& client, const volumes::volume_store& volume,
+                                                   const volumes::file_set& files, const std::string& folder);
+
+}  // namespace peerd::client
