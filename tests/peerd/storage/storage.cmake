@@ -18,7 +18,10 @@ set(handover_cases writer reader late_writer cut_off cut_off_at_first)
 set(space_cases too_large records culprit image memory full_storage)
 set(reloads_cases in_place open_file)
 set(state_cases idle restore migration uploads retention killed together path stream pauses samples)
-foreach(script moments handover space reloads state)
+set(turns_cases exclusive unwritten expiry overrun side_by_side upload)
+set(blends_cases journals inputs outputs removed mapped upkeep)
+set(histories_cases seeds)
+foreach(script moments handover space reloads state turns blends histories)
   covey_add_peerd_script(${script} storage/${script}.py test_manage ${${script}_cases})
   list(TRANSFORM ${script}_cases PREPEND ${script}.)
   list(APPEND cases ${${script}_cases})
@@ -28,4 +31,5 @@ list(APPEND cases ${volume_cases} disk.directory disk.s3)
 set_property(TEST ${cases} APPEND PROPERTY ENVIRONMENT PYTHONPATH=${here}:${here}/observe COVEY_TEST_JOB=$<TARGET_FILE:durable_job>
   COVEY_TEST_WEED=$<$<BOOL:${COVEY_HAVE_S3}>:${PROJECT_SOURCE_DIR}/build/tools/seaweedfs/bin/weed>)
 set_tests_properties(moments.programs moments.programs_unprivileged PROPERTIES TIMEOUT 3600)  # for COVEY_TEST_COMMITS
+set_tests_properties(histories.seeds PROPERTIES TIMEOUT 3600)  # for COVEY_TEST_SEEDS
 set_tests_properties(manage.large PROPERTIES LABELS "cluster;full" TIMEOUT 1200)

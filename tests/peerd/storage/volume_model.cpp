@@ -1,4 +1,5 @@
 // Seeded histories of jobs, apps, functions, uploads, restores, prunes and kills on two volumes in memory.
+// histories.py draws such histories on real daemons.
 #include <covey/core/random.hpp>
 #include <covey/durable/detail/joint_commit.hpp>
 #include <covey/durable/detail/volume_prune.hpp>
@@ -60,18 +61,32 @@ void require_whole_database(const file_set& files) {
     if (files.contains("db-wal")) REQUIRE_THAT(text_at(files, "db-wal"), Catch::Matchers::StartsWith(text_at(files, "db") + "+"));
 }
 
+/// The database with its log counts as one part, under its own name.
+using file_part = std::pair<std::string, std::string>;
+
+file_part database_in(const file_set& files) { return {"db", text_at(files, "db") + " " + text_at(files, "db-wal")}; }
+
+std::set<file_part> parts_in(const file_set& files) {
+    std::set<file_part> parts{database_in(files)};
+    for (const auto& [path, entry] : files) {
+        if (!path.starts_with("db")) parts.emplace(path, entry.target);
+    }
+    return parts;
+}
+
 struct mount {
     volume_store store;
     mount_terms terms;
     file_set base{}, folder{};
     std::uint64_t seen = 0;
+    std::map<std::string, std::string> written{};  ///< the last state of each part that this start has changed
 
     writer_base as_base() const {
         return {[this](const std::string& path) { return find_file(base, path); }, [](const std::string&) { return true; }};
     }
 };
 
-enum class role : std::uint8_t { app, function, job, other_job };
+enum class role : std::uint8_t { app, function, job, other_job, exclusive_job };
 
 class history {
 public:
@@ -92,13 +107,19 @@ public:
         if (choice < 11) return prune(which);
         if (choice < 16) return deploy();
         if (choice < 19) return roll_back();
+        if (choice < 22) return migrate(which);
         if (!m_running.contains(who)) return start(who);
         if (choice < 60) return write(who, which);
         if (choice < 74) return static_cast<void>(commit(who, 2));
         if (choice < 82) return static_cast<void>(commit(who, 1));  // the second volume's storage fails
-        if (choice < 92) return stop(who);
-        commit(who, m_dice.below(2));  // it is killed before its first or second part
+        if (choice < 90) return stop(who);
+        if (choice < 94) return kill_daemon(who);
+        commit(who, m_dice.below(2));  // its host is lost before its first or second part
         m_running.erase(who);
+    }
+
+    void finish() {
+        while (!m_running.empty()) stop(m_running.begin()->first);
     }
 
 private:
@@ -110,10 +131,20 @@ private:
         return m_volumes[which];
     }
 
-    void note_version(std::size_t which) { m_real[which][current(which).version()] = m_volumes[which].files(); }
+    void require_existed(std::size_t which, const file_set& files) const {
+        for (const file_part& each : parts_in(files)) REQUIRE((m_existed[which].contains(each) || each == database_in({})));
+    }
+
+    void note_version(std::size_t which, std::uint64_t version) {
+        const file_set& files = m_real[which][version] = sync_wait(current(which).files_at(version));
+        require_existed(which, files);
+        m_stored[which].merge(parts_in(files));
+    }
+    void note_version(std::size_t which) { note_version(which, current(which).version()); }
 
     void upload(std::size_t which, const std::string& path) {
         file_changes changes{{path, holding(fresh_text())}};
+        m_existed[which].merge(parts_in({{path, *changes[path]}}));
         for (const std::string& each : find_stale_journals(current(which).files(), changes)) changes[each].reset();
         sync_wait(m_volumes[which].commit(&changes));
         note_version(which);
@@ -140,6 +171,7 @@ private:
         }
         const std::uint64_t keep = 1 + m_dice.below(3);
         const std::function<std::vector<volume_pin>()> find_pins = [&pins] { return pins; };
+        m_app_database[which].reset();  // a prune forgets who has written what, unless that is pinned
         sync_wait(prune_volume(&current(which), keep, &find_pins));
         while (m_real[which].size() > keep) m_real[which].erase(m_real[which].begin());
         for (const auto& [version, files] : m_real[which]) REQUIRE(sync_wait(m_volumes[which].files_at(version)) == files);
@@ -169,12 +201,49 @@ private:
         start(role::app);
     }
 
+    /// The apps get all that a job with exclusive mounts has written, whatever they keep, and whether or not they have written.
+    void migrate(std::size_t which) {
+        stop(role::app);
+        stop(role::function);
+        start(role::exclusive_job);
+        write(role::exclusive_job, which);
+        const file_set result = m_running.at(role::exclusive_job)[which].folder;
+        REQUIRE(commit(role::exclusive_job, 2));
+        m_other_wrote[which] = std::max(m_other_wrote[which], current(which).version());
+        stop(role::exclusive_job);
+        const std::uint64_t version = current(which).version();
+        start(role::app);
+        if (current(which).version() == version) REQUIRE(m_running.at(role::app)[which].folder == result);
+        ++m_seen["exclusive jobs"];
+    }
+
+    /// The daemon returns, and commits the folders unless another has gone on with their files.
+    void kill_daemon(role who) {
+        bool may_commit = true;
+        for (mount& each : m_running.at(who)) {
+            sync_wait(each.store.refresh());
+            may_commit = may_commit && find_contested(each, changes_between(each.base, each.folder), "").empty();
+        }
+        may_commit = may_commit && commit(who, 2);
+        m_seen["recovered folders"] += may_commit ? 1 : 0;
+        end(who, may_commit);
+    }
+
+    static std::vector<std::string> find_contested(const mount& from, const file_changes& changes, const std::string& sole_owner) {
+        std::vector<std::string> contested = find_replaced_files(from.store.files(), changes, from.as_base());
+        for (const std::string& each : find_missing_paths(from.store.latest(), changes, from.as_base(), sole_owner))
+            contested.push_back(each);
+        return contested;
+    }
+
     void start(role who) {
-        const std::string name = std::array{"app web", "app function", "job one", "job two"}.at(static_cast<std::size_t>(who));
+        std::string name = std::array{"app web", "app function", "job one", "job two", "job three"}.at(static_cast<std::size_t>(who));
+        if (who == role::exclusive_job) name += exclusive_suffix;
+        const std::uint64_t token = who == role::app ? ++m_serial : 0;
         std::vector<mount>& mounts = m_running[who];
         m_joint.erase(who);
         for (std::size_t i = 0; i < 2; ++i) {
-            volume_store store(m_volumes[i].storage(), {.owner = name.starts_with("app") ? name : "", .by = name});
+            volume_store store(m_volumes[i].storage(), {token != 0 ? name : "", token, name.starts_with("app") ? name : "", name});
             mounts.push_back({std::move(store), who == role::app ? m_builds[0][i] : mount_terms{name}});
             sync_wait(mounts[i].store.refresh());
         }
@@ -182,7 +251,8 @@ private:
         if (!sync_wait(complete_joint_commits({&mounts[0].store, &mounts[1].store})).empty()) m_has_pair = false;  // which is reported
         for (std::size_t i = 0; i < 2; ++i) {
             for (std::uint64_t version = before.at(i) + 1; version <= current(i).version(); ++version) {
-                m_real[i][version] = sync_wait(m_volumes[i].files_at(version));
+                note_version(i, version);
+                m_app_database[i].reset();
                 require_whole_database(m_real[i][version]);
                 ++m_seen["completed commits"];
             }
@@ -199,6 +269,7 @@ private:
         to.base = to.folder = view_at_start(latest, pinned, to.terms);
         to.seen = to.store.version();
         require_whole_database(to.folder);
+        require_existed(which, to.folder);
         if (!to.terms.version || to.terms.is_named) return;
         // An app with a database has the latest one, and its model changes only together with that.
         if (m_app_wrote[which] > to.terms.since) {
@@ -218,6 +289,7 @@ private:
         file_set& folder = mounts[which].folder;
         const std::string text = fresh_text();
         const std::uint64_t kind = m_dice.below(4);
+        const std::array before{parts_in(mounts[0].folder), parts_in(mounts[1].folder)};
         if (who == role::job && kind < 2) {
             for (mount& each : mounts) each.folder["progress"] = holding(text);
         } else if (kind == 0) {
@@ -227,6 +299,11 @@ private:
         } else {
             folder["db"] = holding(text);
             folder.erase("db-wal");
+        }
+        for (std::size_t i = 0; i < 2; ++i) {
+            for (const file_part& each : parts_in(mounts[i].folder)) {
+                if (!before.at(i).contains(each)) mounts[i].written[each.first] = m_existed[i].insert(each).first->second;
+            }
         }
     }
 
@@ -241,6 +318,12 @@ private:
             if (changes[i].empty()) continue;
             REQUIRE(is_restored_after(each.store.latest(), each.seen) == (m_restored[i] > each.seen));
             if (m_restored[i] > each.seen) return false;
+            const auto is_database = [](const std::string& path) { return path == "db"; };
+            if (who >= role::job &&
+                !find_overrun_app(each.store.latest(), find_contested(each, changes[i], ""), each.seen, is_database).empty()) {
+                ++m_seen["refused jobs"];
+                return false;
+            }
             for (const std::string& path :
                  find_missing_paths(each.store.latest(), changes[i], each.as_base(), each.terms.version ? "app web" : "")) {
                 changes[i][path] = each.folder.contains(path) ? std::optional(each.folder.at(path)) : std::nullopt;
@@ -268,6 +351,14 @@ private:
             const bool is_replaced = text_at(from.store.files(), path) != entry.target && text_at(from.base, path) != entry.target;
             REQUIRE(is_replaced == (std::ranges::count(told, path) != 0));
         }
+        // No job replaces an app's database that it has not seen.
+        if (who >= role::job && m_app_database[which] == database_in(before) && m_app_wrote[which] > from.seen &&
+            database_in(before) != database_in(from.base))
+            REQUIRE(database_in(from.store.files()) == database_in(before));
+        if (database_in(from.store.files()) != database_in(before)) {
+            m_app_database[which].reset();
+            if (who == role::app) m_app_database[which] = database_in(from.store.files());
+        }
         for (const auto& each : changes_between(from.base, from.folder))
             REQUIRE(text_at(from.store.files(), each.first) == text_at(from.folder, each.first));
         from.base = from.folder;
@@ -277,7 +368,15 @@ private:
     }
 
     void stop(role who) {
-        if (m_running.contains(who) && !commit(who, 2)) ++m_seen["kept folders"];
+        if (m_running.contains(who)) end(who, commit(who, 2));
+    }
+
+    /// What it has last written is in a version, unless its folders are kept.
+    void end(role who, bool has_committed) {
+        for (std::size_t i = 0; has_committed && i < 2; ++i) {
+            for (const auto& each : m_running.at(who)[i].written) REQUIRE(m_stored[i].contains(each));
+        }
+        m_seen["kept folders"] += has_committed ? 0 : 1;
         m_running.erase(who);
     }
 
@@ -286,6 +385,8 @@ private:
     covey::storage::store m_storage{std::make_shared<memory_backend>()};
     std::vector<volume_store> m_volumes;
     std::array<std::map<std::uint64_t, file_set>, 2> m_real;  // the versions that have changed files, and must be there
+    std::array<std::set<file_part>, 2> m_existed, m_stored;   // in any writer's folder, and in any version
+    std::array<std::optional<file_part>, 2> m_app_database;   // if the latest one is the app's
     std::array<std::uint64_t, 2> m_restored{}, m_app_wrote{}, m_other_wrote{};
     std::vector<std::array<mount_terms, 2>> m_builds;  // the current one first
     std::map<role, std::vector<mount>> m_running;
@@ -294,7 +395,7 @@ private:
     unsigned m_serial = 0;
 };
 
-TEST_CASE("every start sees a state that existed, and every replaced file is named") {
+TEST_CASE("every start sees a state that existed, no last state is lost, and every replaced file is named") {
     const char *const one = std::getenv("COVEY_SIM_SEED"), *const many = std::getenv("COVEY_SIM_SEEDS");
     const std::uint64_t first = one != nullptr ? std::stoull(one) : 0;
     const std::uint64_t count = many != nullptr ? std::stoull(many) : one != nullptr ? 1 : 40;
@@ -303,9 +404,10 @@ TEST_CASE("every start sees a state that existed, and every replaced file is nam
         INFO("COVEY_SIM_SEED=" << seed);
         history drawn(seed, seen);
         for (int step = 0; step < 100; ++step) drawn.step();
+        drawn.finish();
     }
-    for (const char* const each :
-         {"restores", "named starts", "completed commits", "completed states", "kept models", "replaced files", "kept folders"}) {
+    for (const char* const each : {"restores", "named starts", "completed commits", "completed states", "kept models", "replaced files",
+                                   "kept folders", "exclusive jobs", "refused jobs", "recovered folders"}) {
         INFO(each);
         CHECK((count < 40 || seen[each] > 0));
     }
