@@ -1,0 +1,1 @@
+"""A site that keeps notes in SQLite."""

@@ -1,0 +1,1 @@
+"""`manage.py makemigrations` writes its files here."""
