@@ -71,6 +71,8 @@ def inputs():
     with OPENER.open(url_of_app() + "/state", timeout=240) as answer:
         assert b"migrated" in answer.read()
     assert "exactly v@1 again" not in deploy("three", "v@1") and "exactly v@1 again" in deploy("four", "v@1")
+    assert "restarts" in said("volume", "remove", "v", "state")
+    assert "app web may write the volume v too" in said("deploy", "--name", "other", "--volume", "v=v", "--dry-run", "/bin/true")
     deploy("five", "w")
     until(lambda: len(listing("app", "list")[0]["replicas"]) == 1)
     assert "an earlier build of an app has version 1" in until(
@@ -85,6 +87,8 @@ def outputs():
     Path("repaired").touch()
     assert "only an earlier start has written, such as out/two" in said("submit", "--resume", *options, "/bin/sh", "-ec", script)
     assert "earlier_output" in [each["kind"] for each in listing("wait", "job")["losses"]]
+    errors = said("submit", "--array", "1-3", "--output", "out", "/bin/sh", "-c", "mkdir out; touch out/$COVEY_TASK")
+    assert "volume" not in "".join(line for line in errors.splitlines() if "warning" in line) and "replace" not in errors, errors
 
 
 def removed():
@@ -116,6 +120,26 @@ def mapped():
     assert peerd("submit", "--volume", "v=v", PYTHON, "-c", MAPPER) == "new\n"
 
 
+def links():
+    start("a")
+    peerd("submit", "--volume", "v=v", PYTHON, "-c", ADD_ROWS, "10", "die")
+    quiet = "cd v; mkdir -p images/cat train part; touch images/cat/1 log; ln -s ../images/cat train; ln -s ../n.db ../log part; ln -s /bin ../w ."
+    assert "link" not in said("submit", "--volume", "v=v", "--volume", "w=w", "/bin/sh", "-ec", quiet)
+    assert "in/cat is a link to a folder" in said("submit", "--volume", "v/train=in:ro", "/bin/true")
+    assert "cat is fetched as a link" in said("volume", "get", "v", "train")
+    peerd("volume", "get", "v", "part")
+    peerd("volume", "get", "v")
+    peerd("volume", "put", "copy", "v/part")
+    assert count_rows("part/n.db") == 10 and "n.db-wal" in fetch("copy")
+    errors = said("submit", "--volume", "v/part=p", "/bin/sh", "-c", "echo 1 >> p/log")
+    assert "p/log replaces a link" in errors and "another has committed" not in errors
+
+    for i, target in enumerate(("$(mktemp)", "$PWD/file", "../file")):
+        shell(f"touch file; ln -s {target} w/link{i}", "--id", f"job{i}", "--volume", "w=w")
+        assert "dangling_link" in [each["kind"] for each in listing("wait", f"job{i}")["losses"]], target
+    assert "model is kept as a link" in said("submit", "--output", "model", "/bin/sh", "-c", "ln -s $(mktemp) model")
+
+
 def upkeep():
     daemon = start("a")
     for i in range(3):
@@ -125,6 +149,9 @@ def upkeep():
     assert fetch("v@2") == {"f": b"1"}
     peerd("volume", "prune", "v", "--keep", "1")
     assert "pruned" in peerd("volume", "get", "v@2", code=1)
+    peerd("schedule", "add", "--name", "rare", "--cron", "@yearly", "--volume", "v=v:ro", "/bin/true")
+    peerd("volume", "remove", "v", "f")
+    assert fetch("v") == {}
     assert "only copy of these volumes: v;" in said("drain", "a") and daemon.child.wait(240) == 0
 
 

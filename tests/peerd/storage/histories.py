@@ -28,6 +28,7 @@ from storage.manage import HERE, listing, start, write_tree
 from storage.programs.state_writer import MAGIC
 
 STEPS = 24
+WEIGHTS = {"use_job": 6, "use_app": 6, "use_function": 2, "migrate": 1, "roll": 1, "upload": 1, "restore": 1, "prune": 1, "kill": 1}
 APPS = ("app", "function")
 
 
@@ -64,7 +65,7 @@ class Cluster:
         self.worker = start("b", "--worker", "--cpus", "8")
         self.address = self.worker.address
         self.client = client()
-        self.seen = collections.Counter()
+        self.seen: collections.Counter[str] = collections.Counter()
         shutil.copy(HERE / "programs/state_writer.py", ".")
 
     def restart_worker(self, loses_files):
@@ -81,14 +82,15 @@ class History:
         self.cluster, self.seed, self.dice = cluster, seed, random.Random(seed)
         self.names = {each: f"{each}{seed}" for each in "vw"}
         self.serial = 0
-        self.existed = {each: set() for each in "vw"}
+        self.existed: dict[str, set[object]] = {each: set() for each in "vw"}
         self.parents = {}  # of each database that a program has written
-        self.versions = {each: {} for each in "vw"}  # the files of all that have changed any, also of pruned ones
-        self.present = {each: [] for each in "vw"}
+        self.versions: dict[str, dict[int, dict[str, str]]] = {each: {} for each in "vw"}  # those with changes, also pruned ones
+        self.present: dict[str, list[int]] = {each: [] for each in "vw"}
         self.starts = {}  # by identity: its files
         self.owed = {}  # by identity, volume and file: the part that it has last written
         self.addresses, self.jobs = {}, {}
         self.app_has = {}  # by volume: a database from which the app's must descend
+        self.function_has = set()  # the volumes in which its next commit may replace the app's database, with a warning
         self.is_one_moment = True
         self.builds = 0
 
@@ -137,9 +139,11 @@ class History:
             self.owed[identity, each, part[0]] = part
         if verb != "progress":
             self.parents[database_of(files[volume])] = database_of(before[volume])
-            if who == "app":
+            if who == "function":
+                self.function_has.add(volume)
+                self.app_has.pop(volume, None)
+            elif who == "app" and volume not in self.function_has:
                 self.app_has[volume] = database_of(files[volume])
-        return volume if verb != "progress" else None
 
     def deploy(self, who, mounts):
         self.note("deploy", who, mounts)
@@ -183,17 +187,21 @@ class History:
         order = self.dice.choice([None, "app.commit", "app.refresh", "app.reload"])
         if order:
             self.note(order)
-            with contextlib.suppress(control("_errors").CommitError):
+            with contextlib.suppress(control("_control_errors").CommitError):
                 self.cluster.client.commit(order, f"function{self.seed}")
+                self.function_has.clear()
 
     def migrate(self):
         before = self.submit("migration", ":exclusive")
-        volume = self.write("migration")
+        assert all(self.descends(database_of(before[each]), database) for each, database in self.app_has.items()), before
+        self.function_has.clear()
+        self.write("migration")
         files = self.look("migration")
         outcome = self.end("migration")
         assert outcome.exit_code == 0 and not outcome.losses, outcome
         self.app_has.clear()
-        assert self.look("app") == files, (before, volume, files)
+        seen = self.look("app")
+        assert all(seen[each] == files[each] for each in "vw" if files[each] != before[each]), (files, seen)
 
     def roll(self):
         self.read_versions()
@@ -285,10 +293,8 @@ class History:
             self.upload(each, {"db": MAGIC + self.fresh_text()} | ({"model": "0"} if self.dice.random() < 0.5 else {}))
         self.deploy("app", {})
         self.deploy("function", dict.fromkeys("vw", "@latest"))
-        weights = {self.use_job: 6, self.use_app: 6, self.use_function: 2, self.migrate: 1, self.roll: 1, self.upload: 1, self.restore: 1,
-                   self.prune: 1, self.kill: 1}
-        for step in self.dice.choices(list(weights), list(weights.values()), k=STEPS):
-            step()
+        for step in self.dice.choices(list(WEIGHTS), list(WEIGHTS.values()), k=STEPS):
+            getattr(self, step)()
         for who in list(self.jobs):
             self.end(who)
         self.look("app")

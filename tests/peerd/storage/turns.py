@@ -102,6 +102,7 @@ def side_by_side():
     start("a")
     deploy("--commit-every", "1h")
     ask("one")
+    shell("grep -q one v/app.db-wal", "--volume", "v=v:ro")
     [replica] = listing("app", "list")[0]["replicas"]
     Path("report.py").write_text("""import sqlite3
 db = sqlite3.connect('v/app.db')

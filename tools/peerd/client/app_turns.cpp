@@ -61,7 +61,7 @@ void volume_turn::take_for_paths(const std::function<std::vector<std::string>()>
     m_client.self().run(m_volume.store.value().refresh());
     const std::set<std::string> holders = volumes::find_state_holders(m_volume.store.value().latest(), list_paths());
     std::erase_if(apps, [&holders](const volume_app& app) { return !holders.contains(owner_for_app(app.name)); });
-    stop_apps(apps, "an upload", max_wait);
+    stop_apps(apps, "a command", max_wait);
 }
 
 void volume_turn::take_for_restore() {

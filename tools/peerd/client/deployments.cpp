@@ -203,6 +203,8 @@ public:
         if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
         if (m_previous) warn_of_changed_prefix(*m_previous, m_options.job.spec.settings.gateway);
         if (m_previous) warn_of_repeated_version(name, m_given, decode_settings(m_previous->options.extras));
+        if (!m_previous || decode_settings(m_previous->options.extras).volumes != m_given.volumes)
+            warn_of_other_apps(looking, name, m_given);
         if (m_previous) warn_of_written_files(m_mesh, m_daemon, name);
         if (m_previous && m_previous->options.max == 1 && m_options.replicas.max > 1)
             warn_of_several_writers(name, m_options.job.spec.settings);

@@ -4,6 +4,7 @@
 #include <peerd/client/volumes.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/storage/dangling_links.hpp>
 
 #include <cstdio>
 #include <ctime>
@@ -51,6 +52,11 @@ volumes::local_changes collect_folder(const std::string& source, const std::stri
         const bool is_followed = leaves && std::filesystem::is_regular_file(local, leads_nowhere);
         changes.emplace_hint(changes.end(), stored,
                              is_followed ? change_for(local) : volumes::local_change{file.entry, local, file.size()});
+        if (!is_followed) continue;
+        const std::string target = std::filesystem::canonical(local);
+        for (const std::string& suffix : find_local_journals(target)) {
+            if (!listed.files.contains(name + suffix)) changes[path_in_volume(stored + suffix)] = change_for(target + suffix);
+        }
     }
     return changes;
 }
@@ -103,6 +109,9 @@ void print_volume_file(storage_client& client, const volumes::volume_store& volu
 
 volumes::file_set contents_of_folder(const volumes::file_set& files, const std::string& path, const std::string& volume) {
     if (!path.empty()) select_files(files, path, volume);
+    if (const std::string link = find_link_to_other_folder(files, path); !link.empty())
+        std::fprintf(stderr, "peerd: warning: %s is fetched as a link, without the folder that it leads to; fetch the folder around both\n",
+                     printable(link).c_str());
     return volumes::files_below(files, path);
 }
 

@@ -60,4 +60,26 @@ void warn_of_repeated_version(const std::string& app, const job_settings& given,
     }
 }
 
+void warn_of_other_apps(observer& looking, const std::string& app, const job_settings& given) try {
+    for (const volume_mount& each : volume_mounts(given)) {
+        if (each.is_read_only || each.name.ends_with("@latest")) continue;  // the Python package warns of its functions
+        storage_client storage(looking);
+        const std::optional<volumes::versioned_name> versioned = volumes::split_version(each.name);
+        const std::string name = versioned ? versioned->name : each.name;
+        for (const volume_app& other : list_volume_apps(storage, name)) {
+            const auto is_within = [](const std::string& inner, const std::string& outer) {
+                return outer.empty() || (inner + "/").starts_with(outer + "/");
+            };
+            if (other.shown == app || !(is_within(other.folder, each.folder) || is_within(each.folder, other.folder))) continue;
+            std::fprintf(stderr,
+                         "peerd: warning: app %s may write the volume %s too; each app has its own copy, so they cannot share a database, "
+                         "and replace each other's files; add :ro if one only reads\n",
+                         printable(other.shown).c_str(), printable(name).c_str());
+            break;
+        }
+    }
+} catch (const std::exception&) {
+    // The deployment reports what is wrong with its volumes.
+}
+
 }  // namespace peerd::client

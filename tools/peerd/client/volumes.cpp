@@ -5,6 +5,7 @@
 #include <peerd/storage/counted_storage.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 #include <peerd/storage/volume_retention.hpp>
+#include <peerd/storage/volume_users.hpp>
 
 namespace peerd::client {
 
@@ -98,21 +99,35 @@ file_count remove_files(storage_client& client, const storage_options& options) 
         throw_failure(failure_code::not_found, "there is no volume " + printable(options.name), "`peerd volume prune` removes versions");
     if (site.daemon == 0) throw_no_volume(options.name);
     const covey::storage::store store = client.open(site, volume_folder(options.name));
-    check_unused(client, store, options.name);
     if (options.item.empty()) {
+        check_unused(client, store, options.name);
         delete_whole_volume(client, store, options.name);
         warn_of_earlier_builds(client, options.name);
         client.ask(forget_volume, options.name, site.daemon);
         return {options.name};
     }
-    volumes::volume_store volume = read_volume(client.looking(), site, options.name);
-    if (volume.version() == 0) throw_no_volume(options.name);
+    const std::vector<std::string> users = client.self().run(store.sub(volumes::user_prefix).list());
+    with_fallback([&] { client.ask(require_no_job_on_volume, options.name, users); }, [&] { check_unused(client, store, options.name); });
+    named_volume found{options.name, std::nullopt, site, read_volume(client.looking(), site, options.name)};
+    if (!found.exists()) throw_no_volume(options.name);
+    volumes::volume_store& volume = found.store.value();
     const std::string path = path_in_volume(options.item);
-    volumes::file_set chosen = select_files(volume.files(), path, options.name);
-    for (const std::string& each : find_journals(client, volume, volume.files(), path)) chosen.insert(*volume.files().find(each));
+    const auto choose = [&] {
+        volumes::file_set chosen = select_files(volume.files(), path, options.name);
+        for (const std::string& each : find_journals(client, volume, volume.files(), path)) chosen.insert(*volume.files().find(each));
+        return chosen;
+    };
+    volume_turn turn(client, found);
+    turn.take_for_paths([&choose] {
+        std::vector<std::string> paths;
+        for (const auto& each : choose()) paths.push_back(each.first);
+        return paths;
+    });
+    const volumes::file_set chosen = choose();
     volumes::file_changes removals;
     for (const auto& each : chosen) removals[each.first] = std::nullopt;
     client.self().run(volume.commit(&removals));
+    warn_of_unseen_commit(client, found, removals);
     return {options.name, volume.version(), count_files(chosen)};
 }
 

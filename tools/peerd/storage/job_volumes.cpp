@@ -228,6 +228,7 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
                                         {},
                                         !m_commits_jointly,
                                         source};
+    around.warn_of_link = [this](const std::string& line) { warn_of_link(line); };
     if (m_replica.is_sole) around.alert = [this](const std::string& line) { warn(line); };
     if (!has_old_daemon) around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
     mounted_volume& added = to.emplace_back(how, std::move(store), std::move(around));
@@ -310,6 +311,11 @@ void job_volumes::share::warn(const std::string& line) {
     log("warning: " + line);
     const std::lock_guard lock(m_state_mutex);
     m_state.warning = line;
+}
+
+void job_volumes::share::warn_of_link(const std::string& line) {
+    m_result->add_loss(loss_kind::dangling_link, line);
+    warn(line);
 }
 
 void job_volumes::share::set_waiting(std::string what) {

@@ -3,6 +3,7 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/storage/counted_storage.hpp>
+#include <peerd/storage/dangling_links.hpp>
 
 #include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>
@@ -133,6 +134,9 @@ volumes::file_set mounted_volume::select_folder(const volumes::file_set& files) 
         is_folder = level == nullptr || level->kind == volumes::entry_kind::folder;
     }
     if (!is_folder) throw_failure(failure_code::bad_argument, name + " is not a folder in it", "mount the folder around it");
+    if (const std::string link = find_link_to_other_folder(files, m_folder); !link.empty() && !m_fetched_version)
+        m_around.warn_of_link(shown_path_of(stored_path_of(link)) + " is a link to a folder of the volume " + m_how.name +
+                              " that this mount lacks; mount the folder around both");
     const volumes::file_entry* const own = volumes::find_file(files, m_folder);
     m_top_mode = own != nullptr ? std::optional(own->mode) : std::nullopt;
     if (own != nullptr || volumes::has_files_below(files, m_folder)) return volumes::files_below(files, m_folder);
@@ -333,6 +337,16 @@ std::vector<std::string> mounted_volume::inspect_changes(const volumes::file_cha
     std::vector<std::string> replaced = volumes::find_replaced_files(m_store.files(), staged, base);
     const std::set<std::string> missing =
         volumes::find_missing_paths(m_store.latest(), staged, base, m_how.version ? m_around.creator : "");
+    // In a mounted folder, a link that leaves it has become a copy of its file.
+    std::erase_if(replaced, [this](const std::string& path) {
+        const volumes::file_entry* const now = volumes::find_file(m_store.files(), path);
+        const bool was_copy = now != nullptr && now->kind == volumes::entry_kind::link && !m_folder.empty() &&
+                              volumes::leaves_its_tree(local_path_of(path), *now) && base_of(path) != nullptr &&
+                              base_of(path)->kind == volumes::entry_kind::file;
+        if (was_copy)
+            note(local_path_of(path), "replaces a link in the volume, and not the file that this led to; mount the folder around both");
+        return was_copy;
+    });
     std::vector<std::string> contested = replaced;
     contested.insert(contested.end(), missing.begin(), missing.end());
     refuse_to_overrun_app(contested);

@@ -35,6 +35,7 @@ public:
         logger alert;                   ///< for other warnings that `app list` shows; may be empty
         bool is_alone = true;           ///< no other daemon has a part of its commits
         std::string source{};           ///< says which volume it is, and where
+        logger warn_of_link{};          ///< which leads nowhere
     };
 
     mounted_volume(volume_mount how, volumes::volume_store store, surroundings around);
@@ -73,6 +74,8 @@ public:
     covey::task<std::string> commit(bool is_last, steps which = steps::both);
     /// Returns the changes of the commits so far, by their paths in the volume.
     const volumes::file_changes& committed() const noexcept { return m_committed; }
+    /// Returns the path at which the program sees one of the volume.
+    std::string shown_path_of(const std::string& path) const;
     /// Returns a file of its folder in the store's version that it has not committed, or an empty text.
     std::string find_file_of_others() const;
     /// Returns true if a commit has replaced a file that another writer had committed.
@@ -134,7 +137,6 @@ private:
     std::string local_path_of(const std::string& path) const;
     const volumes::file_entry* base_of(const std::string& path) const;
     const volumes::file_entry* base_for_change(const std::string& path) const;
-    std::string shown_path_of(const std::string& path) const;
     /// @}
     std::string stored_path_of(const std::string& local) const;
     covey::task<void> stage(bool is_last);

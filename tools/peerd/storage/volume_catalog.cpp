@@ -12,6 +12,7 @@
 #include <peerd/storage/journals.hpp>
 #include <peerd/storage/storage_identity.hpp>
 #include <peerd/storage/volume_mounts.hpp>
+#include <peerd/storage/volume_users.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -273,12 +274,13 @@ covey::task<std::vector<covey::durable::detail::volume_pin>> read_volume_pins(re
     co_return pins;
 }
 
-covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
-    const caller who = require_submitter(ctx);
+namespace {
+
+covey::task<void> refuse_volume_users(caller who, std::string name, std::vector<std::string> mounted_by, bool only_jobs) {
     name = who.own(name);
     const std::vector<volume_user> users = co_await read_volume_users(state_service<record_store>());
     for (const volume_user& each : users) {
-        if (!each.is_current) continue;
+        if (!each.is_current || (only_jobs && (each.unique_name.empty() || each.owner.starts_with(owner_for_app(""))))) continue;
         if (std::count(mounted_by.begin(), mounted_by.end(), each.unique_name) != 0) refuse_deletion(who, name, each.description);
         if (!names_volume(each.settings, name)) continue;
         // What has lost its share cannot start any more.
@@ -291,8 +293,20 @@ covey::task<void> require_unused_volume(covey::context& ctx, std::string name, s
     // Processes may outlast their job's record.
     const std::vector<storage_site> sites = co_await ask_all_sites(name);
     for (const storage_site& each : sites) {
-        if (!each.users.empty()) refuse_deletion(who, name, "job " + each.users[0] + " on " + each.name);
+        for (const std::string& job : each.users) {
+            if (!only_jobs || !is_replica_id(job)) refuse_deletion(who, name, "job " + job + " on " + each.name);
+        }
     }
+}
+
+}  // namespace
+
+covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
+    return refuse_volume_users(require_submitter(ctx), std::move(name), std::move(mounted_by), false);
+}
+
+covey::task<void> require_no_job_on_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by) {
+    return refuse_volume_users(require_submitter(ctx), std::move(name), std::move(mounted_by), true);
 }
 
 covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id daemon) {
@@ -319,5 +333,6 @@ template struct covey::expose<peerd::describe_storage>;
 template struct covey::expose<peerd::survey_storage>;
 template struct covey::expose<peerd::find_volume>;
 template struct covey::expose<peerd::require_unused_volume>;
+template struct covey::expose<peerd::require_no_job_on_volume>;
 template struct covey::expose<peerd::find_volume_pins>;
 template struct covey::expose<peerd::forget_volume>;

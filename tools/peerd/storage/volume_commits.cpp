@@ -5,6 +5,7 @@
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/job_freezer.hpp>
 #include <peerd/jobs/job_ranks.hpp>
+#include <peerd/storage/dangling_links.hpp>
 #include <peerd/storage/volume_apps.hpp>
 #include <peerd/storage/volume_moment.hpp>
 
@@ -28,8 +29,6 @@ covey::task<std::string> step_rank_volumes(covey::context& ctx, std::string job,
 namespace {
 
 using namespace std::chrono_literals;
-
-constexpr const char* earlier_output = "earlier_output";  // a kind of loss
 
 covey::task<void> until_set(covey::event& happened) { co_await happened.wait(); }
 
@@ -64,6 +63,7 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
         if (self->m_leads && !self->m_is_alone && !self->m_commits_jointly) co_await self->finish_other_shares();
         const auto alone = co_await self->m_committing.lock();
         const std::function<void()> clean = [&self] {
+            self->tell_of_temporary_targets();
             self->m_volumes.clear();
             self->m_outputs.clear();
             self->m_placed = placed_volumes();
@@ -317,7 +317,7 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
     for (const auto& [path, entry] : outputs.committed()) {
         if (!entry || entry->kind != volumes::entry_kind::link || entry->target.starts_with('/')) continue;
         if (!outputs.store().files().contains(volumes::resolve_links(outputs.store().files(), path).value_or("")))
-            log("warning: the output " + path + " is a link to a file that is not kept; name that with --output too");
+            warn_of_link("the output " + path + " is a link to a file that is not kept; name that with --output too");
     }
     if (outputs.committed().empty()) co_return std::string();
     const std::string merged = without_owner(outputs.how().name), own = without_owner(m_outputs.front().how().name);
@@ -328,7 +328,7 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
         const std::string cause = own + " also has files that only an earlier start has written, such as " + path +
                                   "; unless they belong to the result, delete them with `peerd volume remove`";
         log("warning: " + cause);
-        m_result->add_loss(earlier_output, cause);
+        m_result->add_loss(loss_kind::earlier_output, cause);
     }
     if (own == merged && !m_is_alone && outputs.has_replaced_files()) {
         const std::string cause =
@@ -339,6 +339,27 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
     if (own != merged && outputs.has_replaced_files() && !m_outputs.front().has_replaced_files())
         log("tasks replace each other's files in " + merged + "; only " + own + " has them all");
     co_return std::string();
+}
+
+/// Names the first committed link of each volume whose target ends with the job.
+void job_volumes::share::tell_of_temporary_targets() {
+    const std::string& second_path = m_placed.plan.second_path;
+    const std::string top = m_workspace->has_fixed_path() ? "/covey" : second_path.empty() ? m_folder : second_path;
+    job_places places{top + "/work", {top + "/work/", m_folder + "/"}, {}};
+    if (m_workspace->has_fixed_path()) places.temporary.emplace_back("/tmp/");
+    for (const mounted_volume& each : m_volumes) places.mounts.push_back(each.how().path);
+    const auto tell = [&](const mounted_volume& volume) {
+        for (const auto& [path, entry] : volume.committed()) {
+            // `commit_outputs` checks the relative links of outputs.
+            if (!entry || entry->kind != volumes::entry_kind::link || (volume.how().path == "." && !entry->target.starts_with('/')))
+                continue;
+            const std::string shown = volume.shown_path_of(path);
+            if (!leads_to_temporary_file(places, shown, entry->target)) continue;
+            return warn_of_link(shown + " is kept as a link to " + entry->target + ", which ends with the job; copy that file instead");
+        }
+    };
+    for (const mounted_volume& each : m_volumes) tell(each);
+    if (!m_outputs.empty()) tell(m_outputs.back());
 }
 
 /// For ranks that have not succeeded. Returns why they must not commit, or an empty text.

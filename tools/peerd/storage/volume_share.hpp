@@ -11,6 +11,12 @@
 
 namespace peerd {
 
+/// The losses that only a share finds.
+namespace loss_kind {
+inline constexpr const char* earlier_output = "earlier_output";  ///< the output has files that only an earlier start has written
+inline constexpr const char* dangling_link = "dangling_link";    ///< in a mounted folder, or in what was committed
+}  // namespace loss_kind
+
 /// Thread-safe.
 class job_volumes::share final : public job_companion, public std::enable_shared_from_this<share> {
 public:
@@ -62,6 +68,7 @@ private:
     job_roots roots() const;
     void log(std::string line);
     void warn(const std::string& line);
+    void warn_of_link(const std::string& line);
     void set_waiting(std::string what);
 
     // In volume_commits.cpp.
@@ -78,6 +85,7 @@ private:
     covey::task<std::string> keep_files(mounted_volume* volume, std::string failure, bool is_its_failure);
     covey::task<void> tell_of_others();
     covey::task<std::string> commit_outputs();
+    void tell_of_temporary_targets();
     covey::task<std::string> agree_on_last_commit();
     covey::task<std::string> ask_shares(rank_commit_step step);
     covey::task<void> ask_share(const job_share& which, rank_commit_step step, std::string& first_failure);

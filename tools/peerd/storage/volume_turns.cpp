@@ -84,7 +84,10 @@ covey::task<void> job_volumes::share::await_turn(const job_spec& spec) {
         hold(m_locks, lock);
     }
     if (!is_job) co_return;
-    for (const auto& each : written) co_await prepare_apps(each.second);
+    for (mounted_volume& each : m_volumes) {
+        const bool reads_latest = !each.how().version && !written.contains(each.how().name);
+        if (!each.how().is_read_only || reads_latest) co_await prepare_apps(&each);
+    }
 }
 
 void job_volumes::share::hold(std::list<volume_lock_guard>& to, const std::shared_ptr<volume_lock>& lock) {

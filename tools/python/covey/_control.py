@@ -27,7 +27,7 @@ class Program(NamedTuple):
 class Loss(NamedTuple):
     """Only that of an app has an `id` and an age."""
 
-    kind: Literal["failed_commit", "replaced_file", "dropped_output", "unconfirmed", "unseen_commit", "earlier_output"]
+    kind: Literal["failed_commit", "replaced_file", "dropped_output", "unconfirmed", "unseen_commit", "earlier_output", "dangling_link"]
     cause: str
     id: str = ""
     age_s: float = 0
@@ -228,4 +228,4 @@ class Client:
 
     def remove_files(self, volume: str, path: str | None) -> None:
         """Without a path, it deletes the volume."""
-        self._ask("volume.remove", name=volume, path=path)
+        self._ask("volume.remove", shows_notes=True, name=volume, path=path)

@@ -3,5 +3,5 @@
 from django.db import models
 
 
-class Note(models.Model):
+class Note(models.Model):  # type: ignore[misc]
     text = models.TextField()

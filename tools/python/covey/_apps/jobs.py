@@ -50,7 +50,8 @@ class Job:
     def losses(self) -> list[tuple[str, str]]:
         """Returns the kind and cause of each loss so far.
 
-        The kinds are "failed_commit", "replaced_file", "unseen_commit", "earlier_output", "dropped_output", "discarded_files" and "unconfirmed".
+        The kinds are "failed_commit", "replaced_file", "unseen_commit", "earlier_output", "dangling_link",
+        "dropped_output", "discarded_files" and "unconfirmed".
         """
         return [(each.kind, each.cause) for each in self._cluster().wait_for_job(self.id, "queued").losses]
 

@@ -88,7 +88,7 @@ class Volume:
         return self._cluster().files(self.name, path)
 
     def remove(self, path: str) -> None:
-        """Deletes a file or folder."""
+        """Deletes a file or folder, unless a queued or running job uses the volume."""
         if not path.strip("/."):
             raise ValueError("remove needs the path of a file or folder; delete() deletes the whole volume")
         self._cluster().remove_files(self.name, path)

@@ -67,8 +67,17 @@ file_set files_below(const file_set& files, const std::string& folder) {
         const auto& [path, entry] = *each;
         const std::string relative = path.substr(prefix.size());
         const bool leaves = entry.kind == entry_kind::link && leaves_its_tree(relative, entry);
-        const file_entry* const target = leaves ? find_file(files, resolve_links(files, path).value_or("")) : nullptr;
-        below.emplace_hint(below.end(), relative, target != nullptr && target->kind == entry_kind::file ? *target : entry);
+        const std::string reached = leaves ? resolve_links(files, path).value_or("") : "";
+        const file_entry* const target = leaves ? find_file(files, reached) : nullptr;
+        const bool becomes_file = target != nullptr && target->kind == entry_kind::file;
+        below.emplace_hint(below.end(), relative, becomes_file ? *target : entry);
+        if (!becomes_file || companions_of(reached)[0] != reached) continue;
+        for (const std::string& companion : companions_of(reached)) {
+            const std::string suffix = companion.substr(reached.size());
+            const file_entry* const journal = find_file(files, companion);
+            if (journal != nullptr && journal->kind == entry_kind::file && !files.contains(path + suffix))
+                below.emplace(relative + suffix, *journal);
+        }
     }
     return below;
 }
