@@ -32,6 +32,7 @@ ARGUMENTS = {
     "rl": ["--steps 4096"],
     "scale": ["--repeat 9"],
     "spread": ["", "", ""],  # it measures once
+    "volumes": ["", "--growth"],
 }
 SHORT_ARGUMENTS = {
     "actor": ["--threads 1 --repeat 3"],
@@ -76,7 +77,7 @@ SHORT_ARGUMENTS = {
     "spread": ["--mib 128"],
     "steps": ["--shapes 2x1,16x1 --repeat 1"],
     "steps_sim": ["--peers 100"],
-    "volumes": ["--files 5000 --model-bytes 100000000 --repeat 1 --commits 3"],
+    "volumes": ["--files 5000 --model-bytes 100000000 --repeat 1 --commits 3", "--growth --commits 3"],
 }
 NOTHING_TO_MEASURE = 77  # the exit status of a program that needs a GPU or a tool, where there is none
 COMMAND_LIMIT_S = 900

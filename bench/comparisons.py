@@ -88,6 +88,7 @@ SETUPS = [
     Setup("volumes", "rclone copy", "8 transfers through covey's daemon against 32 direct ones", shown_as="`rclone copy`"),
     Setup("volumes", "a tenth of the files", "1 process and 1 daemon each"),
     Setup("volumes", "its interval", "1 process and 1 daemon"),
+    Setup("volumes", "1 MB", "1 process and 1 daemon"),
     Setup("volumes", "the model", "4 replicas on 1 daemon"),
     Setup("jobs", "running app", "1 process and 1 daemon each, TCP"),
     Setup("jobs", "xargs -P 2", "2 processes each, plus covey's daemon", shown_as="`xargs -P 2`"),

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Measures volumes beside `cp -a` and rclone: a cached start, an upload to S3 on loopback, the disk that replicas use, and the pauses
-of a job with a busy database.
+"""Measures volumes beside `cp -a` and rclone: a cached start, an upload to S3 on loopback, the disk that replicas use, the pauses
+of a job with a busy database, and what the commits of a quiet one store.
 
 The build links it as bin/bench_volumes, next to peerd. It needs `tools/deps seaweedfs rclone`, except with --local. Both sides of each row
 take turns.
@@ -8,6 +8,7 @@ take turns.
 
 import argparse
 import contextlib
+import itertools
 import json
 import os
 import random
@@ -137,6 +138,43 @@ def measure_pauses(mode: str, commits: int) -> Row:
     return row(f"pause of a commit, 100 MB of SQLite, {mode}", "s", [(last[0] - first[0]) / (last[1] - first[1])], "its interval", [5], 0.02)
 
 
+QUIET_JOB = """import os, sqlite3, sys, time
+db = sqlite3.connect("v/app.db", isolation_level=None)
+db.executescript(f"PRAGMA journal_mode = {sys.argv[1]}; CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, name, data)")
+db.execute("CREATE INDEX IF NOT EXISTS names ON t(name)")
+count = 100000 if sys.argv[2] == "fill" else 1
+while True:
+    db.execute("WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ?) INSERT INTO t SELECT NULL, i, randomblob(990) FROM n", [count])
+    if count > 1:
+        break
+    time.sleep(1)
+db.close()
+"""
+
+
+def measure_growth(mode: str, commits: int) -> Row:
+    """The job adds a row a second to 100 MB. The figure is the most that one commit adds to the storage, which is a directory."""
+
+    def sample(after: int) -> tuple[int, int]:
+        until(lambda: (folder / f"versions/{after + 1:020}").exists(), pause=0.1)
+        return after + 1, sum(each.stat().st_size for each in folder.rglob("*") if each.is_file())
+
+    name = "quiet-" + mode
+    folder = Path("storage/volumes", name)
+    Path("quiet.py").write_text(QUIET_JOB)
+    peerd("submit", "--volume", name + "=v", "--commit-every", "0", sys.executable, "quiet.py", mode, "fill")
+    samples = [sample(listing("volume", "history", name)[0]["version"] - 1)]
+    peerd("submit", "-d", "--id", name, "--volume", name + "=v", sys.executable, "quiet.py", mode, "add")
+    for _ in range(commits):
+        samples.append(sample(samples[-1][0]))
+    peerd("stop", name)
+    peerd("wait", name, code=143)
+    peerd("volume", "remove", name)
+    added = [(later[1] - earlier[1]) / 1e6 for earlier, later in itertools.pairwise(samples)]
+    print(f"{mode}: the commits have added {' '.join(f'{each:.3f}' for each in added)} MB")
+    return row(f"largest commit, a row a second in 100 MB of SQLite, {mode}", "MB", [max(added)], "1 MB", [1], 1)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--files", type=int, default=50_000)
@@ -144,10 +182,11 @@ def main() -> None:
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument("--commits", type=int, default=10)
     parser.add_argument("--local", action="store_true", help="only the pauses and the cached start, with a directory as the storage")
+    parser.add_argument("--growth", action="store_true", help="only what the commits store")
     parser.add_argument("--csv", type=lambda text: Path(text).absolute())
     options = parser.parse_args()
 
-    if not options.local and not all((TOOLS / each).exists() for each in ("seaweedfs", "rclone")):
+    if not (options.local or options.growth) and not all((TOOLS / each).exists() for each in ("seaweedfs", "rclone")):
         skip("it needs `tools/deps seaweedfs rclone`")
 
     def measure() -> None:
@@ -160,7 +199,15 @@ def main() -> None:
         if options.csv:
             append_rows(options.csv, rows)
 
-    run_case(measure)
+    def measure_commits() -> None:
+        daemon = start("a", "--storage", os.path.abspath("storage"))
+        with contextlib.ExitStack() as running:
+            running.callback(daemon.stop)
+            rows = [measure_growth(mode, options.commits) for mode in ("wal", "delete")]
+        if options.csv:
+            append_rows(options.csv, rows)
+
+    run_case(measure_commits if options.growth else measure)
 
 
 if __name__ == "__main__":

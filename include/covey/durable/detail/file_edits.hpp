@@ -8,7 +8,7 @@
 namespace covey::durable::detail {
 
 /// A large piece that has changed in part is cut into pieces of this size.
-inline constexpr std::uint32_t edit_bytes = 64 << 10;
+inline constexpr std::uint32_t edit_bytes = 32 << 10;
 
 /// The new contents of a file. Its functions block, and may throw.
 struct edited_file {

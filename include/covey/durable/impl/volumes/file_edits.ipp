@@ -9,7 +9,7 @@ namespace covey::durable::detail {
 namespace {
 
 /// Each commit of a file lists all its pieces. Beyond so many, it is cut into whole chunks again.
-constexpr std::size_t max_edited_pieces = 16384;
+constexpr std::size_t max_edited_pieces = 32768;
 /// Comparing a piece fetches it, so a file counts as new after so many that have nothing in common.
 constexpr int max_misses = 2;
 
