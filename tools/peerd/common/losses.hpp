@@ -19,6 +19,7 @@ inline constexpr const char* unconfirmed = "unconfirmed";          ///< a daemon
 inline constexpr const char* missing_output = "missing_output";
 inline constexpr const char* stale_output = "stale_output";            ///< the output of an earlier start is mixed with the last one's
 inline constexpr const char* stopped_processes = "stopped_processes";  ///< a program has succeeded before its descendants had ended
+inline constexpr const char* dangling_link = "dangling_link";          ///< in a mounted folder, or in what was committed
 }  // namespace loss_kind
 
 /// Sent in calls.

@@ -3,6 +3,7 @@
 #include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/storage/counted_storage.hpp>
+#include <peerd/storage/dangling_links.hpp>
 
 #include <covey/durable/error.hpp>
 #include <covey/sched/blocking.hpp>
@@ -133,6 +134,9 @@ volumes::file_set mounted_volume::select_folder(const volumes::file_set& files) 
         is_folder = level == nullptr || level->kind == volumes::entry_kind::folder;
     }
     if (!is_folder) throw_failure(failure_code::bad_argument, name + " is not a folder in it", "mount the folder around it");
+    if (const std::string link = find_link_to_other_folder(files, m_folder); !link.empty() && !m_fetched_version)
+        m_around.warn_of_link(shown_path_of(stored_path_of(link)) + " is a link to a folder of the volume " + m_how.name +
+                              " that this mount lacks; mount the folder around both");
     const volumes::file_entry* const own = volumes::find_file(files, m_folder);
     m_top_mode = own != nullptr ? std::optional(own->mode) : std::nullopt;
     if (own != nullptr || volumes::has_files_below(files, m_folder)) return volumes::files_below(files, m_folder);
@@ -212,6 +216,7 @@ covey::task<std::string> mounted_volume::commit(bool is_last, steps which) {
         bool is_full = false;
         try {
             if (which == steps::stage || which == steps::both || retry != 0) co_await stage(is_last);
+            if (which != steps::stage) co_await borrow_state();
             if (which == steps::check) co_await check();
             if (which == steps::publish || which == steps::both) co_await publish();
         } catch (const std::exception& e) {
@@ -283,6 +288,7 @@ void mounted_volume::prepare(staged_changes& next) {
         changes.emplace_hint(changes.end(), stored, std::move(change));
     }
     for (const auto& [path, why] : next.found.notes) note(path, why);
+    leave_out_read_databases(changes, next.left_out);
     next.upload.emplace(m_store, std::move(changes), [this](const std::string& path) { return base_for_change(path); }, m_storing);
 }
 
@@ -309,6 +315,12 @@ void mounted_volume::note(const std::string& path, const std::string& what) {
     m_around.log("warning: " + (m_noted.size() <= max_notes ? line : "further files of the volume " + m_how.name + " are not named"));
 }
 
+/// A look enters no folder in which nothing has changed.
+void mounted_volume::look_again_at(const std::string& path) {
+    const std::string local = local_path_of(path);
+    for (std::size_t end = 0; end != std::string::npos;) m_tracker.value().doubt(local.substr(0, end = local.find('/', end + 1)));
+}
+
 std::vector<std::string> mounted_volume::inspect_changes(const volumes::file_changes& staged) {
     if (is_restored()) throw covey::durable::fenced("another version has been restored since this start");
     const volumes::writer_base base{
@@ -317,16 +329,25 @@ std::vector<std::string> mounted_volume::inspect_changes(const volumes::file_cha
     std::vector<std::string> replaced = volumes::find_replaced_files(m_store.files(), staged, base);
     const std::set<std::string> missing =
         volumes::find_missing_paths(m_store.latest(), staged, base, m_how.version ? m_around.creator : "");
+    // In a mounted folder, a link that leaves it has become a copy of its file.
+    std::erase_if(replaced, [this](const std::string& path) {
+        const volumes::file_entry* const now = volumes::find_file(m_store.files(), path);
+        const bool was_copy = now != nullptr && now->kind == volumes::entry_kind::link && !m_folder.empty() &&
+                              volumes::leaves_its_tree(local_path_of(path), *now) && base_of(path) != nullptr &&
+                              base_of(path)->kind == volumes::entry_kind::file;
+        if (was_copy)
+            note(local_path_of(path), "replaces a link in the volume, and not the file that this led to; mount the folder around both");
+        return was_copy;
+    });
     std::vector<std::string> contested = replaced;
     contested.insert(contested.end(), missing.begin(), missing.end());
+    refuse_to_overrun_app(contested);
     if (const std::string objection = m_veto ? m_veto(contested) : ""; !objection.empty()) throw covey::durable::fenced(objection);
     bool is_complete = true;
     for (const std::string& path : missing) {
         if (!m_around.is_alone || !m_forced.insert(path).second) continue;
         is_complete = false;
-        // A look enters no folder in which nothing has changed.
-        const std::string local = local_path_of(path);
-        for (std::size_t end = 0; end != std::string::npos;) m_tracker.value().doubt(local.substr(0, end = local.find('/', end + 1)));
+        look_again_at(path);
     }
     if (!is_complete) throw incomplete_commit();
     return replaced;
@@ -392,6 +413,7 @@ covey::task<void> mounted_volume::publish() {
         if (m_record && has_changes) m_record->add_commit(upload.staged(), m_committed);
         if (next->is_last) return;
         m_tracker.value().accept();
+        for (const std::string& each : next->left_out) look_again_at(each);
         if (has_changes) m_intermediate.insert(m_store.version());
         if (has_changes) ++m_own_versions;
         m_has_new_versions = m_has_new_versions || has_changes;

@@ -6,6 +6,7 @@
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/job_freezer.hpp>
 #include <peerd/jobs/job_ranks.hpp>
+#include <peerd/storage/dangling_links.hpp>
 #include <peerd/storage/volume_apps.hpp>
 #include <peerd/storage/volume_moment.hpp>
 
@@ -63,6 +64,7 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
         if (self->m_leads && !self->m_is_alone && !self->m_commits_jointly) co_await self->finish_other_shares();
         const auto alone = co_await self->m_committing.lock();
         const std::function<void()> clean = [&self] {
+            self->tell_of_temporary_targets();
             self->m_volumes.clear();
             self->m_outputs.clear();
             self->m_placed = placed_volumes();
@@ -73,6 +75,7 @@ covey::task<void> job_volumes::share::run(std::shared_ptr<share> self) {
         first_failure = "cannot commit the volumes: " + words_of(e);
         self->log(first_failure);
     }
+    co_await release_locks(&self->m_locks);
     if (!first_failure.empty()) self->m_result->add_loss(loss_kind::failed_commit, first_failure);
     co_await self->record_losses();
     self->m_result->done_at = steady_ms();
@@ -138,8 +141,15 @@ void job_volumes::share::note_commit(const std::string& failure, time began) {
 
 /// Returns the first failure.
 covey::task<std::string> job_volumes::share::commit_all(mounted_volume::steps which, bool is_last) {
-    constexpr int max_looks = 3;
     const auto alone = co_await m_committing.lock();
+    const std::string failure = co_await look_and_commit(which, is_last);
+    m_borrowed.clear();
+    co_await release_locks(&m_commit_locks);
+    co_return failure;
+}
+
+covey::task<std::string> job_volumes::share::look_and_commit(mounted_volume::steps which, bool is_last) {
+    constexpr int max_looks = 3;
     for (int look = 1;; ++look) {
         std::string failure;
         if (!is_last && which != mounted_volume::steps::publish) failure = co_await take_all();
@@ -212,7 +222,8 @@ covey::task<void> job_volumes::share::tell_of_others() {
                          " of storage since this start; limit them with: peerd volume retain " + without_owner(name) + " --for 1h");
             }
             if (is_replica_id(m_result->job) || !(m_compared.insert(&each).second || m_has_ended.is_set())) continue;
-            const std::vector<volume_app> apps = co_await read_volume_apps(name, owner_in(m_result->job));
+            std::vector<volume_app> apps = co_await read_volume_apps(name, owner_in(m_result->job));
+            for (volume_app& app : apps) app.is_running = app.is_running && !m_stopped_apps.contains(app.name);
             const std::vector<unseen_commit> found = co_await find_unseen_commits(&each.store(), &apps, &each.committed());
             for (const unseen_commit& one : found) {
                 if (!m_told.insert(one.text).second) continue;
@@ -325,7 +336,7 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
     for (const auto& [path, entry] : outputs.committed()) {
         if (!entry || entry->kind != volumes::entry_kind::link || entry->target.starts_with('/')) continue;
         if (!outputs.store().files().contains(volumes::resolve_links(outputs.store().files(), path).value_or("")))
-            log("warning: the output " + path + " is a link to a file that is not kept; name that with --output too");
+            warn_of_link("the output " + path + " is a link to a file that is not kept; name that with --output too");
     }
     if (outputs.committed().empty()) co_return std::string();
     const std::string merged = without_owner(outputs.how().name), own = without_owner(m_outputs.front().how().name);
@@ -343,6 +354,27 @@ covey::task<std::string> job_volumes::share::commit_outputs() {
         m_result->add_loss(loss_kind::replaced_file, cause);
     }
     co_return std::string();
+}
+
+/// Names the first committed link of each volume whose target ends with the job.
+void job_volumes::share::tell_of_temporary_targets() {
+    const std::string& second_path = m_placed.plan.second_path;
+    const std::string top = m_workspace->has_fixed_path() ? "/covey" : second_path.empty() ? m_folder : second_path;
+    job_places places{top + "/work", {top + "/work/", m_folder + "/"}, {}};
+    if (m_workspace->has_fixed_path()) places.temporary.emplace_back("/tmp/");
+    for (const mounted_volume& each : m_volumes) places.mounts.push_back(each.how().path);
+    const auto tell = [&](const mounted_volume& volume) {
+        for (const auto& [path, entry] : volume.committed()) {
+            // `commit_outputs` checks the relative links of outputs.
+            if (!entry || entry->kind != volumes::entry_kind::link || (volume.how().path == "." && !entry->target.starts_with('/')))
+                continue;
+            const std::string shown = volume.shown_path_of(path);
+            if (!leads_to_temporary_file(places, shown, entry->target)) continue;
+            return warn_of_link(shown + " is kept as a link to " + entry->target + ", which ends with the job; copy that file instead");
+        }
+    };
+    for (const mounted_volume& each : m_volumes) tell(each);
+    if (!m_outputs.empty()) tell(m_outputs.back());
 }
 
 /// For ranks that have not succeeded. Returns why they must not commit, or an empty text.
