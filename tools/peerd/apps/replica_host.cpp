@@ -412,10 +412,16 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
 
 std::vector<replica_report> replica_host::update(const app_catalog& apps, bool is_leaving) {
     const std::lock_guard lock(m_mutex);
+    std::set<std::pair<std::string, std::uint64_t>> polled;
     for (const replica_attempt& attempt : m_runner.poll_replicas()) {
         const job_assignment& job = *attempt.assignment;
+        polled.emplace(job.spec.id, job.token);
         follow(replica_for(job.spec, job.token, job.share.first == 0), attempt, is_leaving,
                apps.contains(std::string(app_of_replica(job.spec.id))));
+    }
+    // The launch steps of a start go on after it was ended, as while it waited for a volume, and add it again.
+    for (const auto& [key, each] : m_replicas) {
+        if (!polled.contains(key)) enter(*each, replica_state::ended);
     }
     std::erase_if(m_replicas, [](const auto& each) {
         return each.second->report.state == replica_state::ended && steady_ms() >= each.second->deadline;
