@@ -79,6 +79,28 @@ def inputs():
         lambda: subprocess.run([PEERD, "volume", "remove", "v"], capture_output=True, text=True, check=False), lambda done: done.returncode == 0).stderr
 
 
+def versions():
+    def deploy(*options):
+        return said("deploy", "--name", "web", "--ready-limit", "4m", *options, "--", PYTHON, "-m", "http.server", "--bind", "127.0.0.1", "{port}")
+
+    start("a")
+    put("v", {"model": b"old"})
+    deploy("--volume", "v=v:ro")
+    assert "without" not in deploy("--keep-options")
+    put("v", {"model": b"new"})
+    assert "keeps version 1 of the volume v, without the later change to model" in deploy("--keep-options")
+    assert "without" not in deploy("--keep-options", "--volume", "v=v:ro")
+    assert "volume restore v@1" in said("submit", "--volume", "v@1=v", "/bin/true")
+    for mount in ("v@1=v:ro", "v@2=v"):
+        assert "volume restore" not in said("submit", "--volume", mount, "/bin/true")
+
+    shell("echo 1 | tee w/one > w/two", "--volume", "w=w")
+    peerd("volume", "prune", "w")
+    Path("backup").mkdir()
+    Path("backup/one").write_text("0")
+    assert "--mirror" in said("volume", "put", "w", "backup")
+
+
 def outputs():
     start("a")
     options = ["--id", "job", "--output", "out"]

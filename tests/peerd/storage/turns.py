@@ -5,7 +5,7 @@ import sys
 import threading
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, client, need_state_directories, peerd, run_case, until
 from storage.disk import PYTHON
 from storage.manage import fetch, gate, listing, log_of, put, shell, start, write_tree
 from storage.state import MIGRATION, SERVER, ask, deploy, rows, said
@@ -46,7 +46,38 @@ def exclusive():
     assert answers == ["one migrated two"] and {"result", "uploaded"} <= set(fetch("v")) and not listing("volume", "kept")
     assert "job first (exclusive)" in peerd("volume", "history", "v")
     assert "is for jobs" in peerd("deploy", "--name", "other", "--volume", "v=v:exclusive", "/bin/true", code=1)
+    assert "volume restore" in shell("true", "--volume", "v@1=v:exclusive", code=1)
     assert "one process" in shell("true", "-n", "2", "--volume", "v=v:exclusive", code=1)
+
+
+def in_a_row():
+    """The second job stops a replica that still waits for the first."""
+    start("a", "--cpus", "4")
+    deploy()
+    ask("one")
+    submit_gated("first", "true", "v=v:exclusive")
+    answers = []
+    request = threading.Thread(target=lambda: answers.append(ask()), daemon=True)
+    request.start()
+    until(lambda: subprocess.getoutput(f"'{PEERD}' app logs web"), lambda log: "which job first has to itself" in log)
+    client().commit("app.reload", "web")  # as the next job would
+    until(lambda: subprocess.getoutput(f"'{PEERD}' app logs web"), lambda log: log.count("which job first has to itself") > 1)
+    shell(MIGRATE, "-d", "--id", "second", "--files", "migration.py", "--volume", "v=v:exclusive")
+    Path("first").touch()
+    peerd("wait", "second")
+    request.join()
+    assert answers in (["one"], ["one migrated"]) and ask() == "one migrated"
+    until(lambda: [each["state"] for each in listing("app", "list")[0]["replicas"]] == ["running"])
+
+
+def uncommitted():
+    """Whoever reads is told if the app does not commit."""
+    start("a")
+    deploy("--commit-every", "0")
+    deploy("--commit-every", "0")
+    ask("one")
+    assert "may lack the last writes of app web" in said("submit", "--volume", "v=v:ro", "/bin/true")
+    until(lambda: said("volume", "get", "--force", "v", "/", "got"), lambda errors: "app web has last committed" in errors)
 
 
 def unwritten():

@@ -8,6 +8,7 @@
 #include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/secrets.hpp>
+#include <peerd/client/version_warnings.hpp>
 #include <peerd/client/volume_client.hpp>
 #include <peerd/client/volume_warnings.hpp>
 #include <peerd/relay/relay.hpp>
@@ -205,6 +206,8 @@ public:
         if (m_previous) warn_of_repeated_version(name, m_given, decode_settings(m_previous->options.extras));
         if (!m_previous || decode_settings(m_previous->options.extras).volumes != m_given.volumes)
             warn_of_other_apps(looking, name, m_given);
+        if (m_previous && m_options.keeps_options)
+            warn_of_kept_versions(looking, name, m_given, decode_settings(m_previous->options.extras));
         if (m_previous) warn_of_written_files(m_mesh, m_daemon, name);
         if (m_previous && m_previous->options.max == 1 && m_options.replicas.max > 1)
             warn_of_several_writers(name, m_options.job.spec.settings);

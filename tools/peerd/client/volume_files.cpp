@@ -1,6 +1,7 @@
 // Stores and fetches the files of a volume.
 #include <peerd/client/app_turns.hpp>
 #include <peerd/client/database_journals.hpp>
+#include <peerd/client/version_warnings.hpp>
 #include <peerd/client/volumes.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
@@ -197,7 +198,8 @@ void warn_of_leftovers(const volumes::volume_store& volume, const volumes::file_
         return each.second && is_file(each.first) && !each.second->has_contents_of(volumes::find_file(volume.files(), each.first));
     };
     std::erase_if(leftovers, [&](const std::string& each) { return !is_file(each) || staged.contains(each); });
-    if (leftovers.empty() || !(by.starts_with("job ") || by.starts_with("app ")) || std::ranges::none_of(staged, replaces)) return;
+    const bool has_programs = by.starts_with("job ") || by.starts_with("app ") || !volume.latest().writers.empty();
+    if (leftovers.empty() || !has_programs || std::ranges::none_of(staged, replaces)) return;
     std::fprintf(
         stderr,
         "peerd: warning: this replaces files in a folder that a program writes, and leaves %zu others, such as %s; --mirror removes them\n",
@@ -272,6 +274,7 @@ file_count get_files(storage_client& client, const storage_options& options, std
     const named_volume found = find_named_volume(client, options);
     const volumes::volume_store& volume = found.store.value();
     const volumes::file_set files = client.self().run(volume.files_at(found.version.value_or(volume.version())));
+    if (!found.version) warn_of_old_commits(client.looking(), volume);
     const std::string given = path_in_volume(options.item);
     std::string path = volumes::resolve_links(files, given).value_or(given);
     if (!path.empty() && !files.contains(path) && !volumes::has_files_below(files, path)) path = given;

@@ -1,4 +1,5 @@
 // Makes the volumes of a job or app ready for its submission.
+#include <peerd/client/version_warnings.hpp>
 #include <peerd/client/volume_client.hpp>
 #include <peerd/storage/volume_mounts.hpp>
 
@@ -21,7 +22,13 @@ void prepare_volume(observer& looking, covey::peer_id daemon, const volume_mount
     } else if (keeps_version || volumes::split_version(name)) {
         const named_volume found = find_named_volume(looking, name, locate);
         const std::uint64_t newest = found.store ? found.store->version() : 0;
-        if (found.version) looking.self().run(found.store.value().files_at(*found.version));
+        if (found.version && mount.is_exclusive)
+            throw_failure(failure_code::bad_argument, "a job with :exclusive starts from the latest version",
+                          "use `peerd volume restore` first");
+        if (found.version) {
+            const volumes::file_set named = looking.self().run(found.store.value().files_at(*found.version));
+            if (!mount.is_read_only && promised == nullptr) client::warn_of_writes_to_old_version(found, named, mount.folder);
+        }
         name = found.name;
         if (keeps_version || found.version) settings.volume_versions[mount.path] = found.version.value_or(newest);
         if (keeps_version || found.version) settings.own_writes_since[mount.path] = newest;

@@ -1,5 +1,6 @@
 #include <peerd/client/volume_warnings.hpp>
 
+#include <peerd/client/version_warnings.hpp>
 #include <peerd/client/volumes.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/storage/kept_inputs.hpp>
@@ -38,7 +39,8 @@ void warn_of_lost_inputs(observer& looking, const std::string& app, const job_se
         const storage_site site = storage.ask(find_volume, each.name, false);
         const volumes::volume_store volume = read_volume(looking, site, each.name);
         const volumes::file_set pinned = looking.self().run(volume.files_at(*each.version));
-        const volumes::mount_terms terms{owner_for_app(app), each.version, each.own_writes_since, each.is_named, true, each.folder};
+        const volumes::mount_terms terms{
+            stored_owner_of(volume.latest(), app), each.version, each.own_writes_since, each.is_named, true, each.folder};
         const std::string path = find_lost_input(volume.latest(), pinned, terms, {});
         if (path.empty()) continue;
         std::fprintf(stderr, "peerd: warning: %s\n", printable(describe_lost_input(app, *each.version, path)).c_str());

@@ -51,7 +51,7 @@ unseen_commit judge_commit_for(const volume_app& app, const volumes::manifest& l
         if (seen != nullptr && seen->kind == volumes::entry_kind::folder) continue;
         if (now != nullptr ? !now->has_contents_of(seen) : seen != nullptr) {
             found = {"app " + app.shown + " keeps version " + std::to_string(app.version.value_or(0)) +
-                         " of the volume, without this change to " + path + "; deploy it again for that" +
+                         " of the volume, without this change to " + path + "; deploy it again with its --volume for that" +
                          (seen != nullptr ? ", and add :ro to its --volume if it only reads" : ""),
                      seen != nullptr};
         } else if (app.is_running && app.is_sole && volumes::is_state_of(latest, owner, path)) {
@@ -60,9 +60,9 @@ unseen_commit judge_commit_for(const volume_app& app, const volumes::manifest& l
                          " unless it writes there first, and so replaces it; `peerd app list` then says so",
                      true};
         } else if (app.is_running && app.version) {
-            found = {
-                "app " + app.shown + " is running, and gets this change to " + path + " only when it restarts; deploy it again for that",
-                app.is_sole && !has_written};
+            found = {"app " + app.shown + " is running, and gets this change to " + path +
+                         " only when it restarts; deploy it again with its --volume for that",
+                     app.is_sole && !has_written};
         }
         if (found.is_warning) break;
     }

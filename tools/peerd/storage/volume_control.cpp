@@ -86,6 +86,15 @@ covey::task<void> job_volumes::share::commit_now(volume_answer* answer, bool rel
     for (const auto& [name, version] : order->versions) answer->versions[name] = std::max(answer->versions[name], version);
 }
 
+covey::task<void> job_volumes::share::catch_up(volume_answer* answer) {
+    if (m_interval.count() != 0 || is_ending()) co_return co_await commit_now(answer, false);
+    if (!m_has_started) co_return;
+    const auto alone = co_await m_committing.lock();
+    const std::function<bool()> look = [this] { return has_open_writes(); };
+    const bool has_writes = co_await covey::blocking(look);
+    if (has_writes) answer->failure = "with --commit-every 0, it commits only when it stops, as it does for a job with :exclusive";
+}
+
 covey::task<bool> job_volumes::share::differs_from_volumes() {
     if (!m_has_started) co_return true;
     const auto alone = co_await m_committing.lock();
@@ -114,9 +123,8 @@ covey::task<volume_answer> job_volumes::control(volume_order order) {
     std::vector<std::shared_ptr<share>> chosen = shares(), retired;
     std::erase_if(chosen, [&order](const auto& each) { return each->is_done() || !is_subject_of(order, each->state().job); });
     for (const auto& each : chosen) {
-        const bool commits =
-            order.action == volume_action::commit || (order.action == volume_action::catch_up && each->commits_while_running());
-        if (commits) co_await each->commit_now(&answer, false);
+        if (order.action == volume_action::commit) co_await each->commit_now(&answer, false);
+        if (order.action == volume_action::catch_up) co_await each->catch_up(&answer);
         if (order.action == volume_action::update) co_await each->commit_now(&answer, true);
         bool must_end = order.action == volume_action::reload;
         if (order.action == volume_action::refresh) must_end = co_await each->differs_from_volumes();

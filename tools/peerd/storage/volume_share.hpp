@@ -42,10 +42,10 @@ public:
 
     // In volume_control.cpp.
     covey::task<void> commit_now(volume_answer* answer, bool reloads);
+    covey::task<void> catch_up(volume_answer* answer);
     covey::task<void> await_last_commit(volume_answer* answer);
     /// Returns true if a new start could see other files than this one.
     covey::task<bool> differs_from_volumes();
-    bool commits_while_running() const { return m_interval.count() != 0; }
     bool is_ending() const { return m_has_ended.is_set() || roots().is_ending; }
 
     // In volume_space.cpp.
@@ -108,6 +108,7 @@ private:
     static covey::task<void> release_locks(std::list<volume_lock_guard>* all);
     covey::task<void> prepare_apps(mounted_volume* volume);
     covey::task<void> stop_app(const volume_app* app, time limit);
+    void warn_of_missing_writes(const volume_app& app, const std::string& cause);
     /// Stops the apps whose state the present commit changes, until `commit_all` returns.
     covey::task<void> borrow_state(mounted_volume* volume, std::set<std::string> holders);
 

@@ -27,6 +27,8 @@ using namespace std::chrono_literals;
 struct order_outcome {
     std::string obstacle;  ///< why a replica may not have followed the order
     std::string failure;   ///< of a commit
+
+    const std::string& cause() const { return failure.empty() ? obstacle : failure; }
 };
 
 covey::task<void> order_on_daemon(covey::member daemon, volume_order order, std::chrono::milliseconds limit, order_outcome* outcome) {
@@ -120,7 +122,8 @@ covey::task<void> job_volumes::share::prepare_apps(mounted_volume* volume) {
             // An array would keep the app committing.
             if (!app.is_running || is_batch_id(m_result->job) || !m_has_main) continue;
             const volume_order order{volume_action::catch_up, app.name, true};
-            co_await order_on_all_daemons(&records, order, 15s);
+            const order_outcome outcome = co_await order_on_all_daemons(&records, order, 1min);
+            warn_of_missing_writes(app, outcome.cause());
         }
     }
 }
@@ -134,10 +137,12 @@ covey::task<void> job_volumes::share::stop_app(const volume_app* app, time limit
     } else {
         m_stopped_apps.erase(app->name);
     }
-    const std::string cause = outcome.failure.empty() ? outcome.obstacle : outcome.failure;
-    if (cause.empty()) co_return;
-    const std::string line = "this job may lack the last writes of app " + app->shown + ": " + cause;
-    if (!m_told.insert(line).second) co_return;
+    warn_of_missing_writes(*app, outcome.cause());
+}
+
+void job_volumes::share::warn_of_missing_writes(const volume_app& app, const std::string& cause) {
+    const std::string line = "this job may lack the last writes of app " + app.shown + ": " + cause;
+    if (cause.empty() || !m_told.insert(line).second) return;
     m_result->add_loss(loss_kind::unconfirmed, line);
     warn(line);
 }
