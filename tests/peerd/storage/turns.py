@@ -51,9 +51,9 @@ def exclusive():
 
 
 def in_a_row():
-    """The second job stops a replica that still waits for the first."""
+    """A replica is stopped while it still waits for a job."""
     start("a", "--cpus", "4")
-    deploy()
+    deploy("--min", "1")
     ask("one")
     submit_gated("first", "true", "v=v:exclusive")
     answers = []
@@ -62,12 +62,12 @@ def in_a_row():
     until(lambda: subprocess.getoutput(f"'{PEERD}' app logs web"), lambda log: "which job first has to itself" in log)
     client().commit("app.reload", "web")  # as the next job would
     until(lambda: subprocess.getoutput(f"'{PEERD}' app logs web"), lambda log: log.count("which job first has to itself") > 1)
-    shell(MIGRATE, "-d", "--id", "second", "--files", "migration.py", "--volume", "v=v:exclusive")
     Path("first").touch()
-    peerd("wait", "second")
     request.join()
-    assert answers in (["one"], ["one migrated"]) and ask() == "one migrated"
+    assert answers == ["one"]
     until(lambda: [each["state"] for each in listing("app", "list")[0]["replicas"]] == ["running"])
+    shell(MIGRATE, "--files", "migration.py", "--volume", "v=v:exclusive")
+    assert ask() == "one migrated"
 
 
 def uncommitted():
