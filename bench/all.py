@@ -32,7 +32,7 @@ ARGUMENTS = {
     "rl": ["--steps 4096"],
     "scale": ["--repeat 9"],
     "spread": ["", "", ""],  # it measures once
-    "volumes": ["", "--growth"],
+    "volumes": ["", "--growth --commits 70"],
 }
 SHORT_ARGUMENTS = {
     "actor": ["--threads 1 --repeat 3"],
