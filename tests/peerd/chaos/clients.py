@@ -90,6 +90,7 @@ class Clients:
             cleanup.callback(send, signal.SIGKILL)
             cleanup.callback(self.threads.shutdown, wait=False, cancel_futures=True)
             threading.Thread(target=feed, args=(child.stdin, data), daemon=True).start()
+            assert child.stdout
             first = child.stdout.read(1)
             if first and sleep_s:
                 self.history.note(f"{command} sleeps for {sleep_s} s")

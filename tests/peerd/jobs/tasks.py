@@ -95,8 +95,8 @@ def lost_results():
 
     # The first start fails. The second has the same file, or another.
     script = 'mkdir table; if [ -e "$HERE/$COVEY_JOB_ID" ]; then touch table/$0; else touch table/first "$HERE/$COVEY_JOB_ID"; exit 1; fi'
-    for name, options, file in (("same", [], "first"), ("mixed", [], "second"), ("task", ["--array", "7"], "second")):
-        said = run("submit", "--id", name, *options, "--env", "HERE", "--max-restarts", "1", "--output", "table", "sh", "-c", script, file).stderr
+    for name, options, file in (("same", "", "first"), ("mixed", "", "second"), ("task", "--array 7", "second")):
+        said = run("submit", "--id", name, *options.split(), "--env", "HERE", "--max-restarts", "1", "--output", "table", "sh", "-c", script, file).stderr
         assert ("table/first" in said, losses(name)) == ((False, []) if name == "same" else (True, ["stale_output"])), said
 
 
@@ -136,8 +136,8 @@ def orphans():
     cluster = Cluster()
     script = "[ ${COVEY_TASK:-3} = 3 ] || exit 0; sleep 3600 & until grep -q sleep /proc/$!/comm; do :; done"
     for person in (cluster.admin, cluster.add("alice")):
-        for name, options in (("plain", []), ("array", ["--array", "1-4"])):
-            assert "still ran (sleep)" in person.result("submit", "--id", name, *options, "sh", "-c", script).stderr
+        for name, options in (("plain", ""), ("array", "--array 1-4")):
+            assert "still ran (sleep)" in person.result("submit", "--id", name, *options.split(), "sh", "-c", script).stderr
             assert [each["kind"] for each in person.json("wait", name)["losses"]] == ["stopped_processes"]
         assert "warning" not in person.result("submit", "sh", "-c", "true & wait").stderr
 
