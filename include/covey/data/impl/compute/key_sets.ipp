@@ -59,14 +59,24 @@ COVEY_INLINE array_ptr in_key_set(const array_ptr& keys, std::string_view set) {
     const auto* const bits = reinterpret_cast<const std::uint8_t*>(set.data());
     auto* const words = found->mutable_data_as<std::uint64_t>();
     const auto test_all = [words, bits, mask = 8 * set.size() - 1, length = keys->length()](const auto* values) {
-        for (std::int64_t first = 0; first < length; first += 64) {
+        const auto test = [bits](const auto* first, std::int64_t count, auto bit_of) {
             std::uint64_t word = 0;
-            for (std::int64_t row = std::min(first + 64, length); row-- > first;) {
-                const std::uint64_t bit = bit_of_key(values[row], mask);
+#pragma GCC unroll 8
+            for (std::int64_t row = count - 1; row >= 0; --row) {
+                const std::uint64_t bit = bit_of(first[row]);
                 word = 2 * word + (std::uint64_t{bits[bit / 8]} >> bit % 8 & 1);
             }
-            words[first / 64] = arrow::bit_util::ToLittleEndian(word);
+            return arrow::bit_util::ToLittleEndian(word);
+        };
+        const auto hashed = [mask](std::int64_t key) { return bit_of_key(key, mask); };
+        const auto plain = [](std::int64_t key) { return static_cast<std::uint64_t>(key); };
+        std::int64_t first = 0;
+        for (; first + 64 <= length; first += 64) {
+            std::int64_t any = 0;
+            for (std::int64_t row = 0; row < 64; ++row) any |= values[first + row];
+            words[first / 64] = plain(any) <= mask ? test(values + first, 64, plain) : test(values + first, 64, hashed);
         }
+        if (first < length) words[first / 64] = test(values + first, length - first, hashed);
     };
     visit_keys(*keys, test_all);
     for (std::int64_t row = 0, end = keys->null_count() == 0 ? 0 : keys->length(); row < end; ++row) {

@@ -1,8 +1,8 @@
-// Parquet pages of numbers, decompressed by another function of the Snappy library that Arrow has loaded. conda-forge's build makes three
-// library calls for each short copy in the function that Arrow uses, which then takes nearly twice as long as RawUncompressToIOVec.
+// Parquet pages that snappy_decoder decompresses.
 #pragma once
 
 #include <covey/data/detail/arrow.hpp>
+#include <covey/data/detail/snappy.hpp>
 
 #include <arrow/io/interfaces.h>
 #include <parquet/column_page.h>
@@ -11,23 +11,7 @@
 
 #include <algorithm>
 
-#include <dlfcn.h>
-#include <sys/uio.h>
-
 namespace covey::data::detail::io {
-
-/// Both are null if Arrow has no shared Snappy.
-struct snappy_library {
-    static const snappy_library& loaded() {
-        static const snappy_library found{
-            reinterpret_cast<decltype(measure)>(::dlsym(RTLD_DEFAULT, "_ZN6snappy21GetUncompressedLengthEPKcmPm")),
-            reinterpret_cast<decltype(uncompress)>(::dlsym(RTLD_DEFAULT, "_ZN6snappy20RawUncompressToIOVecEPKcmPK5iovecm"))};
-        return found;
-    }
-
-    bool (*measure)(const char*, std::size_t, std::size_t*) = nullptr;
-    bool (*uncompress)(const char*, std::size_t, const iovec*, std::size_t) = nullptr;
-};
 
 class snappy_pages final : public parquet::PageReader {
 public:
@@ -36,10 +20,8 @@ public:
                                                      parquet::ReaderProperties properties, const parquet::FileMetaData& footer,
                                                      const parquet::ColumnChunkMetaData& chunk, int leaf) {
         using version = parquet::ApplicationVersion;
-        const snappy_library& library = snappy_library::loaded();
-        const bool suits = library.measure != nullptr && library.uncompress != nullptr &&
-                           chunk.compression() == arrow::Compression::SNAPPY && chunk.type() != parquet::Type::BYTE_ARRAY &&
-                           chunk.crypto_metadata() == nullptr && !footer.writer_version().VersionLt(version::PARQUET_816_FIXED_VERSION()) &&
+        const bool suits = chunk.compression() == arrow::Compression::SNAPPY && chunk.crypto_metadata() == nullptr &&
+                           !footer.writer_version().VersionLt(version::PARQUET_816_FIXED_VERSION()) &&
                            !footer.writer_version().VersionLt(version::PARQUET_CPP_10353_FIXED_VERSION());
         if (!suits) return nullptr;
         std::int64_t start = chunk.data_page_offset();
@@ -83,22 +65,18 @@ public:
 private:
     /// The first `plain` bytes are not compressed. `expected` is the size of the result, or negative if it is not known.
     void uncompress(const parquet::Page& page, std::int64_t plain, std::int64_t expected) {
-        constexpr std::size_t ratio_max = 32;  // a copy of 64 bytes takes three
         const auto require = [](bool is_valid) {
             if (!is_valid) throw data_error("a page is not valid Snappy data");
         };
         require(plain >= 0 && plain <= page.size());
-        const char* const compressed = reinterpret_cast<const char*>(page.data()) + plain;
-        const auto size = static_cast<std::size_t>(page.size() - plain);
-        std::size_t length = 0;
-        const bool has_values = size != 0 && expected != plain;
-        require(!has_values || (snappy_library::loaded().measure(compressed, size, &length) && length <= ratio_max * size));
+        snappy_decoder decoder({page.data() + plain, static_cast<std::size_t>(page.size() - plain)});
+        const bool has_values = page.size() != plain && expected != plain;
+        const std::size_t length = has_values ? decoder.size().value_or(0) : 0;
         const std::int64_t total = plain + static_cast<std::int64_t>(length);
         require(total <= INT32_MAX && (expected < 0 || total == expected));
         check(m_buffer->Resize(total, false));
         std::copy_n(page.data(), plain, m_buffer->mutable_data());
-        const iovec output{m_buffer->mutable_data() + plain, length};
-        require(length == 0 || snappy_library::loaded().uncompress(compressed, size, &output, 1));
+        require(!has_values || decoder.decode({m_buffer->mutable_data() + plain, length}));
     }
 
     std::unique_ptr<parquet::PageReader> m_stored;
