@@ -4,6 +4,8 @@ import importlib
 import os
 import signal
 import sys
+from datetime import date, datetime
+from decimal import Decimal
 from pathlib import Path
 
 import numpy as np
@@ -130,6 +132,27 @@ def test_a_class_declares_its_output():
             result_of({**good, name: [value]}, schema)
     with pytest.raises(TypeError, match="has not returned 'score'"):
         result_of({"note": ["a"]}, schema)
+
+
+@pytest.mark.parametrize(
+    ("declared", "fitting", "result", "changing"),
+    [
+        (pa.bool_(), 1.0, True, 0.02),
+        (pa.decimal128(9, 2), 19.99, Decimal("19.99"), 1.239),
+        (pa.date32(), datetime(2026, 1, 1), date(2026, 1, 1), datetime(2026, 1, 1, 13)),
+        (pa.list_(pa.struct({"on": pa.bool_()})), [{"on": 0}], [{"on": False}], [{"on": 2}]),
+    ],
+)
+def test_a_declared_type_changes_no_value(declared, fitting, result, changing):
+    schema = pa.schema({"a": declared})
+    assert result_of({"a": [fitting, None]}, schema)["a"].to_pylist() == [result, None]
+    with pytest.raises(TypeError, match="would change the value"):
+        result_of({"a": [fitting, None, changing]}, schema)
+
+
+def test_a_string_is_not_taken_for_a_column():
+    with pytest.raises(TypeError, match="'label' is one str value"):
+        result_of({"id": [1, 2], "label": "ok"})
 
 
 def test_a_stage_whose_cuda_context_is_spoiled_is_replaced():

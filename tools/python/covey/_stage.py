@@ -55,7 +55,9 @@ def _has_matrices(values: Any) -> bool:
     return is_objects and any(_is_matrix(each) for each in values)
 
 
-def _column(values: Any) -> Any:
+def _column(key: str, values: Any) -> Any:
+    if isinstance(values, (str, bytes)):  # pyarrow would make a row of each character
+        raise TypeError(f"the column {key!r} is one {type(values).__name__} value; return a list with a value for each row")
     values = _without_tensor(values)
     if getattr(values, "ndim", 1) > 1:
         return _lists(values)
@@ -83,7 +85,7 @@ def _table(result: Any, name: str, schema: Any) -> Any:
     if isinstance(result, Mapping):
         # Without its type, pyarrow takes a dict for a struct.
         maps = {field.name: field.type for field in schema or () if pyarrow.types.is_map(field.type)}
-        return pyarrow.table({key: pyarrow.array(each, maps[key]) if key in maps else _column(each) for key, each in result.items()})
+        return pyarrow.table({key: pyarrow.array(each, maps[key]) if key in maps else _column(key, each) for key, each in result.items()})
     if type(result).__module__.partition(".")[0] == "pandas" and hasattr(result, "columns"):
         return _from_pandas(result)
     if hasattr(result, "__arrow_c_stream__") and hasattr(result, "columns"):
@@ -101,6 +103,29 @@ def _members_lost(own: Any, declared: Any) -> list[str]:
     return _members_lost(own.field(0).type, declared.field(0).type) if own.num_fields == declared.num_fields == 1 else []
 
 
+def _check_cast(values: Any, cast: Any) -> None:
+    """Raises for the changes that pyarrow's safe casts allow. A narrower float is taken as meant."""
+    pyarrow = _arrow()
+    types, own, declared = pyarrow.types, values.type, cast.type
+    if types.is_struct(own) and types.is_struct(declared):
+        members = {field.name: member for field, member in zip(declared, cast.flatten(), strict=True)}
+        for field, member in zip(own, values.flatten(), strict=True):
+            _check_cast(member, members[field.name])
+    elif hasattr(values, "value_lengths") and hasattr(cast, "value_lengths") and not types.is_map(own):
+        _check_cast(values.flatten(), cast.flatten())
+    elif (
+        (types.is_boolean(declared) and (types.is_integer(own) or types.is_floating(own)))
+        or (types.is_date(declared) and types.is_timestamp(own))
+        or (types.is_decimal(declared) and types.is_floating(own))
+    ):
+        back = cast.cast(pyarrow.string()) if types.is_decimal(declared) else cast  # the direct way can miss the nearest float
+        back = back.cast(pyarrow.timestamp(own.unit)) if types.is_date(declared) else back.cast(own)
+        given = importlib.import_module("pyarrow.compute").local_timestamp(values) if types.is_date(declared) else values
+        if not back.equals(given):
+            changed = next(each for each, after in zip(given, back, strict=True) if each != after)
+            raise pyarrow.ArrowInvalid(f"that would change the value {changed}")
+
+
 def _with_schema(rows: Any, schema: Any, name: str) -> Any:
     pyarrow = _arrow()
     if len(rows) == 0:
@@ -114,6 +139,8 @@ def _with_schema(rows: Any, schema: Any, name: str) -> Any:
         values = rows[field.name]
         try:
             columns.append(pyarrow.nulls(len(rows), field.type) if values.null_count == len(rows) else values.cast(field.type))
+            if values.null_count < len(rows) and values.type != field.type:
+                _check_cast(values.combine_chunks(), columns[-1].combine_chunks())
         except pyarrow.ArrowException as error:
             raise TypeError(f"{name} has returned {values.type} for {field.name!r}, where its output_schema has {field.type}: {error}") from None
     return pyarrow.table(columns, names=schema.names)
