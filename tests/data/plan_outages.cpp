@@ -73,22 +73,43 @@ public:
         commit(nlohmann::json{{"add", add}}.dump() + "\n");
     }
 
+    /// Moves the rows of one file to another, as a compaction does.
+    void rewrite() const {
+        const auto live = files_at(versions() - 1);
+        if (live.empty()) return;
+        nlohmann::json add = live.begin()->second;
+        add["path"] = "other" + std::to_string(versions()) + ".parquet";
+        add["dataChange"] = false;
+        fs::copy_file(m_folder.file(m_table + "/" + live.begin()->first), m_folder.file(m_table + "/" + add["path"].get<std::string>()));
+        commit(removal(live.begin()->first, false) + nlohmann::json{{"add", add}}.dump() + "\n");
+    }
+
+    void delete_rows() const {
+        if (const auto live = files_at(versions() - 1); !live.empty()) commit(removal(live.begin()->first, true));
+    }
+
     void restore(int version) const {
         const auto wanted = files_at(version);
         const auto live = files_at(versions() - 1);
         std::string actions = R"({"commitInfo":{"operation":"RESTORE"}})"
                               "\n";
         for (const auto& each : wanted) {
-            if (!live.contains(each.first)) actions += nlohmann::json{{"add", each.second}}.dump() + "\n";
+            if (!live.contains(each.first)) {
+                nlohmann::json add = each.second;
+                add["dataChange"] = true;
+                actions += nlohmann::json{{"add", add}}.dump() + "\n";
+            }
         }
         for (const auto& each : live) {
-            if (!wanted.contains(each.first))
-                actions += nlohmann::json{{"remove", {{"path", each.first}, {"dataChange", true}}}}.dump() + "\n";
+            if (!wanted.contains(each.first)) actions += removal(each.first, true);
         }
         commit(actions);
     }
 
 private:
+    static std::string removal(const std::string& path, bool changes_rows) {
+        return nlohmann::json{{"remove", {{"path", path}, {"dataChange", changes_rows}}}}.dump() + "\n";
+    }
     std::string commit_name(int version) const {
         const std::string number = std::to_string(version);
         return m_table + "/_delta_log/" + std::string(20 - number.size(), '0') + number + ".json";
@@ -160,7 +181,7 @@ public:
           m_overwrites(seed % 3 == 0),
           m_appends(seed % 3 == 1),
           m_uses_pool(m_random.chance(0.4)) {
-        for (std::uint64_t i = m_random.below(4); i < 4; ++i) add_file();
+        for (std::uint64_t left = m_random.chance(0.2) ? 12 : 1 + m_random.below(4); left > 0; --left) add_file();  // many share partitions
         fs::create_directory_symlink(in, folder.file("link"));
     }
 
@@ -197,18 +218,23 @@ private:
 
     void change_something() {
         const other_writer other(folder, "out");
-        const std::uint64_t choice = m_random.below(12);
+        const std::uint64_t choice = m_random.below(15);
         m_log += "; change " + std::to_string(choice);
         if (choice < 6) return add_file();
         if (choice == 6) {
             const int number = any_file();
             write_input(number, static_cast<int>(files[number].size()) + 1);
-        } else if (choice == 7 && files.size() > 1) {
+        } else if ((choice == 7 || choice == 12) && files.size() > 1) {
             const int number = any_file();
             fs::remove(folder.file(name_of(number)));
             m_removed.merge(files.extract(number).mapped());
+            if (m_random.chance(0.5)) add_file();
         } else if (choice == 8 && m_is_delta && other.versions() > 0) {
             return other.append(-1);
+        } else if (choice == 10 && m_is_delta && other.versions() > 0) {
+            return other.rewrite();
+        } else if (choice == 13 && m_is_delta && other.versions() > 0) {
+            other.delete_rows();
         } else if (choice == 9 && m_is_delta && other.versions() > 1) {
             other.restore(static_cast<int>(m_random.below(static_cast<std::uint64_t>(other.versions() - 1))));
         } else if (choice == 9 && !m_is_delta && !m_appends && fs::exists(out)) {
@@ -247,6 +273,11 @@ private:
         if (choice > 7) return {in};
         strings all;
         for (const auto& each : files) all.push_back(folder.file(name_of(each.first)));
+        if (choice == 7) {  // another order cuts other partitions
+            std::ranges::reverse(all);
+            m_may_refuse = true;
+            m_is_cost_known = false;
+        }
         return all;
     }
 
@@ -440,7 +471,7 @@ TEST_CASE_METHOD(fixture, "a repeated write warns of the rows that the small sid
     CHECK(stored() == numbers{100, 101});
 }
 
-TEST_CASE_METHOD(fixture, "an append may leave out files of earlier ones, unless they share a partition with its own", "[data]") {
+TEST_CASE_METHOD(fixture, "an append may leave out files of earlier ones, unless it would read one of them again", "[data]") {
     for (int number = 1; number <= 101; ++number) write_input(number, 1);
     fs::create_directory_symlink(in, folder.file("link"));
     const auto append = [&](const std::vector<int>& wanted, std::uint32_t block_kib, const std::string& through = "in") {
@@ -459,8 +490,72 @@ TEST_CASE_METHOD(fixture, "an append may leave out files of earlier ones, unless
     std::vector<int> many(100);
     std::iota(many.begin(), many.end(), 1);
     CHECK(append(many, 0).empty());  // the first ones share a partition
-    for (const int number : {1, 2, 3}) CHECK_THAT(append({number, 101}, 0), Contains("other paths") && Contains("name only the new files"));
-    CHECK(stored().size() == many.size());
+    for (const int number : {1, 2, 3}) CHECK(append({number, 101}, 0).empty());
+    CHECK(stored().size() == many.size() + 1);
+}
+
+TEST_CASE_METHOD(fixture, "an append goes on after a cleanup of its input, and refuses files that were only moved", "[data]") {
+    const auto append = [&](const std::string& path) {
+        const auto plan = data::read<std::int64_t>(path).map(covey::fn<ask>, std::size_t{1}).skip_errors();
+        return run(plan.write_delta(out, {.resume = true, .append = true}));
+    };
+    for (int number = 1; number <= 50; ++number) write_input(number, 1);  // the first ones share a partition
+    append(in);
+    fs::remove(folder.file(name_of(1)));
+    write_input(51, 1);
+    CHECK_THAT(append(in).warnings, Contains("has lost 1 of the files") && Contains(name_of(51)));
+    write_input(52, 1);
+    current.down[1] = {5200};
+    append(in);
+    current.reset();
+    const outcome again = append(in);
+    CHECK((again.failure + again.warnings).empty());
+    CHECK(current.answers == 1);
+    fs::rename(folder.file(name_of(2)), folder.file("in/renamed.jsonl"));
+    CHECK_THAT(append(in).failure, Contains("rows of " + in + "/renamed.jsonl a second time"));
+    CHECK(stored().size() == 52);
+
+    // A compressed file is known by its name, whatever its time.
+    fs::remove_all(out);
+    const auto append_listed = [&](const strings& paths) {
+        return run(data::read(paths).write_parquet(out, {.resume = true, .append = true})).failure;
+    };
+    CHECK(append_listed({folder.file(name_of(3)), folder.file(name_of(4))}).empty());
+    const std::string compressed = io::write_file(folder.file(name_of(3) + ".gz"), data::to_batch(numbers{300}), {.compression = "gzip"});
+    CHECK_THAT(append_listed({compressed, folder.file(name_of(4))}), Contains(".gz a second time"));
+
+    // A table's writers move its rows to other files.
+    fs::remove_all(out);
+    const std::string table = folder.file("table");
+    run(data::range(2).write_delta(table));
+    CHECK(append(table).failure.empty());
+    run(data::range(2).write_delta(table, {.overwrite = true}));
+    CHECK_THAT(append(table).failure, Contains("a second time"));
+}
+
+TEST_CASE_METHOD(fixture, "an append goes on with new columns, and with another plan if it is told to", "[data]") {
+    const data::write_options options{.resume = true, .append = true, .add_columns = true};
+    data::write_options only_new = options;
+    only_new.new_files_only = true;
+    write_input(1, 1);
+    run(data::read(in).write_delta(out, options));
+    write_input(2, 1, R"(,"more":"x")");
+    CHECK(run(data::read(in).write_delta(out, options)).failure.empty());
+    CHECK(peers[0].run(data::read(out).filter(data::col("more") == "x").count()) == 1);
+
+    const auto above = [&](int limit) { return data::read(in).filter(data::col("value") > limit); };
+    for (int number = 3; number <= 5; ++number) {
+        if (number != 4) write_input(number, 1);
+        const outcome edited = run(above(number / 2).write_delta(out, only_new));
+        CHECK((edited.failure + edited.warnings).empty());
+    }
+    CHECK(stored() == numbers{100, 200, 300, 500});
+    CHECK_THAT(run(above(7).sort("value").write_delta(out, only_new)).failure, Contains("without a shuffle"));
+    CHECK_THAT(run(above(7).write_delta(out, {.new_files_only = true})).failure, Contains("needs `append` and `resume`"));
+    CHECK_THAT(run(above(400).write_delta(out, options)).warnings, Contains("has read 4 of these files") && Contains("new_files_only"));
+    write_input(1, 2);
+    CHECK_THAT(run(above(8).write_delta(out, only_new)).failure, Contains("which rows of " + folder.file(name_of(1))));
+    CHECK(stored() == numbers{100, 200, 300, 500, 500});
 }
 
 TEST_CASE_METHOD(fixture, "an append adds each file once under any paths, and other files as before", "[data]") {

@@ -249,7 +249,7 @@ TEST_CASE_METHOD(fixture, "the extension of a write can be interrupted, and can 
     CHECK(stored(out) == first_numbers(200));
     CHECK(sorted(stored(out + "t")) == first_numbers(201));
 
-    // A new column changes no partition that leaves it out. A new type changes all, but their files are still those that were appended.
+    // A new column changes no partition that leaves it out. A new type changes none that is appended, but must fit the table.
     const auto untyped = data::read(folder.file("in")).select("value");
     cost(untyped.write_delta(out + "t", {.resume = true, .append = true}));
     cost(data::from_rows(numbers{201}).write_delta(out + "t", {.append = true}));
@@ -258,7 +258,8 @@ TEST_CASE_METHOD(fixture, "the extension of a write can be interrupted, and can 
     CHECK(stored(out + "t").size() == 403);
     cost(data::from_rows(numbers{202}).write_delta(out + "t", {.append = true}));
     folder.write("in/1.csv", "value\n1.5\n");
-    CHECK_THAT(failure_of(peers[0], untyped.write_delta(out + "t", {.resume = true, .append = true})), Contains("have changed"));
+    CHECK_THAT(failure_of(peers[0], untyped.write_delta(out + "t", {.resume = true, .append = true})), Contains("1.5"));
+    CHECK(stored(out + "t").size() == 404);
 }
 
 TEST_CASE_METHOD(fixture, "a resumed write with partition_by keeps the calls of its model", "[data]") {

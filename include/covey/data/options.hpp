@@ -65,6 +65,7 @@ struct write_options {
     option_text partition_by{};     ///< columns such as "year,month", whose values become folders named `key=value`
     bool add_columns = false;       ///< an append to a Delta table adds the columns that the table lacks
     bool keep_partitioning = true;  ///< without `partition_by`, an overwrite of a Delta table keeps the table's partition columns
+    bool new_files_only = false;    ///< an `append` with `resume` also leaves out the files that appends with other plans have added
 };
 static_assert(std::is_trivially_destructible_v<write_options>);
 

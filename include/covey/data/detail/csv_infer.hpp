@@ -3,6 +3,7 @@
 
 #include <covey/data/detail/csv_rows.hpp>
 #include <covey/data/detail/csv_values.hpp>
+#include <covey/data/detail/long_numbers.hpp>
 
 #include <arrow/type.h>
 
@@ -29,6 +30,7 @@ public:
         m_has_quoted = m_has_quoted || field.quoted;
         if (text.empty()) return;
         m_has_unquoted = m_has_unquoted || !field.quoted;
+        if (!field.quoted && text.size() != field.text.size() && m_padded.empty()) m_padded = excerpt(field.text);
         m_has_text = true;
         if (is_null_word(text)) return;
         ++m_values;
@@ -51,6 +53,10 @@ public:
 
     bool has_text() const { return m_has_text; }
     bool has_unquoted_text() const { return m_has_unquoted; }
+    /// Return an example, or an empty string. @{
+    const std::string& padded_value() const { return m_padded; }
+    const std::string& long_number() const { return m_long_number; }
+    /// @}
 
     /// Returns the decimal point that most unambiguous numbers have, or 0 if there are none.
     char decimal_point() const { return m_with_comma > m_with_dot ? ',' : m_with_dot > 0 ? '.' : '\0'; }
@@ -78,6 +84,8 @@ private:
             m_exceeds_double = true;
             m_has_code = m_has_code || !found.whole_as<std::int64_t>();
         } else {
+            if (m_long_number.empty() && !found.has_exponent && loses_digits_as_double(found.whole, found.fraction))
+                m_long_number = found.text;
             ++(found.point == 0 || found.is_ambiguous() ? m_other_numbers : found.point == ',' ? m_with_comma : m_with_dot);
         }
     }
@@ -106,6 +114,8 @@ private:
     bool m_has_paragraph = false;
     bool m_has_code = false;
     bool m_exceeds_double = false;
+    std::string m_padded;
+    std::string m_long_number;
     std::string m_scratch;
 };
 

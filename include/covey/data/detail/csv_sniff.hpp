@@ -250,7 +250,8 @@ private:
 struct sniffed_file {
     dialect format{};  ///< with the names as the header has them, and no decimal points
     bool quoted_header = false;
-    split rows{};  ///< everything after the header
+    bool padded_header = false;  ///< a name has spaces around it
+    split rows{};                ///< everything after the header
 };
 
 /// Checks the header and takes the column names from it.
@@ -274,6 +275,7 @@ inline void read_header(const head_table& table, const csv_read_options& options
         const std::string_view name = header.fields[i].text;
         if (!is_utf8(name)) fail_at(path, header.line, std::string(encoding_cause));
         file.format.columns[i].name = options.keep_spaces ? name : trimmed(name);
+        file.padded_header = file.padded_header || name != trimmed(name);
     }
     file.quoted_header = std::all_of(header.fields.begin(), header.fields.end(), [](const head_field& each) { return each.quoted; });
     file.rows.first_row = header.next_line - 1;

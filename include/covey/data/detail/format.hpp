@@ -25,6 +25,7 @@ schema_ptr declared_types(const source& from);
 struct file_layout {
     schema_ptr schema{};  ///< null if the file is empty
     std::vector<split> splits{};
+    std::vector<column_doubt> doubts{};
 };
 
 /// Reads the file's own columns of one split.

@@ -8,6 +8,7 @@
 #include <locale>
 #include <map>
 #include <optional>
+#include <set>
 #include <span>
 #include <sstream>
 #include <string>
@@ -33,6 +34,7 @@ inline void add_dependency(part_names& names, std::uint64_t input) {
 struct split_identity {
     std::uint64_t hash = 0;
     std::int64_t modified = 0;  ///< of its file
+    bool is_appended = false;   ///< all rows of its file are in the output
 };
 
 /// The splits that one partition reads. Its text begins the name of that partition.
@@ -88,6 +90,13 @@ struct input_parts {
     part_names current{};               ///< of the last stage of this run
     std::size_t irreplaceable = 0;      ///< so many at the start of `earlier` are committed, and the write may not redo them
     int engine = 0;                     ///< that began the write. Its way to cut and name the partitions stays
+    std::map<std::uint64_t, std::set<std::uint64_t>> appended{};  ///< see informed_transaction::appended_files
+    bool omits_files = false;                                     ///< the partitions leave out some of those
+
+    std::set<std::uint64_t> appended_by(std::uint64_t reading) const {
+        const auto found = appended.find(appended.contains(0) ? 0 : reading);
+        return found == appended.end() ? std::set<std::uint64_t>() : found->second;
+    }
 
     /// Returns the size at which earlier runs have cut the files of a scan, or 0.
     std::int64_t split_bytes_of(std::uint32_t scan) const noexcept {
@@ -97,7 +106,7 @@ struct input_parts {
 
     /// Changes a scan's partitions, which have these `ends`, so that each earlier one whose splits are unchanged is a partition again.
     /// Splits that were added within one come after it. `context` covers what all splits depend on. An irreplaceable partition may
-    /// also have one of the `former_contexts`.
+    /// also have one of the `former_contexts`. Appended splits are left out, unless they are in such a partition.
     arrangement arrange(std::uint32_t scan, std::uint64_t context, const std::vector<split_identity>& splits, std::int64_t split_bytes,
                         const std::vector<std::size_t>& ends, std::span<const std::uint64_t> former_contexts = {}) const {
         std::multimap<std::uint64_t, const input_part*> by_first;
@@ -125,11 +134,11 @@ struct input_parts {
                     finder.take(*each->second, i, former_contexts.first(must_stay ? former_contexts.size() : 0));
                 if (!members.empty()) add(members, *each->second);
             }
-            if (!finder.is_taken(i)) pending.push_back(i);
+            if (!finder.is_taken(i) && !splits[i].is_appended) pending.push_back(i);
             if (std::ranges::binary_search(ends, i + 1)) add_pending();
         }
         add_pending();
-        if (splits.empty()) add({}, finder.part_of({}));
+        if (made.ends.empty()) add({}, finder.part_of({}));
         return made;
     }
 

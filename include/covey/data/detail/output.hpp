@@ -98,6 +98,7 @@ struct output_request {
     bool has_hidden_arguments = false;       ///< that `code` does not cover
     std::string shape{};                     ///< as `fingerprint`, but for any paths of the sources
     std::vector<std::string> respellings{};  ///< the fingerprints of the plan with other spellings of its paths
+    bool new_files_only = false;
 };
 
 /// The caller's side of a write. Tasks write to staged paths, and readers see nothing until `commit`. Thread-safe.

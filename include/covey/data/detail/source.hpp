@@ -88,11 +88,18 @@ struct ranking {
     bool is_descending = false;
 };
 
+/// A likely loss in reading a column. It is a warning if the plan uses that column.
+struct column_doubt {
+    std::string column{};
+    bad_record what{};
+};
+
 /// What reading the metadata of some files has found.
 struct inspection {
     std::vector<std::pair<std::string, std::string>> schemas{};  ///< each distinct saved schema, after the first file that has it
     std::vector<split> splits{};                                 ///< in order
     std::vector<bad_record> skipped{};
+    std::vector<column_doubt> doubts{};  ///< the first for each column
 };
 
 /// Yields batches, and then null.

@@ -32,6 +32,13 @@ inline std::uint64_t hash_file(const input_file& file) {
     return hash_combine(hash, fnv1a(file.deleted->path + file.deleted->inline_bytes + std::to_string(file.deleted->offset)));
 }
 
+/// Tells apart the ways in which an append may read a file. The output checks the types of the columns.
+inline std::uint64_t hash_reading(const scan_plan& scan) {
+    source from = scan.from;
+    from.column_types.clear();
+    return hash_combine(hash_options(from), scan.id);
+}
+
 /// As in the engines before the eighth.
 inline bool has_shuffle(const physical_plan& what) noexcept { return what.stages.size() > 1 || what.is_clustered; }
 
@@ -165,6 +172,7 @@ inline task<inspection> inspect_listing(execution* run, std::int64_t split_bytes
         }
         std::ranges::move(each.splits, std::back_inserter(whole.splits));
         std::ranges::move(each.skipped, std::back_inserter(whole.skipped));
+        std::ranges::move(each.doubts, std::back_inserter(whole.doubts));
     }
     co_return whole;
 }
@@ -265,6 +273,7 @@ struct scan_hints {
     const top_step* top = nullptr;    ///< gets every row of the scan, with its first key unchanged
     bool prefers_few_tasks = false;   ///< each task fills a hash table with about the same keys
     std::int64_t batch_size = 0;      ///< of the first pool that gets the rows, if there is one
+    bool is_written = false;          ///< its tasks write the output
     bool is_resumed_work = false;     ///< its tasks call users' code and write, so a resumed write keeps their work
 };
 
@@ -274,14 +283,14 @@ inline bool may_rank(const scan_plan& scan, const listing& all, const top_step* 
            scan.from.on_bad_input == bad_input::fail;
 }
 
-inline std::vector<split_identity> identify_splits(const std::vector<split>& splits) {
+inline std::vector<split_identity> identify_splits(const std::vector<split>& splits, const std::set<std::uint64_t>& appended) {
     std::vector<split_identity> all;
     all.reserve(splits.size());
     for (const split& each : splits) {
         byte_buffer bytes;
         wire::encode(bytes, hash_file(each.file), each.file.partition_values, each.begin, each.end, each.details);
         if (each.leading_rows) wire::encode(bytes, each.first_row, each.rows);
-        all.push_back({fnv1a(as_text(bytes.view())), each.file.modified});
+        all.push_back({fnv1a(as_text(bytes.view())), each.file.modified, appended.contains(hash_file(each.file))});
     }
     return all;
 }
@@ -332,6 +341,18 @@ inline std::vector<std::uint64_t> scan_contexts(const input_parts& parts, const 
     return contexts;
 }
 
+/// Warns once of each column that the plan uses.
+inline void warn_of(const std::vector<column_doubt>& doubts, const scan_plan& scan, environment& env) {
+    constexpr std::size_t warnings_max = 20;
+    const schema_ptr row = load_schema(scan.from.row_schema);
+    std::set<std::string> named;
+    for (const column_doubt& each : doubts) {
+        const bool is_used = (scan.columns.wants_all || mentions(scan.columns.wanted, each.column)) &&
+                             (row == nullptr || find_column(*row, each.column) >= 0);
+        if (is_used && named.size() < warnings_max && named.insert(each.column).second) env.log(log_level::warning, each.what.text());
+    }
+}
+
 inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_hints* hints) {
     std::vector<expression>& early = hints->early;
     std::optional<ranking> order;
@@ -359,6 +380,7 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     // The files may spell a partition column differently.
     const auto was_misapplied = [&](const expression& each) { return has_columns_of(*known, each) && !has_columns_of(*schema, each); };
     if (std::erase_if(early, was_misapplied) != 0) co_return co_await bind_scan(run, scan, hints);
+    warn_of(found.doubts, *scan, env);
     shared.schema = save_schema(schema);
     for (const std::string& name : scan->columns.required) column_index(*schema, name);
     shared.columns = wanted_columns(*schema, scan->columns);
@@ -405,8 +427,11 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
     if (run->parts) {
         const std::vector<std::uint64_t> contexts =
             scan_contexts(*run->parts, *scan, shared, fields, load_schema(all.partition_schema), hints->is_resumed_work);
-        arrangement arranged =
-            run->parts->arrange(scan->id, contexts[0], identify_splits(splits), split_bytes, ends, std::span(contexts).subspan(1));
+        const std::set<std::uint64_t> appended =
+            hints->is_written ? run->parts->appended_by(hash_reading(*scan)) : std::set<std::uint64_t>();
+        arrangement arranged = run->parts->arrange(scan->id, contexts[0], identify_splits(splits, appended), split_bytes, ends,
+                                                   std::span(contexts).subspan(1));
+        run->parts->omits_files = run->parts->omits_files || arranged.order.size() < splits.size();
         std::vector<split> listed = std::exchange(splits, {});
         for (const std::size_t index : arranged.order) splits.push_back(std::move(listed[index]));
         ends = std::move(arranged.ends);

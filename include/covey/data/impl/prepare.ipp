@@ -264,7 +264,8 @@ private:
         if (const auto* const scan = std::get_if<scan_plan>(&what->input)) {
             const bool is_hashed = output->order.what == ordering::kind::hash;
             scan_hints hints{input_conditions(*what), top_of_input(*what), is_hashed && !calls_user(m_run->what), batch_size};
-            hints.is_resumed_work = output->what == sink::kind::file && calls_user(*what);
+            hints.is_written = output->what == sink::kind::file;
+            hints.is_resumed_work = hints.is_written && calls_user(*what);
             co_return co_await bind_scan(m_run.get(), scan, &hints);
         }
         if (const auto* const range = std::get_if<range_node>(&what->input)) co_return bind_range(layout, range->rows, batch_size);
@@ -369,8 +370,8 @@ private:
     std::optional<join_survey> m_survey;
 };
 
-/// The paths of the files that each partition reads, if it reads files.
-using partition_paths = std::map<std::size_t, std::vector<std::string>>;
+/// The files that each partition reads, if it reads files.
+using partition_paths = std::map<std::size_t, std::vector<input_file>>;
 
 inline partition_paths paths_of(const bound_branches& branches) {
     partition_paths all;
@@ -378,10 +379,11 @@ inline partition_paths paths_of(const bound_branches& branches) {
     for (const bound_branch& each : branches) {
         for (std::size_t i = 0; i < each.partitions; ++i, ++partition) {
             if (!input_part::parse(each.parts.at(i)).reads_files()) continue;
-            std::vector<std::string>& paths = all[partition];
+            std::vector<input_file>& files = all[partition];
             const partition_input input = each.input_of(i);
             if (!input.scan) continue;
-            for (const split& one : input.scan->splits) paths.push_back(one.file.path);
+            for (const split& one : input.scan->splits)
+                files.push_back({one.file.path, one.file.size, one.file.modified, {}, {}, {}, one.file.deleted});
         }
     }
     return all;

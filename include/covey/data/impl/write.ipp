@@ -7,7 +7,7 @@
 #include <covey/data/detail/untyped_column.hpp>
 #include <covey/data/impl/actions.ipp>
 #include <covey/data/impl/iterate.ipp>
-#include <covey/data/impl/write_identity.ipp>
+#include <covey/data/impl/own_output.ipp>
 #include <covey/sched/blocking.hpp>
 
 #include <arrow/util/string.h>
@@ -89,6 +89,7 @@ inline void continue_write(execution& run, output_transaction& to, bool appends)
     const int engine = parse_layout(to.layout(), run.layout);
     const std::vector<std::string> finished = to.finished_parts().value();
     run.parts = input_parts{.irreplaceable = to.irreplaceable_parts(), .engine = engine};
+    run.parts->appended = dynamic_cast<informed_transaction&>(to).appended_files();
     for (const std::string& text : finished) run.parts->earlier.push_back(input_part::parse(text));
 }
 
@@ -144,6 +145,7 @@ inline task<void> write_partitions(std::shared_ptr<execution> run, output_transa
     };
     co_await list_inputs(run.get());
     auto look_back = [&] {
+        check_own_output(*run, *request, env);
         request->resume ? continue_write(*run, *to, request->append) : to->set_inputs(std::to_string(run->fingerprints.back()));
     };
     co_await blocking(look_back);
@@ -154,7 +156,7 @@ inline task<void> write_partitions(std::shared_ptr<execution> run, output_transa
     partition_paths* const wanted_paths = request->append ? &read_paths : nullptr;
     const std::shared_ptr<stage> last = co_await prepare_last_stage(run, wanted_paths);
     auto match = [&] {
-        dynamic_cast<informed_transaction&>(*to).set_facts(facts_of(run->what, run->parts->current, read_paths));
+        dynamic_cast<informed_transaction&>(*to).set_facts(facts_of(*run, *run->parts, read_paths));
         const std::string table = " " + std::to_string(fnv1a(last->output().format.table_schema));
         to->set_parts(std::to_string(run->fingerprints.back()), run->parts->current, table);
     };
@@ -261,7 +263,10 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
         task<void> writing = to->is_single_file() ? write_one_file(run, options.memory_mib, to.get(), &request.how)
                                                   : coordinate(run, write_partitions(run, to.get(), &request));
         co_await std::move(writing);
-        auto commit = [&] { commit_unless_all_failed(*run, *to, request.path, env); };
+        auto commit = [&] {
+            if (to->is_single_file()) check_own_output(*run, request, env);
+            commit_unless_all_failed(*run, *to, request.path, env);
+        };
         co_await blocking(commit);
         co_return true;
     } catch (const data_error& failure) {
@@ -300,6 +305,7 @@ COVEY_INLINE task<void> write_rows(plan what, file_format format, std::string_vi
                                    const expression* replaces) {
     output_request request{std::string(path), {format, std::string(options.compression), options.csv}, options.overwrite, options.resume};
     request.append = options.append;
+    request.new_files_only = options.new_files_only;
     request.keeps_partitioning = options.keep_partitioning;
     if (options.add_columns) request.how.change = column_change::add;
     if (replaces != nullptr) {

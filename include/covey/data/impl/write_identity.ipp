@@ -3,6 +3,7 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/data/detail/execution.hpp>
+#include <covey/data/detail/format.hpp>
 #include <covey/data/impl/io/partition_facts.ipp>
 #include <covey/data/impl/prepare.ipp>
 #include <covey/util/assert.hpp>
@@ -12,7 +13,7 @@
 
 namespace covey::data::detail {
 
-/// Hashes the paths of files, through whichever links to folders they were found.
+/// Hashes the paths of files, through whichever links to folders they were found, and whether or not they have been compressed since.
 class path_resolver {
 public:
     std::uint64_t hash_of(const std::string& path) {
@@ -23,7 +24,8 @@ public:
             const std::string real = path.starts_with('/') ? std::filesystem::canonical(folder->first, error).string() : "";
             folder->second = fnv1a(real.empty() ? folder->first : real);
         }
-        return hash_combine(folder->second, fnv1a(std::string_view(path).substr(name)));
+        const std::size_t end = is_compressed({path}) ? path.rfind('.') : path.size();
+        return hash_combine(folder->second, fnv1a(std::string_view(path).substr(name, end - name)));
     }
 
 private:
@@ -62,17 +64,20 @@ inline bool may_be_ordered(const physical_plan& what, std::size_t number) {
     });
 }
 
-/// `names` and `paths` are those of the last stage's partitions.
-inline partition_facts facts_of(const physical_plan& what, const part_names& names, const partition_paths& paths) {
-    partition_facts facts{.is_ordered = may_be_ordered(what, what.stages.size() - 1)};
-    const std::vector<const scan_plan*> scans = scans_of(what);
+/// `paths` are those of the last stage's partitions.
+inline partition_facts facts_of(const execution& run, const input_parts& parts, const partition_paths& paths) {
+    partition_facts facts{.is_ordered = may_be_ordered(run.what, run.what.stages.size() - 1), .omits_files = parts.omits_files};
+    facts.reads_table = std::ranges::any_of(run.listings, [](const auto& each) { return !each.second.schema.empty(); });
+    const std::vector<const scan_plan*> scans = scans_of(run.what);
     path_resolver resolver;
     for (const auto& each : paths) {
-        const auto scan = std::ranges::find(scans, input_part::parse(names.at(each.first)).scan, &scan_plan::id);
+        const auto scan = std::ranges::find(scans, input_part::parse(parts.current.at(each.first)).scan, &scan_plan::id);
         COVEY_ASSERT(scan != scans.end());
         part_files& files = facts.files[each.first];
         files.source = static_cast<std::size_t>(scan - scans.begin());
-        for (const std::string& path : each.second) files.hashes.push_back(resolver.hash_of(path));
+        files.reading = hash_reading(**scan);
+        for (const input_file& file : each.second)
+            files.files.push_back({file.path, resolver.hash_of(file.path), hash_file(file), static_cast<std::uint64_t>(file.modified)});
     }
     return facts;
 }

@@ -128,6 +128,29 @@ inline schema_ptr infer_schema(const sniffed_file& file, const file_sample& samp
     return arrow::schema(std::move(fields));
 }
 
+/// Spaces are only padding if the header has them too, or they are outside quotes. Most programs mean them as part of the text.
+inline std::vector<column_doubt> find_doubts(const sniffed_file& file, const file_sample& sample, const source& from,
+                                             const arrow::Schema& columns) {
+    const bool removes_text = !from.csv.keep_spaces && !file.padded_header && !file.format.padded;
+    const schema_ptr declared = declared_types(from);
+    std::vector<column_doubt> all;
+    for (std::size_t i = 0; i < sample.columns.size(); ++i) {
+        const std::string& name = file.format.columns[i].name;
+        const column_sample& values = sample.columns[i];
+        const auto field = columns.GetFieldByName(name);
+        if (field == nullptr) continue;
+        if (removes_text && arrow::is_string(field->type()->id()) && !values.padded_value().empty()) {
+            all.push_back({name,
+                           {file.rows.file.path, "",
+                            "the spaces around values of column " + excerpt(name) + " are removed, as in " + values.padded_value() +
+                                "; set csv.keep_spaces to keep them"}});
+        }
+        if (field->type()->id() == arrow::Type::DOUBLE && !values.long_number().empty() && find_column(*declared, name) < 0)
+            all.push_back(doubt_of_digits(file.rows.file, name, values.long_number()));
+    }
+    return all;
+}
+
 /// Cuts the rows at record borders. Only lexing from the start can tell which line ends are inside quotes, so this reads the whole file.
 inline std::vector<split> cut_rows(const sniffed_file& file, const csv_read_options& options, std::int64_t split_bytes) {
     std::vector<split> splits{file.rows};
@@ -171,6 +194,7 @@ COVEY_INLINE file_layout inspect_csv(const source& from, const input_file& file,
     csv::choose_decimal_points(found->format, sample, from.csv);
 
     file_layout layout{.schema = csv::infer_schema(*found, sample, declared_types(from))};
+    layout.doubts = csv::find_doubts(*found, sample, from, *layout.schema);
     if (found->format.seekable && found->rows.begin == found->rows.end) return layout;
     layout.splits = csv::cut_rows(*found, from.csv, split_bytes);
     byte_buffer details;

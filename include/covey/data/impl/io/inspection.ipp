@@ -49,6 +49,7 @@ public:
     file_layout inspect(const input_file& file) const {
         file_layout layout = read_layout(file);
         if (layout.schema == nullptr) return layout;
+        std::ranges::move(pandas_doubts(file, *layout.schema), std::back_inserter(layout.doubts));
         layout.schema = plain_schema(*layout.schema);
         for (const auto& field : layout.schema->fields()) {
             if (layout.schema->GetFieldIndex(field->name()) >= 0) continue;
@@ -153,6 +154,7 @@ COVEY_INLINE inspection inspect_files(const source& from, const listing& files, 
     const io::partition_pruner pruner(inspector.conjuncts(), io::partition_schema(from, files));
     inspection result;
     std::set<std::string> seen;
+    std::set<std::string> doubted;
     const auto add_schema = [&](const input_file& file, const schema_ptr& schema) {
         std::string saved = save_schema(schema);
         if (schema != nullptr && seen.insert(saved).second) result.schemas.emplace_back(file.path, std::move(saved));
@@ -166,7 +168,11 @@ COVEY_INLINE inspection inspect_files(const source& from, const listing& files, 
             if (is_excluded && is_schema_known) continue;
             file_layout layout = (is_excluded ? without_splits : inspector).inspect(file);
             add_schema(file, layout.schema);
-            if (!is_excluded) std::ranges::move(layout.splits, std::back_inserter(result.splits));
+            if (is_excluded) continue;
+            std::ranges::move(layout.splits, std::back_inserter(result.splits));
+            for (column_doubt& each : layout.doubts) {
+                if (doubted.insert(each.column).second) result.doubts.push_back(std::move(each));
+            }
         } catch (const std::exception& error) {
             bad_record record = io::blame_contents(file, error);  // throws if the storage has failed
             if (!is_excluded) io::report(from.on_bad_input == bad_input::skip ? &result.skipped : nullptr, std::move(record));

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/data/detail/types.hpp>
+#include <covey/data/impl/io/doubts.ipp>
 #include <covey/data/impl/io/json_votes.ipp>
 #include <covey/data/impl/io/text_reader.ipp>
 
@@ -314,6 +315,25 @@ inline schema_ptr infer_json_split(const source& from, const split& part, std::i
     return with_types_of(*columns, *of_most);
 }
 
+/// Looks for numbers with too many digits at the start of a file, in the columns whose type is inferred.
+inline std::vector<column_doubt> json_doubts(const source& from, const split& whole) {
+    constexpr std::int64_t bytes = 64 << 10;
+    const schema_ptr declared = declared_types(from);
+    std::vector<column_doubt> all;
+    std::set<std::string> settled;
+    const auto look = [&](std::string_view field, std::string_view number) {
+        const std::size_t point = number.find('.');
+        if (!loses_digits_as_double(number.substr(0, point), number.substr(point + 1))) return;
+        const std::string column(field);
+        if (settled.insert(column).second && find_column(*declared, column) < 0) all.push_back(doubt_of_digits(whole.file, column, number));
+    };
+    visit_json_records(from, whole, bytes, [&look](const std::vector<text_line>& records) {
+        for (const text_line& each : records) visit_json_fractions(each.text, look);
+        return true;
+    });
+    return all;
+}
+
 /// The details of each split are the line terminator and the saved schema of the sample.
 inline file_layout inspect_json(const source& from, const input_file& file, std::int64_t split_bytes) {
     file_layout layout{.splits = split_lines(file, split_bytes)};
@@ -321,6 +341,7 @@ inline file_layout inspect_json(const source& from, const input_file& file, std:
     split whole = layout.splits.front();
     whole.end = layout.splits.back().end;
     const schema_ptr sampled = infer_json_split(from, whole, json_sample_bytes);
+    if (from.row_schema.empty()) layout.doubts = json_doubts(from, whole);
     const std::string saved = save_schema(sampled);
     for (split& part : layout.splits) part.details += saved;
     // A declared column may first appear after the sample.

@@ -46,6 +46,9 @@ COVEY_INLINE std::unique_ptr<output_transaction> begin_output(const output_reque
     if (request.how.change == column_change::add && !(is_delta && request.append)) {
         io::fail(target.path, "`add_columns` needs `append` and a Delta table; leave it out");
     }
+    if (request.new_files_only && !(request.append && request.resume && !request.replaces)) {
+        io::fail(target.path, "`new_files_only` needs `append` and `resume`; set them, or leave it out");
+    }
     std::unique_ptr<io::destination> to = is_delta ? std::make_unique<io::delta_destination>(std::move(target), request)
                                                    : std::make_unique<io::destination>(std::move(target), single_file, request);
     return std::make_unique<io::staged_output>(request, std::move(to), single_file, std::move(extension));

@@ -3,6 +3,9 @@
 //   covey PLAN by PROGRAM FUNCTIONS ORIGIN    a program that has appended with this plan and these arguments
 //   covey SHAPE plan PLAN                     a plan that has appended; SHAPE is the same for any paths of its sources
 //   covey WRITE files SOURCE HASHES           files that it has read; WRITE covers PLAN and ORIGIN
+//   covey WRITE done READING HASHES           the versions of files whose rows it has all appended; READING covers the options
+//   covey WRITE times HASHES                  when those files were modified
+//   covey WRITE gone NUMBER                   it has warned that so many of its files are no longer in the input
 //   covey WRITE inputs FINGERPRINT            all input of one run, unless it has rows left that can be tried again
 //   covey WRITE open FINGERPRINT              all input of a run that has left such rows
 //   covey WRITE gaps FINGERPRINT              that run lacks rows that cannot be tried again
@@ -12,6 +15,7 @@
 #pragma once
 
 #include <covey/core/hash.hpp>
+#include <covey/data/impl/io/partition_facts.ipp>
 #include <covey/data/impl/io/records.ipp>
 #include <covey/util/hex.hpp>
 
@@ -22,6 +26,7 @@
 namespace covey::data::detail::io {
 
 inline constexpr std::string_view receipt_start = "covey ";
+inline constexpr std::size_t receipt_files_max = 4096;  ///< in one receipt, which then has the smallest hashes
 
 /// A partition that a commit has finished.
 struct part_receipt {
@@ -33,6 +38,20 @@ struct part_receipt {
 struct known_files {
     std::set<std::uint64_t> hashes{};
     std::uint64_t complete_up_to = UINT64_MAX;  ///< larger hashes may be left out
+
+    /// Takes the sorted hashes of one receipt.
+    void add(const std::vector<std::uint64_t>& some) {
+        hashes.insert(some.begin(), some.end());
+        if (some.size() >= receipt_files_max) complete_up_to = std::min(complete_up_to, some.back());
+    }
+};
+
+/// What a commit of an append has done with its files.
+struct file_outcomes {
+    std::map<std::size_t, std::set<std::uint64_t>> read{};    ///< by source, if partitions read it: the files that have rows in the output
+    std::map<std::uint64_t, std::set<std::uint64_t>> done{};  ///< see informed_transaction::appended_files
+    std::set<std::uint64_t> times{};
+    std::size_t gone = 0;
 };
 
 /// The receipts of one write. No I/O.
@@ -70,6 +89,7 @@ public:
         for (const std::uint64_t plan : others) {
             const appender other = find_appender({plan});
             const std::string key = write_key(plan, other.origin);
+            m_same_shape.insert(key);
             if (!has_any(key) || !(respelled.contains(plan) || shares_files(key))) continue;
             m_keys.push_back(key);
             if (other.code.program != m_code.program) found.code = other.code;
@@ -101,17 +121,55 @@ public:
     std::vector<known_files> read_files() const {
         std::vector<known_files> all(m_files.size());
         for (std::size_t source = 0; source < all.size(); ++source) {
-            known_files& known = all[source];
-            for (const std::string& text : selected(files_start(source))) {
-                const std::vector<std::uint64_t> some = parse_hashes(text);
-                known.hashes.insert(some.begin(), some.end());
-                if (some.size() >= files_max) known.complete_up_to = std::min(known.complete_up_to, some.back());
-            }
+            for (const std::string& text : selected(files_start(source))) all[source].add(parse_hashes(text));
             const auto names_no_files = [this](const std::string& key) { return has_any(key + "part ") && !has_any(key + "files "); };
-            if (std::ranges::any_of(m_keys, names_no_files)) known.complete_up_to = 0;  // as in earlier releases
+            if (std::ranges::any_of(m_keys, names_no_files)) all[source].complete_up_to = 0;  // as in earlier releases
         }
         return all;
     }
+
+    /// Returns the files that appends with other plans have read, in any source. With `of_any_paths`, that includes this plan's appends
+    /// that share no files with it in some source.
+    known_files files_of_others(bool of_any_paths) const {
+        known_files known;
+        for (const auto& [key, text] : of_all_writes("files ")) {
+            if (std::ranges::count(m_keys, key) == 0 && (of_any_paths || !m_same_shape.contains(key))) known.add(hashes_in(text));
+        }
+        return known;
+    }
+
+    /// Returns true if resumable writes have committed, and none has named its files.
+    bool lacks_files() const { return !m_all.empty() && of_all_writes("files ").empty(); }
+    bool is_new() const {
+        return std::ranges::none_of(m_keys, [this](const std::string& key) { return has_any(key); });
+    }
+
+    /// Returns how many files of the input are among these.
+    std::size_t count_in_input(const std::set<std::uint64_t>& hashes) const {
+        std::set<std::uint64_t> found;
+        for (const std::vector<std::uint64_t>& source : m_files)
+            std::ranges::set_intersection(source, hashes, std::inserter(found, found.end()));
+        return found.size();
+    }
+
+    /// See informed_transaction::appended_files.
+    std::map<std::uint64_t, std::set<std::uint64_t>> appended_files(bool of_any_plan) const {
+        std::map<std::uint64_t, std::set<std::uint64_t>> all;
+        for (const auto& [key, text] : of_all_writes("done ")) {
+            if (!of_any_plan && std::ranges::count(m_keys, key) == 0) continue;
+            const std::vector<std::uint64_t> some = hashes_in(text);
+            all[of_any_plan ? 0 : util::from_hex(text.substr(0, text.find(' '))).value_or(1)].insert(some.begin(), some.end());
+        }
+        return all;
+    }
+
+    std::set<std::uint64_t> appended_times() const {
+        known_files all;
+        for (const std::string& text : selected("times ")) all.add(parse_hashes(text));
+        return all.hashes;
+    }
+
+    bool has_warned_of(std::size_t gone) const { return std::ranges::count(selected("gone "), std::to_string(gone)) != 0; }
 
     failed_hashes failed_in(std::size_t number, const std::string& name) const {
         failed_hashes found;
@@ -126,14 +184,18 @@ public:
     /// Returns the receipts of a commit with these partitions, or with nothing if they read no files. With `keeps_old`, those that the
     /// output has are left out.
     std::vector<std::string> issue(const write_identity& write, const std::optional<std::map<std::size_t, part_receipt>>& parts,
-                                   bool appends, bool keeps_old) const {
+                                   const file_outcomes& files, bool appends, bool keeps_old) const {
         const std::string& key = m_keys.front();
         std::vector<std::string> made;
         made.push_back(key + (write.has_gaps && parts ? "open " : "inputs ") + write.inputs.value_or(""));
         if (write.has_gaps && !parts) made.push_back(key + "gaps " + write.inputs.value_or(""));
         if (appends && !m_code.program.empty())
             made.push_back(key_of(m_plan) + "by " + m_code.program + " " + m_code.functions + " " + m_origin);
-        if (!m_shape_key.empty()) add_files(made);
+        if (!m_shape_key.empty()) add_files(files, made);
+        std::map<std::uint64_t, std::set<std::uint64_t>> done = appended_files(false);
+        for (const auto& each : files.done) add_new(key + "done " + util::to_hex(each.first) + " ", each.second, done[each.first], made);
+        add_new(key + "times ", files.times, appended_times(), made);
+        if (files.gone != 0) made.push_back(key + "gone " + std::to_string(files.gone));
         if (parts) {
             made.push_back(key + "layout " + write.layout);
             for (const auto& [number, part] : *parts) {
@@ -148,8 +210,6 @@ public:
     }
 
 private:
-    static constexpr std::size_t files_max = 4096;  // in one receipt, which then has the smallest hashes
-
     struct appender {
         code_identity code;
         std::string origin;
@@ -200,19 +260,42 @@ private:
 
     /// A commit names the files that are new, or a sample of them. A source without any names its old ones once. Files that another
     /// append has named are new too if that has left rows, because this one may have added them.
-    void add_files(std::vector<std::string>& made) const {
+    void add_files(const file_outcomes& files, std::vector<std::string>& made) const {
         made.push_back(m_shape_key + "plan " + util::to_hex(m_plan));
         for (std::size_t source = 0; source < m_files.size(); ++source) {
             std::set<std::uint64_t> known;
             for (const std::string& key : m_keys) {
                 if (key == m_keys.front() || !has_any(key + "open")) known.merge(files_of(key, source));
             }
-            std::vector<std::uint64_t> added;
-            std::ranges::set_difference(m_files[source], known, std::back_inserter(added));
-            if (added.empty() && m_files.size() > 1 && !has_any(m_keys.front() + files_start(source))) added = m_files[source];
-            added.resize(std::min(added.size(), files_max));
-            if (!added.empty()) made.push_back(m_keys.front() + files_start(source) + hashes_text(added));
+            const auto outcome = files.read.find(source);
+            const std::set<std::uint64_t> read =
+                outcome != files.read.end() ? outcome->second : std::set<std::uint64_t>(m_files[source].begin(), m_files[source].end());
+            const std::string start = m_keys.front() + files_start(source);
+            if (!add_new(start, read, known, made) && m_files.size() > 1 && !has_any(start)) add_new(start, read, {}, made);
         }
+    }
+
+    /// Adds a receipt with the hashes that are not known. Returns false if there are none.
+    static bool add_new(const std::string& start, const std::set<std::uint64_t>& hashes, const std::set<std::uint64_t>& known,
+                        std::vector<std::string>& made) {
+        std::vector<std::uint64_t> added;
+        std::ranges::set_difference(hashes, known, std::back_inserter(added));
+        added.resize(std::min(added.size(), receipt_files_max));
+        if (!added.empty()) made.push_back(start + hashes_text(added));
+        return !added.empty();
+    }
+
+    static std::vector<std::uint64_t> hashes_in(std::string_view text) { return parse_hashes(text.substr(text.find(' ') + 1)); }
+
+    /// Returns the key and the value of each receipt of one kind. They refer to the book.
+    std::vector<std::pair<std::string_view, std::string_view>> of_all_writes(std::string_view kind) const {
+        const std::size_t key_size = key_of(0).size();
+        std::vector<std::pair<std::string_view, std::string_view>> found;
+        for (const std::string_view each : m_all) {
+            if (each.size() > key_size && each.substr(key_size).starts_with(kind))
+                found.emplace_back(each.substr(0, key_size), each.substr(key_size + kind.size()));
+        }
+        return found;
     }
 
     bool has_any(const std::string& start) const {
@@ -238,9 +321,10 @@ private:
     std::vector<std::uint64_t> m_plans;  // with the arguments
     std::uint64_t m_plan = 0;
     std::string m_origin;
-    std::vector<std::string> m_keys;  // its own first
-    std::string m_shape_key;          // of an append that reads files
-    source_files m_files;             // sorted
+    std::vector<std::string> m_keys;                  // its own first
+    std::string m_shape_key;                          // of an append that reads files
+    std::set<std::string, std::less<>> m_same_shape;  // the keys of the appends that differ from it only in their paths
+    source_files m_files;                             // sorted
 };
 
 }  // namespace covey::data::detail::io

@@ -128,6 +128,11 @@ public:
 
     std::size_t irreplaceable_parts() const override { return m_may_replace ? 0 : m_published.size(); }
 
+    std::map<std::uint64_t, std::set<std::uint64_t>> appended_files() const override {
+        if (!m_adds_rows || !m_receipts) return {};
+        return m_receipts->appended_files(m_request.new_files_only);
+    }
+
     void set_facts(partition_facts facts) override {
         const std::lock_guard lock(m_mutex);
         m_facts = std::move(facts);
@@ -146,6 +151,7 @@ public:
         if (m_has_other_paths && m_published.empty() && !m_accepted.empty() && std::ranges::none_of(m_parts, is_staged)) fail_other_plan();
         std::multimap<std::string, std::size_t> published = match_published();
         if (m_was_committed) return;
+        if (m_adds_rows) compare_with_other_plans(published);
         const auto is_fixed = [&](const std::string& name) { return is_ordered(name) && published.contains(name); };
         const bool is_order_fixed = !m_destination->copies_files() && std::ranges::any_of(m_parts, is_fixed);
         bool leaves_gaps = false;
@@ -429,7 +435,7 @@ private:
     }
 
     std::string way_to_start_again() const {
-        if (m_adds_rows) return "write without `resume` to append all input again";
+        if (m_adds_rows) return "write without `resume` to append all input again, also the rows that are there";
         return std::string("write without `resume`") + (m_committed.write.id.empty() ? "" : " and with `overwrite`") + " to start again";
     }
 
@@ -439,17 +445,17 @@ private:
              "without `resume` to discard it");
     }
 
-    [[noreturn]] void fail_changed_input() const {
-        if (m_receipts && m_receipts->has_other_paths()) {
-            fail(path(),
-                 "cannot resume, because an append with other paths has read some of these files, and its partitions do not match this "
-                 "input; add the new paths to that append's, name only the new files, or " +
-                     way_to_start_again());
-        }
-        fail(path(),
-             "cannot resume, because the input files have changed since the earlier run, or their columns, or the options for "
-             "reading them; restore them, or " +
-                 way_to_start_again());
+    /// `file` is one that an append would add again, if it is known.
+    [[noreturn]] void fail_changed_input(const std::string& file = {}) const {
+        const bool has_other_paths = m_receipts && m_receipts->has_other_paths();
+        const std::string cause =
+            has_other_paths ? "an append with other paths has read some of these files, and its partitions do not match this input"
+                            : "the input files have changed since the earlier run, or their columns, or the options for reading them";
+        const std::string example = file.empty() ? "" : ". It would add rows of " + file + " a second time";
+        const std::string remedy = has_other_paths ? "add the new paths to that append's, name only the new files, or "
+                                   : m_adds_rows   ? "restore them, name only the new files, or "
+                                                   : "restore them, or ";
+        fail(path(), "cannot resume, because " + cause + example + "; " + remedy + way_to_start_again());
     }
 
     void read_receipts(const source_files& files) {
@@ -494,19 +500,104 @@ private:
         return found == m_published.end() || !m_receipts->failed_in(found->second, name).empty();
     }
 
-    /// Returns true if one of the partitions that are not committed may read a file of the `missing` ones, which appends have committed.
-    bool rereads_files(const std::vector<std::size_t>& partitions, const std::multimap<std::string, std::size_t>& missing) const {
-        // A partition of one split is known by its name, even if the receipts leave out its file.
-        const bool hides_files = std::ranges::any_of(missing, [](const auto& each) { return input_part::parse(each.first).splits != 1; });
-        const std::vector<known_files> known = m_receipts->read_files();
-        return std::ranges::any_of(partitions, [&](std::size_t partition) {
+    /// Returns the path of the first file of these partitions that meets the condition, or an empty one if a partition reads no files.
+    template <class Condition>
+    std::optional<std::string> find_file(const std::vector<std::size_t>& partitions, Condition is_wanted) const {
+        for (const std::size_t partition : partitions) {
             const auto found = m_facts.files.find(partition);
-            if (found == m_facts.files.end()) return true;
-            const known_files& earlier = known.at(found->second.source);
-            return std::ranges::any_of(found->second.hashes, [&](std::uint64_t file) {
-                return earlier.hashes.contains(file) || (hides_files && file > earlier.complete_up_to);
-            });
+            if (found == m_facts.files.end()) return "";
+            for (const read_file& file : found->second.files) {
+                if (is_wanted(found->second.source, file)) return file.path;
+            }
+        }
+        return std::nullopt;
+    }
+
+    /// Returns a file of the partitions that are not committed which may have rows of the `missing` ones, which appends have committed.
+    std::optional<std::string> reread_file(const std::vector<std::size_t>& partitions,
+                                           const std::multimap<std::string, std::size_t>& missing) const {
+        // A partition of one split is known by its name, even if the receipts leave out its file.
+        const bool hides_files = !m_receipts->has_other_paths() ||
+                                 std::ranges::any_of(missing, [](const auto& each) { return input_part::parse(each.first).splits != 1; });
+        const std::vector<known_files> known = m_receipts->read_files();
+        const std::set<std::uint64_t> times = gone_files() == 0 ? std::set<std::uint64_t>() : m_receipts->appended_times();
+        const bool may_have_moved_rows = m_facts.reads_table && !m_receipts->has_other_paths() && gone_files() != 0;
+        return find_file(partitions, [&](std::size_t source, const read_file& file) {
+            const known_files& earlier = known.at(source);
+            return earlier.hashes.contains(file.hash) || (hides_files && file.hash > earlier.complete_up_to) || may_have_moved_rows ||
+                   times.contains(file.time);
         });
+    }
+
+    /// Returns the number of appended files that the input no longer has.
+    std::size_t gone_files() const {
+        std::set<std::uint64_t> all;
+        for (known_files& each : m_receipts->read_files()) all.merge(each.hashes);
+        return all.size() - m_receipts->count_in_input(all);
+    }
+
+    /// The same paths have lost files and gained others, which may be a compaction as well as a cleanup.
+    void warn_of_gone_files(const std::vector<std::size_t>& new_partitions) {
+        const std::size_t gone = m_receipts->has_other_paths() ? 0 : gone_files();
+        const std::optional<std::string> added = find_file(new_partitions, [](std::size_t, const read_file&) { return true; });
+        if (gone == 0 || !added || m_receipts->has_warned_of(gone)) return;
+        m_gone_files = gone;
+        warn("the input has lost " + std::to_string(gone) + " of the files that were appended, whose rows stay. If new files such as " +
+             *added + " have those rows too, as after a compaction, they are added a second time");
+    }
+
+    /// An append with another plan may be an earlier version of this one, or add other rows from the same files.
+    void compare_with_other_plans(const std::multimap<std::string, std::size_t>& published) {
+        const known_files known = m_receipts->files_of_others(m_request.new_files_only);
+        if (!m_request.new_files_only) {
+            if (const std::size_t shared = m_receipts->is_new() ? m_receipts->count_in_input(known.hashes) : 0; shared != 0) {
+                warn("an append with another plan or other arguments has read " + std::to_string(shared) +
+                     " of these files, and this one adds their rows again; set `new_files_only` to go on where that one has ended");
+            }
+            return;
+        }
+        if (m_receipts->lacks_files())
+            fail(path(),
+                 "`new_files_only` cannot tell which files the earlier writes have read; leave it out, and name only the new files");
+        std::vector<std::size_t> unmatched;
+        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
+            if (!published.contains(m_parts[partition])) unmatched.push_back(partition);
+        }
+        const std::optional<std::string> file = find_file(unmatched, [&known](std::size_t, const read_file& each) {
+            return known.hashes.contains(each.hash) || each.hash > known.complete_up_to;
+        });
+        if (file == "") fail(path(), "`new_files_only` needs a plan without a shuffle; leave it out, and name only the new files");
+        if (file) {
+            fail(path(), "`new_files_only` cannot tell which rows of " + *file +
+                             " are in the output, because it has changed, some of its rows have failed, or it is joined; leave it out of "
+                             "the input");
+        }
+    }
+
+    /// Returns what the partitions of an append have done with their files.
+    file_outcomes outcomes() const {
+        std::set<std::size_t> unfinished;  // the partitions that lack rows, even after their retries
+        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
+            const auto recorded = m_recorded.find(partition);
+            if (recorded != m_recorded.end() && (recorded->second.empty() || m_finished.contains(partition))) continue;
+            const auto retry = m_retries.find(partition);
+            unfinished.insert(retry == m_retries.end() ? partition : retry->second.original);
+        }
+        std::set<std::uint64_t> lacking;
+        for (const auto& [partition, part] : m_facts.files) {
+            for (std::size_t i = 0; i < part.files.size() && unfinished.contains(partition); ++i) lacking.insert(part.files[i].version);
+        }
+        file_outcomes all{.gone = m_gone_files};
+        for (const auto& [partition, part] : m_facts.files) {
+            std::set<std::uint64_t>& read = all.read[part.source];
+            for (const read_file& file : part.files) {
+                if (m_recorded.contains(partition)) read.insert(file.hash);
+                if (lacking.contains(file.version)) continue;
+                all.done[part.reading].insert(file.version);
+                all.times.insert(file.time);
+            }
+        }
+        return all;
     }
 
     /// Returns the committed partitions that may be kept, each with its number in the earlier run. If one that the input no longer has may
@@ -518,7 +609,7 @@ private:
         for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
             if (missing.extract(m_parts[partition]).empty()) unmatched.push_back(partition);
         }
-        const bool has_match = unmatched.size() < m_parts.size();
+        const bool has_match = unmatched.size() < m_parts.size() || m_facts.omits_files;
         std::erase_if(missing, [](const auto& each) {
             const input_part part = input_part::parse(each.first);
             return (part.reads_files() && part.splits == 0) || each.first.starts_with(retry_start);
@@ -528,20 +619,25 @@ private:
         first_splits.erase(0);
         const auto is_read_again = [&](const auto& each) { return first_splits.contains(input_part::parse(each.first).first); };
         bool may_overlap = std::ranges::any_of(missing, is_read_again);
-        if (m_receipts->has_other_paths() && !missing.empty()) {
-            may_overlap = may_overlap || rereads_files(unmatched, missing);
-            if (!may_overlap) missing.clear();
+        std::optional<std::string> reread;
+        if (m_adds_rows && !missing.empty()) {
+            reread = reread_file(unmatched, missing);
+            if (!reread && !may_overlap) {
+                missing.clear();
+                warn_of_gone_files(unmatched);
+            }
+            may_overlap = may_overlap || (reread && m_receipts->has_other_paths());
         }
         if (m_is_repeated && !missing.empty() && !m_may_replace) {  // an earlier stage has given other rows
             leave_committed();
             return {};
         }
         if (m_adds_rows && !has_match && m_committed.write.id.empty() && !may_overlap) {
-            if (!m_receipts->inputs().empty() || !missing.empty())
+            if (!missing.empty() || (!m_receipts->inputs().empty() && m_published.empty()))
                 warn("this write has appended other input before, and now appends all of its current input");
             return {};
         }
-        if (!missing.empty() && !m_may_replace) fail_changed_input();
+        if (!missing.empty() && !m_may_replace) fail_changed_input(reread.value_or(""));
         m_must_repair = m_must_repair || !missing.empty();
         const bool redoes_some =
             !missing.empty() || std::ranges::any_of(m_parts, [this](const std::string& name) { return has_ordered_gap(name); });
@@ -606,7 +702,7 @@ private:
                 if (!keeps_old || !m_kept.contains(partition)) (*parts)[partition] = {m_parts.at(partition), failed};
             }
         }
-        m_record.receipts = m_receipts->issue(m_record.write, parts, m_adds_rows, keeps_old);
+        m_record.receipts = m_receipts->issue(m_record.write, parts, m_adds_rows ? outcomes() : file_outcomes(), m_adds_rows, keeps_old);
     }
 
     void check_open() const {
@@ -695,6 +791,7 @@ private:
     std::map<std::size_t, retried_rows> m_retries;    // the partitions that try those of earlier runs again
     code_identity m_kept_code;                        // that has made the rows of earlier runs
     std::vector<std::string> m_warnings;
+    std::size_t m_gone_files = 0;    // that it has warned of
     bool m_is_repeated = false;      // a commit has had the same input files
     bool m_must_repair = false;      // the output has lost rows, or has some that the commit removes
     bool m_has_failed_rows = false;  // in this run

@@ -1,0 +1,51 @@
+// Notices a write that has found its own earlier output among its input. That would add those rows again in each run.
+#pragma once
+
+#include <covey/data/impl/write_identity.ipp>
+
+namespace covey::data::detail {
+
+/// Returns a path or URI in one spelling, with a final slash.
+inline std::string comparable_path(std::string path) {
+    if (path.starts_with("file://")) path.erase(0, std::string_view("file://").size());
+    if (const std::size_t scheme = path.find("://"); scheme != std::string::npos) {
+        const std::size_t credentials = path.rfind('@', path.find('/', scheme + 3));
+        path = "s3://" + path.substr(credentials == std::string::npos ? scheme + 3 : credentials + 1);
+        path = path.substr(0, path.find('?'));
+    } else {
+        std::error_code error;
+        path = std::filesystem::weakly_canonical(std::filesystem::absolute(path, error), error).string();
+    }
+    return path.ends_with('/') ? path : path + '/';
+}
+
+/// Returns a file of the output that a source has found through a wider folder or glob, or an empty string. A source that names the
+/// output itself means to read it.
+inline std::string own_output_in_input(const execution& run, const std::string& output_path) {
+    const std::string output = comparable_path(output_path);
+    const auto is_in_output = [&output](const std::string& path) { return comparable_path(path).starts_with(output); };
+    for (const auto& entry : run.listings) {
+        if (std::ranges::any_of(entry.first->from.paths, is_in_output)) continue;
+        std::map<std::string, std::string> folders;
+        for (const input_file& file : entry.second.files) {
+            const std::size_t name = file.path.rfind('/') + 1;
+            const auto [folder, is_new] = folders.try_emplace(file.path.substr(0, name));
+            if (is_new) folder->second = comparable_path(folder->first);
+            if ((folder->second + file.path.substr(name) + '/').starts_with(output)) return file.path;
+        }
+    }
+    return {};
+}
+
+/// Only warns without `resume`, because a program may mean to collect its input in one of the files.
+inline void check_own_output(const execution& run, const output_request& request, environment& env) {
+    const std::string file = own_output_in_input(run, request.path);
+    if (file.empty()) return;
+    bad_record problem{file, "",
+                       "the input includes this file of the write's own output; write outside the input, or select the input with a glob "
+                       "that leaves the output out"};
+    if (request.resume) throw data_error(std::move(problem));
+    env.log(log_level::warning, problem.text());
+}
+
+}  // namespace covey::data::detail
