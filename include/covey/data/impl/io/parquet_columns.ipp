@@ -1,8 +1,9 @@
-// Reading flat Parquet columns. The Parquet library decodes the pages, and this fills the arrays, which its own reader does several times
-// more slowly for text and decimals.
+// Reading flat Parquet columns. number_pages or the Parquet library decodes the pages, and this fills the arrays, which the library's own
+// reader does several times more slowly for text and decimals.
 #pragma once
 
 #include <covey/data/detail/types.hpp>
+#include <covey/data/impl/io/number_pages.ipp>
 #include <covey/data/impl/io/snappy_pages.ipp>
 
 #include <arrow/buffer_builder.h>
@@ -78,6 +79,21 @@ private:
 
     [[noreturn]] static void throw_too_short() { throw data_error("the data ends before the row count in the footer"); }
 
+    void start_group() {
+        m_group = m_file->RowGroup(m_next_group++);
+        const parquet::FileMetaData& footer = *m_file->metadata();
+        const parquet::ColumnDescriptor& stored = *footer.schema()->Column(m_leaf);
+        auto pages = snappy_pages::open(m_input->file, m_input->properties, footer, *m_group->metadata()->ColumnChunk(m_leaf), m_leaf);
+        if (pages == nullptr) pages = m_group->GetColumnPageReader(m_leaf);
+        if (number_pages::suits(stored)) {
+            m_numbers = std::make_unique<number_pages>(std::move(pages), stored);
+            m_reader = m_numbers->library();
+        } else {
+            m_reader = parquet::ColumnReader::Make(&stored, std::move(pages));
+        }
+        m_rows_left = m_group->metadata()->num_rows();
+    }
+
     /// Calls `take` with the values of a few rows at a time, in which a null is zero or empty. Returns the validity bitmap, or null.
     template <class Physical, class Take>
     std::shared_ptr<arrow::Buffer> decode(wanted_rows rows, Take take) {
@@ -87,19 +103,28 @@ private:
         std::vector<std::int16_t> levels(values.size());
         std::shared_ptr<arrow::Buffer> validity;
         for (std::int64_t done = 0, taken = 0; done < rows.read;) {
-            while (m_rows_left <= 0) {
-                m_group = m_file->RowGroup(m_next_group++);
-                const parquet::FileMetaData& footer = *m_file->metadata();
-                auto pages =
-                    snappy_pages::open(m_input->file, m_input->properties, footer, *m_group->metadata()->ColumnChunk(m_leaf), m_leaf);
-                m_reader = pages != nullptr ? parquet::ColumnReader::Make(footer.schema()->Column(m_leaf), std::move(pages))
-                                            : m_group->Column(m_leaf);
-                m_rows_left = m_group->metadata()->num_rows();
+            while (m_rows_left <= 0) start_group();
+            std::int64_t count = std::min({step, rows.read - done, m_rows_left});
+            if (m_numbers != nullptr) count = m_numbers->advance(count);
+            if (count <= 0) throw_too_short();
+            if constexpr (std::is_arithmetic_v<value>) {
+                if (m_numbers != nullptr && m_numbers->is_in_place()) {
+                    row_choice chosen{.count = count, .first = done};
+                    if (rows.selected != nullptr) chosen.positions = std::span(*rows.selected).subspan(static_cast<std::size_t>(taken));
+                    const std::span<const value> some(values.data(), m_numbers->read(chosen, values.data()));
+                    take(some);
+                    taken += std::ssize(some);
+                    done += count;
+                    m_rows_left -= count;
+                    continue;
+                }
             }
             std::int64_t present = 0;
-            const std::int64_t count = static_cast<parquet::TypedColumnReader<Physical>&>(*m_reader).ReadBatch(
-                std::min({step, rows.read - done, m_rows_left}), levels.data(), nullptr, values.data(), &present);
-            if (count <= 0 || (present != count && present != std::count(levels.begin(), levels.begin() + count, 1))) throw_too_short();
+            const std::int64_t asked = count;
+            count = static_cast<parquet::TypedColumnReader<Physical>&>(*m_reader).ReadBatch(asked, levels.data(), nullptr, values.data(),
+                                                                                            &present);
+            const bool has_count = m_numbers != nullptr ? count == asked : count > 0;
+            if (!has_count || (present != count && present != std::count(levels.begin(), levels.begin() + count, 1))) throw_too_short();
             const bool has_nulls = present != count;
             for (std::int64_t i = count; i-- > present;) values.begin()[i] = levels.begin()[i] == 1 ? values.begin()[--present] : value{};
             std::int64_t kept = count;
@@ -160,7 +185,8 @@ private:
     int m_next_group;
     std::shared_ptr<parquet::RowGroupReader> m_group;
     std::shared_ptr<parquet::ColumnReader> m_reader;
-    std::int64_t m_rows_left = 0;  // in the row group
+    std::unique_ptr<number_pages> m_numbers;  // if it suits the column
+    std::int64_t m_rows_left = 0;             // in the row group
     std::int64_t m_last_text_bytes = 0;
 };
 
