@@ -150,6 +150,14 @@ def test_a_declared_type_changes_no_value(declared, fitting, result, changing):
         result_of({"a": [fitting, None, changing]}, schema)
 
 
+def test_bytes_and_times_are_not_cut():
+    assert result_of({"digest": np.array([b"a\0b", b"\0\1"])})["digest"].to_pylist() == [b"a\0b", b"\0\1"]
+    mixed = {"when": [None, date(2026, 1, 1), datetime(2026, 1, 1, 12)]}
+    for result in (mixed, pd.DataFrame(mixed)):
+        with pytest.raises(TypeError, match="'when' mixes dates"):
+            result_of(result)
+
+
 def test_a_string_is_not_taken_for_a_column():
     with pytest.raises(TypeError, match="'label' is one str value"):
         result_of({"id": [1, 2], "label": "ok"})

@@ -1,5 +1,6 @@
 """Runs a class as a stage of a C++ dataset. The batches come and go as Arrow IPC streams in shared arrays."""
 
+import datetime
 import importlib
 import inspect
 import math
@@ -50,9 +51,22 @@ def _cell(value: Any) -> Any:
     return [_cell(each) for each in value] if dimensions > 1 else value[()] if dimensions == 0 else value
 
 
+def _has_objects(values: Any) -> bool:
+    return isinstance(values, (list, tuple)) or str(getattr(values, "dtype", "")) == "object"
+
+
 def _has_matrices(values: Any) -> bool:
-    is_objects = isinstance(values, (list, tuple)) or str(getattr(values, "dtype", "")) == "object"
-    return is_objects and any(_is_matrix(each) for each in values)
+    return _has_objects(values) and any(_is_matrix(each) for each in values)
+
+
+def _check_times(key: str, values: Any) -> None:
+    """pyarrow gives all times the kind of the first, which drops a time of day or a zone."""
+    first = next((each for each in values if each is not None), None)
+    if not isinstance(first, datetime.date):
+        return
+    times = (each for each in values if isinstance(each, datetime.date) and type(each).__name__ != "NaTType")
+    if len({(isinstance(each, datetime.datetime), getattr(each, "tzinfo", None) is None) for each in times}) > 1:
+        raise TypeError(f"the column {key!r} mixes dates, local times or times with a zone; return one kind")
 
 
 def _column(key: str, values: Any) -> Any:
@@ -61,6 +75,10 @@ def _column(key: str, values: Any) -> Any:
     values = _without_tensor(values)
     if getattr(values, "ndim", 1) > 1:
         return _lists(values)
+    if getattr(getattr(values, "dtype", None), "kind", "") in ("S", "U") and hasattr(values, "flags"):
+        return _arrow().array(values.tolist(), "binary" if values.dtype.kind == "S" else "string")  # pyarrow stops at a NUL
+    if _has_objects(values):
+        _check_times(key, values)
     return [_cell(each) for each in values] if _has_matrices(values) else values
 
 
@@ -73,7 +91,9 @@ def _from_pandas(frame: Any) -> Any:
     levels = [name for name in named if name not in frame.columns]
     frame = frame.reset_index(levels) if levels else frame.copy(deep=False)
     for position in range(frame.shape[1]):
-        if _has_matrices(cells := frame.iloc[:, position]):
+        if _has_objects(cells := frame.iloc[:, position]):
+            _check_times(frame.columns[position], cells)
+        if _has_matrices(cells):
             frame.isetitem(position, cells.map(_cell))
     return _arrow().Table.from_pandas(frame, preserve_index=False)
 
