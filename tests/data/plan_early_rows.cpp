@@ -1,6 +1,13 @@
 // Rows that are dropped before their filter or join: by the Parquet reader, and by the keys of a join's other side.
 #include <data/io_support.hpp>
 #include <data/support.hpp>
+#include <support/seeds.hpp>
+
+#include <arrow/io/memory.h>
+#include <arrow/table.h>
+#include <parquet/arrow/writer.h>
+
+#include <random>
 
 namespace covey_test_data_early_rows {
 
@@ -66,6 +73,55 @@ TEST_CASE("the Parquet reader decodes other columns only for the rows that pass 
     }
     // A condition that comes later does not hide an error.
     CHECK_THAT(failure_of(t.peers[0], t.facts.filter(1 / (col("value") - 1000) == 0 && col("small") == 3).count()), Contains("zero"));
+}
+
+/// Returns numbers of every stored type, with runs of equal values and a stretch of nulls.
+data::batch random_numbers(std::mt19937_64& random) {
+    const std::uint64_t distinct = std::uint64_t{1} << random() % 13;
+    std::string text;
+    std::uint64_t value = 0;
+    for (int row = 0; row < 5000; ++row) {
+        if (row / 100 % 3 != 0) value = random() % distinct;
+        const std::string number = std::to_string(value);
+        const std::string nullable = row / 400 == 5 && row % 2 == 0 ? "null" : "-" + number;
+        text.append(row == 0 ? "[[" : ",[").append(std::to_string(random() % 20)).append(",").append(nullable);
+        text.append(",").append(nullable).append(",").append(number).append(".5]");
+    }
+    return covey_test::io::make_batch({arrow::field("pick", arrow::int32(), false), arrow::field("a", arrow::int32()),
+                                       arrow::field("b", arrow::int64()), arrow::field("c", arrow::float64(), false)},
+                                      text + "]");
+}
+
+TEST_CASE("pages of numbers give their values in any encoding, also to a filter, and damaged ones never crash", "[data]") {
+    namespace io = covey_test::io;
+    group peers(1);
+    const temporary_directory folder;
+    covey_test::run_seeds(16, [&](std::uint64_t seed) {
+        CAPTURE(seed);
+        std::mt19937_64 random(seed);
+        const data::batch rows = random_numbers(random);
+        parquet::WriterProperties::Builder how;
+        how.max_rows_per_page(50 + static_cast<std::int64_t>(random() % 2500))->write_batch_size(50);
+        how.data_page_version(seed % 2 == 0 ? parquet::ParquetDataPageVersion::V1 : parquet::ParquetDataPageVersion::V2);
+        if (seed % 8 < 2) how.disable_dictionary()->encoding("b", parquet::Encoding::DELTA_BINARY_PACKED);
+        if (seed % 8 > 5) how.dictionary_pagesize_limit(200);  // later pages are plain
+        const auto output = io::value_of(arrow::io::BufferOutputStream::Create());
+        io::check(parquet::arrow::WriteTable(*io::value_of(arrow::Table::FromRecordBatches({rows})), arrow::default_memory_pool(), output,
+                                             3000, how.build()));
+        const std::string bytes = io::value_of(output->Finish())->ToString();
+        const std::string path = folder.write("a.parquet", bytes);
+        CHECK((io::scan(io::at(path), {.batch_bytes = 9000}).rows() == io::contents{.batches = {rows}}.rows()));
+        const auto picked = [&peers](const data::dataset<>& all) {
+            return io::contents{.batches = {peers[0].run(all.filter(col("pick") == 3).collect())}}.rows();
+        };
+        CHECK((picked(data::read(path)) == picked(data::from_batches({rows}))));
+        for (int round = 0; round < 20; ++round) {
+            std::string damaged = bytes;
+            damaged[4 + random() % (bytes.size() / 2)] = static_cast<char>(random());
+            const io::contents found = io::scan(io::skipping(io::at(folder.write("b.parquet", damaged))));
+            CHECK((found.count() == rows->num_rows() || !found.skipped.empty()));
+        }
+    });
 }
 
 struct numbered {
