@@ -17,8 +17,9 @@ constexpr const char* usage = R"(usage: dataset count PATH [OPTION...]      prin
        dataset to-delta IN OUT [OPTION...] writes a Delta Lake table
 options: --rows N, --overwrite, --resume, --skip-bad, --format parquet|csv|jsonl|ipc|text|binary|delta|documents|tar,
          --column-types a=string,b=double
-to write: --append, --add-columns, --partition-by a,b
-for CSV: --delimiter C, --decimal-point C, --thousands-separator C, --header present|absent, --skip-lines N, --encoding windows_1252
+to write: --append, --new-files-only, --add-columns, --partition-by a,b
+for CSV: --delimiter C, --decimal-point C, --thousands-separator C, --header present|absent, --skip-lines N, --encoding windows_1252,
+         --keep-spaces, --no-quoting
 )";
 
 struct request {
@@ -67,6 +68,8 @@ request parse(std::span<const std::string> args) {
             asked.writing.resume = true;
         } else if (arg == "--append") {
             asked.writing.append = true;
+        } else if (arg == "--new-files-only") {
+            asked.writing.new_files_only = true;
         } else if (arg == "--add-columns") {
             asked.writing.add_columns = true;
         } else if (arg == "--partition-by") {
@@ -86,6 +89,10 @@ request parse(std::span<const std::string> args) {
             csv.thousands_separator = character(value());
         } else if (arg == "--header") {
             csv.header = choice<data::csv_header>(value(), {"automatic", "present", "absent"});
+        } else if (arg == "--keep-spaces") {
+            csv.keep_spaces = true;
+        } else if (arg == "--no-quoting") {
+            csv.quoting = false;
         } else if (arg == "--skip-lines") {
             csv.skip_lines = number(value());
         } else if (arg == "--encoding") {

@@ -36,6 +36,22 @@ TEST_CASE_METHOD(fixture, "spaces that are removed from CSV text get a warning, 
     CHECK(warnings("a.csv", "id,code\n1,\" A1\"\n").empty());
 }
 
+TEST_CASE_METHOD(fixture, "the quotes and nulls of a TSV file without quoting get a warning, and so does a doubtful header", "[data]") {
+    const std::string swallowed = "id\ttext\n1\t\"open\n2\ta 12\"\n3\tx\n";
+    CHECK_THAT(warnings("a.tsv", swallowed), Contains("read as one value; clear csv.quoting"));
+    CHECK(warnings("a.tsv", swallowed, {.csv = {.quoting = false}}).empty());
+    CHECK_THAT(warnings("a.tsv", "id\ttext\n1\t\"Hello\"\n2\tx\n"), Contains(R"(the quotes of "Hello")"));
+    CHECK(warnings("a.tsv", "id\ttext\n1\t\"a\tb\"\n2\t\"c\nd\"\n\\N\tx\n").empty());
+    CHECK_THAT(warnings("a.tsv", "id\ttext\n1\t\\N\n2\tx\n"), Contains(R"(column "text" has \N)"));
+    CHECK_THAT(warnings("a.csv", "name,comment,\nAnn,fine,\n\nBob,good,late\nCy,3,\n"), Contains("line 1") && Contains("skip_lines"));
+    CHECK(warnings("a.csv", "Report,,\n\nid,a,b\n1,2,3\n").empty());
+}
+
+TEST_CASE_METHOD(fixture, "a file that is named .tsv gets tabs", "[data]") {
+    peers[0].run(data::range(1).with_column("b", data::col("value") + 1).write_csv(folder.file("a.tsv")));
+    CHECK_THAT(covey_test::read_file(folder.file("a.tsv")), Contains("0\t1"));
+}
+
 TEST_CASE_METHOD(fixture, "decimals that an inferred double rounds get a warning, and printed doubles do not", "[data]") {
     const auto both = [&](const std::string& number, const data::read_options& options = {}) {
         const std::string of_csv = warnings("a.csv", "id,v\n1,2.5\n2," + number + "\n", options);

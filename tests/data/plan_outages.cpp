@@ -558,6 +558,42 @@ TEST_CASE_METHOD(fixture, "an append goes on with new columns, and with another 
     CHECK(stored() == numbers{100, 200, 300, 500, 500});
 }
 
+TEST_CASE_METHOD(fixture, "an append knows the files of a first load, a rebuild and a compaction", "[data]") {
+    const data::write_options nightly{.resume = true, .append = true};
+    const data::write_options only_new{.resume = true, .append = true, .new_files_only = true};
+    for (const bool is_delta : {false, true}) {
+        const auto write = [&](const data::dataset<>& rows, const data::write_options& options) {
+            const outcome result = run(is_delta ? rows.write_delta(out, options) : rows.write_parquet(out, options));
+            return result.failure + result.warnings;
+        };
+        const auto load = [&](const data::write_options& options) {
+            fs::remove_all(out);
+            fs::remove_all(in);
+            write_input(1, 1);
+            write(data::read(in), options);
+            write_input(2, 1);
+        };
+        for (const data::write_options& first : {data::write_options{}, {.resume = true}, {.append = true}}) {
+            CAPTURE(is_delta, first.resume, first.append);
+            load(first);
+            CHECK_THAT(write(data::read(in), nightly), Contains("has read 1 of these files"));
+            load(first);
+            write(data::read(out).repartition(1), {.overwrite = true});
+            CHECK(write(data::read(in), only_new).empty());
+            write_input(3, 1);
+            CHECK(write(data::read(in), nightly).empty());
+            CHECK(stored() == numbers{100, 200, 300});
+        }
+        load(nightly);
+        write(data::read(out).repartition(1), {.overwrite = true});
+        write(data::read(in), nightly);
+        CHECK(stored() == numbers{100, 200});
+        write_input(3, 1);
+        write(data::read(in), {.overwrite = true});
+        CHECK_THAT(write(data::read(in), nightly), Contains("adds their rows again"));
+    }
+}
+
 TEST_CASE_METHOD(fixture, "an append adds each file once under any paths, and other files as before", "[data]") {
     for (int number = 1; number <= 6; ++number) write_input(number, 1);
     const auto append = [&](const std::vector<int>& wanted) {

@@ -32,6 +32,10 @@ public:
         m_has_unquoted = m_has_unquoted || !field.quoted;
         if (!field.quoted && text.size() != field.text.size() && m_padded.empty()) m_padded = excerpt(field.text);
         m_has_text = true;
+        m_has_escaped_null = m_has_escaped_null || (!field.quoted && text == "\\N");
+        if (field.quoted && m_needless_quotes.empty() && field.text.find_first_of("\t\r\n\"") == npos)
+            m_needless_quotes = excerpt(field.text);
+        if (field.quoted && !m_quotes_rows) m_quotes_rows = field.text.find('\n') != npos && field.text.find('\t') != npos;
         if (is_null_word(text)) return;
         ++m_values;
         if (const std::optional<number> found = scan_number(ungrouped(text, thousands_separator, m_scratch))) {
@@ -56,7 +60,11 @@ public:
     /// Return an example, or an empty string. @{
     const std::string& padded_value() const { return m_padded; }
     const std::string& long_number() const { return m_long_number; }
+    const std::string& needless_quotes() const { return m_needless_quotes; }  ///< if tabs separate the fields
     /// @}
+    /// Returns true if a quoted value has several lines and a tab.
+    bool quotes_rows() const { return m_quotes_rows; }
+    bool has_escaped_null() const { return m_has_escaped_null; }
 
     /// Returns the decimal point that most unambiguous numbers have, or 0 if there are none.
     char decimal_point() const { return m_with_comma > m_with_dot ? ',' : m_with_dot > 0 ? '.' : '\0'; }
@@ -114,6 +122,9 @@ private:
     bool m_has_paragraph = false;
     bool m_has_code = false;
     bool m_exceeds_double = false;
+    bool m_has_escaped_null = false;
+    bool m_quotes_rows = false;
+    std::string m_needless_quotes;
     std::string m_padded;
     std::string m_long_number;
     std::string m_scratch;

@@ -250,8 +250,9 @@ private:
 struct sniffed_file {
     dialect format{};  ///< with the names as the header has them, and no decimal points
     bool quoted_header = false;
-    bool padded_header = false;  ///< a name has spaces around it
-    split rows{};                ///< everything after the header
+    bool padded_header = false;     ///< a name has spaces around it
+    std::int64_t other_header = 0;  ///< a line that was taken for a note, although it has nearly as many values as the header
+    split rows{};                   ///< everything after the header
 };
 
 /// Checks the header and takes the column names from it.
@@ -260,6 +261,8 @@ inline void read_header(const head_table& table, const csv_read_options& options
     const head_record& header = table.records[index];
     for (std::size_t i = 0; i <= index; ++i) {
         const head_record& each = table.records[i];
+        const bool is_alike = each.fields.size() == header.fields.size() && each.filled > 1 && each.filled + 1 >= header.filled;
+        if (i < index && is_alike && file.other_header == 0) file.other_header = each.line;
         // A stray quote in a title is harmless unless it takes in further lines.
         if (each.fault != quote_fault::none && (i == index || each.next_line > each.line + 1))
             fail_at(path, each.line, describe_fault(each.fault));

@@ -91,7 +91,7 @@ struct input_parts {
     std::size_t irreplaceable = 0;      ///< so many at the start of `earlier` are committed, and the write may not redo them
     int engine = 0;                     ///< that began the write. Its way to cut and name the partitions stays
     std::map<std::uint64_t, std::set<std::uint64_t>> appended{};  ///< see informed_transaction::appended_files
-    bool omits_files = false;                                     ///< the partitions leave out some of those
+    std::map<std::uint64_t, std::set<std::uint64_t>> omitted{};   ///< those that the partitions leave out
 
     std::set<std::uint64_t> appended_by(std::uint64_t reading) const {
         const auto found = appended.find(appended.contains(0) ? 0 : reading);

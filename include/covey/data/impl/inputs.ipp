@@ -341,14 +341,14 @@ inline std::vector<std::uint64_t> scan_contexts(const input_parts& parts, const 
     return contexts;
 }
 
-/// Warns once of each column that the plan uses.
+/// Warns once of each column that the plan uses. A doubt without a column is about whole rows.
 inline void warn_of(const std::vector<column_doubt>& doubts, const scan_plan& scan, environment& env) {
     constexpr std::size_t warnings_max = 20;
     const schema_ptr row = load_schema(scan.from.row_schema);
     std::set<std::string> named;
     for (const column_doubt& each : doubts) {
-        const bool is_used = (scan.columns.wants_all || mentions(scan.columns.wanted, each.column)) &&
-                             (row == nullptr || find_column(*row, each.column) >= 0);
+        const bool is_used = each.column.empty() || ((scan.columns.wants_all || mentions(scan.columns.wanted, each.column)) &&
+                                                     (row == nullptr || find_column(*row, each.column) >= 0));
         if (is_used && named.size() < warnings_max && named.insert(each.column).second) env.log(log_level::warning, each.what.text());
     }
 }
@@ -431,7 +431,11 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
             hints->is_written ? run->parts->appended_by(hash_reading(*scan)) : std::set<std::uint64_t>();
         arrangement arranged = run->parts->arrange(scan->id, contexts[0], identify_splits(splits, appended), split_bytes, ends,
                                                    std::span(contexts).subspan(1));
-        run->parts->omits_files = run->parts->omits_files || arranged.order.size() < splits.size();
+        std::vector<bool> is_read(splits.size());
+        for (const std::size_t index : arranged.order) is_read[index] = true;
+        for (std::size_t i = 0; i < splits.size(); ++i) {
+            if (!is_read[i]) run->parts->omitted[hash_reading(*scan)].insert(hash_file(splits[i].file));
+        }
         std::vector<split> listed = std::exchange(splits, {});
         for (const std::size_t index : arranged.order) splits.push_back(std::move(listed[index]));
         ends = std::move(arranged.ends);

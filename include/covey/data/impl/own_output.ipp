@@ -19,20 +19,31 @@ inline std::string comparable_path(std::string path) {
     return path.ends_with('/') ? path : path + '/';
 }
 
-/// Returns a file of the output that a source has found through a wider folder or glob, or an empty string. A source that names the
-/// output itself means to read it.
-inline std::string own_output_in_input(const execution& run, const std::string& output_path) {
+/// Returns a file of the output that a source has, or an empty string.
+inline std::string file_in_output(const listing& input, const std::string& output_path) {
     const std::string output = comparable_path(output_path);
-    const auto is_in_output = [&output](const std::string& path) { return comparable_path(path).starts_with(output); };
+    std::map<std::string, std::string> folders;
+    for (const input_file& file : input.files) {
+        const std::size_t name = file.path.rfind('/') + 1;
+        const auto [folder, is_new] = folders.try_emplace(file.path.substr(0, name));
+        if (is_new) folder->second = comparable_path(folder->first);
+        if ((folder->second + file.path.substr(name) + '/').starts_with(output)) return file.path;
+    }
+    return {};
+}
+
+inline bool reads_output(const execution& run, const std::string& output_path) {
+    return std::ranges::any_of(run.listings, [&](const auto& each) { return !file_in_output(each.second, output_path).empty(); });
+}
+
+/// Returns a file of the output that a source has found through a wider folder or glob. One that names the output means to read it.
+inline std::string own_output_in_input(const execution& run, const std::string& output_path) {
+    const auto is_in_output = [output = comparable_path(output_path)](const std::string& path) {
+        return comparable_path(path).starts_with(output);
+    };
     for (const auto& entry : run.listings) {
         if (std::ranges::any_of(entry.first->from.paths, is_in_output)) continue;
-        std::map<std::string, std::string> folders;
-        for (const input_file& file : entry.second.files) {
-            const std::size_t name = file.path.rfind('/') + 1;
-            const auto [folder, is_new] = folders.try_emplace(file.path.substr(0, name));
-            if (is_new) folder->second = comparable_path(folder->first);
-            if ((folder->second + file.path.substr(name) + '/').starts_with(output)) return file.path;
-        }
+        if (std::string file = file_in_output(entry.second, output_path); !file.empty()) return file;
     }
     return {};
 }

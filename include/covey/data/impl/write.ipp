@@ -264,7 +264,11 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
                                                   : coordinate(run, write_partitions(run, to.get(), &request));
         co_await std::move(writing);
         auto commit = [&] {
-            if (to->is_single_file()) check_own_output(*run, request, env);
+            if (to->is_single_file()) {
+                check_own_output(*run, request, env);
+            } else {
+                dynamic_cast<informed_transaction&>(*to).set_sources(loaded_by(*run), reads_output(*run, request.path));
+            }
             commit_unless_all_failed(*run, *to, request.path, env);
         };
         co_await blocking(commit);
@@ -301,9 +305,16 @@ inline task<void> write_output(plan what, output_request request, run_options op
     }
 }
 
+inline bool names_tsv_file(std::string_view path) {
+    std::string name = arrow::internal::AsciiToLower(path.substr(0, path.find("://") == path.npos ? path.npos : path.find('?')));
+    if (is_compressed({name})) name.resize(name.rfind('.'));
+    return name.ends_with(".tsv");
+}
+
 COVEY_INLINE task<void> write_rows(plan what, file_format format, std::string_view path, const write_options& options,
                                    const expression* replaces) {
     output_request request{std::string(path), {format, std::string(options.compression), options.csv}, options.overwrite, options.resume};
+    if (options.csv.delimiter == ',' && names_tsv_file(path)) request.how.csv.delimiter = '\t';
     request.append = options.append;
     request.new_files_only = options.new_files_only;
     request.keeps_partitioning = options.keep_partitioning;

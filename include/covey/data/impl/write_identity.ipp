@@ -53,6 +53,16 @@ inline source_files resolved_files(const execution& run) {
     return all;
 }
 
+inline loaded_files loaded_by(execution& run) {
+    loaded_files all;
+    for (const std::vector<std::uint64_t>& source : resolved_files(run)) all.read.hashes.insert(source.begin(), source.end());
+    if (run.has_failed_rows()) return all;
+    for (const auto& entry : run.listings) {
+        for (const input_file& file : entry.second.files) all.done.insert(hash_file(file));
+    }
+    return all;
+}
+
 /// Returns true if rows of a stage may have their order from `sort` or `random_shuffle`. A materialized dataset does not tell.
 inline bool may_be_ordered(const physical_plan& what, std::size_t number) {
     return std::ranges::any_of(what.stages[number].branches, [&what](const branch& each) {
@@ -66,7 +76,7 @@ inline bool may_be_ordered(const physical_plan& what, std::size_t number) {
 
 /// `paths` are those of the last stage's partitions.
 inline partition_facts facts_of(const execution& run, const input_parts& parts, const partition_paths& paths) {
-    partition_facts facts{.is_ordered = may_be_ordered(run.what, run.what.stages.size() - 1), .omits_files = parts.omits_files};
+    partition_facts facts{.is_ordered = may_be_ordered(run.what, run.what.stages.size() - 1), .omitted = parts.omitted};
     facts.reads_table = std::ranges::any_of(run.listings, [](const auto& each) { return !each.second.schema.empty(); });
     const std::vector<const scan_plan*> scans = scans_of(run.what);
     path_resolver resolver;

@@ -128,23 +128,47 @@ inline schema_ptr infer_schema(const sniffed_file& file, const file_sample& samp
     return arrow::schema(std::move(fields));
 }
 
-/// Spaces are only padding if the header has them too, or they are outside quotes. Most programs mean them as part of the text.
+/// Returns what the column's values are likely to lose, or an empty string.
+inline std::string doubt_of_text(const sniffed_file& file, const column_sample& values, const csv_read_options& options,
+                                 const std::string& name) {
+    const std::string column = "column " + excerpt(name);
+    // Most programs mean spaces as part of the text, unless the header has them too or they are outside quotes.
+    if (!options.keep_spaces && !file.padded_header && !file.format.padded && !values.padded_value().empty())
+        return "the spaces around values of " + column + " are removed, as in " + values.padded_value() +
+               "; set csv.keep_spaces to keep them";
+    // A program that quotes does so for all text, or only where it must.
+    if (file.format.delimiter == '\t' && !file.quoted_header && values.has_unquoted_text() && !values.needless_quotes().empty()) {
+        return "the quotes of " + values.needless_quotes() + " in " + column +
+               " are removed; clear csv.quoting if they are part of the text";
+    }
+    if (!values.has_escaped_null()) return {};
+    return column +
+           " has \\N, which stays text, as do other escapes with a backslash; export the file with quotes and empty fields for nulls";
+}
+
 inline std::vector<column_doubt> find_doubts(const sniffed_file& file, const file_sample& sample, const source& from,
                                              const arrow::Schema& columns) {
-    const bool removes_text = !from.csv.keep_spaces && !file.padded_header && !file.format.padded;
     const schema_ptr declared = declared_types(from);
+    const std::string& path = file.rows.file.path;
     std::vector<column_doubt> all;
+    if (file.other_header != 0) {
+        all.push_back({"",
+                       {path, line_position(file.other_header),
+                        "this line and the others above " + line_position(file.format.header_line) +
+                            " are left out as notes; set csv.skip_lines to the number of lines above the header"}});
+    }
+    if (file.format.delimiter == '\t' && !file.quoted_header && std::ranges::any_of(sample.columns, &column_sample::quotes_rows)) {
+        all.push_back(
+            {"",
+             {path, "", "text between two quotes has lines with tabs, which are read as one value; clear csv.quoting if they are rows"}});
+    }
     for (std::size_t i = 0; i < sample.columns.size(); ++i) {
         const std::string& name = file.format.columns[i].name;
         const column_sample& values = sample.columns[i];
         const auto field = columns.GetFieldByName(name);
         if (field == nullptr) continue;
-        if (removes_text && arrow::is_string(field->type()->id()) && !values.padded_value().empty()) {
-            all.push_back({name,
-                           {file.rows.file.path, "",
-                            "the spaces around values of column " + excerpt(name) + " are removed, as in " + values.padded_value() +
-                                "; set csv.keep_spaces to keep them"}});
-        }
+        std::string cause = arrow::is_string(field->type()->id()) ? doubt_of_text(file, values, from.csv, name) : "";
+        if (!cause.empty()) all.push_back({name, {path, "", std::move(cause)}});
         if (field->type()->id() == arrow::Type::DOUBLE && !values.long_number().empty() && find_column(*declared, name) < 0)
             all.push_back(doubt_of_digits(file.rows.file, name, values.long_number()));
     }

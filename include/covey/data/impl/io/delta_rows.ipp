@@ -48,9 +48,10 @@ public:
         for (int i = 0; i < given.num_fields(); ++i) {
             const int index = find_column(*m_table, given.field(i)->name());
             if (index < 0 || m_sources[static_cast<std::size_t>(index)] >= 0 || !fits(*given.field(i), m_schema->field(index)->type())) {
-                throw data_error("cannot append the column " + given.field(i)->ToString() + " to a Delta table with the columns " +
-                                 describe(*m_schema) + (index < 0 ? "; set `add_columns`" : "; cast it") +
-                                 ", drop it, or overwrite the table");
+                throw data_error(
+                    "cannot append the column " + given.field(i)->ToString() + " to a Delta table with the columns " + describe(*m_schema) +
+                    (index < 0 ? "; set `add_columns`" : "; declare its type in column_types if that is inferred, or else cast it") +
+                    ", drop it, or overwrite the table");
             }
             m_sources[static_cast<std::size_t>(index)] = i;
         }

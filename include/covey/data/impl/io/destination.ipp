@@ -142,7 +142,9 @@ public:
             const type_ptr merged = fits ? merged_type(field->type(), own->type()) : nullptr;
             if (merged == nullptr || added->num_fields() != before->num_fields()) {
                 fail(m_target.path, "cannot append rows with the columns (" + describe(*added) + ") to a dataset with (" +
-                                        describe(*before) + "); make them agree with select and cast, or overwrite the output");
+                                        describe(*before) +
+                                        "); make them agree with select, with column_types where types are inferred or else with cast, or "
+                                        "overwrite the output");
             }
             field = field->WithType(merged);
         }

@@ -3,9 +3,45 @@
 
 #include <covey/data/detail/output.hpp>
 
+#include <algorithm>
 #include <set>
 
 namespace covey::data::detail {
+
+inline constexpr std::size_t receipt_files_max = 4096;  ///< in one record, which then has the smallest hashes
+
+/// Files that writes have read, as in `source_files`.
+struct known_files {
+    std::set<std::uint64_t> hashes{};
+    std::uint64_t complete_up_to = UINT64_MAX;  ///< larger hashes may be left out
+
+    /// Takes the sorted hashes of one receipt.
+    void add(const std::vector<std::uint64_t>& some) {
+        hashes.insert(some.begin(), some.end());
+        if (some.size() >= receipt_files_max) complete_up_to = std::min(complete_up_to, some.back());
+    }
+    void add(const known_files& other) {
+        hashes.insert(other.hashes.begin(), other.hashes.end());
+        complete_up_to = std::min(complete_up_to, other.complete_up_to);
+    }
+};
+
+/// The files whose rows an output has from the writes since its last append with `resume`, which has receipts instead.
+struct loaded_files {
+    known_files read{};
+    std::set<std::uint64_t> done{};  ///< their versions, unless rows have failed
+
+    void add(const loaded_files& other) {
+        read.add(other.read);
+        done.insert(other.done.begin(), other.done.end());
+    }
+    void keep_first(std::size_t count) {
+        while (done.size() > count) done.erase(std::prev(done.end()));
+        if (read.hashes.size() <= count) return;
+        while (read.hashes.size() > count) read.hashes.erase(std::prev(read.hashes.end()));
+        read.complete_up_to = std::min(read.complete_up_to, *read.hashes.rbegin());
+    }
+};
 
 /// A file that an append reads.
 struct read_file {
@@ -23,10 +59,10 @@ struct part_files {
 };
 
 struct partition_facts {
-    bool is_ordered = false;                    ///< the partitions that read no files may have an order that was asked for
-    std::map<std::size_t, part_files> files{};  ///< of an append, by partition
-    bool omits_files = false;                   ///< that earlier appends have finished
-    bool reads_table = false;                   ///< a source is a Delta table, whose writers move rows to new files
+    bool is_ordered = false;                                     ///< the partitions that read no files may have an order that was asked for
+    std::map<std::size_t, part_files> files{};                   ///< of an append, by partition
+    std::map<std::uint64_t, std::set<std::uint64_t>> omitted{};  ///< those of `appended_files` that no partition reads
+    bool reads_table = false;                                    ///< a source is a Delta table, whose writers move rows to new files
 };
 
 /// Every transaction from `begin_output` is one.
@@ -36,6 +72,8 @@ public:
     virtual std::map<std::uint64_t, std::set<std::uint64_t>> appended_files() const = 0;
     /// Comes before `set_parts`.
     virtual void set_facts(partition_facts facts) = 0;
+    /// Comes before `commit`. `reads_output`: the write takes rows from the output that it replaces, as a compaction does.
+    virtual void set_sources(loaded_files files, bool reads_output) = 0;
 };
 
 }  // namespace covey::data::detail

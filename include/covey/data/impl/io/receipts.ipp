@@ -26,24 +26,11 @@
 namespace covey::data::detail::io {
 
 inline constexpr std::string_view receipt_start = "covey ";
-inline constexpr std::size_t receipt_files_max = 4096;  ///< in one receipt, which then has the smallest hashes
 
 /// A partition that a commit has finished.
 struct part_receipt {
     std::string name{};
     failed_hashes failed{};
-};
-
-/// The files of one source that appends have read.
-struct known_files {
-    std::set<std::uint64_t> hashes{};
-    std::uint64_t complete_up_to = UINT64_MAX;  ///< larger hashes may be left out
-
-    /// Takes the sorted hashes of one receipt.
-    void add(const std::vector<std::uint64_t>& some) {
-        hashes.insert(some.begin(), some.end());
-        if (some.size() >= receipt_files_max) complete_up_to = std::min(complete_up_to, some.back());
-    }
 };
 
 /// What a commit of an append has done with its files.
@@ -144,12 +131,12 @@ public:
         return std::ranges::none_of(m_keys, [this](const std::string& key) { return has_any(key); });
     }
 
-    /// Returns how many files of the input are among these.
-    std::size_t count_in_input(const std::set<std::uint64_t>& hashes) const {
+    /// Returns those of these files that the input has.
+    std::set<std::uint64_t> in_input(const std::set<std::uint64_t>& hashes) const {
         std::set<std::uint64_t> found;
         for (const std::vector<std::uint64_t>& source : m_files)
             std::ranges::set_intersection(source, hashes, std::inserter(found, found.end()));
-        return found.size();
+        return found;
     }
 
     /// See informed_transaction::appended_files.

@@ -1,6 +1,7 @@
 // The stored formats of output: the manifest of a committed folder, and the records of a write in progress.
 #pragma once
 
+#include <covey/data/impl/io/partition_facts.ipp>
 #include <covey/data/impl/io/partitions.ipp>
 #include <covey/util/hex.hpp>
 #include <covey/wire/json.hpp>
@@ -34,6 +35,7 @@ struct write_identity {
     std::string shape{};   ///< see output_request
     std::map<std::uint32_t, std::string> pool_columns{};
     bool has_gaps = false;  ///< the commit lacks rows that have failed
+    loaded_files loaded{};
 };
 
 /// A file of one partition.
@@ -107,6 +109,11 @@ inline nlohmann::json encode(const write_identity& write) {
     for (const auto& each : write.pool_columns)
         json["pools"].push_back({{"id", each.first}, {"schema", arrow::util::base64_encode(each.second)}});
     if (write.has_gaps) json["gaps"] = true;
+    if (const loaded_files& loaded = write.loaded; !loaded.read.hashes.empty()) {
+        const auto text_of = [](const std::set<std::uint64_t>& all) { return hashes_text(std::vector(all.begin(), all.end())); };
+        json["loaded"] = {{"files", text_of(loaded.read.hashes)}, {"done", text_of(loaded.done)}};
+        if (loaded.read.complete_up_to != UINT64_MAX) json["loaded"]["up_to"] = util::to_hex(loaded.read.complete_up_to);
+    }
     return json;
 }
 
@@ -182,6 +189,13 @@ inline void decode(const nlohmann::json& json, write_identity& write) {
         if (!saved.empty()) write.pool_columns[wire::from_json<std::uint32_t>(pool.at("id"))] = std::move(saved);
     }
     write.has_gaps = json.value("gaps", false);
+    if (const auto loaded = json.find("loaded"); loaded != json.end()) {
+        const auto set_of = [&loaded](const char* key) {
+            const std::vector<std::uint64_t> all = parse_hashes(loaded->at(key).get<std::string>());
+            return std::set(all.begin(), all.end());
+        };
+        write.loaded = {{set_of("files"), util::from_hex(loaded->value("up_to", "")).value_or(UINT64_MAX)}, set_of("done")};
+    }
 }
 
 inline void decode(const nlohmann::json& json, partition_file& file) {

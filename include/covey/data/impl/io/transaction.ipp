@@ -130,12 +130,20 @@ public:
 
     std::map<std::uint64_t, std::set<std::uint64_t>> appended_files() const override {
         if (!m_adds_rows || !m_receipts) return {};
-        return m_receipts->appended_files(m_request.new_files_only);
+        std::map<std::uint64_t, std::set<std::uint64_t>> all = m_receipts->appended_files(m_request.new_files_only);
+        if (m_request.new_files_only) all[0].insert(m_loaded.done.begin(), m_loaded.done.end());
+        return all;
     }
 
     void set_facts(partition_facts facts) override {
         const std::lock_guard lock(m_mutex);
         m_facts = std::move(facts);
+    }
+
+    void set_sources(loaded_files files, bool reads_output) override {
+        const std::lock_guard lock(m_mutex);
+        m_sources = std::move(files);
+        m_reads_output = reads_output;
     }
 
     // After a crash in between, a partition may have two records or none. The next run matches them again.
@@ -151,7 +159,7 @@ public:
         if (m_has_other_paths && m_published.empty() && !m_accepted.empty() && std::ranges::none_of(m_parts, is_staged)) fail_other_plan();
         std::multimap<std::string, std::size_t> published = match_published();
         if (m_was_committed) return;
-        if (m_adds_rows) compare_with_other_plans(published);
+        if (m_adds_rows) m_request.new_files_only ? check_new_files(published) : warn_of_other_writes();
         const auto is_fixed = [&](const std::string& name) { return is_ordered(name) && published.contains(name); };
         const bool is_order_fixed = !m_destination->copies_files() && std::ranges::any_of(m_parts, is_fixed);
         bool leaves_gaps = false;
@@ -294,6 +302,7 @@ public:
         }
         if (m_single_file && files.empty()) fail(path(), "cannot commit, because no file was written");
         issue_receipts();
+        record_sources();
         m_has_published = true;
         m_destination->publish(m_record, std::move(files));
         m_open = false;
@@ -465,6 +474,7 @@ private:
         m_receipts.emplace(follows_commit ? m_destination->receipts() : std::vector<std::string>(), fingerprints, m_own.code);
         if (m_adds_rows) {
             m_kept_code = m_receipts->find_append(m_request, files);
+            m_loaded = last_loaded();
         } else {
             m_receipts->set_origin(m_committed.write.origin);
         }
@@ -533,7 +543,7 @@ private:
     std::size_t gone_files() const {
         std::set<std::uint64_t> all;
         for (known_files& each : m_receipts->read_files()) all.merge(each.hashes);
-        return all.size() - m_receipts->count_in_input(all);
+        return all.size() - m_receipts->in_input(all).size();
     }
 
     /// The same paths have lost files and gained others, which may be a compaction as well as a cleanup.
@@ -546,19 +556,27 @@ private:
              *added + " have those rows too, as after a compaction, they are added a second time");
     }
 
-    /// An append with another plan may be an earlier version of this one, or add other rows from the same files.
-    void compare_with_other_plans(const std::multimap<std::string, std::size_t>& published) {
-        const known_files known = m_receipts->files_of_others(m_request.new_files_only);
-        if (!m_request.new_files_only) {
-            if (const std::size_t shared = m_receipts->is_new() ? m_receipts->count_in_input(known.hashes) : 0; shared != 0) {
-                warn("an append with another plan or other arguments has read " + std::to_string(shared) +
-                     " of these files, and this one adds their rows again; set `new_files_only` to go on where that one has ended");
-            }
-            return;
-        }
-        if (m_receipts->lacks_files())
+    /// Another write may be the first load or an earlier version of this append, or have added other rows from the same files. Appends
+    /// that take turns with it get a warning only in its first run.
+    void warn_of_other_writes() {
+        known_files known = m_receipts->is_new() ? m_receipts->files_of_others(false) : known_files();
+        known.add(m_loaded.read);
+        std::set<std::uint64_t> shared = m_receipts->in_input(known.hashes);
+        for (const known_files& own : m_receipts->read_files())
+            std::erase_if(shared, [&own](std::uint64_t each) { return own.hashes.contains(each); });
+        if (shared.empty()) return;
+        warn("another write to this output has read " + std::to_string(shared.size()) +
+             " of these files, and this append adds their rows again; set `new_files_only` to go on where that one has ended");
+    }
+
+    /// Throws unless the partitions that are not committed have only files that no other write has read.
+    void check_new_files(const std::multimap<std::string, std::size_t>& published) const {
+        known_files known = m_receipts->files_of_others(true);
+        known.add(m_loaded.read);
+        if (m_receipts->lacks_files() && known.hashes.empty()) {
             fail(path(),
                  "`new_files_only` cannot tell which files the earlier writes have read; leave it out, and name only the new files");
+        }
         std::vector<std::size_t> unmatched;
         for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
             if (!published.contains(m_parts[partition])) unmatched.push_back(partition);
@@ -569,8 +587,8 @@ private:
         if (file == "") fail(path(), "`new_files_only` needs a plan without a shuffle; leave it out, and name only the new files");
         if (file) {
             fail(path(), "`new_files_only` cannot tell which rows of " + *file +
-                             " are in the output, because it has changed, some of its rows have failed, or it is joined; leave it out of "
-                             "the input");
+                             " are in the output, because it has changed, some of its rows have failed, it is joined, or not all files are "
+                             "recorded; name only the new files");
         }
     }
 
@@ -587,7 +605,7 @@ private:
         for (const auto& [partition, part] : m_facts.files) {
             for (std::size_t i = 0; i < part.files.size() && unfinished.contains(partition); ++i) lacking.insert(part.files[i].version);
         }
-        file_outcomes all{.gone = m_gone_files};
+        file_outcomes all{.done = m_facts.omitted, .gone = m_gone_files};
         for (const auto& [partition, part] : m_facts.files) {
             std::set<std::uint64_t>& read = all.read[part.source];
             for (const read_file& file : part.files) {
@@ -609,7 +627,7 @@ private:
         for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
             if (missing.extract(m_parts[partition]).empty()) unmatched.push_back(partition);
         }
-        const bool has_match = unmatched.size() < m_parts.size() || m_facts.omits_files;
+        const bool has_match = unmatched.size() < m_parts.size() || !m_facts.omitted.empty();
         std::erase_if(missing, [](const auto& each) {
             const input_part part = input_part::parse(each.first);
             return (part.reads_files() && part.splits == 0) || each.first.starts_with(retry_start);
@@ -705,6 +723,21 @@ private:
         m_record.receipts = m_receipts->issue(m_record.write, parts, m_adds_rows ? outcomes() : file_outcomes(), m_adds_rows, keeps_old);
     }
 
+    loaded_files last_loaded() const { return m_destination->committed().value_or(manifest{}).write.loaded; }
+
+    /// Lets a later append with `resume` know which files the output has from this write, and from those whose rows it keeps.
+    void record_sources() {
+        constexpr std::size_t appended_files_max = 256;  // each commit repeats them
+        loaded_files& loaded = m_record.write.loaded = {};
+        if (m_single_file || (m_adds_rows && m_resume)) return;
+        loaded = m_sources;
+        if (m_record.write.has_gaps) loaded.done.clear();
+        if (m_reads_output || m_request.append) loaded.add(last_loaded());
+        loaded.keep_first(m_request.append ? appended_files_max : receipt_files_max);
+        if (m_reads_output && m_destination->copies_files())
+            std::ranges::copy(m_destination->receipts(), std::back_inserter(m_record.receipts));
+    }
+
     void check_open() const {
         if (!m_open) fail(path(), "the write has already been committed or aborted");
     }
@@ -780,6 +813,9 @@ private:
     std::map<std::size_t, accepted_files> m_accepted;
     std::vector<std::string> m_parts;
     partition_facts m_facts;
+    loaded_files m_sources;  // of this write
+    loaded_files m_loaded;   // of those before this append
+    bool m_reads_output = false;
     std::string m_staged_suffix;
     std::optional<write_record> m_unfinished;  // that was in the staging folder at the start
     manifest m_committed;                      // if the last commit is of this write
