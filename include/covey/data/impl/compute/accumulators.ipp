@@ -87,16 +87,7 @@ protected:
         constexpr std::int64_t lookahead = 32;
         State* const states = m_states.data();
         std::uint8_t* const has_value = m_has_value.data();
-        constexpr std::size_t cached_states = 1024;
-        const std::int64_t length = values.length();
-        if (!has_nulls && m_states.size() <= cached_states) {
-            for (std::int64_t row = 0; row < length; ++row) {
-                const std::uint32_t group = groups[row];
-                add(states[group], row, std::exchange(has_value[group], 1) == 0);
-            }
-            return;
-        }
-        for (std::int64_t row = 0; row < length; ++row) {
+        for (std::int64_t row = 0, length = values.length(); row < length; ++row) {
             if (has_nulls && values.IsNull(row)) continue;
             if (row + lookahead < length) __builtin_prefetch(states + groups[row + lookahead]);
             add(states[groups[row]], row, std::exchange(has_value[groups[row]], 1) == 0);

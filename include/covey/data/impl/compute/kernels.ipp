@@ -39,20 +39,12 @@ COVEY_INLINE array_ptr decimal_arithmetic(char symbol, const arrow::ArrayVector&
     const auto is_narrow = [](int128 value) { return value == static_cast<std::int64_t>(value); };
     if (symbol == '%' || !is_narrow(left_factor) || !is_narrow(right_factor)) return compute_rows<int128>(type, operands, checked);
     const auto product = [](int128 a, int128 b) { return int128{static_cast<std::int64_t>(a)} * static_cast<std::int64_t>(b); };
-    const auto compute_all = [&](auto operation) {
-        return compute_rows<int128>(type, operands, [=, &checked](std::int64_t row) {
-            // Values of 64 bits cannot overflow 128.
-            const int128 a = left[row];
-            const int128 b = right[row];
-            const int128 result = operation(a, b);
-            if (is_narrow(a) && is_narrow(b) && result < limit && result > -limit) [[likely]]
-                return result;
-            return checked(row);
-        });
-    };
-    if (symbol == '*') return compute_all(product);
-    return compute_all([=, signed_factor = symbol == '-' ? -right_factor : right_factor](int128 a, int128 b) {
-        return product(a, left_factor) + product(b, signed_factor);
+    return compute_rows<int128>(type, operands, [=, signed_factor = symbol == '-' ? -right_factor : right_factor](std::int64_t row) {
+        // Values of 64 bits cannot overflow 128.
+        const int128 a = left[row];
+        const int128 b = right[row];
+        const int128 result = symbol == '*' ? product(a, b) : product(a, left_factor) + product(b, signed_factor);
+        return is_narrow(a) && is_narrow(b) && result < limit && result > -limit ? result : checked(row);
     });
 }
 
