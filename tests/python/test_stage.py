@@ -139,7 +139,7 @@ def test_a_class_declares_its_output():
     [
         (pa.bool_(), 1.0, True, 0.02),
         (pa.decimal128(9, 2), 19.99, Decimal("19.99"), 1.239),
-        (pa.date32(), datetime(2026, 1, 1), date(2026, 1, 1), datetime(2026, 1, 1, 13)),
+        (pa.date32(), datetime.fromisoformat("2026-01-01"), date(2026, 1, 1), datetime.fromisoformat("2026-01-01T13")),
         (pa.list_(pa.struct({"on": pa.bool_()})), [{"on": 0}], [{"on": False}], [{"on": 2}]),
     ],
 )
@@ -152,7 +152,7 @@ def test_a_declared_type_changes_no_value(declared, fitting, result, changing):
 
 def test_bytes_and_times_are_not_cut():
     assert result_of({"digest": np.array([b"a\0b", b"\0\1"])})["digest"].to_pylist() == [b"a\0b", b"\0\1"]
-    mixed = {"when": [None, date(2026, 1, 1), datetime(2026, 1, 1, 12)]}
+    mixed = {"when": [None, date(2026, 1, 1), datetime.fromisoformat("2026-01-01T12")]}
     for result in (mixed, pd.DataFrame(mixed)):
         with pytest.raises(TypeError, match="'when' mixes dates"):
             result_of(result)
