@@ -576,7 +576,10 @@ TEST_CASE_METHOD(fixture, "an append knows the files of a first load, a rebuild 
         for (const data::write_options& first : {data::write_options{}, {.resume = true}, {.append = true}}) {
             CAPTURE(is_delta, first.resume, first.append);
             load(first);
-            CHECK_THAT(write(data::read(in), nightly), Contains("has read 1 of these files"));
+            CHECK_THAT(write(data::read(in), nightly), Contains(first.append ? "had no `resume`" : "has read 1 of these files"));
+            load(first);
+            CHECK(write(data::read(in), only_new).empty());
+            CHECK(stored() == numbers{100, 200});
             load(first);
             write(data::read(out).repartition(1), {.overwrite = true});
             CHECK(write(data::read(in), only_new).empty());
@@ -592,6 +595,30 @@ TEST_CASE_METHOD(fixture, "an append knows the files of a first load, a rebuild 
         write(data::read(in), {.overwrite = true});
         CHECK_THAT(write(data::read(in), nightly), Contains("adds their rows again"));
     }
+}
+
+TEST_CASE_METHOD(fixture, "an append warns of old files when its lookup table has a new name, or its folder has moved", "[data]") {
+    const auto append = [&](const data::dataset<>& rows, bool only_new = false) {
+        const outcome result = run(rows.write_delta(out, {.resume = true, .append = true, .new_files_only = only_new}));
+        return result.failure + result.warnings;
+    };
+    const auto lookup = [&](const std::string& name) { return data::read(folder.write(name, "value\n100\n")); };
+    write_input(1, 1);
+    CHECK(append(data::read(in).join(lookup("1.csv"), "value")).empty());
+    CHECK_THAT(append(data::read(in).join(lookup("2.csv"), "value")), Contains("has read 1 of these files"));
+
+    fs::remove_all(out);
+    CHECK(append(lookup("3.csv").join(data::read(in), "value")).empty());
+    write_input(2, 1);
+    CHECK_THAT(append(lookup("4.csv").join(data::read(in), "value")), Contains("has read 1 of these files"));
+
+    fs::remove_all(out);
+    CHECK(append(data::read(in)).empty());
+    fs::rename(in, folder.file("moved"));
+    CHECK_THAT(append(data::read(folder.file("moved")), true),
+               Contains("2 of these files in another folder") && Contains("move them back"));
+    CHECK(stored().size() == 2);
+    CHECK_THAT(append(data::read(folder.file("moved"))), Contains("in another folder") && Contains("adds their rows again"));
 }
 
 TEST_CASE_METHOD(fixture, "an append adds each file once under any paths, and other files as before", "[data]") {

@@ -2,6 +2,7 @@
 
 import importlib
 import os
+import shutil
 import signal
 import sys
 from datetime import date, datetime
@@ -156,6 +157,18 @@ def test_bytes_and_times_are_not_cut():
     for result in (mixed, pd.DataFrame(mixed)):
         with pytest.raises(TypeError, match="'when' mixes dates"):
             result_of(result)
+    with pytest.raises(TypeError, match=r"'outer\.when' mixes dates"):
+        result_of({"outer": [mixed]})
+
+
+def test_a_dict_or_a_reordered_series_is_not_taken_for_a_column():
+    frame = pd.DataFrame({"id": [1, 2], "n": [9, 8]})
+    with pytest.raises(TypeError, match="to_dict"):
+        result_of(frame.to_dict())
+    with pytest.warns(UserWarning, match="only its keys"):
+        result_of({"id": [1, 2], "n": frame["n"].to_dict()})
+    with pytest.warns(UserWarning, match="'id' and 'n' have their indexes in different orders"):
+        result_of({"id": frame["id"], "n": frame["n"].sort_values()})
 
 
 def test_a_string_is_not_taken_for_a_column():
@@ -196,6 +209,19 @@ def test_a_resumed_write_notices_the_arguments_and_the_module():
     assert "other functions or arguments" in embed("other", code=1).stderr
     write_encoder("return rows[:]")
     assert "the program has changed" in embed().stderr
+
+
+def test_a_resumed_write_notices_the_files_that_the_class_names():
+    Path("model").mkdir()
+    for name in ("model/weights.bin", "labels.txt"):
+        write(name, "old")
+    write_encoder('open("labels.txt").close()', 'with open("calls", "a") as calls: calls.write("call")', "return rows")
+    for changed in ("model/weights.bin", "labels.txt"):
+        shutil.rmtree("out", ignore_errors=True)
+        embed("model")
+        assert "changed" not in embed("model").stderr
+        write(changed, "retrained")
+        assert "a file that it names" in embed("model").stderr
 
 
 def test_a_resumed_write_notices_the_modules_that_the_class_imports():

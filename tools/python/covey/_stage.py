@@ -62,6 +62,12 @@ def _has_matrices(values: Any) -> bool:
 def _check_times(key: str, values: Any) -> None:
     """pyarrow gives all times the kind of the first, which drops a time of day or a zone."""
     first = next((each for each in values if each is not None), None)
+    if isinstance(first, dict):
+        for member, value in first.items():
+            if not isinstance(value, (int, float, str)):
+                _check_times(f"{key}.{member}", [each.get(member) for each in values if isinstance(each, dict)])
+    elif isinstance(first, list) and not (first and isinstance(first[0], (int, float, str))):
+        _check_times(key, [element for each in values if isinstance(each, list) for element in each])
     if not isinstance(first, datetime.date):
         return
     times = (each for each in values if isinstance(each, datetime.date) and type(each).__name__ != "NaTType")
@@ -80,6 +86,21 @@ def _column(key: str, values: Any) -> Any:
     if _has_objects(values):
         _check_times(key, values)
     return [_cell(each) for each in values] if _has_matrices(values) else values
+
+
+def _check_columns(result: Mapping[str, Any], name: str) -> None:
+    """pyarrow reads a dict as its keys, and a series of pandas without its index."""
+    dicts = [key for key, each in result.items() if isinstance(each, Mapping)]
+    if dicts and len(dicts) == len(result):
+        raise TypeError(f"{name} has returned a dict for each column; return lists, or the data frame without to_dict()")
+    for key in dicts:
+        warnings.warn(f"the column {key!r} is a dict, so only its keys are used; return a list", stacklevel=1)
+    indexes = {key: each.index for key, each in result.items() if hasattr(each, "iloc")}
+    first = next(iter(indexes), "")
+    for key, index in indexes.items():
+        if not index.equals(indexes[first]) and set(index) == set(indexes[first]):
+            cause = f"the series {first!r} and {key!r} have their indexes in different orders, and are paired by position"
+            warnings.warn(f"{cause}; return pandas.DataFrame(columns) to pair them by index", stacklevel=1)
 
 
 def _from_pandas(frame: Any) -> Any:
@@ -103,6 +124,7 @@ def _table(result: Any, name: str, schema: Any) -> Any:
     if isinstance(result, (pyarrow.RecordBatch, pyarrow.Table)):
         return result
     if isinstance(result, Mapping):
+        _check_columns(result, name)
         # Without its type, pyarrow takes a dict for a struct.
         maps = {field.name: field.type for field in schema or () if pyarrow.types.is_map(field.type)}
         return pyarrow.table({key: pyarrow.array(each, maps[key]) if key in maps else _column(key, each) for key, each in result.items()})

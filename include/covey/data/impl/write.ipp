@@ -156,7 +156,9 @@ inline task<void> write_partitions(std::shared_ptr<execution> run, output_transa
     partition_paths* const wanted_paths = request->append ? &read_paths : nullptr;
     const std::shared_ptr<stage> last = co_await prepare_last_stage(run, wanted_paths);
     auto match = [&] {
-        dynamic_cast<informed_transaction&>(*to).set_facts(facts_of(*run, *run->parts, read_paths));
+        partition_facts facts = facts_of(*run, *run->parts, read_paths);
+        if (request->append) describe_sources(*run, facts);
+        dynamic_cast<informed_transaction&>(*to).set_facts(std::move(facts));
         const std::string table = " " + std::to_string(fnv1a(last->output().format.table_schema));
         to->set_parts(std::to_string(run->fingerprints.back()), run->parts->current, table);
     };

@@ -74,6 +74,26 @@ inline bool may_be_ordered(const physical_plan& what, std::size_t number) {
     });
 }
 
+/// Adds the scans that a stage's rows come from, without the right sides of joins.
+inline void add_leading_scans(const physical_plan& what, std::size_t number, std::set<const scan_plan*>& found) {
+    for (const branch& each : what.stages[number].branches) {
+        if (const auto* const scan = std::get_if<scan_plan>(&each.input)) found.insert(scan);
+        if (const auto* const from = std::get_if<exchange>(&each.input)) add_leading_scans(what, from->stages[0], found);
+    }
+}
+
+inline void describe_sources(const execution& run, partition_facts& facts) {
+    const std::vector<const scan_plan*> scans = scans_of(run.what);
+    std::set<const scan_plan*> leading;
+    add_leading_scans(run.what, run.what.stages.size() - 1, leading);
+    path_resolver resolver;
+    for (std::size_t source = 0; source < scans.size(); ++source) {
+        if (!leading.contains(scans[source])) facts.joined_sources.insert(source);
+        for (const input_file& file : run.listings.at(scans[source]).files)
+            facts.stamps[hash_file({file.path.substr(file.path.rfind('/') + 1), file.size, file.modified})] = resolver.hash_of(file.path);
+    }
+}
+
 /// `paths` are those of the last stage's partitions.
 inline partition_facts facts_of(const execution& run, const input_parts& parts, const partition_paths& paths) {
     partition_facts facts{.is_ordered = may_be_ordered(run.what, run.what.stages.size() - 1), .omitted = parts.omitted};

@@ -62,7 +62,9 @@ struct partition_facts {
     bool is_ordered = false;                                     ///< the partitions that read no files may have an order that was asked for
     std::map<std::size_t, part_files> files{};                   ///< of an append, by partition
     std::map<std::uint64_t, std::set<std::uint64_t>> omitted{};  ///< those of `appended_files` that no partition reads
-    bool reads_table = false;                                    ///< a source is a Delta table, whose writers move rows to new files
+    std::set<std::size_t> joined_sources{};                      ///< of an append: those on the right side of a join
+    std::map<std::uint64_t, std::uint64_t> stamps{};  ///< of an append: `read_file::hash` by a hash of each file's name, size and time
+    bool reads_table = false;                         ///< a source is a Delta table, whose writers move rows to new files
 };
 
 /// Every transaction from `begin_output` is one.

@@ -5,6 +5,7 @@
 //   covey WRITE files SOURCE HASHES           files that it has read; WRITE covers PLAN and ORIGIN
 //   covey WRITE done READING HASHES           the versions of files whose rows it has all appended; READING covers the options
 //   covey WRITE times HASHES                  when those files were modified
+//   covey WRITE stamps HASHES                 the files of its input without their folders; see partition_facts
 //   covey WRITE gone NUMBER                   it has warned that so many of its files are no longer in the input
 //   covey WRITE inputs FINGERPRINT            all input of one run, unless it has rows left that can be tried again
 //   covey WRITE open FINGERPRINT              all input of a run that has left such rows
@@ -38,6 +39,7 @@ struct file_outcomes {
     std::map<std::size_t, std::set<std::uint64_t>> read{};    ///< by source, if partitions read it: the files that have rows in the output
     std::map<std::uint64_t, std::set<std::uint64_t>> done{};  ///< see informed_transaction::appended_files
     std::set<std::uint64_t> times{};
+    std::set<std::uint64_t> stamps{};
     std::size_t gone = 0;
 };
 
@@ -125,6 +127,26 @@ public:
         return known;
     }
 
+    /// Returns the files of the input that appends with other paths have read, although they share none in some other source. A joined
+    /// source that has no other files is a lookup table, and does not count.
+    std::set<std::uint64_t> shared_in_part(const std::set<std::size_t>& joined_sources) const {
+        std::set<std::uint64_t> all;
+        for (std::size_t source = 0; source < m_files.size(); ++source) {
+            std::set<std::uint64_t> known;
+            for (const std::string& key : m_same_shape) known.merge(files_of(key, source));
+            const auto is_known = [&known](std::uint64_t file) { return known.contains(file); };
+            if (joined_sources.contains(source) && std::ranges::all_of(m_files[source], is_known)) continue;
+            std::ranges::copy_if(m_files[source], std::inserter(all, all.end()), is_known);
+        }
+        return all;
+    }
+
+    std::set<std::uint64_t> all_stamps() const {
+        known_files all;
+        for (const auto& each : of_all_writes("stamps ")) all.add(parse_hashes(each.second));
+        return all.hashes;
+    }
+
     /// Returns true if resumable writes have committed, and none has named its files.
     bool lacks_files() const { return !m_all.empty() && of_all_writes("files ").empty(); }
     bool is_new() const {
@@ -182,6 +204,7 @@ public:
         std::map<std::uint64_t, std::set<std::uint64_t>> done = appended_files(false);
         for (const auto& each : files.done) add_new(key + "done " + util::to_hex(each.first) + " ", each.second, done[each.first], made);
         add_new(key + "times ", files.times, appended_times(), made);
+        add_new(key + "stamps ", files.stamps, all_stamps(), made);
         if (files.gone != 0) made.push_back(key + "gone " + std::to_string(files.gone));
         if (parts) {
             made.push_back(key + "layout " + write.layout);

@@ -92,7 +92,10 @@ public:
         }
         m_is_repeated = m_is_repeated || (m_adds_rows && std::ranges::any_of(m_receipts->open_inputs(), is_current));
         const std::vector<std::string> layouts = m_receipts->layouts();
-        if (m_was_committed && layouts.empty() && !m_may_replace) {
+        if (m_was_committed && layouts.empty() && !m_may_replace && (m_is_repeated || !m_request.new_files_only)) {
+            if (!m_is_repeated && !m_loaded.done.empty()) {
+                fail(path(), "cannot resume an append that had no `resume`; set `new_files_only` to add the files that it has not read");
+            }
             if (!m_is_repeated) fail_changed_input();
             return leave_committed();
         }
@@ -159,7 +162,10 @@ public:
         if (m_has_other_paths && m_published.empty() && !m_accepted.empty() && std::ranges::none_of(m_parts, is_staged)) fail_other_plan();
         std::multimap<std::string, std::size_t> published = match_published();
         if (m_was_committed) return;
-        if (m_adds_rows) m_request.new_files_only ? check_new_files(published) : warn_of_other_writes();
+        if (m_adds_rows) {
+            check_moved_files();
+            m_request.new_files_only ? check_new_files(published) : warn_of_other_writes();
+        }
         const auto is_fixed = [&](const std::string& name) { return is_ordered(name) && published.contains(name); };
         const bool is_order_fixed = !m_destination->copies_files() && std::ranges::any_of(m_parts, is_fixed);
         bool leaves_gaps = false;
@@ -425,7 +431,7 @@ private:
         const std::string effect = "; the rows of the earlier run are kept, so write without `resume` if they would differ now";
         if (m_own.code.program.empty()) return;
         if (m_kept_code.program.empty()) return warn("an earlier release did not record the program and its arguments" + effect);
-        if (m_kept_code.program != m_own.code.program) warn("the program has changed" + effect);
+        if (m_kept_code.program != m_own.code.program) warn("the program has changed, or a file that it names" + effect);
         if (m_request.has_hidden_arguments)
             warn("an argument is an object, an actor or an address, whose contents cannot be compared" + effect);
     }
@@ -561,12 +567,27 @@ private:
     void warn_of_other_writes() {
         known_files known = m_receipts->is_new() ? m_receipts->files_of_others(false) : known_files();
         known.add(m_loaded.read);
+        if (m_receipts->is_new()) known.hashes.merge(m_receipts->shared_in_part(m_facts.joined_sources));
         std::set<std::uint64_t> shared = m_receipts->in_input(known.hashes);
         for (const known_files& own : m_receipts->read_files())
             std::erase_if(shared, [&own](std::uint64_t each) { return own.hashes.contains(each); });
         if (shared.empty()) return;
         warn("another write to this output has read " + std::to_string(shared.size()) +
-             " of these files, and this append adds their rows again; set `new_files_only` to go on where that one has ended");
+             " of these files, and this append adds their rows again; set `new_files_only`, or name only the new files");
+    }
+
+    /// Files in other folders may be copies that are meant to be added, unless the append asks for new ones.
+    void check_moved_files() {
+        if (!m_receipts->is_new()) return;
+        const std::set<std::uint64_t> stamps = m_receipts->all_stamps();
+        const known_files known = m_receipts->files_of_others(true);
+        const auto is_moved = [&](const auto& each) { return stamps.contains(each.first) && !known.hashes.contains(each.second); };
+        const auto moved = std::ranges::count_if(m_facts.stamps, is_moved);
+        if (moved == 0) return;
+        const std::string cause =
+            "an earlier append has read " + std::to_string(moved) + " of these files in another folder, by their names, sizes and times";
+        if (m_request.new_files_only) fail(path(), cause + "; move them back, or name only the new files");
+        warn(cause + ", and this one adds their rows again; name only the new files to avoid that");
     }
 
     /// Throws unless the partitions that are not committed have only files that no other write has read.
@@ -606,6 +627,7 @@ private:
             for (std::size_t i = 0; i < part.files.size() && unfinished.contains(partition); ++i) lacking.insert(part.files[i].version);
         }
         file_outcomes all{.done = m_facts.omitted, .gone = m_gone_files};
+        for (const auto& each : m_facts.stamps) all.stamps.insert(each.first);
         for (const auto& [partition, part] : m_facts.files) {
             std::set<std::uint64_t>& read = all.read[part.source];
             for (const read_file& file : part.files) {
