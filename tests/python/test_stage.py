@@ -2,8 +2,11 @@
 
 import importlib
 import os
+import shutil
 import signal
 import sys
+from datetime import date, datetime
+from decimal import Decimal
 from pathlib import Path
 
 import numpy as np
@@ -132,6 +135,47 @@ def test_a_class_declares_its_output():
         result_of({"note": ["a"]}, schema)
 
 
+@pytest.mark.parametrize(
+    ("declared", "fitting", "result", "changing"),
+    [
+        (pa.bool_(), 1.0, True, 0.02),
+        (pa.decimal128(9, 2), 19.99, Decimal("19.99"), 1.239),
+        (pa.date32(), datetime.fromisoformat("2026-01-01"), date(2026, 1, 1), datetime.fromisoformat("2026-01-01T13")),
+        (pa.list_(pa.struct({"on": pa.bool_()})), [{"on": 0}], [{"on": False}], [{"on": 2}]),
+    ],
+)
+def test_a_declared_type_changes_no_value(declared, fitting, result, changing):
+    schema = pa.schema({"a": declared})
+    assert result_of({"a": [fitting, None]}, schema)["a"].to_pylist() == [result, None]
+    with pytest.raises(TypeError, match="would change the value"):
+        result_of({"a": [fitting, None, changing]}, schema)
+
+
+def test_bytes_and_times_are_not_cut():
+    assert result_of({"digest": np.array([b"a\0b", b"\0\1"])})["digest"].to_pylist() == [b"a\0b", b"\0\1"]
+    mixed = {"when": [None, date(2026, 1, 1), datetime.fromisoformat("2026-01-01T12")]}
+    for result in (mixed, pd.DataFrame(mixed)):
+        with pytest.raises(TypeError, match="'when' mixes dates"):
+            result_of(result)
+    with pytest.raises(TypeError, match=r"'outer\.when' mixes dates"):
+        result_of({"outer": [mixed]})
+
+
+def test_a_dict_or_a_reordered_series_is_not_taken_for_a_column():
+    frame = pd.DataFrame({"id": [1, 2], "n": [9, 8]})
+    with pytest.raises(TypeError, match="to_dict"):
+        result_of(frame.to_dict())
+    with pytest.warns(UserWarning, match="only its keys"):
+        result_of({"id": [1, 2], "n": frame["n"].to_dict()})
+    with pytest.warns(UserWarning, match="'id' and 'n' have their indexes in different orders"):
+        result_of({"id": frame["id"], "n": frame["n"].sort_values()})
+
+
+def test_a_string_is_not_taken_for_a_column():
+    with pytest.raises(TypeError, match="'label' is one str value"):
+        result_of({"id": [1, 2], "label": "ok"})
+
+
 def test_a_stage_whose_cuda_context_is_spoiled_is_replaced():
     """See test_devices.py. Each instance would otherwise fail all later batches."""
     install_fake_driver()
@@ -165,6 +209,19 @@ def test_a_resumed_write_notices_the_arguments_and_the_module():
     assert "other functions or arguments" in embed("other", code=1).stderr
     write_encoder("return rows[:]")
     assert "the program has changed" in embed().stderr
+
+
+def test_a_resumed_write_notices_the_files_that_the_class_names():
+    Path("model").mkdir()
+    for name in ("model/weights.bin", "labels.txt"):
+        write(name, "old")
+    write_encoder('open("labels.txt").close()', 'with open("calls", "a") as calls: calls.write("call")', "return rows")
+    for changed in ("model/weights.bin", "labels.txt"):
+        shutil.rmtree("out", ignore_errors=True)
+        embed("model")
+        assert "changed" not in embed("model").stderr
+        write(changed, "retrained")
+        assert "a file that it names" in embed("model").stderr
 
 
 def test_a_resumed_write_notices_the_modules_that_the_class_imports():

@@ -1,5 +1,6 @@
 """Runs a class as a stage of a C++ dataset. The batches come and go as Arrow IPC streams in shared arrays."""
 
+import datetime
 import importlib
 import inspect
 import math
@@ -50,16 +51,56 @@ def _cell(value: Any) -> Any:
     return [_cell(each) for each in value] if dimensions > 1 else value[()] if dimensions == 0 else value
 
 
+def _has_objects(values: Any) -> bool:
+    return isinstance(values, (list, tuple)) or str(getattr(values, "dtype", "")) == "object"
+
+
 def _has_matrices(values: Any) -> bool:
-    is_objects = isinstance(values, (list, tuple)) or str(getattr(values, "dtype", "")) == "object"
-    return is_objects and any(_is_matrix(each) for each in values)
+    return _has_objects(values) and any(_is_matrix(each) for each in values)
 
 
-def _column(values: Any) -> Any:
+def _check_times(key: str, values: Any) -> None:
+    """pyarrow gives all times the kind of the first, which drops a time of day or a zone."""
+    first = next((each for each in values if each is not None), None)
+    if isinstance(first, dict):
+        for member, value in first.items():
+            if not isinstance(value, (int, float, str)):
+                _check_times(f"{key}.{member}", [each.get(member) for each in values if isinstance(each, dict)])
+    elif isinstance(first, list) and not (first and isinstance(first[0], (int, float, str))):
+        _check_times(key, [element for each in values if isinstance(each, list) for element in each])
+    if not isinstance(first, datetime.date):
+        return
+    times = (each for each in values if isinstance(each, datetime.date) and type(each).__name__ != "NaTType")
+    if len({(isinstance(each, datetime.datetime), getattr(each, "tzinfo", None) is None) for each in times}) > 1:
+        raise TypeError(f"the column {key!r} mixes dates, local times or times with a zone; return one kind")
+
+
+def _column(key: str, values: Any) -> Any:
+    if isinstance(values, (str, bytes)):  # pyarrow would make a row of each character
+        raise TypeError(f"the column {key!r} is one {type(values).__name__} value; return a list with a value for each row")
     values = _without_tensor(values)
     if getattr(values, "ndim", 1) > 1:
         return _lists(values)
+    if getattr(getattr(values, "dtype", None), "kind", "") in ("S", "U") and hasattr(values, "flags"):
+        return _arrow().array(values.tolist(), "binary" if values.dtype.kind == "S" else "string")  # pyarrow stops at a NUL
+    if _has_objects(values):
+        _check_times(key, values)
     return [_cell(each) for each in values] if _has_matrices(values) else values
+
+
+def _check_columns(result: Mapping[str, Any], name: str) -> None:
+    """pyarrow reads a dict as its keys, and a series of pandas without its index."""
+    dicts = [key for key, each in result.items() if isinstance(each, Mapping)]
+    if dicts and len(dicts) == len(result):
+        raise TypeError(f"{name} has returned a dict for each column; return lists, or the data frame without to_dict()")
+    for key in dicts:
+        warnings.warn(f"the column {key!r} is a dict, so only its keys are used; return a list", stacklevel=1)
+    indexes = {key: each.index for key, each in result.items() if hasattr(each, "iloc")}
+    first = next(iter(indexes), "")
+    for key, index in indexes.items():
+        if not index.equals(indexes[first]) and set(index) == set(indexes[first]):
+            cause = f"the series {first!r} and {key!r} have their indexes in different orders, and are paired by position"
+            warnings.warn(f"{cause}; return pandas.DataFrame(columns) to pair them by index", stacklevel=1)
 
 
 def _from_pandas(frame: Any) -> Any:
@@ -71,7 +112,9 @@ def _from_pandas(frame: Any) -> Any:
     levels = [name for name in named if name not in frame.columns]
     frame = frame.reset_index(levels) if levels else frame.copy(deep=False)
     for position in range(frame.shape[1]):
-        if _has_matrices(cells := frame.iloc[:, position]):
+        if _has_objects(cells := frame.iloc[:, position]):
+            _check_times(frame.columns[position], cells)
+        if _has_matrices(cells):
             frame.isetitem(position, cells.map(_cell))
     return _arrow().Table.from_pandas(frame, preserve_index=False)
 
@@ -81,9 +124,10 @@ def _table(result: Any, name: str, schema: Any) -> Any:
     if isinstance(result, (pyarrow.RecordBatch, pyarrow.Table)):
         return result
     if isinstance(result, Mapping):
+        _check_columns(result, name)
         # Without its type, pyarrow takes a dict for a struct.
         maps = {field.name: field.type for field in schema or () if pyarrow.types.is_map(field.type)}
-        return pyarrow.table({key: pyarrow.array(each, maps[key]) if key in maps else _column(each) for key, each in result.items()})
+        return pyarrow.table({key: pyarrow.array(each, maps[key]) if key in maps else _column(key, each) for key, each in result.items()})
     if type(result).__module__.partition(".")[0] == "pandas" and hasattr(result, "columns"):
         return _from_pandas(result)
     if hasattr(result, "__arrow_c_stream__") and hasattr(result, "columns"):
@@ -101,6 +145,29 @@ def _members_lost(own: Any, declared: Any) -> list[str]:
     return _members_lost(own.field(0).type, declared.field(0).type) if own.num_fields == declared.num_fields == 1 else []
 
 
+def _check_cast(values: Any, cast: Any) -> None:
+    """Raises for the changes that pyarrow's safe casts allow. A narrower float is taken as meant."""
+    pyarrow = _arrow()
+    types, own, declared = pyarrow.types, values.type, cast.type
+    if types.is_struct(own) and types.is_struct(declared):
+        members = {field.name: member for field, member in zip(declared, cast.flatten(), strict=True)}
+        for field, member in zip(own, values.flatten(), strict=True):
+            _check_cast(member, members[field.name])
+    elif hasattr(values, "value_lengths") and hasattr(cast, "value_lengths") and not types.is_map(own):
+        _check_cast(values.flatten(), cast.flatten())
+    elif (
+        (types.is_boolean(declared) and (types.is_integer(own) or types.is_floating(own)))
+        or (types.is_date(declared) and types.is_timestamp(own))
+        or (types.is_decimal(declared) and types.is_floating(own))
+    ):
+        back = cast.cast(pyarrow.string()) if types.is_decimal(declared) else cast  # the direct way can miss the nearest float
+        back = back.cast(pyarrow.timestamp(own.unit)) if types.is_date(declared) else back.cast(own)
+        given = importlib.import_module("pyarrow.compute").local_timestamp(values) if types.is_date(declared) else values
+        if not back.equals(given):
+            changed = next(each for each, after in zip(given, back, strict=True) if each != after)
+            raise pyarrow.ArrowInvalid(f"that would change the value {changed}")
+
+
 def _with_schema(rows: Any, schema: Any, name: str) -> Any:
     pyarrow = _arrow()
     if len(rows) == 0:
@@ -114,6 +181,8 @@ def _with_schema(rows: Any, schema: Any, name: str) -> Any:
         values = rows[field.name]
         try:
             columns.append(pyarrow.nulls(len(rows), field.type) if values.null_count == len(rows) else values.cast(field.type))
+            if values.null_count < len(rows) and values.type != field.type:
+                _check_cast(values.combine_chunks(), columns[-1].combine_chunks())
         except pyarrow.ArrowException as error:
             raise TypeError(f"{name} has returned {values.type} for {field.name!r}, where its output_schema has {field.type}: {error}") from None
     return pyarrow.table(columns, names=schema.names)

@@ -3,6 +3,7 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/data/detail/execution.hpp>
+#include <covey/data/detail/format.hpp>
 #include <covey/data/impl/io/partition_facts.ipp>
 #include <covey/data/impl/prepare.ipp>
 #include <covey/util/assert.hpp>
@@ -12,7 +13,7 @@
 
 namespace covey::data::detail {
 
-/// Hashes the paths of files, through whichever links to folders they were found.
+/// Hashes the paths of files, through whichever links to folders they were found, and whether or not they have been compressed since.
 class path_resolver {
 public:
     std::uint64_t hash_of(const std::string& path) {
@@ -23,7 +24,8 @@ public:
             const std::string real = path.starts_with('/') ? std::filesystem::canonical(folder->first, error).string() : "";
             folder->second = fnv1a(real.empty() ? folder->first : real);
         }
-        return hash_combine(folder->second, fnv1a(std::string_view(path).substr(name)));
+        const std::size_t end = is_compressed({path}) ? path.rfind('.') : path.size();
+        return hash_combine(folder->second, fnv1a(std::string_view(path).substr(name, end - name)));
     }
 
 private:
@@ -51,6 +53,16 @@ inline source_files resolved_files(const execution& run) {
     return all;
 }
 
+inline loaded_files loaded_by(execution& run) {
+    loaded_files all;
+    for (const std::vector<std::uint64_t>& source : resolved_files(run)) all.read.hashes.insert(source.begin(), source.end());
+    if (run.has_failed_rows()) return all;
+    for (const auto& entry : run.listings) {
+        for (const input_file& file : entry.second.files) all.done.insert(hash_file(file));
+    }
+    return all;
+}
+
 /// Returns true if rows of a stage may have their order from `sort` or `random_shuffle`. A materialized dataset does not tell.
 inline bool may_be_ordered(const physical_plan& what, std::size_t number) {
     return std::ranges::any_of(what.stages[number].branches, [&what](const branch& each) {
@@ -62,17 +74,40 @@ inline bool may_be_ordered(const physical_plan& what, std::size_t number) {
     });
 }
 
-/// `names` and `paths` are those of the last stage's partitions.
-inline partition_facts facts_of(const physical_plan& what, const part_names& names, const partition_paths& paths) {
-    partition_facts facts{.is_ordered = may_be_ordered(what, what.stages.size() - 1)};
-    const std::vector<const scan_plan*> scans = scans_of(what);
+/// Adds the scans that a stage's rows come from, without the right sides of joins.
+inline void add_leading_scans(const physical_plan& what, std::size_t number, std::set<const scan_plan*>& found) {
+    for (const branch& each : what.stages[number].branches) {
+        if (const auto* const scan = std::get_if<scan_plan>(&each.input)) found.insert(scan);
+        if (const auto* const from = std::get_if<exchange>(&each.input)) add_leading_scans(what, from->stages[0], found);
+    }
+}
+
+inline void describe_sources(const execution& run, partition_facts& facts) {
+    const std::vector<const scan_plan*> scans = scans_of(run.what);
+    std::set<const scan_plan*> leading;
+    add_leading_scans(run.what, run.what.stages.size() - 1, leading);
+    path_resolver resolver;
+    for (std::size_t source = 0; source < scans.size(); ++source) {
+        if (!leading.contains(scans[source])) facts.joined_sources.insert(source);
+        for (const input_file& file : run.listings.at(scans[source]).files)
+            facts.stamps[hash_file({file.path.substr(file.path.rfind('/') + 1), file.size, file.modified})] = resolver.hash_of(file.path);
+    }
+}
+
+/// `paths` are those of the last stage's partitions.
+inline partition_facts facts_of(const execution& run, const input_parts& parts, const partition_paths& paths) {
+    partition_facts facts{.is_ordered = may_be_ordered(run.what, run.what.stages.size() - 1), .omitted = parts.omitted};
+    facts.reads_table = std::ranges::any_of(run.listings, [](const auto& each) { return !each.second.schema.empty(); });
+    const std::vector<const scan_plan*> scans = scans_of(run.what);
     path_resolver resolver;
     for (const auto& each : paths) {
-        const auto scan = std::ranges::find(scans, input_part::parse(names.at(each.first)).scan, &scan_plan::id);
+        const auto scan = std::ranges::find(scans, input_part::parse(parts.current.at(each.first)).scan, &scan_plan::id);
         COVEY_ASSERT(scan != scans.end());
         part_files& files = facts.files[each.first];
         files.source = static_cast<std::size_t>(scan - scans.begin());
-        for (const std::string& path : each.second) files.hashes.push_back(resolver.hash_of(path));
+        files.reading = hash_reading(**scan);
+        for (const input_file& file : each.second)
+            files.files.push_back({file.path, resolver.hash_of(file.path), hash_file(file), static_cast<std::uint64_t>(file.modified)});
     }
     return facts;
 }

@@ -3,24 +3,79 @@
 
 #include <covey/data/detail/output.hpp>
 
+#include <algorithm>
+#include <set>
+
 namespace covey::data::detail {
 
-/// The files that a partition reads, as in `source_files`.
+inline constexpr std::size_t receipt_files_max = 4096;  ///< in one record, which then has the smallest hashes
+
+/// Files that writes have read, as in `source_files`.
+struct known_files {
+    std::set<std::uint64_t> hashes{};
+    std::uint64_t complete_up_to = UINT64_MAX;  ///< larger hashes may be left out
+
+    /// Takes the sorted hashes of one receipt.
+    void add(const std::vector<std::uint64_t>& some) {
+        hashes.insert(some.begin(), some.end());
+        if (some.size() >= receipt_files_max) complete_up_to = std::min(complete_up_to, some.back());
+    }
+    void add(const known_files& other) {
+        hashes.insert(other.hashes.begin(), other.hashes.end());
+        complete_up_to = std::min(complete_up_to, other.complete_up_to);
+    }
+};
+
+/// The files whose rows an output has from the writes since its last append with `resume`, which has receipts instead.
+struct loaded_files {
+    known_files read{};
+    std::set<std::uint64_t> done{};  ///< their versions, unless rows have failed
+
+    void add(const loaded_files& other) {
+        read.add(other.read);
+        done.insert(other.done.begin(), other.done.end());
+    }
+    void keep_first(std::size_t count) {
+        while (done.size() > count) done.erase(std::prev(done.end()));
+        if (read.hashes.size() <= count) return;
+        while (read.hashes.size() > count) read.hashes.erase(std::prev(read.hashes.end()));
+        read.complete_up_to = std::min(read.complete_up_to, *read.hashes.rbegin());
+    }
+};
+
+/// A file that an append reads.
+struct read_file {
+    std::string path{};
+    std::uint64_t hash = 0;     ///< as in `source_files`
+    std::uint64_t version = 0;  ///< covers its path, size and time
+    std::uint64_t time = 0;     ///< of its last change, which a rename or a compression keeps
+};
+
+/// The files that a partition reads.
 struct part_files {
     std::size_t source = 0;
-    std::vector<std::uint64_t> hashes{};
+    std::uint64_t reading = 0;  ///< covers the scan and its options
+    std::vector<read_file> files{};
 };
 
 struct partition_facts {
-    bool is_ordered = false;                    ///< the partitions that read no files may have an order that was asked for
-    std::map<std::size_t, part_files> files{};  ///< of an append, by partition
+    bool is_ordered = false;                                     ///< the partitions that read no files may have an order that was asked for
+    std::map<std::size_t, part_files> files{};                   ///< of an append, by partition
+    std::map<std::uint64_t, std::set<std::uint64_t>> omitted{};  ///< those of `appended_files` that no partition reads
+    std::set<std::size_t> joined_sources{};                      ///< of an append: those on the right side of a join
+    std::map<std::uint64_t, std::uint64_t> stamps{};  ///< of an append: `read_file::hash` by a hash of each file's name, size and time
+    bool reads_table = false;                         ///< a source is a Delta table, whose writers move rows to new files
 };
 
 /// Every transaction from `begin_output` is one.
 class informed_transaction : public output_transaction {
 public:
+    /// Returns the versions of the files whose rows earlier appends have all added, by `part_files::reading`, or by 0 for any.
+    virtual std::map<std::uint64_t, std::set<std::uint64_t>> appended_files() const = 0;
     /// Comes before `set_parts`.
     virtual void set_facts(partition_facts facts) = 0;
+    /// Comes before `commit`. `reads_output`: the write takes rows from the output that it replaces, as a compaction does.
+    virtual void set_sources(loaded_files files, bool reads_output) = 0;
 };
 
 }  // namespace covey::data::detail

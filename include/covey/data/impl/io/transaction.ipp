@@ -92,7 +92,10 @@ public:
         }
         m_is_repeated = m_is_repeated || (m_adds_rows && std::ranges::any_of(m_receipts->open_inputs(), is_current));
         const std::vector<std::string> layouts = m_receipts->layouts();
-        if (m_was_committed && layouts.empty() && !m_may_replace) {
+        if (m_was_committed && layouts.empty() && !m_may_replace && (m_is_repeated || !m_request.new_files_only)) {
+            if (!m_is_repeated && !m_loaded.done.empty()) {
+                fail(path(), "cannot resume an append that had no `resume`; set `new_files_only` to add the files that it has not read");
+            }
             if (!m_is_repeated) fail_changed_input();
             return leave_committed();
         }
@@ -128,9 +131,22 @@ public:
 
     std::size_t irreplaceable_parts() const override { return m_may_replace ? 0 : m_published.size(); }
 
+    std::map<std::uint64_t, std::set<std::uint64_t>> appended_files() const override {
+        if (!m_adds_rows || !m_receipts) return {};
+        std::map<std::uint64_t, std::set<std::uint64_t>> all = m_receipts->appended_files(m_request.new_files_only);
+        if (m_request.new_files_only) all[0].insert(m_loaded.done.begin(), m_loaded.done.end());
+        return all;
+    }
+
     void set_facts(partition_facts facts) override {
         const std::lock_guard lock(m_mutex);
         m_facts = std::move(facts);
+    }
+
+    void set_sources(loaded_files files, bool reads_output) override {
+        const std::lock_guard lock(m_mutex);
+        m_sources = std::move(files);
+        m_reads_output = reads_output;
     }
 
     // After a crash in between, a partition may have two records or none. The next run matches them again.
@@ -146,6 +162,10 @@ public:
         if (m_has_other_paths && m_published.empty() && !m_accepted.empty() && std::ranges::none_of(m_parts, is_staged)) fail_other_plan();
         std::multimap<std::string, std::size_t> published = match_published();
         if (m_was_committed) return;
+        if (m_adds_rows) {
+            check_moved_files();
+            m_request.new_files_only ? check_new_files(published) : warn_of_other_writes();
+        }
         const auto is_fixed = [&](const std::string& name) { return is_ordered(name) && published.contains(name); };
         const bool is_order_fixed = !m_destination->copies_files() && std::ranges::any_of(m_parts, is_fixed);
         bool leaves_gaps = false;
@@ -288,6 +308,7 @@ public:
         }
         if (m_single_file && files.empty()) fail(path(), "cannot commit, because no file was written");
         issue_receipts();
+        record_sources();
         m_has_published = true;
         m_destination->publish(m_record, std::move(files));
         m_open = false;
@@ -410,7 +431,7 @@ private:
         const std::string effect = "; the rows of the earlier run are kept, so write without `resume` if they would differ now";
         if (m_own.code.program.empty()) return;
         if (m_kept_code.program.empty()) return warn("an earlier release did not record the program and its arguments" + effect);
-        if (m_kept_code.program != m_own.code.program) warn("the program has changed" + effect);
+        if (m_kept_code.program != m_own.code.program) warn("the program has changed, or a file that it names" + effect);
         if (m_request.has_hidden_arguments)
             warn("an argument is an object, an actor or an address, whose contents cannot be compared" + effect);
     }
@@ -429,7 +450,7 @@ private:
     }
 
     std::string way_to_start_again() const {
-        if (m_adds_rows) return "write without `resume` to append all input again";
+        if (m_adds_rows) return "write without `resume` to append all input again, also the rows that are there";
         return std::string("write without `resume`") + (m_committed.write.id.empty() ? "" : " and with `overwrite`") + " to start again";
     }
 
@@ -439,17 +460,17 @@ private:
              "without `resume` to discard it");
     }
 
-    [[noreturn]] void fail_changed_input() const {
-        if (m_receipts && m_receipts->has_other_paths()) {
-            fail(path(),
-                 "cannot resume, because an append with other paths has read some of these files, and its partitions do not match this "
-                 "input; add the new paths to that append's, name only the new files, or " +
-                     way_to_start_again());
-        }
-        fail(path(),
-             "cannot resume, because the input files have changed since the earlier run, or their columns, or the options for "
-             "reading them; restore them, or " +
-                 way_to_start_again());
+    /// `file` is one that an append would add again, if it is known.
+    [[noreturn]] void fail_changed_input(const std::string& file = {}) const {
+        const bool has_other_paths = m_receipts && m_receipts->has_other_paths();
+        const std::string cause =
+            has_other_paths ? "an append with other paths has read some of these files, and its partitions do not match this input"
+                            : "the input files have changed since the earlier run, or their columns, or the options for reading them";
+        const std::string example = file.empty() ? "" : ". It would add rows of " + file + " a second time";
+        const std::string remedy = has_other_paths ? "add the new paths to that append's, name only the new files, or "
+                                   : m_adds_rows   ? "restore them, name only the new files, or "
+                                                   : "restore them, or ";
+        fail(path(), "cannot resume, because " + cause + example + "; " + remedy + way_to_start_again());
     }
 
     void read_receipts(const source_files& files) {
@@ -459,6 +480,7 @@ private:
         m_receipts.emplace(follows_commit ? m_destination->receipts() : std::vector<std::string>(), fingerprints, m_own.code);
         if (m_adds_rows) {
             m_kept_code = m_receipts->find_append(m_request, files);
+            m_loaded = last_loaded();
         } else {
             m_receipts->set_origin(m_committed.write.origin);
         }
@@ -494,19 +516,128 @@ private:
         return found == m_published.end() || !m_receipts->failed_in(found->second, name).empty();
     }
 
-    /// Returns true if one of the partitions that are not committed may read a file of the `missing` ones, which appends have committed.
-    bool rereads_files(const std::vector<std::size_t>& partitions, const std::multimap<std::string, std::size_t>& missing) const {
-        // A partition of one split is known by its name, even if the receipts leave out its file.
-        const bool hides_files = std::ranges::any_of(missing, [](const auto& each) { return input_part::parse(each.first).splits != 1; });
-        const std::vector<known_files> known = m_receipts->read_files();
-        return std::ranges::any_of(partitions, [&](std::size_t partition) {
+    /// Returns the path of the first file of these partitions that meets the condition, or an empty one if a partition reads no files.
+    template <class Condition>
+    std::optional<std::string> find_file(const std::vector<std::size_t>& partitions, Condition is_wanted) const {
+        for (const std::size_t partition : partitions) {
             const auto found = m_facts.files.find(partition);
-            if (found == m_facts.files.end()) return true;
-            const known_files& earlier = known.at(found->second.source);
-            return std::ranges::any_of(found->second.hashes, [&](std::uint64_t file) {
-                return earlier.hashes.contains(file) || (hides_files && file > earlier.complete_up_to);
-            });
+            if (found == m_facts.files.end()) return "";
+            for (const read_file& file : found->second.files) {
+                if (is_wanted(found->second.source, file)) return file.path;
+            }
+        }
+        return std::nullopt;
+    }
+
+    /// Returns a file of the partitions that are not committed which may have rows of the `missing` ones, which appends have committed.
+    std::optional<std::string> reread_file(const std::vector<std::size_t>& partitions,
+                                           const std::multimap<std::string, std::size_t>& missing) const {
+        // A partition of one split is known by its name, even if the receipts leave out its file.
+        const bool hides_files = !m_receipts->has_other_paths() ||
+                                 std::ranges::any_of(missing, [](const auto& each) { return input_part::parse(each.first).splits != 1; });
+        const std::vector<known_files> known = m_receipts->read_files();
+        const std::set<std::uint64_t> times = gone_files() == 0 ? std::set<std::uint64_t>() : m_receipts->appended_times();
+        const bool may_have_moved_rows = m_facts.reads_table && !m_receipts->has_other_paths() && gone_files() != 0;
+        return find_file(partitions, [&](std::size_t source, const read_file& file) {
+            const known_files& earlier = known.at(source);
+            return earlier.hashes.contains(file.hash) || (hides_files && file.hash > earlier.complete_up_to) || may_have_moved_rows ||
+                   times.contains(file.time);
         });
+    }
+
+    /// Returns the number of appended files that the input no longer has.
+    std::size_t gone_files() const {
+        std::set<std::uint64_t> all;
+        for (known_files& each : m_receipts->read_files()) all.merge(each.hashes);
+        return all.size() - m_receipts->in_input(all).size();
+    }
+
+    /// The same paths have lost files and gained others, which may be a compaction as well as a cleanup.
+    void warn_of_gone_files(const std::vector<std::size_t>& new_partitions) {
+        const std::size_t gone = m_receipts->has_other_paths() ? 0 : gone_files();
+        const std::optional<std::string> added = find_file(new_partitions, [](std::size_t, const read_file&) { return true; });
+        if (gone == 0 || !added || m_receipts->has_warned_of(gone)) return;
+        m_gone_files = gone;
+        warn("the input has lost " + std::to_string(gone) + " of the files that were appended, whose rows stay. If new files such as " +
+             *added + " have those rows too, as after a compaction, they are added a second time");
+    }
+
+    /// Another write may be the first load or an earlier version of this append, or have added other rows from the same files. Appends
+    /// that take turns with it get a warning only in its first run.
+    void warn_of_other_writes() {
+        known_files known = m_receipts->is_new() ? m_receipts->files_of_others(false) : known_files();
+        known.add(m_loaded.read);
+        if (m_receipts->is_new()) known.hashes.merge(m_receipts->shared_in_part(m_facts.joined_sources));
+        std::set<std::uint64_t> shared = m_receipts->in_input(known.hashes);
+        for (const known_files& own : m_receipts->read_files())
+            std::erase_if(shared, [&own](std::uint64_t each) { return own.hashes.contains(each); });
+        if (shared.empty()) return;
+        warn("another write to this output has read " + std::to_string(shared.size()) +
+             " of these files, and this append adds their rows again; set `new_files_only`, or name only the new files");
+    }
+
+    /// Files in other folders may be copies that are meant to be added, unless the append asks for new ones.
+    void check_moved_files() {
+        if (!m_receipts->is_new()) return;
+        const std::set<std::uint64_t> stamps = m_receipts->all_stamps();
+        const known_files known = m_receipts->files_of_others(true);
+        const auto is_moved = [&](const auto& each) { return stamps.contains(each.first) && !known.hashes.contains(each.second); };
+        const auto moved = std::ranges::count_if(m_facts.stamps, is_moved);
+        if (moved == 0) return;
+        const std::string cause =
+            "an earlier append has read " + std::to_string(moved) + " of these files in another folder, by their names, sizes and times";
+        if (m_request.new_files_only) fail(path(), cause + "; move them back, or name only the new files");
+        warn(cause + ", and this one adds their rows again; name only the new files to avoid that");
+    }
+
+    /// Throws unless the partitions that are not committed have only files that no other write has read.
+    void check_new_files(const std::multimap<std::string, std::size_t>& published) const {
+        known_files known = m_receipts->files_of_others(true);
+        known.add(m_loaded.read);
+        if (m_receipts->lacks_files() && known.hashes.empty()) {
+            fail(path(),
+                 "`new_files_only` cannot tell which files the earlier writes have read; leave it out, and name only the new files");
+        }
+        std::vector<std::size_t> unmatched;
+        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
+            if (!published.contains(m_parts[partition])) unmatched.push_back(partition);
+        }
+        const std::optional<std::string> file = find_file(unmatched, [&known](std::size_t, const read_file& each) {
+            return known.hashes.contains(each.hash) || each.hash > known.complete_up_to;
+        });
+        if (file == "") fail(path(), "`new_files_only` needs a plan without a shuffle; leave it out, and name only the new files");
+        if (file) {
+            fail(path(), "`new_files_only` cannot tell which rows of " + *file +
+                             " are in the output, because it has changed, some of its rows have failed, it is joined, or not all files are "
+                             "recorded; name only the new files");
+        }
+    }
+
+    /// Returns what the partitions of an append have done with their files.
+    file_outcomes outcomes() const {
+        std::set<std::size_t> unfinished;  // the partitions that lack rows, even after their retries
+        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
+            const auto recorded = m_recorded.find(partition);
+            if (recorded != m_recorded.end() && (recorded->second.empty() || m_finished.contains(partition))) continue;
+            const auto retry = m_retries.find(partition);
+            unfinished.insert(retry == m_retries.end() ? partition : retry->second.original);
+        }
+        std::set<std::uint64_t> lacking;
+        for (const auto& [partition, part] : m_facts.files) {
+            for (std::size_t i = 0; i < part.files.size() && unfinished.contains(partition); ++i) lacking.insert(part.files[i].version);
+        }
+        file_outcomes all{.done = m_facts.omitted, .gone = m_gone_files};
+        for (const auto& each : m_facts.stamps) all.stamps.insert(each.first);
+        for (const auto& [partition, part] : m_facts.files) {
+            std::set<std::uint64_t>& read = all.read[part.source];
+            for (const read_file& file : part.files) {
+                if (m_recorded.contains(partition)) read.insert(file.hash);
+                if (lacking.contains(file.version)) continue;
+                all.done[part.reading].insert(file.version);
+                all.times.insert(file.time);
+            }
+        }
+        return all;
     }
 
     /// Returns the committed partitions that may be kept, each with its number in the earlier run. If one that the input no longer has may
@@ -518,7 +649,7 @@ private:
         for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
             if (missing.extract(m_parts[partition]).empty()) unmatched.push_back(partition);
         }
-        const bool has_match = unmatched.size() < m_parts.size();
+        const bool has_match = unmatched.size() < m_parts.size() || !m_facts.omitted.empty();
         std::erase_if(missing, [](const auto& each) {
             const input_part part = input_part::parse(each.first);
             return (part.reads_files() && part.splits == 0) || each.first.starts_with(retry_start);
@@ -528,20 +659,25 @@ private:
         first_splits.erase(0);
         const auto is_read_again = [&](const auto& each) { return first_splits.contains(input_part::parse(each.first).first); };
         bool may_overlap = std::ranges::any_of(missing, is_read_again);
-        if (m_receipts->has_other_paths() && !missing.empty()) {
-            may_overlap = may_overlap || rereads_files(unmatched, missing);
-            if (!may_overlap) missing.clear();
+        std::optional<std::string> reread;
+        if (m_adds_rows && !missing.empty()) {
+            reread = reread_file(unmatched, missing);
+            if (!reread && !may_overlap) {
+                missing.clear();
+                warn_of_gone_files(unmatched);
+            }
+            may_overlap = may_overlap || (reread && m_receipts->has_other_paths());
         }
         if (m_is_repeated && !missing.empty() && !m_may_replace) {  // an earlier stage has given other rows
             leave_committed();
             return {};
         }
         if (m_adds_rows && !has_match && m_committed.write.id.empty() && !may_overlap) {
-            if (!m_receipts->inputs().empty() || !missing.empty())
+            if (!missing.empty() || (!m_receipts->inputs().empty() && m_published.empty()))
                 warn("this write has appended other input before, and now appends all of its current input");
             return {};
         }
-        if (!missing.empty() && !m_may_replace) fail_changed_input();
+        if (!missing.empty() && !m_may_replace) fail_changed_input(reread.value_or(""));
         m_must_repair = m_must_repair || !missing.empty();
         const bool redoes_some =
             !missing.empty() || std::ranges::any_of(m_parts, [this](const std::string& name) { return has_ordered_gap(name); });
@@ -606,7 +742,22 @@ private:
                 if (!keeps_old || !m_kept.contains(partition)) (*parts)[partition] = {m_parts.at(partition), failed};
             }
         }
-        m_record.receipts = m_receipts->issue(m_record.write, parts, m_adds_rows, keeps_old);
+        m_record.receipts = m_receipts->issue(m_record.write, parts, m_adds_rows ? outcomes() : file_outcomes(), m_adds_rows, keeps_old);
+    }
+
+    loaded_files last_loaded() const { return m_destination->committed().value_or(manifest{}).write.loaded; }
+
+    /// Lets a later append with `resume` know which files the output has from this write, and from those whose rows it keeps.
+    void record_sources() {
+        constexpr std::size_t appended_files_max = 256;  // each commit repeats them
+        loaded_files& loaded = m_record.write.loaded = {};
+        if (m_single_file || (m_adds_rows && m_resume)) return;
+        loaded = m_sources;
+        if (m_record.write.has_gaps) loaded.done.clear();
+        if (m_reads_output || m_request.append) loaded.add(last_loaded());
+        loaded.keep_first(m_request.append ? appended_files_max : receipt_files_max);
+        if (m_reads_output && m_destination->copies_files())
+            std::ranges::copy(m_destination->receipts(), std::back_inserter(m_record.receipts));
     }
 
     void check_open() const {
@@ -684,6 +835,9 @@ private:
     std::map<std::size_t, accepted_files> m_accepted;
     std::vector<std::string> m_parts;
     partition_facts m_facts;
+    loaded_files m_sources;  // of this write
+    loaded_files m_loaded;   // of those before this append
+    bool m_reads_output = false;
     std::string m_staged_suffix;
     std::optional<write_record> m_unfinished;  // that was in the staging folder at the start
     manifest m_committed;                      // if the last commit is of this write
@@ -695,6 +849,7 @@ private:
     std::map<std::size_t, retried_rows> m_retries;    // the partitions that try those of earlier runs again
     code_identity m_kept_code;                        // that has made the rows of earlier runs
     std::vector<std::string> m_warnings;
+    std::size_t m_gone_files = 0;    // that it has warned of
     bool m_is_repeated = false;      // a commit has had the same input files
     bool m_must_repair = false;      // the output has lost rows, or has some that the commit removes
     bool m_has_failed_rows = false;  // in this run
