@@ -20,7 +20,7 @@ covey_add_peerd_script(owners access/owners.py test_access names sharing isolati
 covey_add_peerd_script(rights access/rights.py test_access commands functions routes)
 covey_add_peerd_script(arrays jobs/arrays.py test_jobs tasks failures order lost_leader fair_turn)
 covey_add_peerd_script(tasks jobs/tasks.py test_jobs folders folders_of_user folders_in_image outputs chains leftovers after_each warnings
-  demand lost_results orphans resuming reruns child_volumes image_results home_results)
+  demand lost_results orphans resuming reruns child_volumes image_results home_results repetition)
 covey_add_peerd_script(schedules jobs/schedules.py test_jobs overlap refused)
 covey_add_peerd_script(output jobs/output.py test_jobs exact slow_reader absent_reader array_log)
 covey_add_peerd_script(recovery daemon/recovery.py test_access first_machine without_authority restore restored_schedule

@@ -164,6 +164,24 @@ def resuming():
     assert peerd("logs", "train") == "rate 1\nrate 3\n"
 
 
+def repetition():
+    start_daemon()
+    script = 'echo row; mkdir "$HERE/$0" 2> /dev/null && exit 1; true'
+    said = run("submit", "--id", "twice", "--max-restarts", "1", "--env", "HERE", "sh", "-c", script, "once")
+    assert said.stdout == "row\nrow\n" and "started more than once" in said.stderr, said
+    assert "started more than once" in run("logs", "twice").stderr
+
+    options = ["--volume", "v=v", "--env", "RATE=1", "--time-limit", "1h"]
+    for name, kind in (("plain", []), ("array", ["--array", "1-2"])):
+        submit = ["submit", "--id", name, *kind, "--env", "HERE"]
+        peerd(*submit, *options, "false", code=1)
+        assert "resumed without" not in peerd(*submit, "--resume", *options, "false", code=1)
+        said = run(*submit, "--resume", "echo", "row").stderr
+        assert "resumed without --time-limit, --env RATE, --volume at v;" in said and "earlier starts comes first" in said, said
+        assert "more than once" not in said
+    assert "lines that --each-line has now" in run("schedule", "add", "--name", "s", "--cron", "@yearly", "--each-line", write("l", "a\n"), "true").stderr
+
+
 def chains():
     start_daemon()
     note = ["--env", "HERE", "sh", "-c", 'echo $COVEY_JOB_ID >> "$HERE/runs"']

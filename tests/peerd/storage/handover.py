@@ -154,6 +154,33 @@ def cut_off(builds=("one", "two")):
     until(lambda: subprocess.getoutput(f"'{PEERD}' app list"), lambda text: "peerd volume kept " + kept["id"] in text)
 
 
+def lost_batch(returns="stalled"):
+    """A task that was given up with its daemon adds nothing to the result of its repetition."""
+    start("a", "--no-jobs")
+    workers = {"b": start("b", "--worker", lease="5")}
+    os.environ["HERE"] = os.getcwd()
+    script = """if mkdir "$HERE/first"; then echo half | tee v/part-first > v/$0; touch "$HERE/written"; sleep 3600; fi; echo whole > v/result"""
+    name = "result" if returns == "stalled" else "other"
+    peerd("submit", "-d", "--id", "sweep", "--array", "1", "--commit-every", "0", "--volume", "v=v", "--env", "HERE", "sh", "-c", script, name)
+    until(Path("written").exists)
+    workers["b"].child.send_signal(signal.SIGSTOP if returns == "stalled" else signal.SIGKILL)
+    start("c", "--worker")
+    peerd("wait", "sweep")
+    if returns == "stalled":
+        workers["b"].child.send_signal(signal.SIGCONT)
+    else:
+        workers["b"] = start("b", "--worker", lease="5")
+        workers["b"].expect("(have run again without them)")
+    [kept] = until(lambda: listing("volume", "kept"))
+    assert fetch("v") == {"result": b"whole\n"}
+    peerd("volume", "kept", kept["id"], "kept")
+    assert Path("kept", name).read_text() == "half\n"
+
+
+def lost_batch_of_killed_daemon():
+    lost_batch("restarted")
+
+
 def cut_off_at_first():
     """The same before the app's first commit."""
     cut_off(["one"])

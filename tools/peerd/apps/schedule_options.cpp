@@ -4,18 +4,13 @@
 
 namespace peerd {
 
-std::vector<std::string> options_of_schedule(const schedule_rule& rule, const job_spec& spec,
-                                             const std::optional<bundle_manifest>& manifest) {
-    const schedule_rule usual_rule;
+std::vector<std::string> options_of_job(const job_spec& spec, const std::optional<bundle_manifest>& manifest) {
     const job_spec usual;
     const job_settings& settings = spec.settings;
     std::vector<std::string> all;
     const auto add = [&all](const char* option, bool is_set) {
         if (is_set) all.emplace_back(option);
     };
-    add("--zone", rule.zone != usual_rule.zone);
-    add("--missed", rule.missed != usual_rule.missed);
-    add("--overlap", rule.overlap != usual_rule.overlap);
     add("--peers", !settings.ranks && spec.peers != usual.peers);
     add("--max-peers", settings.max_peers.has_value());
     add("--ranks", settings.ranks.has_value());
@@ -39,6 +34,17 @@ std::vector<std::string> options_of_schedule(const schedule_rule& rule, const jo
     for (const auto& each : spec.where) all.push_back("--where " + each.first);
     for (const auto& each : settings.volumes) all.push_back("--volume at " + each.first);
     for (const auto& each : settings.outputs) all.push_back("--output " + each.first);
+    return all;
+}
+
+std::vector<std::string> options_of_schedule(const schedule_rule& rule, const job_spec& spec,
+                                             const std::optional<bundle_manifest>& manifest) {
+    const schedule_rule usual;
+    std::vector<std::string> all;
+    if (rule.zone != usual.zone) all.emplace_back("--zone");
+    if (rule.missed != usual.missed) all.emplace_back("--missed");
+    if (rule.overlap != usual.overlap) all.emplace_back("--overlap");
+    for (std::string& each : options_of_job(spec, manifest)) all.push_back(std::move(each));
     return all;
 }
 

@@ -99,6 +99,7 @@ int run_submit(submit_command options, const CLI::App& command) {
     }
     if (!is_old)
         std::fprintf(stderr, "peerd: %s job %s; it outlives this command\n", made.is_new ? "submitted" : "attached to", id.c_str());
+    if (made.is_new && options.resumes && made.job.token != 0) std::fputs("peerd: the output of its earlier starts comes first\n", stderr);
     const job_record ended =
         wait_for_job(looking, mesh, id, log_options{.tail = {}, .hold = hold->number(), .must_be_whole = made.is_new && !options.resumes});
     warn_of_unread_input(options.argv);  // its writer may have been slow

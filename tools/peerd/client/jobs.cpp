@@ -1,5 +1,7 @@
 #include <peerd/client/jobs.hpp>
 
+#include <peerd/apps/schedule_options.hpp>
+#include <peerd/bundles/named_files.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/jobs/task_set.hpp>
@@ -115,6 +117,15 @@ void warn_of_kept_request(const job_spec& given, job_spec kept) {
     if (other != nullptr) std::fprintf(stderr, "peerd: job %s exists with %s, which are kept\n", given.id.c_str(), other);
 }
 
+/// A resumed job has only the options of the new request.
+void warn_of_dropped_options(const job_spec& earlier, const job_spec& resumed) {
+    std::vector<std::string> dropped = options_of_job(earlier, std::nullopt);
+    for (const std::string& each : options_of_job(resumed, std::nullopt)) std::erase(dropped, each);
+    if (dropped.empty()) return;
+    std::fprintf(stderr, "peerd: warning: job %s is resumed without %s; give each option again, or use `peerd rerun`, which keeps them\n",
+                 resumed.id.c_str(), list_of_names(dropped, dropped.size()).c_str());
+}
+
 }  // namespace
 
 std::optional<job_record> find_resumable(observer& looking, const std::string& id) {
@@ -132,7 +143,8 @@ submission submit(observer& looking, const job_request& request) {
     const job_draft draft = draft_job(looking, daemon, request.job, request.argv);
     commit_parent(looking, draft.spec.settings);
     const job_spec spec = completed(send_draft(looking, daemon, draft));
-    if (request.resumes && !find_resumable(looking, spec.id))
+    const std::optional<job_record> earlier = request.resumes ? find_resumable(looking, spec.id) : std::nullopt;
+    if (request.resumes && !earlier)
         std::fprintf(stderr, "peerd: warning: no earlier job %s is known, so --resume starts afresh, with a new journal\n",
                      spec.id.c_str());
     warn_of_other_lines(looking, spec.settings.array);
@@ -142,6 +154,7 @@ submission submit(observer& looking, const job_request& request) {
     } catch (const covey::error& e) {
         throw covey::error(covey::errc::unreachable, words_of(e) + "; the job may have been recorded, so retry with --id " + spec.id);
     }
+    if (made.is_new && earlier) warn_of_dropped_options(earlier->spec, made.job.spec);
     if (!made.is_new) warn_of_kept_request(spec, made.job.spec);
     if (request.resumes && !made.is_new && !made.job.has_ended())
         std::fprintf(stderr, "peerd: warning: job %s has not ended, so it is not resumed, and keeps the options that it had\n",

@@ -15,6 +15,8 @@ namespace {
 /// Also warns of what it drops from the schedule that it replaces.
 job_draft draft_schedule(observer& looking, covey::peer_id daemon, const schedule_request& request) {
     job_draft draft = draft_service(looking, daemon, request.job, request.argv);
+    if (!request.job.lines_file.empty())
+        std::fputs("peerd: every run gets the lines that --each-line has now; add the schedule again when they change\n", stderr);
     std::vector<std::string> dropped;
     with_fallback([&] { dropped = looking.call(covey::on(daemon), tell_schedule_options, request.name); }, [] {});
     warn_of_dropped_exclusions(dropped, request.job.bundle, draft.files);

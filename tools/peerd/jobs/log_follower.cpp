@@ -166,6 +166,7 @@ void log_follower::print_tail() {
 /// `from` may be null.
 void log_follower::print(const log_piece& piece, const source* from) {
     if (m_options.reader) return m_options.reader(piece.text);
+    m_has_printed_output = m_has_printed_output || !piece.is_error;
     const bool is_exact = m_options.is_exact && piece.peer == 0 && !piece.is_error;
     const bool may_change = !piece.is_error && (!is_exact || (from != nullptr && from->is_old));
     if (may_change && piece.text.find('\0') != std::string::npos && !std::exchange(m_has_warned_of_binary, true))
@@ -183,8 +184,18 @@ void log_follower::print(const log_piece& piece, const source* from) {
     }
 }
 
+/// A task that has failed says so itself.
+void log_follower::warn_of_repetition(const job_record& job) const {
+    if (!m_has_printed_output || is_replica_id(job.spec.id)) return;
+    const bool has_restarted = is_array(job.spec) ? job.spec.settings.array.lost_at_ms.has_value() : job.restarts + job.requeues != 0;
+    if (!has_restarted) return;
+    std::fprintf(stderr, "peerd: warning: %sjob %s started more than once; this is the output of all starts, so lines may repeat\n",
+                 is_array(job.spec) ? "some tasks of " : "", job.spec.id.c_str());
+}
+
 void log_follower::finish(const job_record& job) {
     m_printer.finish();
+    warn_of_repetition(job);
     std::map<std::string, std::string> absent = daemons_used_by(job);
     for (const auto& [daemon, from] : m_sources) {
         // A copy is made when a start ends, so it lacks one that was lost with its daemon.

@@ -51,6 +51,7 @@ private:
     void read_own(observer& looking, const covey::member& daemon, bool is_last);
     void read_kept(observer& looking, const covey::member& keeper);
     void print_ready();
+    void warn_of_repetition(const job_record& job) const;
     void keep_for_tail(log_piece piece);
     void print_tail();
     void print(const log_piece& piece, const source* from);
@@ -63,7 +64,7 @@ private:
     std::map<daemon_id, source> m_sources;
     std::deque<log_piece> m_tail;
     std::size_t m_tail_lines = 0;
-    bool m_has_warned_of_binary = false;
+    bool m_has_warned_of_binary = false, m_has_printed_output = false;
 };
 
 /// As wait_for_job, with a follower that may have read a part of the log.

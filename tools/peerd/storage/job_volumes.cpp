@@ -234,6 +234,8 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
     mounted_volume& added = to.emplace_back(how, std::move(store), std::move(around));
     if (m_replica.is_sole)
         added.set_veto([this, &added](const std::vector<std::string>& conflicts) { return find_objection(added, conflicts); });
+    if (is_batch_id(spec.id))
+        added.set_veto([this](const std::vector<std::string>& conflicts) { return find_objection_to_batch(conflicts); });
     if (!is_replica && !how.is_exclusive)
         added.set_borrower([this, &added](std::set<std::string> holders) { return borrow_state(&added, std::move(holders)); });
     m_result->volumes.push_back(how.name);

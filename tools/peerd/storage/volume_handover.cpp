@@ -229,6 +229,17 @@ std::string job_volumes::share::find_objection(mounted_volume& volume, const std
     return is_outdated(volume) && !conflicts.empty() ? "another replica of this app has written " + conflicts[0] + " meanwhile" : "";
 }
 
+/// The batch that repeats these tasks leaves no token either. The record is read after the volume, so no repetition can come between.
+std::string job_volumes::share::find_objection_to_batch(const std::vector<std::string>& conflicts) const {
+    try {
+        const std::optional<job_record> own = m_owner.m_jobs.records().self().run(m_owner.m_jobs.find(m_result->job));
+        if (!own || own->has_ended() || own->token != m_token) return "these tasks were given up as lost, and have been queued again";
+    } catch (const std::exception&) {
+        if (!conflicts.empty()) throw;
+    }
+    return {};
+}
+
 covey::task<void> job_volumes::share::retire_if_outdated() {
     const auto alone = co_await m_committing.lock();
     std::string cause;

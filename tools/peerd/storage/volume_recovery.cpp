@@ -27,6 +27,10 @@ covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try
     try {
         const std::function<void()> compare = [&] { has_changes = has_left_changes(*start); };
         co_await covey::blocking(compare);
+        if (has_changes && is_batch_id(job)) {
+            const std::optional<job_record> array = co_await m_jobs.find(array_of_batch(job));
+            if (array && array->phase == job_phase::succeeded) obstacle = "its tasks have run again without them";
+        }
         std::vector<volumes::volume_store> stores;
         for (std::size_t i = 0; has_changes && obstacle.empty() && i < start->size(); ++i) {
             const mount_facts& facts = (*start)[i].facts;

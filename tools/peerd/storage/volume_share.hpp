@@ -95,6 +95,8 @@ private:
     bool is_outdated(mounted_volume& volume);
     covey::task<std::string> check_still_assigned(bool is_last);
     std::string find_objection(mounted_volume& volume, const std::vector<std::string>& conflicts);
+    /// Blocks.
+    std::string find_objection_to_batch(const std::vector<std::string>& conflicts) const;
     covey::task<void> retire_if_outdated();
 
     // In volume_turns.cpp.
