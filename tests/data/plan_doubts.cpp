@@ -47,9 +47,14 @@ TEST_CASE_METHOD(fixture, "the quotes and nulls of a TSV file without quoting ge
     CHECK(warnings("a.csv", "Report,,\n\nid,a,b\n1,2,3\n").empty());
 }
 
-TEST_CASE_METHOD(fixture, "a file that is named .tsv gets tabs", "[data]") {
-    peers[0].run(data::range(1).with_column("b", data::col("value") + 1).write_csv(folder.file("a.tsv")));
-    CHECK_THAT(covey_test::read_file(folder.file("a.tsv")), Contains("0\t1"));
+TEST_CASE_METHOD(fixture, "a file that is named .tsv gets a warning if it is written with commas", "[data]") {
+    const auto write = [&](const std::string& name, char delimiter) {
+        const auto rows = data::range(1).with_column("b", data::col("value") + 1);
+        return stderr_of([&] { peers[0].run(rows.write_csv(folder.file(name), {.csv = {.delimiter = delimiter}})); });
+    };
+    CHECK_THAT(write("a.tsv", ','), Contains("a.tsv is written with commas"));
+    CHECK_THAT(covey_test::read_file(folder.file("a.tsv")), Contains("0,1"));
+    CHECK(write("b.tsv", '\t').empty());
 }
 
 TEST_CASE_METHOD(fixture, "decimals that an inferred double rounds get a warning, and printed doubles do not", "[data]") {

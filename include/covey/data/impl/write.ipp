@@ -248,6 +248,14 @@ inline task<bool> find_types(physical_plan what, run_options options, run_histor
     co_return false;
 }
 
+inline void warn_of_commas_in_tsv(const output_request& request, environment& env) {
+    const std::string& path = request.path;
+    std::string name = arrow::internal::AsciiToLower(path.substr(0, path.find("://") == path.npos ? path.npos : path.find('?')));
+    if (is_compressed({name})) name.resize(name.rfind('.'));
+    if (request.how.csv.delimiter != ',' || !name.ends_with(".tsv")) return;
+    env.log(log_level::warning, name.substr(name.rfind('/') + 1) + " is written with commas; set csv.delimiter to '\\t' for tabs");
+}
+
 /// Returns false if it must start again.
 inline task<bool> try_write(plan what, output_request request, run_options options, run_history* history) {
     const task_context& here = co_await get_context();
@@ -268,6 +276,7 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
         auto commit = [&] {
             if (to->is_single_file()) {
                 check_own_output(*run, request, env);
+                warn_of_commas_in_tsv(request, env);
             } else {
                 dynamic_cast<informed_transaction&>(*to).set_sources(loaded_by(*run), reads_output(*run, request.path));
             }
@@ -307,16 +316,9 @@ inline task<void> write_output(plan what, output_request request, run_options op
     }
 }
 
-inline bool names_tsv_file(std::string_view path) {
-    std::string name = arrow::internal::AsciiToLower(path.substr(0, path.find("://") == path.npos ? path.npos : path.find('?')));
-    if (is_compressed({name})) name.resize(name.rfind('.'));
-    return name.ends_with(".tsv");
-}
-
 COVEY_INLINE task<void> write_rows(plan what, file_format format, std::string_view path, const write_options& options,
                                    const expression* replaces) {
     output_request request{std::string(path), {format, std::string(options.compression), options.csv}, options.overwrite, options.resume};
-    if (options.csv.delimiter == ',' && names_tsv_file(path)) request.how.csv.delimiter = '\t';
     request.append = options.append;
     request.new_files_only = options.new_files_only;
     request.keeps_partitioning = options.keep_partitioning;
