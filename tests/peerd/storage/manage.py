@@ -329,6 +329,9 @@ def lost_host():
     assert fetch("v")["checkpoint"] == b"epoch 1"
 
 
+s3_servers: list[Process] = []
+
+
 def start_s3(attempts=5):
     """Starts SeaweedFS on loopback, and returns the variables for it."""
     if not os.path.isfile(os.environ["COVEY_TEST_WEED"]) or not shutil.which("curl"):
@@ -353,6 +356,7 @@ def start_s3(attempts=5):
         assert attempts > 1 and "address already in use" in server.output()
         shutil.rmtree("weed")
         return start_s3(attempts - 1)
+    s3_servers.append(server)
     return {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test"}
 
 

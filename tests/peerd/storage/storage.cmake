@@ -20,7 +20,7 @@ set(handover_cases writer reader late_writer cut_off cut_off_at_first lost_batch
 set(space_cases too_large records output culprit image memory full_storage)
 set(reloads_cases in_place open_file)
 set(state_cases idle restore migration uploads retention killed together path stream pauses samples)
-set(turns_cases exclusive in_a_row uncommitted unwritten expiry overrun side_by_side upload)
+set(turns_cases exclusive in_a_row uncommitted unwritten expiry overrun side_by_side upload running_writer returning_daemon other_owner outage)
 set(blends_cases journals inputs versions outputs removed mapped links upkeep)
 set(histories_cases seeds)
 foreach(script moments handover space reloads state turns blends histories)

@@ -1,22 +1,25 @@
 """Jobs and uploads take turns with an app at its state: turns.py CASE"""
 
+import json
 import subprocess
 import sys
 import threading
 from pathlib import Path
 
 from harness import PEERD, Process, client, need_state_directories, peerd, run_case, until
+from shared_cluster import Cluster
 from storage.disk import PYTHON
-from storage.manage import fetch, gate, listing, log_of, put, shell, start, write_tree
+from storage.handover import OPENER
+from storage.manage import fetch, gate, listing, log_of, put, s3_servers, shell, start, use_s3, write_tree
 from storage.state import MIGRATION, SERVER, ask, deploy, rows, said
 
 MIGRATE = f"'{PYTHON}' migration.py"
 
 
-def submit_gated(job, script, mount):
+def submit_gated(job, script, mount, *options):
     """Returns when it runs. It goes on once the file `job` exists."""
     Path("migration.py").write_text(MIGRATION)
-    shell(f"echo ready; {gate(job)}; {script}", "-d", "--id", job, "--files", "migration.py", "--volume", mount, "--commit-every", "0")
+    shell(f"echo ready; {gate(job)}; {script}", "-d", "--id", job, "--files", "migration.py", "--volume", mount, "--commit-every", "0", *options)
     until(lambda: "ready" in peerd("logs", job))
 
 
@@ -168,6 +171,90 @@ def upload():
     assert "app web restarts" in errors and "warning" not in errors and not Path("a/storage/volumes/v/lock").exists()
     assert ask() == "one" and not listing("volume", "kept")
     assert "one two" in [rows(f"v@{each['version']}") for each in listing("volume", "history", "v", "--limit", "4")]
+
+
+def running_writer():
+    """An exclusive job and one that was running already are both told."""
+    start("a", "--cpus", "4")
+    put("v", {"f": b"1"})
+    submit_gated("reader", "true", "v=v:ro")
+    submit_gated("writer", "touch v/tag", "v=v")
+    errors = said("submit", "--id", "cleanup", "--volume", "v=v:exclusive", "rm", "v/f")
+    assert "job writer was already running" in errors and "reader" not in errors, errors
+    Path("writer").touch()
+    for job in ("cleanup", "writer"):
+        assert [each["kind"] for each in listing("wait", job)["losses"]] == ["unseen_commit"]
+    assert "warning" not in said("submit", "--volume", "v=v:exclusive", "touch", "v/next")
+
+
+def returning_daemon():
+    """What a lost job has written is kept, and not added to the work of an exclusive job that runs or has run."""
+    start("a", "--cpus", "4")
+    for name in ("during", "after"):
+        worker = start("b", "--worker")
+        put(name, {"folder/f": b"1"})
+        shell(f"touch v/lost; echo ready; {gate('never')}", "-d", "--id", name + "-lost", "--where", "node=b", "--requeues", "0",
+              "--commit-every", "0", "--volume", name + "/folder=v")
+        until(lambda name=name: "ready" in peerd("logs", name + "-lost"))
+        worker.kill()
+        submit_gated(name, "touch v/own", name + "=v:exclusive", "--where", "node=a")
+        if name == "after":
+            Path(name).touch()
+            peerd("wait", name)
+        worker = start("b", "--worker")
+        worker.expect("(in the folder folder are kept)")
+        Path(name).touch()
+        peerd("wait", name)
+        assert set(fetch(name)) == {"folder/f", "own"}
+        worker.stop()
+    write_tree("only", {"own": b""})
+    assert "--mirror removes 2 files or folders" in said("volume", "put", "--mirror", "after", "only")
+
+
+def other_owner():
+    """A person who may write a shared volume takes turns with its owner's app."""
+    cluster = Cluster()
+    alice, bob = cluster.add("alice"), cluster.add("bob")
+    Path("server.py").write_text(SERVER)
+    alice("deploy", "--name", "web", "--volume", "v=v", "--commit-every", "1h", "--health", "none", "--ready-limit", "4m", "--no-token",
+          "/usr/bin/python3", "server.py")
+
+    def ask_app(path=""):
+        with OPENER.open(alice.json("app list")[0]["url"] + "/" + path, timeout=240) as answer:
+            return answer.read().decode()
+
+    ask_app("one")
+    alice("volume", "share", "v", "bob")
+    bob("submit", "--volume", "alice~v=v:ro", "grep", "-q", "one", "v/app.db-wal")
+    request = json.dumps({"op": "app.reload", "name": "alice~web"}) + "\n"
+    assert "error" in json.loads(bob.result("control", stdin=request).stdout.splitlines()[-1])
+    alice("volume", "share", "--write", "v", "bob")
+    ask_app("two")
+    bob("submit", "--volume", "alice~v=v:exclusive", "/usr/bin/python3", "-c", MIGRATION)
+    assert ask_app() == "one two migrated"
+    bob("volume", "get", "alice~v", "/", "saved")
+    ask_app("three")
+    errors = bob.result("volume", "put", "--mirror", "alice~v", "saved").stderr
+    assert "app alice~web restarts" in errors and "warning" not in errors, errors
+    assert ask_app() == "one two migrated" and not alice.json("volume kept")
+
+    # Each sees the cached files as their own.
+    cluster.admin("volume", "put", "common", "server.py")
+    cluster.admin("volume", "share", "common", "everyone")
+    for person, name in ((cluster.admin, "common"), (bob, "cluster~common"), (cluster.admin, "common")):
+        person("submit", "--volume", name + "=v:ro", "test", "-O", "v/server.py")
+
+
+def outage():
+    """A job whose start finds the bucket down waits in the queue."""
+    start("a", "--storage", use_s3())
+    put("v", {"f": b"1"})
+    peerd("submit", "-d", "--id", "gate", "--gpus", "1", "true")
+    peerd("submit", "-d", "--id", "job", "--after-any", "gate", "--volume", "v=v", "true")
+    s3_servers[-1].kill()
+    peerd("stop", "gate")
+    [job] = until(lambda: listing("ps", "job"), lambda jobs: "cannot" in (jobs[0]["reason"] or ""))
+    assert job["state"] != "failed", job
 
 
 if __name__ == "__main__":

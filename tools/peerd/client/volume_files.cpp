@@ -251,6 +251,9 @@ file_count put_files(storage_client& client, const storage_options& options) {
     client.self().run(upload.stage());
     if (options.mirrors) {
         for (const std::string& each : leftovers) upload.add_removal(each);
+        if (!leftovers.empty())
+            std::fprintf(stderr, "peerd: --mirror removes %zu files or folders, such as %s; version %s has them\n", leftovers.size(),
+                         printable(leftovers[0]).c_str(), std::to_string(volume.version()).c_str());
     } else {
         remove_stale_journals(volume, upload, given);
         warn_of_leftovers(volume, upload.staged(), leftovers);

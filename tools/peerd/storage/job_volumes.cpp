@@ -229,6 +229,7 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
                                         !m_commits_jointly,
                                         source};
     around.warn_of_link = [this](const std::string& line) { warn_of_link(line); };
+    if (const std::string user = owner_in(spec.id); user != owner_in(how.name)) around.guest = user.empty() ? cluster_owner : user;
     if (m_replica.is_sole) around.alert = [this](const std::string& line) { warn(line); };
     if (!has_old_daemon) around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
     mounted_volume& added = to.emplace_back(how, std::move(store), std::move(around));
@@ -351,12 +352,29 @@ covey::task<void> job_volumes::mount(const job_spec& spec, const job_order& orde
         m_shares.push_back(added);
     }
     std::optional<no_room> shortage;
+    std::exception_ptr of_storage;
+    std::string cause;
     try {
         co_await added->mount(spec, launch);
     } catch (const no_room& e) {
         shortage.emplace(e);
+    } catch (const covey::storage::storage_error& e) {
+        if (m_storage.is_directory() || is_replica_id(spec.id)) throw;
+        of_storage = std::current_exception();
+        cause = e.what();
     }
     if (shortage) co_await refuse_start(spec, *shortage);
+    if (!of_storage) co_return;
+    // A bucket may be down for a while. The cause is taken for a lasting one if it comes again although the bucket answers.
+    const covey::storage::store bucket(m_storage.backend());
+    bool is_lasting = spec.settings.progress.refusals.has_value();
+    try {
+        if (is_lasting) co_await bucket.get("storage-id");
+    } catch (const covey::storage::storage_error&) {
+        is_lasting = false;
+    }
+    if (is_lasting) std::rethrow_exception(of_storage);
+    throw host_fault(cause);
 }
 
 std::vector<std::shared_ptr<job_volumes::share>> job_volumes::shares() const {

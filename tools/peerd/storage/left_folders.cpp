@@ -179,6 +179,9 @@ covey::task<std::string> commit_left_start(const left_start* start, std::vector<
             const volumes::writer_base base{find, knows};
             if (store->latest().token_of(left->facts.writer.job) > left->facts.writer.token && left->facts.writer.token != 0)
                 throw covey::durable::fenced("a later start has gone on without them");
+            if (volumes::is_taken_exclusively_after(store->latest(), left->facts.version) &&
+                store->latest().note.by != left->facts.writer.by)
+                throw covey::durable::fenced("a job with :exclusive has gone on without them");
             if (store->version() < left->facts.version || volumes::is_restored_after(store->latest(), left->facts.version) ||
                 !volumes::find_replaced_files(store->files(), upload->staged(), base).empty() ||
                 !volumes::find_missing_paths(store->latest(), upload->staged(), base, "").empty())

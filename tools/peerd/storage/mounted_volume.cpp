@@ -121,7 +121,9 @@ covey::task<void> mounted_volume::fetch_version(tree_cache* cache) {
 
 covey::task<std::shared_ptr<const cached_tree>> mounted_volume::get_tree(tree_cache* cache, volumes::file_set files) {
     const std::string prefix = m_how.path.starts_with('/') || m_how.is_read_only ? "" : m_how.path;
-    return cache->get(&m_store, m_folder.empty() ? m_how.name : m_how.name + "/" + m_folder, std::move(files), prefix, &m_fetching);
+    std::string name = m_folder.empty() ? m_how.name : m_how.name + "/" + m_folder;
+    if (!m_around.guest.empty()) name += " for " + m_around.guest;
+    return cache->get(&m_store, std::move(name), std::move(files), prefix, &m_fetching);
 }
 
 volumes::file_set mounted_volume::select_folder(const volumes::file_set& files) {

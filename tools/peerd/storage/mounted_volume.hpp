@@ -36,6 +36,7 @@ public:
         bool is_alone = true;           ///< no other daemon has a part of its commits
         std::string source{};           ///< says which volume it is, and where
         logger warn_of_link{};          ///< which leads nowhere
+        std::string guest{};            ///< the job's owner, if the volume is another's; cached files belong to one user
     };
 
     mounted_volume(volume_mount how, volumes::volume_store store, surroundings around);

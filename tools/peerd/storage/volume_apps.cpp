@@ -1,6 +1,7 @@
 #include <peerd/storage/volume_apps.hpp>
 
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/jobs/shares.hpp>
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/kept_inputs.hpp>
 #include <peerd/storage/volume_catalog.hpp>
@@ -12,15 +13,15 @@ namespace peerd {
 covey::task<std::vector<volume_app>> read_volume_apps(std::string name, std::string owner) {
     const std::string prefix(apps_prefix);
     const record_map records = co_await state_service<record_store>().list(prefix);
+    const caller viewer{owner, !owner.empty()};
     std::vector<volume_app> apps;
     for (const auto& [key, stored] : records) {
         const std::string app = key.substr(prefix.size());
-        if (!owner.empty() && owner_in(app) != owner) continue;
         const app_version current = decode_app_definition(stored.value).versions.at(0);
         for (const volume_mount& each : volume_mounts(decode_settings(current.options.extras))) {
             if (each.name != name || each.is_read_only) continue;
-            apps.push_back({app, owner.empty() ? app : without_owner(app), each.folder, each.version, each.own_writes_since, each.is_named,
-                            current.options.max == 1, false});
+            apps.push_back(
+                {app, viewer.shown(app), each.folder, each.version, each.own_writes_since, each.is_named, current.options.max == 1, false});
         }
     }
     if (apps.empty()) co_return apps;
@@ -33,8 +34,46 @@ covey::task<std::vector<volume_app>> read_volume_apps(std::string name, std::str
 
 covey::task<std::vector<volume_app>> find_volume_apps(covey::context& ctx, std::string name) {
     const caller who = require_submitter(ctx);
-    name = who.own(name);
-    return read_volume_apps(std::move(name), who.is_user ? who.name : "");
+    name = who.stored(name);
+    if (!who.owns(name)) co_await require_access(state_service<record_store>(), who.name, shared_kind::volume, name, share_access::read);
+    covey::task<std::vector<volume_app>> reading = read_volume_apps(std::move(name), who.is_user ? who.name : "");
+    co_return co_await std::move(reading);
+}
+
+covey::task<bool> shares_volume_with(std::string user, std::string app) {
+    auto& records = state_service<record_store>();
+    const std::string key = std::string(apps_prefix) + app;
+    const record stored = co_await records.get(key);
+    if (stored.version == 0) co_return false;
+    const std::vector<volume_mount> mounts =
+        volume_mounts(decode_settings(decode_app_definition(stored.value).versions.at(0).options.extras));
+    for (const volume_mount& each : mounts) {
+        if (each.is_read_only) continue;
+        try {
+            co_await require_access(records, user, shared_kind::volume, each.name, share_access::write);
+            co_return true;
+        } catch (const std::runtime_error&) {
+            // Another of its volumes may be shared.
+        }
+    }
+    co_return false;
+}
+
+covey::task<std::vector<writing_job>> find_writing_jobs(std::string name) {
+    const std::vector<std::string> users = co_await find_running_users(name);
+    std::set<std::string> ids;
+    for (const std::string& each : users) {
+        if (!is_replica_id(each)) ids.insert(array_of_batch(each));
+    }
+    std::vector<writing_job> all;
+    for (const std::string& id : ids) {
+        const std::optional<job_record> job = co_await state_service<job_service>().find(id);
+        if (!job || job->has_ended()) continue;
+        for (const volume_mount& each : volume_mounts(job->spec.settings)) {
+            if (each.name == name && !each.is_read_only) all.push_back({id, each.is_exclusive});
+        }
+    }
+    co_return all;
 }
 
 namespace {

@@ -20,10 +20,20 @@ struct volume_app {
     bool is_running = false;
 };
 
-/// On a daemon: returns those that `owner` may know of; all if that is empty.
+/// On a daemon: returns those of all owners, as they are shown to `owner`, who may be empty.
 covey::task<std::vector<volume_app>> read_volume_apps(std::string name, std::string owner);
-/// A remote function that needs the deploy role, or is limited to a user's own volumes and apps.
+/// A remote function that needs the deploy role, or is limited to the volumes that a user may read.
 covey::task<std::vector<volume_app>> find_volume_apps(covey::context& ctx, std::string name);
+/// On a daemon: returns true if the user may write a volume that the app may write.
+covey::task<bool> shares_volume_with(std::string user, std::string app);
+
+/// A job whose processes run with a writable mount.
+struct writing_job {
+    std::string id;  ///< of its array, for a batch
+    bool is_exclusive = false;
+};
+/// On a daemon.
+covey::task<std::vector<writing_job>> find_writing_jobs(std::string name);
 
 struct unseen_commit {
     std::string text;

@@ -221,6 +221,14 @@ covey::task<void> job_volumes::share::tell_of_others() {
                     warn("the versions of the volume " + name + " have taken " + bytes_text(stored) +
                          " of storage since this start; limit them with: peerd volume retain " + without_owner(name) + " --for 1h");
             }
+            if (!is_replica_id(m_result->job) && !each.how().is_exclusive && each.is_state_taken()) {
+                const std::string line = "a job with :exclusive has changed the volume " + without_owner(name) +
+                                         " while this one ran, so their changes are merged by file; give this job :exclusive too";
+                if (m_told.insert(line).second) {
+                    m_result->add_loss(loss_kind::unseen_commit, line);
+                    warn(line);
+                }
+            }
             if (is_replica_id(m_result->job) || !(m_compared.insert(&each).second || m_has_ended.is_set())) continue;
             std::vector<volume_app> apps = co_await read_volume_apps(name, owner_in(m_result->job));
             for (volume_app& app : apps) app.is_running = app.is_running && !m_stopped_apps.contains(app.name);
@@ -282,7 +290,9 @@ covey::task<std::string> job_volumes::share::keep_files(mounted_volume* volume, 
             volume->tracker()->keep_in(folder, volume->tree() != nullptr ? volume->tree()->folder : "");
         };
         const std::string& name = volume->how().name;
-        const std::string files = is_its_failure ? "; its files" : "; the files of " + name;
+        const std::string& folder = volume->how().folder;
+        std::string files = is_its_failure ? "; its files" : "; the files of " + name;
+        if (!folder.empty()) files = "; the files of the folder " + folder + " in " + name;
         try {
             failure += files + " are kept, fetch them with: peerd volume kept " + m_owner.m_kept.keep(m_result->job, name, fill);
         } catch (const std::exception& e) {

@@ -142,7 +142,9 @@ covey::task<volume_answer> job_volumes::control(volume_order order) {
 
 covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order) {
     const caller who = require_submitter(ctx);
-    order.name = who.own(order.name);
+    bool is_guest = order.is_app && order.action == volume_action::reload && !who.owns(who.stored(order.name));
+    if (is_guest) is_guest = co_await shares_volume_with(who.name, who.stored(order.name));
+    order.name = is_guest ? who.stored(order.name) : who.own(order.name);
     if (order.action > volume_action::update) throw_failure(failure_code::too_old, "the daemon lacks this operation", "upgrade its peerd");
     if (order.action > volume_action::commit && order.action != volume_action::update && !order.is_app)
         throw_failure(failure_code::bad_argument, "a job gets its volumes when it starts", "stop it, and use `peerd rerun`");
@@ -151,6 +153,7 @@ covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order ord
             [&order](const replica_report& each) { return each.has_main && is_subject_of(order, each.id); });
     }
     volume_answer answer = co_await state_service<job_volumes>().control(order);
+    if (is_guest) answer = {answer.failure.empty() ? "" : "its last commit has failed", {}, {}};
     for (const auto& [name, version] : std::exchange(answer.versions, {})) answer.versions[who.shown(name)] = version;
     co_return answer;
 }

@@ -36,7 +36,8 @@ struct volume_answer {
     std::uint32_t ending = 0;   ///< those that are about to make their last commit
 };
 
-/// A remote function that needs the deploy role, or is limited to a user's own jobs and apps. It returns when the action is complete.
+/// A remote function that needs the deploy role, or is limited to a user's own jobs and apps. A user may also reload an app that
+/// writes a volume which the user may write. It returns when the action is complete.
 covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order);
 
 }  // namespace peerd

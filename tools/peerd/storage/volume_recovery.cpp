@@ -38,6 +38,10 @@ covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try
             const storage_site site = co_await locate_patiently(facts.volume, false, &silence);
             if (site.daemon == 0) obstacle = "the volume " + facts.volume + " has been removed";
             if (site.daemon != 0) stores.push_back(open_volume(site, facts.volume, facts.writer));
+            const std::vector<writing_job> writers = co_await find_writing_jobs(facts.volume);
+            for (const writing_job& each : writers) {
+                if (each.is_exclusive) obstacle = "job " + without_owner(each.id) + " has the volume to itself";
+            }
         }
         if (has_changes && obstacle.empty()) obstacle = co_await commit_left_start(start, &stores);
     } catch (const std::exception& e) {
@@ -56,7 +60,8 @@ covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try
     ended->job = ended->last_state.job = job;
     for (const left_volume& each : *start) {
         ended->failure = "its daemon has ended before its last writes to the volume " + each.facts.volume + " were committed, and " +
-                         obstacle + "; its files are kept, fetch them with: peerd volume kept " + each.kept;
+                         obstacle + "; its files" + (each.facts.folder.empty() ? "" : " in the folder " + each.facts.folder) +
+                         " are kept, fetch them with: peerd volume kept " + each.kept;
         ended->add_loss(loss_kind::failed_commit, ended->failure);
         std::fprintf(stderr, "job %s: %s\n", job.c_str(), ended->failure.c_str());
     }

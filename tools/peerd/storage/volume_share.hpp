@@ -104,6 +104,7 @@ private:
     void hold(std::list<volume_lock_guard>& to, const std::shared_ptr<volume_lock>& lock);
     static covey::task<void> release_locks(std::list<volume_lock_guard>* all);
     covey::task<void> prepare_apps(mounted_volume* volume);
+    covey::task<void> warn_of_running_writers(const mounted_volume* volume, const job_spec* spec);
     covey::task<void> stop_app(const volume_app* app, time limit);
     void warn_of_missing_writes(const volume_app& app, const std::string& cause);
     /// Stops the apps whose state the present commit changes, until `commit_all` returns.

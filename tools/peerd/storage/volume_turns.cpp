@@ -5,6 +5,7 @@
 #include <peerd/storage/volume_share.hpp>
 
 #include <peerd/apps/app_service.hpp>
+#include <peerd/common/callers.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/storage/volume_apps.hpp>
@@ -89,6 +90,21 @@ covey::task<void> job_volumes::share::await_turn(const job_spec& spec) {
     for (mounted_volume& each : m_volumes) {
         const bool reads_latest = !each.how().version && !written.contains(each.how().name);
         if (!each.how().is_read_only || reads_latest) co_await prepare_apps(&each);
+        if (each.how().is_exclusive) co_await warn_of_running_writers(&each, &spec);
+    }
+}
+
+/// It does not wait for them, because they may never end, or be waiting for this job. One that has submitted it has committed for that.
+covey::task<void> job_volumes::share::warn_of_running_writers(const mounted_volume* volume, const job_spec* spec) {
+    const std::vector<writing_job> writers = co_await find_writing_jobs(volume->how().name);
+    const caller viewer{owner_in(spec->id), !owner_in(spec->id).empty()};
+    for (const writing_job& each : writers) {
+        if (each.is_exclusive || std::ranges::count(spec->settings.ancestors, each.id) != 0) continue;
+        const std::string line = "job " + viewer.shown(each.id) + " was already running with the volume " +
+                                 viewer.shown(volume->how().name) +
+                                 ", and may write it meanwhile; give that job :exclusive or :ro, or submit this one with --after-any";
+        m_result->add_loss(loss_kind::unseen_commit, line);
+        warn(line);
     }
 }
 
