@@ -29,7 +29,7 @@ public:
     explicit background(const context& of_method) : m_work(detail::actor_work::of(of_method, typeid(T))) {}
 
     /// Starts a task that runs concurrently with the methods, so it must reach the actor's state through `call`. An exception that it
-    /// throws is logged. Does nothing once the instance has ended.
+    /// throws is logged, and so is its cancellation, unless it catches `stopped`. Does nothing once the instance has ended.
     void spawn(task<void> work) const { m_work->spawn(std::move(work), true); }
 
     /// Runs a method without arguments after each period, counted from the end of the last run. An exception is logged, and the timer

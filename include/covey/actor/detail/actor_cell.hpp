@@ -102,7 +102,7 @@ public:
         m_value.reset();
         keep({});
     }
-    task<void> stop() override {
+    task<void> run_stop_hook() override {
         close_streams();
         if constexpr (has_on_stop<T>) {
             try {
@@ -113,7 +113,7 @@ public:
                 told_failed();
             }
         }
-        co_await retire();
+        co_return;
     }
 
 private:

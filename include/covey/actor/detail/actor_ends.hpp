@@ -28,6 +28,10 @@ struct name_news {
 };
 /// Waits until it has begun more often than `seen`, or has ended.
 task<name_news> next_news(std::shared_ptr<named_handle> a, std::uint64_t seen);
+/// Values are sent in calls.
+enum class start_cause : std::uint8_t { failure, move, move_without_state };
+/// Returns why the actor has started for the `starts`th time; `failure` if its peer does not say.
+task<start_cause> cause_of_start(std::shared_ptr<named_handle> a, std::uint64_t starts);
 /// Has it begin anew. Throws as a call does.
 task<void> restart_named(std::shared_ptr<named_handle> a, std::string why);
 

@@ -10,6 +10,7 @@
 #include <covey/wire/codec.hpp>
 #include <covey/wire/detail/unshare.hpp>
 
+#include <atomic>
 #include <concepts>
 #include <cstddef>
 #include <cstdint>
@@ -35,6 +36,24 @@ concept is_own_state = wire::serializable<T> && !wire::detail::find_part<wire::d
 template <class T>
 inline constexpr bool can_be_kept = has_snapshot<T> || is_own_state<T>;
 
+/// What becomes of the changes that `on_stop` makes before an actor is passivated.
+enum class stop_changes : std::uint8_t {
+    ignored,    ///< there is no such hook, or `flushes_on_stop` is false
+    kept,       ///< `flushes_on_stop` is true
+    compared,   ///< the class does not say, and a change gets a warning
+    unchecked,  ///< the same, but `snapshot` may need what the hook has released
+};
+template <class T>
+constexpr stop_changes stop_changes_of() noexcept {
+    if constexpr (!has_on_stop<T>) {
+        return stop_changes::ignored;
+    } else if constexpr (requires { T::flushes_on_stop; }) {
+        return T::flushes_on_stop ? stop_changes::kept : stop_changes::ignored;
+    } else {
+        return has_snapshot<T> ? stop_changes::unchecked : stop_changes::compared;
+    }
+}
+
 /// For one type and the types of its constructor's arguments. Found by name, for other processes have other addresses. Entries register before main.
 class actor_maker {
 public:
@@ -45,8 +64,15 @@ public:
     using start_function = task<void> (*)(void* instance, context& about, std::uint64_t token);
     using save_function = void (*)(const void* instance, encoded_value& out);
 
-    actor_maker(const char* mangled, make_function make_it, fill_function fill_it, start_function start_it, save_function save_it) noexcept
-        : name(mangled), make(make_it), fill(fill_it), start(start_it), save(save_it), m_next(std::exchange(first, this)) {}
+    actor_maker(const char* mangled, make_function make_it, fill_function fill_it, start_function start_it, save_function save_it,
+                stop_changes at_stop) noexcept
+        : name(mangled),
+          make(make_it),
+          fill(fill_it),
+          start(start_it),
+          save(save_it),
+          changes_at_stop(at_stop),
+          m_next(std::exchange(first, this)) {}
     actor_maker(const actor_maker&) = delete;
     actor_maker& operator=(const actor_maker&) = delete;
 
@@ -65,6 +91,8 @@ public:
     const fill_function fill;
     const start_function start;  ///< null: the type has no on_start
     const save_function save;    ///< null: nothing of it can be kept
+    const stop_changes changes_at_stop;
+    mutable std::atomic<bool> has_warned_of_stop{false};
 
 private:
     static inline constinit const actor_maker* first = nullptr;
@@ -118,7 +146,7 @@ struct maker_of {
         return nullptr;
     }
     // Of a pointer: to nvcc the class is incomplete here.
-    static inline const actor_maker entry{typeid(maker_of*).name(), &make, &fill, start_or_null(), save_or_null()};
+    static inline const actor_maker entry{typeid(maker_of*).name(), &make, &fill, start_or_null(), save_or_null(), stop_changes_of<T>()};
 };
 
 /// For those that are there when they are called: from their key, or from nothing.
@@ -133,8 +161,8 @@ struct virtual_maker_of {
             cell.construct();
         }
     }
-    static inline const actor_maker entry{typeid(virtual_maker_of*).name(), &maker_of<T>::make, &fill, maker_of<T>::start_or_null(),
-                                          maker_of<T>::save_or_null()};
+    static inline const actor_maker entry{typeid(virtual_maker_of*).name(), &maker_of<T>::make,          &fill,
+                                          maker_of<T>::start_or_null(),     maker_of<T>::save_or_null(), stop_changes_of<T>()};
 };
 
 }  // namespace covey::detail

@@ -213,7 +213,9 @@ public:
     /// Happens when there is no instance any more.
     std::shared_ptr<event> watch_end();
     /// With the turn: `on_stop` runs, and then nothing can call it any more.
-    virtual task<void> stop() = 0;
+    task<void> stop();
+    /// The first half of that. An exception of `on_stop` is logged.
+    virtual task<void> run_stop_hook() = 0;
     /// With the turn: ends the background work, and then destroys the instance.
     task<void> retire();
     /// With the turn, or when nothing runs any more.

@@ -27,6 +27,9 @@
 
 namespace covey::detail {
 
+/// The `why` of a record that its holder has handed over. It stays until the next failure, and is part of the wire format.
+inline constexpr const char* departure_reason = "its peer has left";
+
 /// Runs the calls of its instance once each, and has the keepers of the name know what came of them before anybody else does. Thread-safe.
 class named_actor final : public std::enable_shared_from_this<named_actor> {
 public:
@@ -207,6 +210,8 @@ private:
     void give_resources_back() noexcept;
     /// In a turn.
     task<void> wake();
+    /// Runs on_stop before a passivation, and replaces `saved` if the hook's changes are kept.
+    task<void> stop_for_rest(encoded_value* saved);
     task<void> start_in_turn();
     /// In a turn. When it must not any more it is over.
     task<void> begin_anew(std::string why);

@@ -163,6 +163,11 @@ COVEY_INLINE actor_state::actor_state(std::shared_ptr<actors> home, const std::t
 
 COVEY_INLINE void actor_state::enlist() noexcept { all_at(*m_home).add(*this); }
 
+COVEY_INLINE task<void> actor_state::stop() {
+    co_await run_stop_hook();
+    co_await retire();
+}
+
 COVEY_INLINE task<void> actor_state::retire() {
     if (std::shared_ptr<actor_work> last = take_background()) co_await end_background(std::move(last));
     destroy();
@@ -370,6 +375,7 @@ COVEY_INLINE task<void> actor_state::run(std::shared_ptr<actor_state> self, lett
             }
             if (n % letters_in_a_row == 0) co_await schedule();
         } catch (const stopped&) {
+            if (!context.stop.stop_requested()) self->told_failed();
         } catch (...) {
             self->told_failed();
         }

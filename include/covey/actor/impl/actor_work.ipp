@@ -102,13 +102,16 @@ COVEY_INLINE bool actor_work::spawn(task<void> work, bool keeps_awake) {
 COVEY_INLINE task<void> actor_work::run(counted count, task<void> work) {
     actor_work& self = count.work();
     const stop_token of_peer = co_await get_stop_token();
+    call_service& calls = calls_of(co_await get_context());  // the actor's home forgets it when the peer closes
     const stop_callback on_close(of_peer, stop_forwarder<actor_work>{&self});
     try {
         task_context context = self.detached_context();
         context.stop = self.m_stop.get_token();
         co_await with_context(work, context);
     } catch (const stopped&) {
-        // It ends with the actor.
+        calls.records().told.add_line(
+            calls.env(), concat({"a background task of the actor ", demangle(self.m_type->name()),
+                                 " was cancelled before its end; wait for it before the actor ends, or let it catch covey::stopped"}));
     } catch (...) {
         self.warn_of_failure("a background task");
     }
@@ -120,12 +123,14 @@ COVEY_INLINE void actor_work::repeat(duration period, tick_function tick) {
 }
 
 COVEY_INLINE task<void> actor_work::run_timer(std::shared_ptr<actor_work> self, duration period, tick_function tick) {
-    for (;;) {
-        co_await schedule_after(period);
-        if (all_at(*self->m_home).is_job_ending()) co_return;  // the job waits for its actors to be idle
+    while (!self->m_has_ended) {
         try {
+            co_await schedule_after(period);
+            if (all_at(*self->m_home).is_job_ending()) co_return;  // the job waits for its actors to be idle
             task<void> running = tick(self);
             co_await std::move(running);
+        } catch (const stopped&) {
+            if (!self->m_has_ended) self->warn("a timer", "has awaited something that was cancelled");
         } catch (const std::exception&) {
             self->warn_of_failure("a timer");
         }

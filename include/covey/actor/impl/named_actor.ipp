@@ -288,6 +288,8 @@ inline method_outcome caught_in_method() {
         return {method_outcome::outcome::refusal, static_cast<std::uint16_t>(e.code().value()), e.what(), {}};
     } catch (const refusal& e) {  // of an actor that this one has called
         return {method_outcome::outcome::exception, 0, e.what(), "covey::error"};
+    } catch (const stopped&) {
+        return {method_outcome::outcome::exception, 0, "the method has awaited something that was cancelled", "covey::stopped"};
     } catch (...) {
         return {method_outcome::outcome::exception, 0, current_exception_record(), current_exception_type()};
     }
@@ -318,7 +320,8 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     if (m_rests) {
         try {
             co_await wake();
-        } catch (const std::exception&) {
+        } catch (...) {
+            if (around.stop.stop_requested()) throw;  // the peer closes
             how = caught_in_method();
             const std::lock_guard lock(m_mutex);
             m_calls.finish(call, how);
@@ -348,7 +351,8 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
         how.bytes = as_text(result.bytes.view());
         add_objects(how.objects, result.inner);
     } catch (const stopped&) {
-        throw;  // the peer closes
+        if (around.stop.stop_requested()) throw;  // the peer closes
+        how = caught_in_method();
     } catch (...) {
         how = caught_in_method();
     }

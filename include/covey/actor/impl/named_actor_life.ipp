@@ -11,6 +11,7 @@
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/wire/codec.hpp>
+#include <covey/wire/demangle.hpp>
 
 #include <algorithm>
 #include <chrono>
@@ -95,6 +96,13 @@ COVEY_INLINE task<void> named_actor::start_in_turn() {
     const listed_turn listed(*m_instance, mine, inner);
     task<void> starting = m_maker.start(m_instance->instance(), about, m_lease.token());
     co_await with_context(starting, inner);
+    if (record()->plan.replicas == 0) co_return;
+    // A const method may return what on_start has made. A large state is more likely a model, which each start loads again.
+    constexpr std::size_t max_bytes = std::size_t{1} << 20;
+    bool is_small = false;
+    static_cast<void>(caught([&] { is_small = encode_instance().bytes.size() <= max_bytes; }));
+    const std::lock_guard lock(m_mutex);
+    if (is_small) ++m_changes;
 }
 
 COVEY_INLINE task<void> named_actor::take_lease() {
@@ -105,7 +113,10 @@ COVEY_INLINE task<void> named_actor::take_lease() {
     const time_point end = after(calls.env().now(), limit);
     const lease_options each{.deadline = std::chrono::seconds(10)};
     const std::string name = concat({"actor ", about->name});
-    while (!m_lease.is_held()) {
+    for (int attempt = 1; !m_lease.is_held(); ++attempt) {
+        if (attempt == 4)
+            calls.env().log(log_level::warning, concat({"the actor \"", about->name, "\" cannot restart until most of its voters answer; ",
+                                                        "its calls wait meanwhile, and dead voters are not replaced"}));
         try {
             m_lease = co_await hold_lease(name, about->plan.voters, each);
             resumable_lease::enable(m_lease);
@@ -255,6 +266,13 @@ COVEY_INLINE bool named_actor::may_rest(time_point now) const {
     return idle != duration::zero() && m_maker.save != nullptr && m_instance != nullptr && !m_is_over && after(m_used, idle) <= now;
 }
 
+/// A restart elsewhere uses the saved state too.
+inline task<void> replicate_objects_in(const encoded_value* state) {
+    saved_objects held;
+    add_objects(held, state->inner);
+    co_await replicate_local_objects(std::move(held), 1);
+}
+
 COVEY_INLINE task<void> named_actor::rest() {
     if (std::shared_ptr<actor_place> place = m_instance->enter()) co_await m_instance->wait(std::move(place));
     const held_turn turn(*m_instance);
@@ -263,15 +281,35 @@ COVEY_INLINE task<void> named_actor::rest() {
     co_await m_instance->wait_for_company();
     encoded_value saved;
     m_maker.save(m_instance->instance(), saved);
-    if (record()->plan.restarts != 0) {
-        saved_objects held;  // a restart elsewhere uses this state too
-        add_objects(held, saved.inner);
-        co_await replicate_local_objects(std::move(held), 1);
-    }
-    co_await m_instance->stop();
+    const bool may_move = record()->plan.restarts != 0;
+    if (may_move) co_await replicate_objects_in(&saved);
+    co_await stop_for_rest(&saved);
+    if (may_move && m_maker.changes_at_stop == stop_changes::kept) co_await replicate_objects_in(&saved);
+    co_await m_instance->retire();
+    call_service& calls = calls_of(context);
     const std::lock_guard lock(m_mutex);
     change([&](name_record& r) { store_state(r, saved); });
+    if (m_maker.changes_at_stop == stop_changes::kept) ++m_changes;  // the next reply waits until the replicas have them
+    tell_keepers(calls);
     m_rests = true;
+}
+
+COVEY_INLINE task<void> named_actor::stop_for_rest(encoded_value* saved) {
+    environment& env = calls_of(co_await get_context()).env();
+    co_await m_instance->run_stop_hook();
+    const stop_changes changes = m_maker.changes_at_stop;
+    if (changes == stop_changes::ignored) co_return;
+    if (changes != stop_changes::unchecked) {
+        encoded_value after;
+        m_maker.save(m_instance->instance(), after);
+        if (as_text(after.bytes.view()) == as_text(saved->bytes.view())) co_return;
+        if (changes == stop_changes::kept) *saved = std::move(after);
+    }
+    if (changes == stop_changes::kept || m_maker.has_warned_of_stop.exchange(true)) co_return;
+    env.log(
+        log_level::warning,
+        concat({demangle(m_instance->type().name()), " is passivated with its state from before on_stop, so a buffer that this has ",
+                "flushed comes back; add `static constexpr bool flushes_on_stop = true` to keep its changes, or `false` to undo them"}));
 }
 
 COVEY_INLINE task<void> named_actor::wake() {
@@ -279,7 +317,16 @@ COVEY_INLINE task<void> named_actor::wake() {
     const kept_state before = load_state(*about);
     m_maker.fill(*m_instance, as_bytes_view(about->plan.arguments), as_bytes_view(before.instance));
     m_rests = false;
-    co_await start_in_turn();
+    std::exception_ptr failure;
+    try {
+        co_await start_in_turn();
+        co_return;
+    } catch (...) {
+        failure = std::current_exception();
+    }
+    co_await m_instance->retire();  // the next call tries again
+    m_rests = true;
+    std::rethrow_exception(failure);
 }
 
 COVEY_INLINE task<std::uint64_t> named_actor::watch(std::uint64_t seen) {
@@ -373,7 +420,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
         may_go_on = !m_is_over && m_record->plan.restarts != 0 && !m_keepers.empty() && has_state;
     }
     if (!may_go_on) {
-        co_await end("its peer has left");
+        co_await end(departure_reason);
         co_return;
     }
     encoded_value saved;
@@ -382,7 +429,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
         m_is_over = m_is_handing_over = true;
         return change([&](name_record& r) {
             r.vacant = name_record::vacancy::left;
-            r.why = "its peer has left";
+            r.why = departure_reason;
             if (!saved.bytes.empty()) store_state(r, saved);
         });
     };
@@ -393,6 +440,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
         if (std::shared_ptr<actor_place> place = instance->enter()) co_await instance->wait(std::move(place));
         const held_turn turn(*instance);
         co_await instance->wait_for_company();
+        if (m_maker.changes_at_stop == stop_changes::kept && !instance->has_ended()) co_await instance->run_stop_hook();
         if (m_maker.save != nullptr && !instance->has_ended()) m_maker.save(instance->instance(), saved);
         co_await instance->retire();
         version = leave();

@@ -326,6 +326,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             }
             last.held = wanted;
             last.version = 1;
+            if (last.vacant == name_record::vacancy::none) last.why.clear();  // it may be that of an earlier move
             last.vacant = name_record::vacancy::none;
             co_await begin(self, std::move(last), false, std::move(resources));
         }

@@ -20,6 +20,7 @@ namespace detail {
 struct family_news {
     std::size_t who = 0;
     name_news what;
+    start_cause cause = start_cause::failure;  ///< of its latest start
 };
 
 inline task<void> watch_one(std::shared_ptr<named_handle> a, std::size_t who, channel<std::unique_ptr<family_news>>& to) {
@@ -28,6 +29,7 @@ inline task<void> watch_one(std::shared_ptr<named_handle> a, std::size_t who, ch
         news->who = who;
         news->what = co_await next_news(a, seen);
         seen = news->what.starts;
+        if (!news->what.has_ended) news->cause = co_await cause_of_start(a, seen);
         const bool is_last = news->what.has_ended;
         co_await to.send(std::move(news));
         if (is_last) co_return;
@@ -42,11 +44,12 @@ inline task<void> look_after(const supervision& options, const std::vector<std::
     std::deque<time_point> failures;
     for (std::size_t left = all.size(); left != 0;) {
         const std::optional<std::unique_ptr<family_news>> next = co_await news.receive();
-        const auto& [who, what] = **next;
+        const auto& [who, what, cause] = **next;
         if (what.has_ended && what.end.why == actor_end::reason::stopped) --left;
         if (what.has_ended ? what.end.why == actor_end::reason::stopped : what.starts <= starts[who]) continue;
         // It may have begun more than once since somebody looked.
-        failures.insert(failures.end(), what.has_ended ? 1 : what.starts - starts[who], clock.now());
+        const std::uint64_t failed = what.has_ended ? 1 : what.starts - starts[who] - (cause == start_cause::failure ? 0 : 1);
+        failures.insert(failures.end(), failed, clock.now());
         starts[who] = std::max(starts[who], what.starts);
         while (!failures.empty() && after(failures.front(), options.within) < clock.now()) failures.pop_front();
         if (what.has_ended || failures.size() > options.restarts) {
@@ -54,7 +57,7 @@ inline task<void> look_after(const supervision& options, const std::vector<std::
                                             " recent failures, the last of \"", all[who]->name(), "\""});
             throw error(errc::actor_lost, why);
         }
-        if (options.strategy == restart_strategy::one_for_one) continue;
+        if (options.strategy == restart_strategy::one_for_one || (failed == 0 && cause == start_cause::move)) continue;
         for (std::size_t i = 0; i < all.size(); ++i) {
             if (i == who) continue;
             ++starts[i];
