@@ -5,7 +5,7 @@ import os
 import shutil
 import signal
 import sys
-from datetime import date, datetime
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
 
@@ -141,6 +141,9 @@ def test_a_class_declares_its_output():
         (pa.bool_(), 1.0, True, 0.02),
         (pa.decimal128(9, 2), 19.99, Decimal("19.99"), 1.239),
         (pa.date32(), datetime.fromisoformat("2026-01-01"), date(2026, 1, 1), datetime.fromisoformat("2026-01-01T13")),
+        (pa.float16(), 0.5, 0.5, 1e6),
+        (pa.float16(), 2048, 2048, 2049),
+        (pa.list_(pa.float32()), [float("inf")], [float("inf")], [1e300]),
         (pa.list_(pa.struct({"on": pa.bool_()})), [{"on": 0}], [{"on": False}], [{"on": 2}]),
     ],
 )
@@ -149,6 +152,36 @@ def test_a_declared_type_changes_no_value(declared, fitting, result, changing):
     assert result_of({"a": [fitting, None]}, schema)["a"].to_pylist() == [result, None]
     with pytest.raises(TypeError, match="would change the value"):
         result_of({"a": [fitting, None, changing]}, schema)
+
+
+def test_a_declared_time_neither_gains_nor_loses_a_zone():
+    local, zoned = datetime.fromisoformat("2026-03-01T02"), datetime.fromisoformat("2026-03-01T02+09:00")
+    assert result_of({"a": [zoned]}, pa.schema({"a": pa.timestamp("ms", "UTC")}))["a"].to_pylist() == [zoned]
+    for value, declared in [(zoned, pa.timestamp("us")), (local, pa.timestamp("us", "Asia/Tokyo")), (local, pa.time64("us"))]:
+        with pytest.raises(TypeError, match="would change the value"):
+            result_of({"a": [None, value]}, pa.schema({"a": declared}))
+    narrow = pa.schema({"a": pa.map_(pa.string(), pa.float32())})
+    with pytest.raises(TypeError, match="would change the value"):
+        result_of(pa.table({"a": pa.array([{"x": 1e300}], pa.map_(pa.string(), pa.float64()))}), narrow)
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        [datetime.fromisoformat("2026-01-01"), 0],
+        [date(2026, 1, 1), -1],
+        [timedelta(1), 5],
+        [[], [time.fromisoformat("01:00+09:00")]],
+        [{"n": 1}, {"at": time.fromisoformat("01:00+09:00")}],
+        [time.fromisoformat("01:00+09:00")],
+    ],
+)
+def test_a_number_among_times_or_a_dropped_zone_is_reported(values):
+    for result in ({"a": values}, pd.DataFrame({"a": pd.Series(values, dtype=object)})):
+        with pytest.warns(UserWarning, match="the column 'a"):
+            schema = result_of(result).schema
+        with pytest.raises(TypeError, match="the column 'a"):
+            result_of(result, schema)
 
 
 def test_bytes_and_times_are_not_cut():

@@ -3,12 +3,16 @@
 import datetime
 import importlib
 import inspect
+import itertools
 import math
+import numbers
 import warnings
 from collections.abc import Mapping
 from typing import Any
 
 from . import _foreign
+
+_TIMES = (datetime.date, datetime.time, datetime.timedelta)
 
 
 def _arrow() -> Any:
@@ -59,23 +63,40 @@ def _has_matrices(values: Any) -> bool:
     return _has_objects(values) and any(_is_matrix(each) for each in values)
 
 
-def _check_times(key: str, values: Any) -> None:
-    """pyarrow gives all times the kind of the first, which drops a time of day or a zone."""
-    first = next((each for each in values if each is not None), None)
-    if isinstance(first, dict):
-        for member, value in first.items():
-            if not isinstance(value, (int, float, str)):
-                _check_times(f"{key}.{member}", [each.get(member) for each in values if isinstance(each, dict)])
-    elif isinstance(first, list) and not (first and isinstance(first[0], (int, float, str))):
-        _check_times(key, [element for each in values if isinstance(each, list) for element in each])
-    if not isinstance(first, datetime.date):
+def _kind_of(value: Any) -> str:
+    if isinstance(value, (datetime.datetime, datetime.time)):
+        name = "times" if isinstance(value, datetime.datetime) else "times of day"
+        return f"local {name}" if value.tzinfo is None else f"{name} with a zone"
+    return "dates" if isinstance(value, datetime.date) else "durations" if isinstance(value, datetime.timedelta) else "numbers"
+
+
+def _check_times(key: str, values: Any, is_declared: bool) -> None:
+    """pyarrow gives all values the kind of the first time, which drops a time of day or a zone, and counts a number from 1970."""
+    classes = set(map(type, values))
+    if any(issubclass(each, dict) for each in classes):
+        structs = [each for each in values if isinstance(each, dict)]
+        for member in dict.fromkeys(itertools.chain.from_iterable(structs)):
+            _check_times(f"{key}.{member}", [each.get(member) for each in structs], is_declared)
+    if any(issubclass(each, (list, tuple)) for each in classes):
+        _check_times(key, list(itertools.chain.from_iterable(each for each in values if isinstance(each, (list, tuple)))), is_declared)
+    if not any(issubclass(each, _TIMES) for each in classes):
         return
-    times = (each for each in values if isinstance(each, datetime.date) and type(each).__name__ != "NaTType")
-    if len({(isinstance(each, datetime.datetime), getattr(each, "tzinfo", None) is None) for each in times}) > 1:
+    present = (each for each in values if type(each).__name__ != "NaTType" and not (isinstance(each, float) and math.isnan(each)))
+    kinds = {_kind_of(each) for each in present if isinstance(each, (*_TIMES, numbers.Real))}
+    if len(kinds & {"dates", "local times", "times with a zone"}) > 1:
         raise TypeError(f"the column {key!r} mixes dates, local times or times with a zone; return one kind")
+    if "times of day with a zone" in kinds:
+        problem = f"the column {key!r} has times of day with a zone, which Arrow drops; return datetimes, or times without a zone"
+    elif "numbers" in kinds and len(kinds) > 1:
+        problem = f"the column {key!r} mixes times and numbers, which become times too, as 0 does 1970; return None for a missing value"
+    else:
+        return
+    if is_declared:
+        raise TypeError(problem)
+    warnings.warn(problem, stacklevel=1)
 
 
-def _column(key: str, values: Any) -> Any:
+def _column(key: str, values: Any, is_declared: bool) -> Any:
     if isinstance(values, (str, bytes)):  # pyarrow would make a row of each character
         raise TypeError(f"the column {key!r} is one {type(values).__name__} value; return a list with a value for each row")
     values = _without_tensor(values)
@@ -84,7 +105,7 @@ def _column(key: str, values: Any) -> Any:
     if getattr(getattr(values, "dtype", None), "kind", "") in ("S", "U") and hasattr(values, "flags"):
         return _arrow().array(values.tolist(), "binary" if values.dtype.kind == "S" else "string")  # pyarrow stops at a NUL
     if _has_objects(values):
-        _check_times(key, values)
+        _check_times(key, values, is_declared)
     return [_cell(each) for each in values] if _has_matrices(values) else values
 
 
@@ -103,7 +124,7 @@ def _check_columns(result: Mapping[str, Any], name: str) -> None:
             warnings.warn(f"{cause}; return pandas.DataFrame(columns) to pair them by index", stacklevel=1)
 
 
-def _from_pandas(frame: Any) -> Any:
+def _from_pandas(frame: Any, is_declared: bool) -> Any:
     """A named index becomes the first columns, as its values are data, unless the frame has them already."""
     named = [name for name in frame.index.names if name is not None]
     for name in named:
@@ -113,7 +134,7 @@ def _from_pandas(frame: Any) -> Any:
     frame = frame.reset_index(levels) if levels else frame.copy(deep=False)
     for position in range(frame.shape[1]):
         if _has_objects(cells := frame.iloc[:, position]):
-            _check_times(frame.columns[position], cells)
+            _check_times(frame.columns[position], cells, is_declared)
         if _has_matrices(cells):
             frame.isetitem(position, cells.map(_cell))
     return _arrow().Table.from_pandas(frame, preserve_index=False)
@@ -127,9 +148,11 @@ def _table(result: Any, name: str, schema: Any) -> Any:
         _check_columns(result, name)
         # Without its type, pyarrow takes a dict for a struct.
         maps = {field.name: field.type for field in schema or () if pyarrow.types.is_map(field.type)}
-        return pyarrow.table({key: pyarrow.array(each, maps[key]) if key in maps else _column(key, each) for key, each in result.items()})
+        return pyarrow.table(
+            {key: pyarrow.array(each, maps[key]) if key in maps else _column(key, each, schema is not None) for key, each in result.items()}
+        )
     if type(result).__module__.partition(".")[0] == "pandas" and hasattr(result, "columns"):
-        return _from_pandas(result)
+        return _from_pandas(result, schema is not None)
     if hasattr(result, "__arrow_c_stream__") and hasattr(result, "columns"):
         return pyarrow.table(result)
     raise TypeError(f"{name} has returned a {type(result).__name__}; return a record batch, a table, a data frame or a dict of columns")
@@ -146,15 +169,34 @@ def _members_lost(own: Any, declared: Any) -> list[str]:
 
 
 def _check_cast(values: Any, cast: Any) -> None:
-    """Raises for the changes that pyarrow's safe casts allow. A narrower float is taken as meant."""
+    """Raises for the changes that pyarrow's safe casts allow. The rounding to a narrower float is taken as meant."""
     pyarrow = _arrow()
     types, own, declared = pyarrow.types, values.type, cast.type
-    if types.is_struct(own) and types.is_struct(declared):
+    compute = importlib.import_module("pyarrow.compute")
+    if types.is_dictionary(own) or types.is_dictionary(declared):
+        _check_cast(*(each.dictionary_decode() if types.is_dictionary(each.type) else each for each in (values, cast)))
+    elif types.is_struct(own) and types.is_struct(declared):
         members = {field.name: member for field, member in zip(declared, cast.flatten(), strict=True)}
         for field, member in zip(own, values.flatten(), strict=True):
             _check_cast(member, members[field.name])
+    elif types.is_map(own) and types.is_map(declared):
+        _check_cast(*(each.cast(pyarrow.list_(each.type.field(0))) for each in (values, cast)))
     elif hasattr(values, "value_lengths") and hasattr(cast, "value_lengths") and not types.is_map(own):
         _check_cast(values.flatten(), cast.flatten())
+    elif values.null_count == len(values):
+        return
+    elif types.is_timestamp(own) and types.is_timestamp(declared) and (own.tz is None) != (declared.tz is None):
+        change = "take its local time for UTC" if own.tz is None else "drop its zone"
+        raise pyarrow.ArrowInvalid(f"that would change the value {values.drop_null()[0]}, and {change}; return times of the declared kind")
+    elif types.is_timestamp(own) and types.is_time(declared):
+        raise pyarrow.ArrowInvalid(f"that would change the value {values.drop_null()[0]}, and drop its date")
+    elif types.is_floating(declared) and (types.is_floating(own) or types.is_integer(own)):
+        given, after = (each.cast(pyarrow.float64(), safe=False) for each in (values, cast))
+        is_changed = compute.not_equal(given, after)
+        if types.is_floating(own):
+            is_changed = compute.and_(is_changed, compute.is_inf(after))
+        if len(changed := values.filter(is_changed)) > 0:
+            raise pyarrow.ArrowInvalid(f"that would change the value {changed[0]}")
     elif (
         (types.is_boolean(declared) and (types.is_integer(own) or types.is_floating(own)))
         or (types.is_date(declared) and types.is_timestamp(own))
@@ -162,7 +204,7 @@ def _check_cast(values: Any, cast: Any) -> None:
     ):
         back = cast.cast(pyarrow.string()) if types.is_decimal(declared) else cast  # the direct way can miss the nearest float
         back = back.cast(pyarrow.timestamp(own.unit)) if types.is_date(declared) else back.cast(own)
-        given = importlib.import_module("pyarrow.compute").local_timestamp(values) if types.is_date(declared) else values
+        given = compute.local_timestamp(values) if types.is_date(declared) else values
         if not back.equals(given):
             changed = next(each for each, after in zip(given, back, strict=True) if each != after)
             raise pyarrow.ArrowInvalid(f"that would change the value {changed}")
