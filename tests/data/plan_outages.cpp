@@ -597,6 +597,125 @@ TEST_CASE_METHOD(fixture, "an append knows the files of a first load, a rebuild 
     }
 }
 
+struct nightly_fixture : fixture {
+    /// Returns the error and the warnings.
+    std::string write(const data::dataset<>& rows, const data::write_options& options) {
+        const outcome result = run(is_delta ? rows.write_delta(out, options) : rows.write_parquet(out, options));
+        return result.failure + result.warnings;
+    }
+    /// Writes a file with one value into a folder of the input.
+    std::string add(const std::string& part, int value) {
+        const std::string name = std::to_string(value);
+        const std::string path = folder.write("in/" + part + "/" + name + ".csv", "value,key\n" + name + ",k\n");
+        fs::last_write_time(path, time += std::chrono::seconds(1));
+        return path;
+    }
+    data::dataset<> feed(const std::string& part) const { return data::read(in + "/" + part); }
+    data::dataset<> plan(int number) const { return data::read(in).filter(data::col("value") > -number); }
+    numbers stored() { return sorted(peers[0].run(data::read(out).select("value").as<std::int64_t>().collect())); }
+
+    bool is_delta = true;
+    const data::write_options nightly{.resume = true, .append = true};
+    const data::write_options only_new{.resume = true, .append = true, .new_files_only = true};
+};
+
+TEST_CASE_METHOD(nightly_fixture, "an append knows a load after the appends of other feeds", "[data]") {
+    is_delta = GENERATE(false, true);
+    add("a", 1);
+    add("b", 2);
+    for (const int next : {3, 5}) {  // a first load, and a rebuild
+        CHECK(write(data::read(in), {.overwrite = true}).empty());
+        add("a", next);
+        add("b", next + 1);
+        for (const char* const part : {"a", "b"}) CHECK(write(feed(part), only_new).empty());
+    }
+    CHECK(stored() == numbers{1, 2, 3, 4, 5, 6});
+
+    write(data::read(in), {.overwrite = true});
+    fs::rename(in, folder.file("moved"));
+    CHECK_THAT(write(data::read(folder.file("moved")), only_new), Contains("6 of these files in another folder"));
+}
+
+TEST_CASE_METHOD(nightly_fixture, "an append of new files refuses those whose rows a table may have lost", "[data]") {
+    const other_writer other(folder, "out");
+    add("a", 1);
+    write(plan(1), only_new);
+    other.append(7);
+    const std::string second = add("a", 2);
+    write(plan(2), only_new);
+    other.restore(0);  // only the other writer's file and the second
+    add("a", 3);
+    const auto is_refused = Contains("cannot tell which rows of " + second + " are in the output, because rows may have been deleted");
+    for (const int number : {1, 2, 3}) CHECK_THAT(write(plan(number), only_new), is_refused);
+    add("b", 4);
+    CHECK(write(feed("b"), only_new).empty());
+    CHECK_THAT(write(plan(3), only_new), is_refused);
+    CHECK_THAT(write(feed("b"), only_new), Contains("nothing is appended"));
+    CHECK(stored() == numbers{1, 4});
+
+    CHECK(write(data::read(second), {.append = true}).empty());
+    other.rewrite();
+    CHECK(write(plan(3), only_new).empty());
+    CHECK(stored() == numbers{1, 2, 3, 4});
+    other.delete_rows();
+    add("a", 5);
+    CHECK_THAT(write(plan(3), only_new), Contains("cannot tell which rows"));
+}
+
+TEST_CASE_METHOD(nightly_fixture, "an append of new files refuses those whose rows an overwrite may have dropped", "[data]") {
+    is_delta = GENERATE(false, true);
+    add("a", 1);
+    add("a", 2);
+    write(plan(1), only_new);
+    write(data::read(out).filter(data::col("value") > 1), {.overwrite = true});
+    add("a", 3);
+    CHECK_THAT(write(plan(2), only_new), Contains("1.csv and 1 more files"));
+    write(plan(2), {.overwrite = true});
+    add("a", 4);
+    CHECK(write(plan(2), only_new).empty());
+    CHECK(stored() == numbers{1, 2, 3, 4});
+}
+
+TEST_CASE_METHOD(nightly_fixture, "an append to partitioned output adds each file once", "[data]") {
+    is_delta = GENERATE(false, true);
+    data::write_options options = GENERATE(false, true) ? only_new : nightly;
+    options.partition_by = "key";
+    for (const int next : {1, 3, 5}) {
+        add("a", next);
+        add("b", next + 1);
+        for (const char* const part : {"a", "a", "b"}) CHECK(write(feed(part), options).empty());
+        options.partition_by = "";  // the output has it now
+    }
+    CHECK(stored() == numbers{1, 2, 3, 4, 5, 6});
+}
+
+TEST_CASE_METHOD(nightly_fixture, "an append with a shuffle says that it cannot leave out old files", "[data]") {
+    add("a", 1);
+    write(feed("a").sort("value"), nightly);
+    add("a", 2);
+    CHECK_THAT(write(feed("a").sort("value"), nightly), Contains("as a shuffle"));
+    add("b", 3);
+    write(feed("b"), nightly);
+    CHECK_THAT(write(feed("a").sort("value"), nightly), Contains("has read 1 of these files already") && Contains("a shuffle"));
+}
+
+TEST_CASE_METHOD(nightly_fixture, "an append adds the files that an earlier filter has ruled out", "[data]") {
+    is_delta = GENERATE(false, true);
+    const auto day = [&](int number) { return data::read(in).filter(data::col("day") == number); };
+    for (const int number : {1, 2, 3}) add("day=" + std::to_string(number), number);
+    for (const data::write_options& first : {data::write_options{}, {.resume = true}, {.append = true}, nightly}) {
+        fs::remove_all(out);
+        CHECK(write(day(1), first).empty());
+        CHECK(write(day(2), nightly).empty());
+        CHECK(write(data::read(in), only_new).empty());
+        CHECK(stored() == numbers{1, 2, 3});
+    }
+    for (const data::dataset<>& part : {data::read(in).limit(1), data::read(in).sort("value").limit(1)}) {
+        write(part, {.overwrite = true});
+        CHECK_THAT(write(data::read(in), only_new), Contains("cannot tell which rows"));
+    }
+}
+
 TEST_CASE_METHOD(fixture, "an append warns of old files when its lookup table has a new name, or its folder has moved", "[data]") {
     const auto append = [&](const data::dataset<>& rows, bool only_new = false) {
         const outcome result = run(rows.write_delta(out, {.resume = true, .append = true, .new_files_only = only_new}));

@@ -16,6 +16,7 @@
 #include <map>
 #include <memory>
 #include <mutex>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -120,6 +121,8 @@ public:
     std::int64_t budget = 0;  ///< bytes on each peer
     run_layout layout;
     std::map<const scan_plan*, listing> listings;
+    /// Of a write: `hash_file` of the listed files that no filter has ruled out, once their scan is bound.
+    std::map<const scan_plan*, std::set<std::uint64_t>> unpruned;
     std::string appended_columns;         ///< saved; of the output that the result is added to
     std::vector<std::string> typed_keys;  ///< the Hive keys that have the type that is stored or inferred
     std::vector<std::string> plain_keys;  ///< those that the plan needs as their folders spell them

@@ -400,6 +400,9 @@ inline task<bound_branch> bind_scan(execution* run, const scan_plan* scan, scan_
         std::ranges::move(pruned.skipped, std::back_inserter(found.skipped));
     }
     std::vector<split> splits = std::move(found.splits);
+    if (run->what.stages.back().output.what == sink::kind::file) {
+        for (const split& each : splits) run->unpruned[scan].insert(hash_file(each.file));
+    }
     if (run->parts && run->parts->engine >= 9 && hints->is_resumed_work && all.format == file_format::parquet)
         splits = cut_row_groups(std::move(splits), split_bytes, hints->batch_size != 0);
     const partition_result skipped_files{.skipped = std::move(found.skipped)};

@@ -63,7 +63,7 @@ class optimizer {
     using filters = std::vector<expression>;
 
 public:
-    explicit optimizer(int engine) noexcept : m_engine(engine) {}
+    optimizer(int engine, bool adds_files) noexcept : m_engine(engine), m_adds_files(adds_files) {}
 
     physical_plan run(const plan& what, const sink& output, std::string output_name) && {
         end_stage(lower(what, output.what == sink::kind::count ? only({}) : column_demand{}, {}), output, std::move(output_name));
@@ -261,7 +261,8 @@ private:
         const std::string shuffle = how.keys.empty() ? "gather" : "shuffle by " + listed(how.keys);
         return append(read_stages({store(std::move(all), hash_order(how.keys), shuffle)}), how, name);
     }
-    /// With `may_cluster`, the tasks that call users' code also write, so that a resumed write keeps those calls.
+    /// With `may_cluster`, the tasks that call users' code also write, so that a resumed write keeps those calls. So do those of an
+    /// append that may read files, whose partitions then name them.
     branches lower(const sort_step& how, const request& asked, bool may_cluster = false) {
         std::vector<std::string> keys;
         std::vector<std::string> shown;
@@ -270,7 +271,12 @@ private:
             shown.push_back(key.column + (key.is_descending ? " descending" : ""));
         }
         branches all = narrow(asked.at->inputs[0], also(asked.columns, keys), asked.pruning);
-        if (may_cluster && std::ranges::any_of(all, [](const branch& each) { return calls_user(each); })) {
+        const auto must_write = [this](const branch& each) {
+            const auto* const from = std::get_if<exchange>(&each.input);
+            const bool may_read_files = std::holds_alternative<scan_plan>(each.input) || (from != nullptr && from->stages.size() == 2);
+            return calls_user(each) || (m_engine >= 9 && m_adds_files && may_read_files);
+        };
+        if (may_cluster && std::ranges::any_of(all, must_write)) {
             m_plan.is_clustered = true;
             return append(std::move(all), cluster_step{how.keys}, "sort within each task by " + listed(shown));
         }
@@ -368,20 +374,26 @@ private:
     }
 
     int m_engine;
+    bool m_adds_files;
     physical_plan m_plan;
     text_uses m_texts;  // of the nodes above the current one
 };
 
-COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const std::string& output_name) {
-    physical_plan current = optimizer(engine_version).run(what, output, output_name);
+/// `adds_files`: the plan is that of an append with `resume`.
+inline physical_plan optimize(const plan& what, const sink& output, const std::string& output_name, bool adds_files) {
+    physical_plan current = optimizer(engine_version, adds_files).run(what, output, output_name);
     current.code = code_of(*what);
     if (output.what != sink::kind::file && output.what != sink::kind::store) return current;
     for (int engine = 1; engine < engine_version; ++engine)
-        current.explanations.push_back(explain(optimizer(engine).run(what, output, output_name)));
+        current.explanations.push_back(explain(optimizer(engine, adds_files).run(what, output, output_name)));
     current.explanations.push_back(explain(current));
     const auto no_paths = [](const std::vector<std::string>&) { return std::vector<std::string>(); };
     current.shape = explain_with_paths(current, no_paths);
     return current;
+}
+
+COVEY_INLINE physical_plan optimize(const plan& what, const sink& output, const std::string& output_name) {
+    return optimize(what, output, output_name, false);
 }
 
 COVEY_INLINE std::string explain_with_paths(const physical_plan& what,

@@ -8,6 +8,7 @@
 #include <covey/data/impl/actions.ipp>
 #include <covey/data/impl/iterate.ipp>
 #include <covey/data/impl/own_output.ipp>
+#include <covey/data/impl/plan.ipp>
 #include <covey/sched/blocking.hpp>
 
 #include <arrow/util/string.h>
@@ -261,7 +262,8 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
     const task_context& here = co_await get_context();
     environment& env = service_host::of(here).calls().env();
     const sink output{.what = sink::kind::file, .format = request.how};
-    auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request)), options, *history);
+    const bool adds_files = request.append && request.resume && !request.replaces;
+    auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request), adds_files), options, *history);
     identify(*run, request);
     auto begin = [&request] { return begin_output(request); };
     const std::unique_ptr<output_transaction> to = co_await blocking(begin);
@@ -278,7 +280,7 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
                 check_own_output(*run, request, env);
                 warn_of_commas_in_tsv(request, env);
             } else {
-                dynamic_cast<informed_transaction&>(*to).set_sources(loaded_by(*run), reads_output(*run, request.path));
+                dynamic_cast<informed_transaction&>(*to).set_sources(loaded_by(*run, request.path));
             }
             commit_unless_all_failed(*run, *to, request.path, env);
         };

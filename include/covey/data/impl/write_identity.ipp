@@ -53,15 +53,21 @@ inline source_files resolved_files(const execution& run) {
     return all;
 }
 
-inline loaded_files loaded_by(execution& run) {
-    loaded_files all;
-    for (const std::vector<std::uint64_t>& source : resolved_files(run)) all.read.hashes.insert(source.begin(), source.end());
-    if (run.has_failed_rows()) return all;
-    for (const auto& entry : run.listings) {
-        for (const input_file& file : entry.second.files) all.done.insert(hash_file(file));
+/// Returns the files of a scan that no filter has ruled out.
+inline std::vector<const input_file*> unpruned_files(const execution& run, const scan_plan* scan) {
+    std::vector<const input_file*> all;
+    const auto versions = run.unpruned.find(scan);
+    if (versions == run.unpruned.end()) return all;
+    for (const input_file& file : run.listings.at(scan).files) {
+        if (versions->second.contains(hash_file(file))) all.push_back(&file);
     }
     return all;
 }
+
+inline std::string file_name_of(const input_file& file) { return file.path.substr(file.path.rfind('/') + 1); }
+
+/// See partition_facts::stamps.
+inline std::uint64_t stamp_of(const input_file& file) { return hash_file({file_name_of(file), file.size, file.modified}); }
 
 /// Returns true if rows of a stage may have their order from `sort` or `random_shuffle`. A materialized dataset does not tell.
 inline bool may_be_ordered(const physical_plan& what, std::size_t number) {
@@ -89,8 +95,13 @@ inline void describe_sources(const execution& run, partition_facts& facts) {
     path_resolver resolver;
     for (std::size_t source = 0; source < scans.size(); ++source) {
         if (!leading.contains(scans[source])) facts.joined_sources.insert(source);
-        for (const input_file& file : run.listings.at(scans[source]).files)
-            facts.stamps[hash_file({file.path.substr(file.path.rfind('/') + 1), file.size, file.modified})] = resolver.hash_of(file.path);
+        std::set<std::uint64_t>& unpruned = facts.unpruned.emplace_back();
+        for (const input_file* const file : unpruned_files(run, scans[source])) {
+            const std::uint64_t hash = resolver.hash_of(file->path);
+            unpruned.insert(hash);
+            facts.stamps[stamp_of(*file)] = hash;
+            facts.paths[hash_file(*file)] = file->path;
+        }
     }
 }
 

@@ -38,7 +38,7 @@ public:
     const nlohmann::json& protocol() const { return m_protocol; }
     const nlohmann::json& metadata() const { return m_metadata; }
     const std::map<std::string, live_file>& live_files() const { return m_files; }
-    const std::set<std::string>& receipts() const { return m_receipts; }
+    const receipt_times& receipts() const { return m_receipts; }
 
     /// Applies a part of a checkpoint, and the sidecar files that it names.
     void apply_checkpoint(const input_file& file) {
@@ -62,8 +62,9 @@ public:
 
     void apply_parquet(const input_file& file) {
         // Removals in a checkpoint are tombstones, and statistics are large, so neither is read.
-        static constexpr std::array<std::string_view, 16> wanted{"add.path.",
+        static constexpr std::array<std::string_view, 17> wanted{"add.path.",
                                                                  "txn.appId.",
+                                                                 "txn.version.",
                                                                  "sidecar.path.",
                                                                  "add.size.",
                                                                  "add.modificationTime.",
@@ -197,7 +198,9 @@ private:
             if (const auto& protocol = json_member(action, "protocol"); !protocol.is_null()) m_protocol = protocol;
             if (const auto& metadata = json_member(action, "metaData"); !metadata.is_null()) m_metadata = metadata;
             if (const auto& id = json_member(json_member(action, "txn"), "appId"); id.is_string()) {
-                if (id.get_ref<const std::string&>().starts_with(receipt_start)) m_receipts.insert(id.get<std::string>());
+                const auto& time = json_member(json_member(action, "txn"), "version");
+                if (id.get_ref<const std::string&>().starts_with(receipt_start))
+                    m_receipts[id.get<std::string>()] = time.is_number_integer() ? time.get<std::int64_t>() : 0;
             }
             if (const auto& remove = json_member(action, "remove"); !remove.is_null()) {
                 // A commit that changes a file's deletion vector adds and removes the same path, in any order.
@@ -255,7 +258,7 @@ private:
     nlohmann::json m_metadata;
     std::map<std::string, live_file> m_files;
     std::vector<std::string> m_sidecars;
-    std::set<std::string> m_receipts;
+    receipt_times m_receipts;
 };
 
 /// The files of a log, by version.

@@ -90,7 +90,15 @@ public:
     std::vector<std::string> receipts() const override {
         const writable_table table(target());
         if (!table.snapshot) return {};
-        return {table.snapshot->receipts().begin(), table.snapshot->receipts().end()};
+        std::vector<std::string> all;
+        for (const auto& each : table.snapshot->receipts()) all.push_back(each.first);
+        return all;
+    }
+
+    std::set<std::string> doubted_receipts() const override {
+        const writable_table table(target());
+        if (!table.snapshot) return {};
+        return receipts_in_doubt(table.snapshot->receipts(), delta_lost_since(target(), table.snapshot->receipts(), table.version));
     }
 
     /// Finds covey's last commit. Those of other writers may follow it.
@@ -115,7 +123,7 @@ public:
                  "cannot replace partitions, because there is no Delta table; check the path, or set `partition_by` to create one");
         }
         for (const auto& [name, entry] : entries(true)) {
-            if (!entry.IsFile() || name.ends_with(file_ending)) continue;  // a first commit that failed may have left those
+            if (!entry.IsFile() || name.ends_with(delta_file_ending)) continue;  // a first commit that failed may have left those
             if (name.starts_with(delta_log_name) || base_name(name).starts_with(".covey-tmp-")) continue;  // another writer's first
             if (appends() && writable_table(target()).snapshot) return;
             fail(target().path, "the folder has " + in_quotes(name) + ", but is not a Delta table; move that away, or choose another path");
@@ -141,8 +149,9 @@ public:
             check_table(table);
             check_columns(table, written);
             std::string actions = begin_commit(table, record.write, now);
-            for (const std::string& receipt : record.receipts) {
-                if (table.snapshot && table.snapshot->receipts().contains(receipt)) fail_changed();  // by another run of this write
+            for (const std::string& receipt : receipts_after(table, record)) {
+                const bool is_repeated = table.snapshot && table.snapshot->receipts().contains(receipt);
+                if (is_repeated && !receipt.starts_with(shared_key)) fail_changed();  // by another run of this write
                 actions += line("txn", {{"appId", receipt}, {"version", table.version + 1}});
             }
             if (attempt == 0) {
@@ -156,8 +165,24 @@ public:
     }
 
 private:
-    static constexpr std::string_view file_ending = "-covey.parquet";
     static constexpr std::string_view run_suffix = "-run-";
+
+    /// Returns the receipts of a commit, with one for the rows that it removes or other writers have removed. The log may forget those.
+    std::vector<std::string> receipts_after(const writable_table& table, const write_record& record) const {
+        std::vector<std::string> all = record.receipts;
+        const bool was_checked = table.snapshot && table.snapshot->receipts().contains(checked_receipt());
+        if (was_checked || !all.empty()) all.push_back(checked_receipt());
+        if (!was_checked) return all;
+        std::vector<std::string> removed;
+        for (const auto& each : m_first_replaced) {
+            if (!record.rewritten.contains(base_name(each.first)))
+                removed.push_back(arrow::util::UriUnescape(table.snapshot->live_files().at(each.first).uri));
+        }
+        std::optional<std::int64_t> since = 0;
+        if (!overwrites() || removed.empty()) since = delta_lost_since(target(), table.snapshot->receipts(), table.version, removed);
+        if (since) all.push_back(loss_receipt(*since));
+        return all;
+    }
 
     /// Removes what killed writes have left, unless they can be resumed.
     void remove_abandoned_staging() const try {
@@ -377,7 +402,7 @@ private:
         file_placer placer;
         for (std::size_t i = 0; i < staged.size(); ++i) {
             const partition_file& file = staged[i];
-            const std::string name = hive_folders(file.values) + part_name(i, staged.size()) + "-" + id + std::string(file_ending);
+            const std::string name = hive_folders(file.values) + part_name(i, staged.size()) + "-" + id + std::string(delta_file_ending);
             if (!target().is_remote()) remove_path(target() / name);  // of a commit that was interrupted
             placer.add(staging() / file.name, target() / name, file.bytes);
             std::string uri;

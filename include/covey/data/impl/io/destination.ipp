@@ -5,6 +5,7 @@
 #include <covey/data/impl/io/manifest.ipp>
 #include <covey/data/impl/io/parquet_reader.ipp>
 #include <covey/data/impl/io/permissions.ipp>
+#include <covey/data/impl/io/receipts.ipp>
 
 #include <map>
 #include <random>
@@ -99,6 +100,14 @@ public:
     virtual std::optional<manifest> committed() const { return m_single_file ? std::nullopt : find_manifest(m_target); }
 
     virtual std::vector<std::string> receipts() const { return committed().value_or(manifest{}).receipts; }
+
+    /// Returns the receipts whose rows may have been removed or changed.
+    virtual std::set<std::string> doubted_receipts() const {
+        receipt_times times;
+        std::int64_t position = 0;
+        for (const std::string& each : receipts()) times[each] = position++;
+        return receipts_in_doubt(times, changes_since({}, {}).has_lost_rows ? std::optional<std::int64_t>(0) : std::nullopt);
+    }
 
     /// Compares the output with the last commit of a write, which has this id or a receipt that starts with one of the keys.
     virtual output_changes changes_since(const std::string& /*id*/, const std::vector<std::string>& /*keys*/) const {

@@ -26,21 +26,13 @@ struct known_files {
     }
 };
 
-/// The files whose rows an output has from the writes since its last append with `resume`, which has receipts instead.
+/// The files that a load has read, which is any write other than an append with `resume`.
 struct loaded_files {
-    known_files read{};
-    std::set<std::uint64_t> done{};  ///< their versions, unless rows have failed
-
-    void add(const loaded_files& other) {
-        read.add(other.read);
-        done.insert(other.done.begin(), other.done.end());
-    }
-    void keep_first(std::size_t count) {
-        while (done.size() > count) done.erase(std::prev(done.end()));
-        if (read.hashes.size() <= count) return;
-        while (read.hashes.size() > count) read.hashes.erase(std::prev(read.hashes.end()));
-        read.complete_up_to = std::min(read.complete_up_to, *read.hashes.rbegin());
-    }
+    std::set<std::uint64_t> read{};     ///< as in `source_files`, without those of the output
+    std::set<std::uint64_t> done{};     ///< their versions, unless rows have failed or a limit may have left some out
+    std::set<std::uint64_t> stamps{};   ///< see partition_facts
+    std::set<std::string> rewritten{};  ///< the names of the output's own files whose rows it has all written again
+    bool reads_output = false;
 };
 
 /// A file that an append reads.
@@ -64,6 +56,8 @@ struct partition_facts {
     std::map<std::uint64_t, std::set<std::uint64_t>> omitted{};  ///< those of `appended_files` that no partition reads
     std::set<std::size_t> joined_sources{};                      ///< of an append: those on the right side of a join
     std::map<std::uint64_t, std::uint64_t> stamps{};  ///< of an append: `read_file::hash` by a hash of each file's name, size and time
+    std::vector<std::set<std::uint64_t>> unpruned{};  ///< of an append: the `source_files` that no filter has ruled out
+    std::map<std::uint64_t, std::string> paths{};     ///< of those, by their versions
     bool reads_table = false;                         ///< a source is a Delta table, whose writers move rows to new files
 };
 
@@ -74,8 +68,8 @@ public:
     virtual std::map<std::uint64_t, std::set<std::uint64_t>> appended_files() const = 0;
     /// Comes before `set_parts`.
     virtual void set_facts(partition_facts facts) = 0;
-    /// Comes before `commit`. `reads_output`: the write takes rows from the output that it replaces, as a compaction does.
-    virtual void set_sources(loaded_files files, bool reads_output) = 0;
+    /// Comes before `commit`.
+    virtual void set_sources(loaded_files files) = 0;
 };
 
 }  // namespace covey::data::detail

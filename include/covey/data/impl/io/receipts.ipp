@@ -1,4 +1,4 @@
-// Receipts: what resumable writes have committed. They stay with the output, in a folder's manifest or as the transaction ids of a Delta
+// Receipts: what writes have committed. They stay with the output, in a folder's manifest or as the transaction ids of a Delta
 // table, which its checkpoints keep. A later run of the same write finds them even after other writes.
 //   covey PLAN by PROGRAM FUNCTIONS ORIGIN    a program that has appended with this plan and these arguments
 //   covey SHAPE plan PLAN                     a plan that has appended; SHAPE is the same for any paths of its sources
@@ -13,6 +13,10 @@
 //   covey WRITE layout TEXT                   the partitions of this write read files, and have receipts
 //   covey WRITE part NUMBER NAME              a partition of one run, and its input
 //   covey WRITE failed PART OPERATOR HASHES   its rows that have failed; PART covers NUMBER and NAME
+// All writes share the key 0. A receipt with that key may be issued again, and then counts as that of the later commit.
+//   covey 0 files, done, stamps               as above, for a load: any write other than an append with `resume`
+//   covey 0 lost TIME                         the output may lack rows of the receipts from that time up to this one's; see receipt_times
+//   covey 0 checked                           all earlier losses of a Delta table have such a receipt
 #pragma once
 
 #include <covey/core/hash.hpp>
@@ -27,6 +31,29 @@
 namespace covey::data::detail::io {
 
 inline constexpr std::string_view receipt_start = "covey ";
+
+inline constexpr std::string_view shared_key = "covey 0000000000000000 ";
+
+/// When each receipt was last issued: the version of a Delta table, or the position in a manifest.
+using receipt_times = std::map<std::string, std::int64_t>;
+
+inline std::string checked_receipt() { return std::string(shared_key) + "checked"; }
+inline std::string loss_receipt(std::int64_t since) { return std::string(shared_key) + "lost " + std::to_string(since); }
+
+/// Returns the receipts whose rows the output may lack. A loss that has no receipt yet concerns all from `lost_since` on.
+inline std::set<std::string> receipts_in_doubt(const receipt_times& all, std::optional<std::int64_t> lost_since) {
+    std::vector<std::pair<std::int64_t, std::int64_t>> spans;
+    if (lost_since) spans.emplace_back(*lost_since, INT64_MAX);
+    const std::string start = std::string(shared_key) + "lost ";
+    for (auto each = all.lower_bound(start); each != all.end() && each->first.starts_with(start); ++each)
+        std::istringstream(each->first.substr(start.size())) >> spans.emplace_back(0, each->second).first;
+    std::set<std::string> found;
+    for (const auto& each : all) {
+        const auto covers = [&each](const auto& span) { return span.first <= each.second && each.second < span.second; };
+        if (std::ranges::any_of(spans, covers)) found.insert(each.first);
+    }
+    return found;
+}
 
 /// A partition that a commit has finished.
 struct part_receipt {
@@ -117,14 +144,39 @@ public:
         return all;
     }
 
-    /// Returns the files that appends with other plans have read, in any source. With `of_any_paths`, that includes this plan's appends
-    /// that share no files with it in some source.
+    /// Returns the files that loads and appends with other plans have read, in any source. With `of_any_paths`, that includes this plan's
+    /// appends that share no files with it in some source.
     known_files files_of_others(bool of_any_paths) const {
         known_files known;
         for (const auto& [key, text] : of_all_writes("files ")) {
             if (std::ranges::count(m_keys, key) == 0 && (of_any_paths || !m_same_shape.contains(key))) known.add(hashes_in(text));
         }
         return known;
+    }
+
+    known_files files_of_loads() const { return {files_of(std::string(shared_key), 0)}; }
+
+    /// Returns the versions of the files that only these receipts call done.
+    std::set<std::uint64_t> done_only_by(const std::set<std::string>& some) const {
+        std::set<std::uint64_t> found;
+        std::set<std::uint64_t> others;
+        for (const auto& [key, text] : of_all_writes("done ")) {
+            const std::vector<std::uint64_t> versions = hashes_in(text);
+            (some.contains(std::string(key).append("done ").append(text)) ? found : others).insert(versions.begin(), versions.end());
+        }
+        std::erase_if(found, [&others](std::uint64_t each) { return others.contains(each); });
+        return found;
+    }
+
+    /// Returns the receipts of a load. One that extends its `earlier` runs leaves out the files that have receipts.
+    static std::vector<std::string> issue_load(const loaded_files& files, const receipt_book* earlier) {
+        const std::string key(shared_key);
+        std::vector<std::string> made;
+        const std::set<std::uint64_t> none;
+        add_new(key + files_start(0), files.read, earlier == nullptr ? none : earlier->files_of_loads().hashes, made);
+        add_new(key + "done 0 ", files.done, earlier == nullptr ? none : earlier->appended_files(true)[0], made);
+        add_new(key + "stamps ", files.stamps, earlier == nullptr ? none : earlier->all_stamps(), made);
+        return made;
     }
 
     /// Returns the files of the input that appends with other paths have read, although they share none in some other source. A joined
@@ -148,7 +200,10 @@ public:
     }
 
     /// Returns true if resumable writes have committed, and none has named its files.
-    bool lacks_files() const { return !m_all.empty() && of_all_writes("files ").empty(); }
+    bool lacks_files() const {
+        const auto is_of_one_write = [](const std::string& each) { return !each.starts_with(shared_key); };
+        return std::ranges::any_of(m_all, is_of_one_write) && of_all_writes("files ").empty();
+    }
     bool is_new() const {
         return std::ranges::none_of(m_keys, [this](const std::string& key) { return has_any(key); });
     }

@@ -35,7 +35,6 @@ struct write_identity {
     std::string shape{};   ///< see output_request
     std::map<std::uint32_t, std::string> pool_columns{};
     bool has_gaps = false;  ///< the commit lacks rows that have failed
-    loaded_files loaded{};
 };
 
 /// A file of one partition.
@@ -71,6 +70,7 @@ struct write_record {
     std::vector<std::string> replaced{};    ///< on S3: files to remove if it was
     bool is_resumable = false;
     std::vector<std::string> receipts{};  ///< that the commit adds; not stored
+    std::set<std::string> rewritten{};    ///< see loaded_files; not stored
 };
 
 /// Writes hashes as 16 digits each.
@@ -109,11 +109,6 @@ inline nlohmann::json encode(const write_identity& write) {
     for (const auto& each : write.pool_columns)
         json["pools"].push_back({{"id", each.first}, {"schema", arrow::util::base64_encode(each.second)}});
     if (write.has_gaps) json["gaps"] = true;
-    if (const loaded_files& loaded = write.loaded; !loaded.read.hashes.empty()) {
-        const auto text_of = [](const std::set<std::uint64_t>& all) { return hashes_text(std::vector(all.begin(), all.end())); };
-        json["loaded"] = {{"files", text_of(loaded.read.hashes)}, {"done", text_of(loaded.done)}};
-        if (loaded.read.complete_up_to != UINT64_MAX) json["loaded"]["up_to"] = util::to_hex(loaded.read.complete_up_to);
-    }
     return json;
 }
 
@@ -189,13 +184,6 @@ inline void decode(const nlohmann::json& json, write_identity& write) {
         if (!saved.empty()) write.pool_columns[wire::from_json<std::uint32_t>(pool.at("id"))] = std::move(saved);
     }
     write.has_gaps = json.value("gaps", false);
-    if (const auto loaded = json.find("loaded"); loaded != json.end()) {
-        const auto set_of = [&loaded](const char* key) {
-            const std::vector<std::uint64_t> all = parse_hashes(loaded->at(key).get<std::string>());
-            return std::set(all.begin(), all.end());
-        };
-        write.loaded = {{set_of("files"), util::from_hex(loaded->value("up_to", "")).value_or(UINT64_MAX)}, set_of("done")};
-    }
 }
 
 inline void decode(const nlohmann::json& json, partition_file& file) {

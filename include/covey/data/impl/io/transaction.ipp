@@ -81,20 +81,22 @@ public:
         if (m_adds_rows) read_receipts(files);
         if (m_is_repeated || (m_was_committed && !m_adds_rows)) m_kept_code = m_committed.write.code;
         m_must_repair = check_output();
-        if (m_is_repeated && !m_committed.write.has_gaps && !m_must_repair) return warn_of_kept_work();
+        if (m_is_repeated && !m_committed.write.has_gaps && !m_must_repair && m_doubted.empty()) return warn_of_kept_work();
         if (!m_adds_rows) read_receipts(files);
-        if (m_adds_rows && std::ranges::any_of(m_receipts->inputs(), is_current)) {
-            warn("nothing is appended, because an earlier run of this write has appended the same input");
-            if (std::ranges::any_of(m_receipts->gaps(), is_current)) warn_of_gaps();
-            close();
-            m_was_committed = true;
-            return warn_of_kept_work();
-        }
+        m_was_appended = m_adds_rows && std::ranges::any_of(m_receipts->inputs(), is_current);
+        if (m_was_appended && std::ranges::any_of(m_receipts->gaps(), is_current)) warn_of_gaps();
+        if (m_was_appended && m_doubted.empty()) return leave_appended();  // otherwise `set_parts` looks at the files first
         m_is_repeated = m_is_repeated || (m_adds_rows && std::ranges::any_of(m_receipts->open_inputs(), is_current));
         const std::vector<std::string> layouts = m_receipts->layouts();
         if (m_was_committed && layouts.empty() && !m_may_replace && (m_is_repeated || !m_request.new_files_only)) {
-            if (!m_is_repeated && !m_loaded.done.empty()) {
+            if (!m_is_repeated && m_receipts->is_new() && !m_receipts->files_of_loads().hashes.empty()) {
                 fail(path(), "cannot resume an append that had no `resume`; set `new_files_only` to add the files that it has not read");
+            }
+            if (!m_is_repeated && m_adds_rows && !m_receipts->is_new()) {
+                fail(path(),
+                     "cannot resume, because the input files have changed since the earlier run, whose partitions have mixed their rows, "
+                     "as a shuffle or `limit` does; restore them, name only the new files, or " +
+                         way_to_start_again());
             }
             if (!m_is_repeated) fail_changed_input();
             return leave_committed();
@@ -133,9 +135,7 @@ public:
 
     std::map<std::uint64_t, std::set<std::uint64_t>> appended_files() const override {
         if (!m_adds_rows || !m_receipts) return {};
-        std::map<std::uint64_t, std::set<std::uint64_t>> all = m_receipts->appended_files(m_request.new_files_only);
-        if (m_request.new_files_only) all[0].insert(m_loaded.done.begin(), m_loaded.done.end());
-        return all;
+        return m_receipts->appended_files(m_request.new_files_only);
     }
 
     void set_facts(partition_facts facts) override {
@@ -143,10 +143,9 @@ public:
         m_facts = std::move(facts);
     }
 
-    void set_sources(loaded_files files, bool reads_output) override {
+    void set_sources(loaded_files files) override {
         const std::lock_guard lock(m_mutex);
         m_sources = std::move(files);
-        m_reads_output = reads_output;
     }
 
     // After a crash in between, a partition may have two records or none. The next run matches them again.
@@ -160,11 +159,15 @@ public:
         for (const auto& entry : m_accepted) by_input.emplace(entry.second.input, entry.second);
         const auto is_staged = [&](const std::string& name) { return by_input.contains(name + m_staged_suffix); };
         if (m_has_other_paths && m_published.empty() && !m_accepted.empty() && std::ranges::none_of(m_parts, is_staged)) fail_other_plan();
+        if (m_was_appended) {
+            check_doubted_files();
+            return leave_appended();
+        }
         std::multimap<std::string, std::size_t> published = match_published();
         if (m_was_committed) return;
         if (m_adds_rows) {
             check_moved_files();
-            m_request.new_files_only ? check_new_files(published) : warn_of_other_writes();
+            m_request.new_files_only ? check_new_files(published) : warn_of_other_writes(published);
         }
         const auto is_fixed = [&](const std::string& name) { return is_ordered(name) && published.contains(name); };
         const bool is_order_fixed = !m_destination->copies_files() && std::ranges::any_of(m_parts, is_fixed);
@@ -332,6 +335,9 @@ public:
 
 private:
     static constexpr std::string_view retry_start = "again ";
+    static constexpr std::string_view choices_in_doubt =
+        "name only the new files to leave those rows as they are, append such a file without `resume` to add all its rows again, or write "
+        "all input with `overwrite` to replace the output";
 
     /// Takes over the staging folder, with the partitions of the unfinished write if it is the same.
     void open() {
@@ -440,6 +446,13 @@ private:
         warn("the output lacks the rows that have failed in an earlier run, and this plan cannot try them alone; " + way_to_start_again());
     }
 
+    void leave_appended() {
+        warn("nothing is appended, because an earlier run of this write has appended the same input");
+        close();
+        m_was_committed = true;
+        warn_of_kept_work();
+    }
+
     /// Ends a run whose input is committed already, and which can add nothing to that.
     void leave_committed() {
         if (m_must_repair) fail(path(), "files of the output are missing or changed; restore them, or set `overwrite` to write it again");
@@ -480,7 +493,7 @@ private:
         m_receipts.emplace(follows_commit ? m_destination->receipts() : std::vector<std::string>(), fingerprints, m_own.code);
         if (m_adds_rows) {
             m_kept_code = m_receipts->find_append(m_request, files);
-            m_loaded = last_loaded();
+            if (m_request.new_files_only) m_doubted = m_receipts->done_only_by(m_destination->doubted_receipts());
         } else {
             m_receipts->set_origin(m_committed.write.origin);
         }
@@ -489,6 +502,7 @@ private:
     /// Warns of what has happened to the output since an earlier run's commit. Returns true if this run is to write lost rows again.
     bool check_output() {
         if (!m_was_committed && !(m_adds_rows && (!m_receipts->inputs().empty() || !m_receipts->layouts().empty()))) return false;
+        if (m_request.new_files_only && m_doubted.empty() && !m_receipts->appended_files(false).empty()) return false;
         const output_changes changes =
             m_destination->changes_since(m_committed.write.id, m_adds_rows ? m_receipts->keys() : std::vector<std::string>());
         const std::string cause = "rows have been removed from the output or changed since this write's last commit";
@@ -562,13 +576,39 @@ private:
              *added + " have those rows too, as after a compaction, they are added a second time");
     }
 
+    void warn_of_other_input() {
+        std::set<std::uint64_t> earlier;
+        for (known_files& each : m_receipts->read_files()) earlier.merge(each.hashes);
+        const std::size_t again = m_receipts->in_input(earlier).size();
+        std::string text = "this write has appended other input before, and now appends all of its current input";
+        if (again != 0) {
+            text += ". It has read " + std::to_string(again) + " of these files already, and adds their rows again" +
+                    (m_published.empty() ? ", because a shuffle or `limit` mixes them with others" : "") +
+                    "; name only the new files to avoid that";
+        }
+        warn(text);
+    }
+
+    /// Returns the files of the input whose rows this run may add.
+    std::set<std::uint64_t> files_to_add(const std::multimap<std::string, std::size_t>& published) const {
+        std::vector<std::set<std::uint64_t>> by_source = m_facts.unpruned;
+        for (const auto& each : m_facts.files) by_source.at(each.second.source).clear();
+        std::set<std::uint64_t> all;
+        for (std::set<std::uint64_t>& each : by_source) all.merge(each);
+        for (const auto& [partition, part] : m_facts.files) {
+            if (published.contains(m_parts.at(partition))) continue;
+            for (const read_file& file : part.files) all.insert(file.hash);
+        }
+        return all;
+    }
+
     /// Another write may be the first load or an earlier version of this append, or have added other rows from the same files. Appends
     /// that take turns with it get a warning only in its first run.
-    void warn_of_other_writes() {
-        known_files known = m_receipts->is_new() ? m_receipts->files_of_others(false) : known_files();
-        known.add(m_loaded.read);
-        if (m_receipts->is_new()) known.hashes.merge(m_receipts->shared_in_part(m_facts.joined_sources));
-        std::set<std::uint64_t> shared = m_receipts->in_input(known.hashes);
+    void warn_of_other_writes(const std::multimap<std::string, std::size_t>& published) {
+        const known_files known = m_receipts->is_new() ? m_receipts->files_of_others(false) : m_receipts->files_of_loads();
+        std::set<std::uint64_t> shared = files_to_add(published);
+        std::erase_if(shared, [&known](std::uint64_t each) { return !known.hashes.contains(each); });
+        if (m_receipts->is_new()) shared.merge(m_receipts->shared_in_part(m_facts.joined_sources));
         for (const known_files& own : m_receipts->read_files())
             std::erase_if(shared, [&own](std::uint64_t each) { return own.hashes.contains(each); });
         if (shared.empty()) return;
@@ -581,23 +621,44 @@ private:
         if (!m_receipts->is_new()) return;
         const std::set<std::uint64_t> stamps = m_receipts->all_stamps();
         const known_files known = m_receipts->files_of_others(true);
-        const auto is_moved = [&](const auto& each) { return stamps.contains(each.first) && !known.hashes.contains(each.second); };
+        const auto is_moved = [&](const auto& each) {
+            return stamps.contains(each.first) && !known.hashes.contains(each.second) && each.second <= known.complete_up_to;
+        };
         const auto moved = std::ranges::count_if(m_facts.stamps, is_moved);
         if (moved == 0) return;
         const std::string cause =
-            "an earlier append has read " + std::to_string(moved) + " of these files in another folder, by their names, sizes and times";
+            "an earlier write has read " + std::to_string(moved) + " of these files in another folder, by their names, sizes and times";
         if (m_request.new_files_only) fail(path(), cause + "; move them back, or name only the new files");
         warn(cause + ", and this one adds their rows again; name only the new files to avoid that");
     }
 
+    /// Throws if the input has a file whose rows the output may have lost. Only the user knows whether that was meant.
+    void check_doubted_files() const {
+        std::set<std::uint64_t> versions;  // not those of a join's small side, which is read in any case
+        for (const auto& each : m_facts.omitted) versions.insert(each.second.begin(), each.second.end());
+        for (const auto& each : m_facts.files) {
+            for (const read_file& file : each.second.files) versions.insert(file.version);
+        }
+        std::set<std::string> doubted;
+        for (const std::uint64_t each : versions) {
+            if (m_doubted.contains(each)) doubted.insert(m_facts.paths.at(each));
+        }
+        if (doubted.empty()) return;
+        const std::string more = doubted.size() == 1 ? "" : " and " + std::to_string(doubted.size() - 1) + " more files";
+        fail(path(),
+             "`new_files_only` cannot tell which rows of " + *doubted.begin() + more +
+                 " are in the output, because rows may have been deleted, overwritten or undone by a restore since they were added; " +
+                 std::string(choices_in_doubt));
+    }
+
     /// Throws unless the partitions that are not committed have only files that no other write has read.
     void check_new_files(const std::multimap<std::string, std::size_t>& published) const {
-        known_files known = m_receipts->files_of_others(true);
-        known.add(m_loaded.read);
-        if (m_receipts->lacks_files() && known.hashes.empty()) {
+        const known_files known = m_receipts->files_of_others(true);
+        if (m_receipts->lacks_files()) {
             fail(path(),
                  "`new_files_only` cannot tell which files the earlier writes have read; leave it out, and name only the new files");
         }
+        check_doubted_files();
         std::vector<std::size_t> unmatched;
         for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
             if (!published.contains(m_parts[partition])) unmatched.push_back(partition);
@@ -607,9 +668,11 @@ private:
         });
         if (file == "") fail(path(), "`new_files_only` needs a plan without a shuffle; leave it out, and name only the new files");
         if (file) {
-            fail(path(), "`new_files_only` cannot tell which rows of " + *file +
-                             " are in the output, because it has changed, some of its rows have failed, it is joined, or not all files are "
-                             "recorded; name only the new files");
+            fail(path(),
+                 "`new_files_only` cannot tell which rows of " + *file +
+                     " are in the output, because it has changed, some of its rows have failed, it is joined, a `limit` has cut it, "
+                     "or not all files are recorded; " +
+                     std::string(choices_in_doubt));
         }
     }
 
@@ -627,7 +690,6 @@ private:
             for (std::size_t i = 0; i < part.files.size() && unfinished.contains(partition); ++i) lacking.insert(part.files[i].version);
         }
         file_outcomes all{.done = m_facts.omitted, .gone = m_gone_files};
-        for (const auto& each : m_facts.stamps) all.stamps.insert(each.first);
         for (const auto& [partition, part] : m_facts.files) {
             std::set<std::uint64_t>& read = all.read[part.source];
             for (const read_file& file : part.files) {
@@ -636,6 +698,14 @@ private:
                 all.done[part.reading].insert(file.version);
                 all.times.insert(file.time);
             }
+        }
+        std::set<std::uint64_t> recorded;
+        for (std::size_t source = 0; source < m_facts.unpruned.size(); ++source) {
+            const std::set<std::uint64_t>& read = all.read.try_emplace(source, m_facts.unpruned[source]).first->second;
+            recorded.insert(read.begin(), read.end());
+        }
+        for (const auto& each : m_facts.stamps) {
+            if (recorded.contains(each.second)) all.stamps.insert(each.first);
         }
         return all;
     }
@@ -673,8 +743,7 @@ private:
             return {};
         }
         if (m_adds_rows && !has_match && m_committed.write.id.empty() && !may_overlap) {
-            if (!missing.empty() || (!m_receipts->inputs().empty() && m_published.empty()))
-                warn("this write has appended other input before, and now appends all of its current input");
+            if (!missing.empty() || (!m_receipts->inputs().empty() && m_published.empty())) warn_of_other_input();
             return {};
         }
         if (!missing.empty() && !m_may_replace) fail_changed_input(reread.value_or(""));
@@ -745,19 +814,22 @@ private:
         m_record.receipts = m_receipts->issue(m_record.write, parts, m_adds_rows ? outcomes() : file_outcomes(), m_adds_rows, keeps_old);
     }
 
-    loaded_files last_loaded() const { return m_destination->committed().value_or(manifest{}).write.loaded; }
-
-    /// Lets a later append with `resume` know which files the output has from this write, and from those whose rows it keeps.
+    /// Adds the receipts of a load. A folder that is replaced keeps its earlier ones only if the write has read it, as a compaction does.
     void record_sources() {
-        constexpr std::size_t appended_files_max = 256;  // each commit repeats them
-        loaded_files& loaded = m_record.write.loaded = {};
         if (m_single_file || (m_adds_rows && m_resume)) return;
-        loaded = m_sources;
-        if (m_record.write.has_gaps) loaded.done.clear();
-        if (m_reads_output || m_request.append) loaded.add(last_loaded());
-        loaded.keep_first(m_request.append ? appended_files_max : receipt_files_max);
-        if (m_reads_output && m_destination->copies_files())
-            std::ranges::copy(m_destination->receipts(), std::back_inserter(m_record.receipts));
+        std::vector<std::string>& receipts = m_record.receipts;
+        m_record.rewritten = m_sources.rewritten;
+        if (m_sources.reads_output && m_destination->copies_files()) {
+            const manifest old = m_destination->committed().value_or(manifest{});
+            const auto is_kept = [this](const partition_file& file) {
+                return file.rows == 0 || m_sources.rewritten.contains(base_name(file.name));
+            };
+            std::ranges::copy(old.receipts, std::back_inserter(receipts));
+            if (!old.receipts.empty() && !std::ranges::all_of(old.files, is_kept)) receipts.push_back(loss_receipt(0));
+        }
+        if (m_record.write.has_gaps) m_sources.done.clear();
+        const bool extends = m_receipts && m_destination->extends() && m_destination->appends();
+        std::ranges::move(receipt_book::issue_load(m_sources, extends ? &*m_receipts : nullptr), std::back_inserter(receipts));
     }
 
     void check_open() const {
@@ -835,9 +907,8 @@ private:
     std::map<std::size_t, accepted_files> m_accepted;
     std::vector<std::string> m_parts;
     partition_facts m_facts;
-    loaded_files m_sources;  // of this write
-    loaded_files m_loaded;   // of those before this append
-    bool m_reads_output = false;
+    loaded_files m_sources;             // of this write
+    std::set<std::uint64_t> m_doubted;  // with `new_files_only`: the versions of the files whose rows the output may have lost
     std::string m_staged_suffix;
     std::optional<write_record> m_unfinished;  // that was in the staging folder at the start
     manifest m_committed;                      // if the last commit is of this write
@@ -851,6 +922,7 @@ private:
     std::vector<std::string> m_warnings;
     std::size_t m_gone_files = 0;    // that it has warned of
     bool m_is_repeated = false;      // a commit has had the same input files
+    bool m_was_appended = false;     // and has left no rows to try again
     bool m_must_repair = false;      // the output has lost rows, or has some that the commit removes
     bool m_has_failed_rows = false;  // in this run
     bool m_has_columns = false;
