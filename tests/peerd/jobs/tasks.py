@@ -148,8 +148,8 @@ def resuming():
     words = ["submit", "-d", "--id", "train", "--stop-grace", "1h", "--env", "HERE"]
     peerd(*words, "--env", "RATE=1", "sh", "-c", script)
     until(lambda: "rate 1" in peerd("logs", "train"))
-    for options in ([], ["--resume"]):
-        assert "keeps the options that it had" in run(*words, *options, "--env", "RATE=2", "sh", "-c", script).stderr
+    for options in ("", "--resume"):
+        assert "keeps the options that it had" in run(*words, *options.split(), "--env", "RATE=2", "sh", "-c", script).stderr
     assert "with other variables" in run(*words, "--env", "RATE=2", "sh", "-c", script).stderr
     peerd("submit", "--id", "list", "--each-line", write("lines", "a\n"), "true")
     assert "exists with" not in run("submit", "--id", "list", "--each-line", "lines", "true").stderr
@@ -172,8 +172,8 @@ def repetition():
     assert "started more than once" in run("logs", "twice").stderr
 
     options = ["--volume", "v=v", "--env", "RATE=1", "--time-limit", "1h"]
-    for name, kind in (("plain", []), ("array", ["--array", "1-2"])):
-        submit = ["submit", "--id", name, *kind, "--env", "HERE"]
+    for name, kind in (("plain", ""), ("array", "--array 1-2")):
+        submit = ["submit", "--id", name, *kind.split(), "--env", "HERE"]
         peerd(*submit, *options, "false", code=1)
         assert "resumed without" not in peerd(*submit, "--resume", *options, "false", code=1)
         said = run(*submit, "--resume", "echo", "row").stderr
