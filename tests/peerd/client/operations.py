@@ -165,6 +165,7 @@ def outage():
     put("site", "page", "text")
     start("two", "--join", host.address, shares_storage=False)
     start("three", "--join", host.address, shares_storage=False)
+    until(lambda: json.loads(peerd("state", "--json")), lambda daemons: [len(each["voters"]) for each in daemons] == [3] * 3)
     client().deploy([shell(SERVER, name="web", volume="site=v", on="three", where="name=host", min=1)])
     host.kill()
     assert [each.kind for each in client().remove_apps(["web"])[0]] == ["unconfirmed"]

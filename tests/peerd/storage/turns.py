@@ -216,7 +216,7 @@ def other_owner():
     cluster = Cluster()
     alice, bob = cluster.add("alice"), cluster.add("bob")
     Path("server.py").write_text(SERVER)
-    alice("deploy", "--name", "web", "--volume", "v=v", "--commit-every", "1h", "--health", "none", "--ready-limit", "4m", "--no-token",
+    alice("deploy", "--name", "web", "--volume", "v=v", "--commit-every", "1h", "--health", "none", "--ready-limit", "4m",
           "/usr/bin/python3", "server.py")
 
     def ask_app(path=""):
@@ -236,6 +236,7 @@ def other_owner():
     ask_app("three")
     errors = bob.result("volume", "put", "--mirror", "alice~v", "saved").stderr
     assert "app alice~web restarts" in errors and "warning" not in errors, errors
+    assert not list(Path("storage").rglob("lock"))
     assert ask_app() == "one two migrated" and not alice.json("volume kept")
 
     # Each sees the cached files as their own.

@@ -6,6 +6,7 @@
 #include <peerd/jobs/shares.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/storage/untrusted_write.hpp>
+#include <peerd/storage/volume_lock.hpp>
 
 #include <covey/durable/detail/folder.hpp>
 #include <covey/durable/detail/volume_store.hpp>
@@ -100,7 +101,8 @@ covey::task<std::vector<std::string>> check_storage_rights(caller who, storage_k
     if (key.is_volume && what == folders && key.name == with_owner(who.name, ""))
         shared = co_await shared_with(records, who.name, shared_kind::volume);
     if (who.owns(key.name)) co_return shared;
-    const bool deletes = what == remove || key.rest == "/" + std::string(stored::deleting_key);
+    const bool deletes =
+        (what == remove && key.rest != "/" + std::string(volume_lock_key)) || key.rest == "/" + std::string(stored::deleting_key);
     const bool writes = what == put || what == create || what == remove;
     // Without a slash, a prefix also matches other names.
     if (!key.is_volume || key.rest.empty() || (writes && deletes)) who.own(who.shown(key.name));

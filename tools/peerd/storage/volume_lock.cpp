@@ -11,7 +11,6 @@ namespace peerd {
 
 namespace {
 
-constexpr std::string_view volume_lock_key = "lock";
 constexpr std::chrono::milliseconds lock_renewal_period = std::chrono::seconds(5), lock_lease = std::chrono::seconds(30);
 
 covey::task<void> until_unwanted(covey::event& is_unwanted) { co_await is_unwanted.wait(); }
@@ -33,11 +32,7 @@ covey::task<void> await_volume_lock(covey::storage::store volume, const holder_n
         if (std::exchange(told, holder) != holder) (*tell)(holder);
         co_await covey::schedule_after(std::clamp((steady_ms() - began) / 10, milliseconds(50), milliseconds(1000)));
     }
-    try {
-        co_await volume.remove(volume_lock_key);
-    } catch (const std::runtime_error&) {
-        if (!own_holder.empty()) throw;  // a person with whom the volume is shared may remove nothing, and goes on
-    }
+    co_await volume.remove(volume_lock_key);
 }
 
 volume_lock::volume_lock(covey::storage::store volume, std::string holder)

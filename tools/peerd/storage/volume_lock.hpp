@@ -14,6 +14,8 @@
 
 namespace peerd {
 
+inline constexpr std::string_view volume_lock_key = "lock";
+
 /// Gets the holder for which someone waits, once for each.
 using holder_notice = std::function<void(const std::string&)>;
 
