@@ -62,4 +62,12 @@ TEST_CASE("passivation warns if it undoes a change by on_stop", "[actor][waits]"
     CHECK_THAT(errors, Contains("plain_batcher is passivated with its state from before on_stop"));
 }
 
+TEST_CASE("an option that an actor without a name ignores gets a warning", "[actor]") {
+    const std::string errors = covey_test::stderr_of([] {
+        covey_test_call::group peers(1);
+        peers[0].run(spawn_actor<uploader>({.rests_after = 1s}));
+    });
+    CHECK_THAT(errors, Contains("`rests_after` has no effect"));
+}
+
 }  // namespace covey_test_actor_warnings

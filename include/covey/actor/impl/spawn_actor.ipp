@@ -14,6 +14,8 @@
 #include <covey/task/when_any.hpp>
 
 #include <algorithm>
+#include <atomic>
+#include <cstdio>
 #include <optional>
 #include <variant>
 
@@ -51,6 +53,18 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
     if (!plan.request.empty() && options.rests_after != duration::zero())
         refuse("an actor that holds resources cannot be passivated; remove `rests_after`");
     return plan;
+}
+
+COVEY_INLINE void warn_of_unused_options(const actor_options& options) {
+    const char* const unused = options.rests_after != duration::zero()          ? "rests_after"
+                               : options.quorum != 0                            ? "quorum"
+                               : options.on_split != split_policy::keep_running ? "on_split"
+                                                                                : nullptr;
+    if (unused == nullptr) return;
+    static std::atomic<bool> has_warned{false};
+    if (has_warned.exchange(true)) return;
+    std::fprintf(stderr, "covey: warning: spawn_actor: `%s` has no effect on an actor without a `name`, `restarts` or `replicas`\n",
+                 unused);
 }
 
 /// Waits until somebody has the name, and throws that.
