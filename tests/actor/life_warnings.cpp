@@ -70,4 +70,21 @@ TEST_CASE("an option that an actor without a name ignores gets a warning", "[act
     CHECK_THAT(errors, Contains("`rests_after` has no effect"));
 }
 
+struct near_miss {
+    int count = 0;
+    void on_stop(context& /*about*/) { ++count; }
+    int snapshot() { return ++count; }
+    static near_miss restore(int state) { return {state}; }
+    void change() { ++count; }
+    using runs_beside = methods<&near_miss::change>;
+};
+
+TEST_CASE("members that a named actor cannot use as they are declared get a warning", "[actor]") {
+    const std::string errors = covey_test::stderr_of([] {
+        covey_test_call::group peers(1);
+        peers[0].run(peers[0].run(spawn_actor<near_miss>({.name = "near"})).call<&near_miss::change>());
+    });
+    CHECK_THAT(errors, Contains("on_stop with a parameter") && Contains("snapshot() that is not const") && Contains("it runs alone"));
+}
+
 }  // namespace covey_test_actor_warnings

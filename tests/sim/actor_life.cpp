@@ -125,6 +125,40 @@ TEST_CASE("a method that lets stopped out fails its call, and does not end its t
     CHECK(mesh.run(0, one.call<&cancelled_inside::get>()) > 5);
 }
 
+class inbox {
+public:
+    task<int> next() const {
+        while (m_items.empty()) co_await schedule_after(10ms);
+        co_return std::exchange(m_items, {}).front();
+    }
+    void add(int item) { m_items.push_back(item); }
+    using runs_beside = methods<&inbox::next>;
+
+    int snapshot() const { return 0; }
+    static inbox restore(int /*state*/) { return {}; }
+
+private:
+    mutable std::vector<int> m_items;
+};
+
+TEST_CASE("a long poll keeps a named actor awake, and ends when its caller gives up", "[sim][actor]") {
+    const std::size_t holder = GENERATE(0U, 1U);
+    driven_mesh mesh(1, 2);
+    const actor<inbox> one = mesh.run(0, spawn_actor<inbox>({.target = mesh.id(holder), .name = "inbox", .rests_after = 200ms}));
+    auto& polling = mesh.start(0, one.call<&inbox::next>());
+    mesh.sim.run_for(10s);
+    mesh.run(0, one.call<&inbox::add>(1));
+    CHECK(mesh.finish(polling) == 1);
+
+    CHECK(mesh.run(0, sim_test::error_of(timeout(one.call<&inbox::next>(), 100ms))) == errc::timed_out);
+    mesh.run(0, one.call<&inbox::add>(2));
+    mesh.sim.run_for(100ms);
+    CHECK(mesh.run(0, one.call<&inbox::next>()) == 2);
+
+    CHECK(mesh.run(0, sim_test::error_of(one.call_with<&inbox::next>({.deadline = 100ms}))) == errc::timed_out);
+    mesh.run(0, one.stop());
+}
+
 struct tally {
     int count = 0;
     int add(int amount) { return count += amount; }

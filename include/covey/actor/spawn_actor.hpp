@@ -45,7 +45,7 @@ inline bool ends_with_its_peer(const actor_options& options) noexcept {
     return options.name.empty() && options.restarts == 0 && options.replicas == 0 && !options.fails_on_exception && options.voters.empty();
 }
 /// For such an actor: warns of the options that have no effect on it.
-void warn_of_unused_options(const actor_options& options);
+void warn_of_unused_options(const std::type_info& type, const actor_options& options);
 /// What a call asks that makes such an actor.
 inline call_options place_of(const actor_options& options) noexcept {
     call_options where;
@@ -125,7 +125,7 @@ task<actor<T>> spawn_named(actor_options options, std::string name, std::tuple<A
 template <class T, class... Args>
 task<actor<T>> spawn_any(const actor_options& options, std::tuple<Args...> args) {
     const call_options where = place_of(options);
-    if (ends_with_its_peer(options)) warn_of_unused_options(options);
+    if (ends_with_its_peer(options)) warn_of_unused_options(typeid(T), options);
     if (ends_with_its_peer(options) && asks_for_something(where)) {
         // Now, for what the options show may be gone when this is awaited.
         const auto call = [&](auto&... each) {

@@ -69,6 +69,10 @@ public:
         static_cast<void>(&announces_actor_code<T>);
         if constexpr (requires { requires T::is_reentrant; }) set_reentrant();
         if constexpr (requires { requires T::refuses_when_full; }) set_refusing();
+        if constexpr (!has_on_stop<T> && requires(T& t, context& about) { t.on_stop(about); })
+            warn_of_actor_class(type, "has an on_stop with a parameter, which is no hook and does not run; remove the parameter");
+        if constexpr (requires(T& t) { T::restore(t.snapshot()); } && !requires(const T& t) { t.snapshot(); })
+            warn_of_actor_class(type, "has a snapshot() that is not const, and so is not used to keep its state; add `const`");
     }
     /// The last handle has gone.
     ~actor_cell() override {

@@ -128,7 +128,7 @@ public:
     /// For who has the turn, and ends the instance: when nobody uses it beside him.
     task<void> wait_for_company();
 
-    /// With the turn: whether a streaming method is suspended between two items, or a background task runs.
+    /// With the turn: whether a streaming method is suspended between two items, or a concurrent method or background task runs.
     bool is_kept_awake() const noexcept;
 
     // Background work.
@@ -318,6 +318,13 @@ public:
 private:
     actor_state& m_of;
 };
+
+/// Prints "<class> <text>" on standard error, once for each class and text. `text` is a literal.
+void warn_of_actor_class(const std::type_info& type, const char* text);
+
+inline void warn_of_exclusive_method(const std::type_info& type) {
+    warn_of_actor_class(type, "has a method in runs_beside that is not const; with a name or restarts it runs alone, so make it const");
+}
 
 /// See actor_work::end.
 task<void> end_background(std::shared_ptr<actor_work> work);

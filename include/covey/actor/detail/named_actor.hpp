@@ -243,6 +243,8 @@ private:
     bool m_reads_change = false;
     /// Calls that wait for earlier ones, by sender and number. Any change wakes them too.
     std::map<std::pair<std::uint64_t, std::uint64_t>, std::shared_ptr<event>> m_early;
+    /// Cancel the concurrent reads that run, by sender and number.
+    std::map<std::pair<std::uint64_t, std::uint64_t>, std::shared_ptr<stop_source>> m_concurrent_reads;
     std::uint64_t m_host = 0;
     std::uint64_t m_keepers_view = 0;  // the view in which a call last looked for more keepers
     peer_id m_rival;

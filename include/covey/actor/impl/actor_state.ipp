@@ -16,8 +16,10 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstdio>
 #include <exception>
 #include <mutex>
+#include <set>
 
 namespace covey::detail {
 
@@ -395,6 +397,13 @@ COVEY_INLINE void actor_state::told_failed() const noexcept {
     if (calls == nullptr) return;
     calls->records().told.add(calls->env(), "a caller", concat({"a method of ", demangle(m_type.name())}), current_exception_type(),
                               current_exception_text());
+}
+
+COVEY_INLINE void warn_of_actor_class(const std::type_info& type, const char* text) {
+    static std::mutex mutex;
+    static auto* const told = new std::set<std::pair<std::string_view, std::string_view>>;  // actors may outlive static objects
+    const std::lock_guard lock(mutex);
+    if (told->emplace(type.name(), text).second) std::fprintf(stderr, "covey: warning: %s %s\n", demangle(type.name()).c_str(), text);
 }
 
 COVEY_INLINE void failed_at_end(call_service& calls, const std::type_info& type) noexcept {

@@ -38,7 +38,8 @@ COVEY_INLINE std::shared_ptr<actor_work> actor_state::take_background() noexcept
 
 COVEY_INLINE bool actor_state::is_kept_awake() const noexcept {
     const std::lock_guard lock(m_lock);
-    return m_streams != nullptr || (m_background != nullptr && m_background->keeps_awake());
+    return m_streams != nullptr || m_company.load(std::memory_order_acquire) != 0 ||
+           (m_background != nullptr && m_background->keeps_awake());
 }
 
 COVEY_INLINE void actor_state::abandon_background() noexcept {

@@ -52,6 +52,7 @@ inline task<void> serve_named_call(peer_id caller, actor_call* call, method_run*
     const method_traits& traits = run->traits();
     method_kind kind = method_kind::changes;
     if (traits.is_const) kind = traits.is_concurrent ? method_kind::reads_beside : method_kind::reads;
+    if (traits.is_concurrent && !traits.is_const) warn_of_exclusive_method(*traits.actor_type);
     bool has_run = false;
     const auto start = [&](void* instance, context& about, encoded_value& saved) {
         return run_named_method(run, instance, &about, traits.is_const ? nullptr : &saved, &has_run);

@@ -340,6 +340,19 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
                           .method = around.turn->method};
     task_context inner = around;
     if (!beside) inner.turn = &mine;
+    // A concurrent read keeps nothing for a retry, so it ends when its caller gives up. Otherwise a long poll would take the next one's item.
+    std::shared_ptr<stop_source> own_stop;
+    std::optional<stop_callback<stop_forwarder<stop_source>>> on_close;
+    if (beside) {
+        own_stop = std::make_shared<stop_source>();
+        on_close.emplace(around.stop, stop_forwarder<stop_source>{own_stop.get()});
+        inner.stop = own_stop->get_token();
+        std::unique_lock lock(m_mutex);
+        m_concurrent_reads.insert_or_assign(std::pair(call.sender, call.number), own_stop);
+        const bool is_abandoned = m_calls.is_abandoned(call);
+        lock.unlock();
+        if (is_abandoned) own_stop->request_stop();
+    }
     context about(caller, m_instance->home().self(), inner);
     m_instance->show_resources(about);
     const std::optional<core_loan> loan = m_instance->nest_calls(inner);
@@ -372,6 +385,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
         if (changes) saved = co_await try_save_instance();
     }
     const std::lock_guard lock(m_mutex);
+    if (beside) m_concurrent_reads.erase(std::pair(call.sender, call.number));
     if (changes) count_change(saved);
     if (fails) {
         m_calls.set_answer(call, how);
@@ -413,6 +427,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
     time_point next_inquiry = never;  // checked at least whenever set_keepers runs
     while (!runs) {
         std::shared_ptr<event> change;
+        std::shared_ptr<stop_source> abandoned_read;
         bool is_out_of_order = false;
         {
             const std::lock_guard lock(m_mutex);
@@ -432,7 +447,10 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
             if (is == verdict::given_up)
                 throw refusal(errc::link_lost, "an actor call arrived after its caller had abandoned it", m_record->held.holder);
             // A message without a method takes the place of a cancelled call. If that call is still queued, it does not run.
-            if (is == verdict::runs && type == nullptr) m_calls.abandon(call);
+            if (is == verdict::runs && type == nullptr) {
+                m_calls.abandon(call);
+                if (auto read = m_concurrent_reads.extract(std::pair(call.sender, call.number))) abandoned_read = std::move(read.mapped());
+            }
             if (is == verdict::answered && kind == method_kind::changes) {
                 how = *m_calls.answer(call);
                 seen = m_changes;
@@ -449,6 +467,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
                 change = next_change();
             }
         }
+        if (abandoned_read != nullptr) abandoned_read->request_stop();
         // An early call must not fill the mailbox for the call that it waits for.
         if (is_out_of_order && room.from != nullptr) std::exchange(room.from, nullptr)->release();
         if (is_out_of_order && next_inquiry == never) next_inquiry = after(around.scheduler->now(), std::chrono::milliseconds(500));

@@ -14,8 +14,6 @@
 #include <covey/task/when_any.hpp>
 
 #include <algorithm>
-#include <atomic>
-#include <cstdio>
 #include <optional>
 #include <variant>
 
@@ -55,16 +53,11 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
     return plan;
 }
 
-COVEY_INLINE void warn_of_unused_options(const actor_options& options) {
-    const char* const unused = options.rests_after != duration::zero()          ? "rests_after"
-                               : options.quorum != 0                            ? "quorum"
-                               : options.on_split != split_policy::keep_running ? "on_split"
-                                                                                : nullptr;
-    if (unused == nullptr) return;
-    static std::atomic<bool> has_warned{false};
-    if (has_warned.exchange(true)) return;
-    std::fprintf(stderr, "covey: warning: spawn_actor: `%s` has no effect on an actor without a `name`, `restarts` or `replicas`\n",
-                 unused);
+COVEY_INLINE void warn_of_unused_options(const std::type_info& type, const actor_options& options) {
+    if (options.rests_after != duration::zero())
+        warn_of_actor_class(type, "is spawned without a name or restarts, so `rests_after` has no effect");
+    if (options.quorum != 0 || options.on_split != split_policy::keep_running)
+        warn_of_actor_class(type, "is spawned without a name or restarts, so `quorum` and `on_split` have no effect");
 }
 
 /// Waits until somebody has the name, and throws that.

@@ -96,7 +96,7 @@ public:
                 throw storage::storage_error(m_store.location() + " does not exist on this peer: use storage that all peers share");
             m_sees_storage = true;
         }
-        co_return co_await m_server->serve(&asked);
+        co_return co_await shield(m_server->serve(&asked));  // a request that has begun is carried out
     }
     using runs_beside = methods<&collection_host::serve>;
 
