@@ -31,6 +31,44 @@ TEST_CASE("a collective sends its input as it was at the call", "[group]") {
     ranks(2, GENERATE(layout::memory, layout::links)).check(reuse_buffer);
 }
 
+/// Rank 0's receive is complete before rank 1 takes its message.
+task<void> exchange_in_place(cpu_group* g) {
+    std::vector<int> mine(1 << 20, static_cast<int>(g->rank()));
+    if (g->rank() == 0) {
+        task<void> sending = g->send(mine, 1);
+        co_await when_all(std::move(sending), g->receive(mine, 1));
+    } else {
+        co_await g->send(mine, 0);
+        co_await g->receive(mine, 0);
+    }
+}
+
+TEST_CASE("a large send warns if a receive has overwritten its buffer", "[group]") {
+    ranks peers(2, layout::memory);
+    CHECK_THAT(covey_test::stderr_of([&] { peers.run(exchange_in_place); }), Catch::Contains("or during a send"));
+}
+
+task<void> join_and_go_on(ranks* all) {
+    cpu_group g = co_await cpu_group::join("halves", 2, patience);
+    co_await g.barrier();
+    if (g.members()[g.rank()] != (*all)[0].id()) co_return;
+    while ((*all)[0].members().size() != 1) co_await schedule_after(std::chrono::milliseconds(10));
+    g = co_await g.again(patience);
+}
+
+TEST_CASE("a group warns when it goes on without half of its ranks", "[group]") {
+    ranks peers(2, layout::links);
+    const std::string errors = covey_test::stderr_of([&] {
+        std::thread leaving([&] {
+            peers[1].run(join_and_go_on(&peers));
+            peers[1].leave();
+        });
+        peers[0].run(join_and_go_on(&peers));
+        leaving.join();
+    });
+    CHECK_THAT(errors, Catch::Contains("goes on without 1 of its 2 ranks"));
+}
+
 struct labelled {
     double score = 0;
     std::string_view label;

@@ -1,5 +1,6 @@
 // A function on several peers, while some of them die and others come.
 #include <call/support.hpp>
+#include <support/stderr.hpp>
 
 #include <covey/covey.hpp>
 #include <covey/place/team.hpp>
@@ -312,6 +313,22 @@ TEST_CASE("what a team gives may be larger than any message", "[place][team]") {
     const std::vector<double> got = peers[0].run(timeout(run_team({.gpus = 1}, fn<give_much>, n), patience));
     CHECK(got == std::vector<double>(n, 0.5));
     other->close();
+}
+
+task<int> reduce_and_save(team& mine, bool fails) {
+    const cpu_group all = co_await mine.join();
+    std::vector<int> total{10};
+    co_await all.reduce(total, sum);
+    co_await all.barrier();
+    if (fails && all.rank() == 0) throw error(errc::unreachable, "the store is down");
+    co_return total[0];
+}
+
+TEST_CASE("a team returns the result of rank 0, and warns if a rank has not finished", "[place][team]") {
+    covey_test_call::group peers(3);
+    const auto run = [&peers](std::size_t at, bool fails) { return peers[at].run(run_team({.least = 3}, fn<reduce_and_save>, fails)); };
+    for (std::size_t at = 0; at < 3; ++at) CHECK(run(at, false) == 30);
+    CHECK_THAT(covey_test::stderr_of([&] { run(0, true); }), Catch::Contains("including rank 0") && Catch::Contains("the store is down"));
 }
 
 TEST_CASE("a commit counts once, and only in its epoch", "[place][team]") {

@@ -247,14 +247,18 @@ struct team_function<task<R> (*)(team&, Ps...)> {
             std::vector<task<void>> calls;
             for (std::size_t i = 0; i < epoch.size; ++i) calls.push_back(call<F>(leader, i, epoch, args, ended[i]));
             co_await leader.run(std::move(calls));
-            std::erase_if(ended, [](const object<value>& each) { return !each; });
+            std::swap(ended[0], ended[leader.first_rank()]);
+            const bool lacks_first_rank = !ended[0];
+            const std::size_t unfinished = std::erase_if(ended, [](const object<value>& each) { return !each; });
+            if (ended.empty()) continue;
+            leader.warn_of_unfinished(unfinished, lacks_first_rank);
             if constexpr (std::is_void_v<R>) {
-                if (!ended.empty()) co_return;
+                co_return;
             } else {
-                std::partition(ended.begin(), ended.end(), [](const object<value>& each) { return each.is_here(); });
                 for (const object<value>& each : ended) {
                     R got = wire::make_placeholder<R>();
-                    if (co_await copy_if_there(each, got)) co_return got;  // or from another one, who has the same
+                    if (co_await copy_if_there(each, got)) co_return got;
+                    if (&each == ended.data() && !lacks_first_rank) leader.warn_of_unfinished(1, true);
                 }
             }
         }
@@ -265,7 +269,7 @@ struct team_function<task<R> (*)(team&, Ps...)> {
 
 /// `model m = co_await run_team({.least = 2, .gpus = 1}, fn<train>, args...)` with `task<model> train(team& mine, parameters...)`: calls the function on
 /// several peers at the same time, one place on each, and again on all that are left or have come whenever one of them is lost or others have
-/// room; see place/README.md. Gives what it returns at one place that has got to its end. The arguments are copied for each call.
+/// room; see place/README.md. Gives what it returns at rank 0, or with a warning at another rank if that one is lost at the end. The arguments are copied for each call.
 ///
 /// Where this throws, what the team has committed is lost with it: a state that must outlive the team, or this peer, has to be written to a disk.
 ///

@@ -108,6 +108,7 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
         }
         now = run.advance();
     }
+    if (request.is_sender) request.source_sample.check(request.source);  // a receive may have used the same buffer
     // The doorbell may have woken this operation on behalf of those that still sleep.
     if (links.box().sleepers() != 0) links.prepare_sleep();
     if (spin.has_held_worker()) co_await schedule();

@@ -336,6 +336,18 @@ private:
     const std::string& m_name;
 };
 
+/// Peers that are out of reach may be alive, and form an epoch of their own.
+inline void warn_of_minority(call_service& service, const group_state& before, const group_state& now) {
+    const std::vector<peer_id> reached = service.in_reach();
+    const std::vector<peer_id>& earlier = before.who().members;
+    const auto missed = static_cast<std::size_t>(
+        std::ranges::count_if(earlier, [&reached](peer_id each) { return std::ranges::count(reached, each) == 0; }));
+    if (2 * missed < earlier.size() || now.who().members.front() != service.self()) return;
+    service.env().log(log_level::warning, concat({"the group \"", now.name(), "\" goes on without ", missed, " of its ", earlier.size(),
+                                                  " ranks; if those are only cut off, they form a second group with its own rank 0. Check "
+                                                  "size() after again() to prevent that"}));
+}
+
 COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std::uint32_t ranks, std::shared_ptr<group_state> before,
                                                            duration limit) {
     call_service& service = calls_of(co_await get_context());
@@ -399,6 +411,7 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
                 guard.group = nullptr;
                 failed.all.pop_back();
                 group->has_formed(service);
+                if (before != nullptr) warn_of_minority(service, *before, *group);
                 co_return group;
             } catch (const error& e) {
                 guard.why = trouble = e.what();

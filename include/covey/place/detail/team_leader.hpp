@@ -117,6 +117,10 @@ public:
     /// That peer is not to take part any more. From any thread.
     void has_become_useless(std::size_t i);
     call_options at(std::size_t i) const noexcept;
+    /// Returns the place that is rank 0 of the group from `team::join`.
+    std::size_t first_rank() const noexcept;
+    /// For a team that ends although so many of its calls have not returned.
+    void warn_of_unfinished(std::size_t count, bool has_first_rank) const;
 
 private:
     static constexpr duration time_to_end = std::chrono::seconds(2), time_after_loss = std::chrono::milliseconds(100);

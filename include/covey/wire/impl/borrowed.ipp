@@ -21,7 +21,8 @@ COVEY_INLINE std::uint64_t borrowed_sample::hash_of(bytes_view all) noexcept {
 
 COVEY_INLINE void borrowed_sample::warn_of_change() noexcept {
     warn_once(
-        "data of 64 KiB or more was changed between a call and its start, so the new values are sent. A span, a string_view, a named "
+        "data of 64 KiB or more was changed between a call and its start, or during a send, so the new values may be sent. A span, a "
+        "string_view, a named "
         "value of put() and the input of a collective are not copied at that size: await the call first, or pass a copy");
 }
 
