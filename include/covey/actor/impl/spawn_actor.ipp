@@ -53,6 +53,13 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
     return plan;
 }
 
+COVEY_INLINE void warn_of_unused_options(const std::type_info& type, const actor_options& options) {
+    if (options.rests_after != duration::zero())
+        warn_of_actor_class(type, "is spawned without a name or restarts, so `rests_after` has no effect");
+    if (options.quorum != 0 || options.on_split != split_policy::keep_running)
+        warn_of_actor_class(type, "is spawned without a name or restarts, so `quorum` and `on_split` have no effect");
+}
+
 /// Waits until somebody has the name, and throws that.
 inline task<void> throw_when_taken(std::shared_ptr<names> all, std::string name) {
     for (int attempt = 1;; ++attempt) {
