@@ -159,6 +159,21 @@ TEST_CASE("a long poll keeps a named actor awake, and ends when its caller gives
     mesh.run(0, one.stop());
 }
 
+struct archive {
+    std::string bytes;
+    std::size_t fill(std::size_t size) { return bytes.assign(size, 'x').size(); }
+    std::size_t size() const { return bytes.size(); }
+};
+
+TEST_CASE("a state that takes seconds to send is replicated, and survives its peer", "[sim][actor]") {
+    constexpr std::size_t size = 2 << 20;
+    driven_mesh mesh(1, 3, nullptr, [](sim::network& net) { net.set_faults({.bandwidth = 1'000'000}); });
+    const actor<archive> one = mesh.run(0, spawn_actor<archive>({.target = mesh.id(1), .replicas = 2}));
+    CHECK(mesh.run(0, one.call<&archive::fill>(size)) == size);
+    apply(GENERATE(fate::leaves, fate::dies), mesh);
+    CHECK(mesh.run(0, one.call<&archive::size>()) == size);
+}
+
 struct tally {
     int count = 0;
     int add(int amount) { return count += amount; }

@@ -131,7 +131,8 @@ COVEY_INLINE task<void> actor_work::run_timer(std::shared_ptr<actor_work> self, 
             task<void> running = tick(self);
             co_await std::move(running);
         } catch (const stopped&) {
-            if (!self->m_has_ended) self->warn("a timer", "has awaited something that was cancelled");
+            if (self->m_has_ended || self->m_actor.expired()) co_return;
+            self->warn("a timer", "has awaited something that was cancelled");
         } catch (const std::exception&) {
             self->warn_of_failure("a timer");
         }

@@ -3,6 +3,7 @@
 #include <covey/actor/detail/name_calls.hpp>
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/actor/impl/record_limit.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -113,7 +114,8 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
         name_answer said;
         bool is_told = false;
         try {
-            said = co_await remote(on(keeper, {.deadline = std::chrono::seconds(2)}), control_fn<put_name>(), *news);
+            const call_options there = on(keeper, {.deadline = limit_for_record(std::chrono::seconds(2), *news)});
+            said = co_await remote(there, control_fn<put_name>(), *news);
             is_told = true;
         } catch (const std::exception&) {
             // Whether that peer is gone the membership says.

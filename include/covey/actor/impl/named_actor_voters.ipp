@@ -3,6 +3,7 @@
 
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/voter_copies.hpp>
+#include <covey/actor/impl/record_limit.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
@@ -78,7 +79,7 @@ COVEY_INLINE task<void> named_actor::sync_voter(std::shared_ptr<named_actor> sel
         about = self->m_record;
         is_reading = self->m_newest_copy.has_value();
     }
-    const call_options there = on(who, {.deadline = voter_timeout});
+    const call_options there = on(who, {.deadline = limit_for_record(voter_timeout, *about)});
     voter_copy exchanged;
     std::uint64_t reached = 0;
     try {

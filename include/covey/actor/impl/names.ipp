@@ -338,10 +338,10 @@ COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::s
 
 /// Asks a keeper whether this peer may hold the name. An error: it cannot be asked. If its directory is full, adds its error to `full`.
 inline task<claim_answer> ask_to_hold(std::shared_ptr<names> self, peer_id keeper, std::string name, tenure wanted, tenure after,
-                                      std::vector<std::string>* full = nullptr) {
+                                      std::vector<std::string>* full = nullptr, duration limit = std::chrono::seconds(2)) {
     try {
         if (keeper == self->self()) co_return self->claim(name, wanted, after);
-        co_return co_await remote(on(keeper, {.deadline = std::chrono::seconds(2)}), control_fn<claim_name>(), name, wanted, after);
+        co_return co_await remote(on(keeper, {.deadline = limit}), control_fn<claim_name>(), name, wanted, after);
     } catch (const std::exception& e) {
         const auto* const of_keeper = dynamic_cast<const remote_error*>(&e);
         // A class that derives from `error` arrives as `error`, and a claim throws no other.

@@ -4,6 +4,7 @@
 #include <covey/actor/detail/name_calls.hpp>
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/actor/impl/record_limit.hpp>
 #include <covey/call/on_every.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
@@ -102,7 +103,8 @@ COVEY_INLINE task<void> names::hand_over_records(std::shared_ptr<names> self) {
         for (std::size_t i = first; i < std::min(first + max_in_flight, orphans.size()); ++i) {
             auto& [record, keepers] = orphans[i];
             std::erase_if(keepers, [&, holder = record.held.holder](peer_id who) { return who == holder || silent.contains(who); });
-            if (!keepers.empty()) sending.push_back(on_every(soon, keepers, control_fn<put_name>(), record));
+            const call_options in_time{.deadline = limit_for_record(soon.deadline, record)};
+            if (!keepers.empty()) sending.push_back(on_every(in_time, keepers, control_fn<put_name>(), record));
         }
         const auto sent = co_await when_all(std::move(sending));
         for (const auto& answers : sent) {

@@ -4,6 +4,7 @@
 #include <covey/actor/detail/name_calls.hpp>
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/actor/impl/record_limit.hpp>
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/pending_join.hpp>
 #include <covey/call/detail/records.hpp>
@@ -217,7 +218,8 @@ COVEY_INLINE task<void> names::place_elsewhere(std::shared_ptr<names> self, orph
         } else if (last.plan.request.empty()) {
             co_await calls.wait_for_member(&request);
             const peer_id worker = calls.choose({&last.held.holder, 1}, &request);
-            co_await remote(on(worker, {.deadline = std::chrono::seconds(10)}), fn<take_over_name>, last, found.term);
+            co_await remote(on(worker, {.deadline = limit_for_record(std::chrono::seconds(10), last)}), fn<take_over_name>, last,
+                            found.term);
         } else {
             // A holder that lives is about to leave, or could not begin it: others are better, but if there are none it may be he again.
             const peer_id but = last.vacant != name_record::vacancy::none ? last.held.holder : peer_id{};
@@ -228,7 +230,7 @@ COVEY_INLINE task<void> names::place_elsewhere(std::shared_ptr<names> self, orph
                 if (!but || !error_set(errc::no_such_resources, errc::timed_out).contains(e.code())) throw;
             }
             if (!place) place = co_await find_place_for(request, {}, {}, std::chrono::seconds(30));
-            call_options there = on(place->where, {.deadline = std::chrono::seconds(10)});
+            call_options there = on(place->where, {.deadline = limit_for_record(std::chrono::seconds(10), last)});
             there.reservation = place->number.reservation;
             co_await remote(there, fn<take_over_name>, last, found.term);
         }
@@ -267,7 +269,8 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             if (recorded[i].is > name_answer::state::wanted && recorded[i].held >= last.held) keepers.push_back(former[i]);
         }
         std::vector<task<claim_answer>> asked;
-        for (const peer_id who : keepers) asked.push_back(ask_to_hold(self, who, name, wanted, last.held));
+        const duration limit = limit_for_record(std::chrono::seconds(2), last);
+        for (const peer_id who : keepers) asked.push_back(ask_to_hold(self, who, name, wanted, last.held, nullptr, limit));
         std::vector<claim_answer> said = co_await when_all(std::move(asked));
         bool is_granted = true;
         for (std::size_t i = 0; i < said.size(); ++i) {
@@ -275,7 +278,8 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             // He has missed that the holder, whom he sees, does not have it any more.
             const bool is_behind = !each.is_granted && each.known.is == name_answer::state::held && each.known.held == last.held;
             if (is_behind && last.vacant != name_record::vacancy::none)
-                static_cast<void>(co_await remote(on(keepers[i], {.deadline = std::chrono::seconds(1)}), control_fn<put_name>(), last));
+                static_cast<void>(co_await remote(on(keepers[i], {.deadline = limit_for_record(std::chrono::seconds(1), last)}),
+                                                  control_fn<put_name>(), last));
             is_granted = is_granted && each.is_granted;
             if (each.known.has_ended()) self->has_ended(name, last.held, each.known.why);
             if (each.known.is == name_answer::state::held && each.known.held > last.held) {
