@@ -174,7 +174,7 @@ TEST_CASE("every combination of actor options keeps its promise", "[actor]") {
 TEST_CASE("instances that never meet lose no update in silence, and a search for an actor causes no storm", "[actor]") {
     sim::check_options options = harsh_faults();
     options.seeds = 1;
-    options.first_seed = GENERATE(2U, 161U, 170U);
+    options.first_seed = GENERATE(2U, 161U, 170U, 1223U);
     const sim::check_result result = sim::check([](peer& self) { return check_drawn_actor(&self); }, options);
     INFO(result.report);
     CHECK((result && result.warnings.empty()));

@@ -27,6 +27,7 @@
 namespace covey::detail {
 
 class named_actor;
+class resource_place;
 class named_handle;
 struct name_route;
 

@@ -306,8 +306,11 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             calls.env().log(log_level::info,
                             concat({"the actor \"", name, "\" restarts here: peer ", to_string(last.held.holder), " is gone"}));
             bool is_doubtful = false;
-            if (last.plan.replicas == 0 && (last.state.empty() || last.vacant == name_record::vacancy::none)) {
-                std::string cause = concat({"peer ", to_string(last.held.holder), " is gone, and it has no replicas"});
+            // Any other state is that of an earlier passivation or move.
+            const bool is_handed_over = !last.state.empty() && last.vacant != name_record::vacancy::none && last.why == departure_reason;
+            if (last.plan.replicas == 0 && !is_handed_over) {
+                std::string cause = concat({"peer ", to_string(last.held.holder), " is gone, and it has no replicas",
+                                            last.state.empty() ? "" : "; it goes back to the state of its last passivation or move"});
                 const std::shared_ptr<const mesh::view> current = calls.members();
                 const bool has_main = std::ranges::any_of(current->members, [](const member& m) { return m.role() == member_role::main; });
                 if (last.vacant == name_record::vacancy::left || !has_main) {
