@@ -51,7 +51,8 @@ struct local_batcher {
 };
 
 template <class Batcher>
-int flushed_by(actor_options options, fate what) {
+int flushed_by(const actor_options& given, fate what) {
+    actor_options options = given;
     driven_mesh mesh(1, 4);
     flushed = 0;
     options.target = mesh.id(1);

@@ -6,6 +6,7 @@
 #include <peerd/bundles/exclusions.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
+#include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/shares.hpp>
 #include <peerd/jobs/user_jobs.hpp>

@@ -10,6 +10,7 @@
 #include <peerd/bundles/unsent_inputs.hpp>
 #include <peerd/launch/ranks.hpp>
 
+#include <covey/util/text.hpp>
 #include <covey/util/tool.hpp>
 
 #include <algorithm>
