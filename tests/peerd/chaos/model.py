@@ -1,5 +1,6 @@
 """Judges the runs that the witness has seen, and the states that peerd reports, by what was asked for."""
 
+import errno
 import math
 import re
 
@@ -106,7 +107,8 @@ def cause_of_failure(history, job, record):
         return "its client" if job.may_be_stopped or history.had_fault(job.begin) else None
     if "--requeues" in job.names and history.had_fault(job.begin) and (code == 137 or job.is_array):
         return "its lost hosts"
-    if history.had_fault(job.begin, what="full_disk") and any(word in reason for word in ("space", "disk", "room")):
+    lacked_space = any(run.code == errno.ENOSPC for run in job.runs) or any(word in reason for word in ("space", "disk", "room"))
+    if history.had_fault(job.begin, what="full_disk") and lacked_space:
         return "a full disk"
     return None
 

@@ -1,6 +1,7 @@
 #!/usr/bin/python3 -IS
 """The program of every job and app. It tells the witness what it finds, and does what that orders: program.py PORT KEY [LINE]"""
 
+import errno
 import json
 import os
 import signal
@@ -127,17 +128,23 @@ def main():
     )
     if "fault" in orders:
         serve(orders, key)
-    work(orders, stem if folder and os.path.isdir(folder) else None)
-    submitted = orders["submits"] and submit(*orders["submits"])
-    if orders["code"] == 0:
-        if folder and os.path.isdir(folder):
-            replace(stem + ".done", key)
-        if orders["has_output"]:
-            replace("result", f"{key} {unit}")
-        sys.stdout.buffer.write(orders["prints"].encode())
-        sys.stdout.buffer.flush()
-    ask(code=orders["code"], submitted=submitted)
-    os._exit(orders["code"])
+    code, submitted = orders["code"], None
+    try:
+        work(orders, stem if folder and os.path.isdir(folder) else None)
+        submitted = orders["submits"] and submit(*orders["submits"])
+        if code == 0:
+            if folder and os.path.isdir(folder):
+                replace(stem + ".done", key)
+            if orders["has_output"]:
+                replace("result", f"{key} {unit}")
+            sys.stdout.buffer.write(orders["prints"].encode())
+            sys.stdout.buffer.flush()
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
+            raise
+        code = errno.ENOSPC
+    ask(code=code, submitted=submitted)
+    os._exit(code)
 
 
 main()
