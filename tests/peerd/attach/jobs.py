@@ -110,6 +110,26 @@ def ranks():
         wait_for_state(alice, name, "stopped")
 
 
+def abandoned():
+    """Commands are lost together with the daemon that holds their jobs."""
+    cluster = Cluster(wrapper=["env", "COVEY_RECONNECT_TIMEOUT=1"])
+    alice, run = cluster.add("alice"), [*run_at(cluster), "--ranks", "1", "--cpus", "2"]
+    commands = []
+    for name, state in (("started", "running"), ("waiting", "queued")):
+        commands.append(alice.start(*run, "--id", name, "sleep", "1000"))
+        until(lambda: {each["job"]: each["state"] for each in alice.json("ps")}, lambda found, job=(name, state): job in found.items())
+    daemon = cluster.daemons["one"]
+    daemon.child.send_signal(signal.SIGSTOP)
+    for each in (*commands, daemon):
+        each.kill()
+    cluster.start("one", "up", "--bind", daemon.address)
+    alice.start(*run_at(cluster), "--ranks", "1", "--id", "held", "sleep", "1000")
+    for name in ("started", "waiting"):
+        wait_for_state(alice, name, "stopped")
+        assert "the end of its command" in alice.job(name)["reason"]
+    wait_for_state(alice, "held", "running")
+
+
 def start_writing(person, *arguments):
     child = subprocess.Popen([*person.prefix, PEERD, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     cleanup.callback(child.kill)

@@ -126,7 +126,7 @@ def recipe():
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = str(free.getsockname()[1])
-    words = shlex.split(re.findall(r"^peerd (submit -d --id lab .*)", manual, re.MULTILINE)[0].replace("8888", port))
+    words = shlex.split(re.findall(r"^\$ peerd (submit -d --id lab .*)", manual, re.MULTILINE)[0].replace("8888", port))
     words += ["--LabApp.news_url=", "--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate", "--LabApp.extension_manager=readonly"]
     write("requirements.txt", "jupyterlab>=4,<5\n")
     os.environ["PATH"] = "/usr/bin:/bin:/usr/sbin"

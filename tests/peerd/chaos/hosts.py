@@ -121,7 +121,7 @@ class Host:
             options += ("--resource", "slot=4", "--job-lease", str(LEASE_S), "--replace-after", "10", "--drain-timeout", "3")
             options += ("--share-path", os.path.dirname(PEERD), *share_own_libraries())  # for the jobs that submit jobs
         home = self.cluster.admin.home
-        variables = ["env", "-u", "XDG_CONFIG_HOME", "-u", "XDG_STATE_HOME", "-u", "XDG_CACHE_HOME", f"HOME={home}"]
+        variables = ["env", "-u", "XDG_CONFIG_HOME", "-u", "XDG_STATE_HOME", "-u", "XDG_CACHE_HOME", f"HOME={home}", "COVEY_RECONNECT_TIMEOUT=60"]
         daemon = Process(*self.enter, *wrapper, *variables, self.cluster.peerd, command, *options, "--json", "--state-dir", str(self.state))
         self.daemons.append(daemon)
         eventually(lambda: daemon.events("up") or not self.is_up())

@@ -2,6 +2,7 @@
 #include <peerd/attach/job_ends.hpp>
 
 #include <peerd/apps/app_records.hpp>
+#include <peerd/attach/abandoned_jobs.hpp>
 #include <peerd/attach/job_ports.hpp>
 #include <peerd/attach/lasting_channel.hpp>
 #include <peerd/common/audit_log.hpp>
@@ -175,14 +176,6 @@ caller require_submitter_or_daemon(const covey::context& ctx) {
     return {};
 }
 
-covey::task<void> stop_abandoned_job(job_service* jobs, std::string id, std::uint64_t submission) {
-    const std::optional<job_record> job = co_await jobs->find(id);
-    if (!job || job->submission != submission || !job->spec.settings.attachment) co_return;
-    if (job->spec.settings.attachment == "input" && job->phase != job_phase::queued) co_return;
-    const std::string by = "the end of its command";
-    co_await jobs->stop(id, by);
-}
-
 /// A failure of the end closes the channel, as the end of its items does. Never returns.
 covey::task<void> close_after(covey::task<void> work, lasting_channel* channel) {
     std::string failure;
@@ -215,6 +208,8 @@ covey::task<void> await_end_of_client(lasting_channel* channel, channel_request 
 covey::task<void> keep_lasting_channel(std::shared_ptr<channel_table> table, channel_table::key key, channel_request request,
                                        std::chrono::seconds timeout) {
     const std::shared_ptr<lasting_channel> channel = table->find_lasting(key);
+    std::optional<job_hold> job_held;
+    if (request.kind == channel_request::type::hold) job_held.emplace(request.job);
     std::optional<log_hold_table::entry> log_held;
     if (request.kind == channel_request::type::input && request.tunnel != 0)
         log_held.emplace(state_service<job_agent>().runner.log_holds(), request.job, request.tunnel);
@@ -311,6 +306,7 @@ covey::task<void> hold_job(covey::context& ctx, std::string id, std::uint64_t su
     id = require_submitter(ctx).own(id);
     auto& jobs = state_service<job_service>();
     const auto& host = state_service<job_host>();
+    const job_hold held(id);
     try {
         while (!host.is_closing()) co_await covey::schedule_after(std::chrono::milliseconds(250));
     } catch (const covey::stopped&) {

@@ -7,6 +7,7 @@
 #include <peerd/apps/app_service.hpp>
 #include <peerd/apps/schedules.hpp>
 #include <peerd/apps/secrets.hpp>
+#include <peerd/attach/abandoned_jobs.hpp>
 #include <peerd/attach/app_forwarder.hpp>
 #include <peerd/autoscale/autoscale_service.hpp>
 #include <peerd/autoscale/autoscaler.hpp>
@@ -201,6 +202,7 @@ public:
         tasks.spawn(repeat([this] { return m_volumes.guard_disk(); }, m_never, 250ms));
         if (!m_options.mesh.certificates.empty()) tasks.spawn(repeat([this] { return m_sharing.refresh(); }, m_never, 1s));
         if (!m_options.authority_key_file.empty()) tasks.spawn(repeat([this] { return renew_spare_logins(m_records); }, m_never, 10s));
+        tasks.spawn(repeat([this] { return m_abandoned.sweep(); }, m_never, 10s));
         tasks.spawn(repeat(release_memory, m_never, 10s));
         tasks.spawn(keep_running([this] { return run_schedules(m_jobs); }));
         tasks.spawn(repeat([this] { return as_task([this] { m_apps->update(); }); }, m_apps_changed, 250ms));
@@ -272,6 +274,7 @@ private:
     secret_store m_secrets;
     job_leader m_leader;
     job_service m_jobs;
+    abandoned_jobs m_abandoned{m_jobs};
     own_storage m_storage;
     job_volumes m_volumes;
     sharing_services m_sharing;
