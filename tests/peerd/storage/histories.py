@@ -198,7 +198,9 @@ class History:
         self.write("migration")
         files = self.look("migration")
         outcome = self.end("migration")
-        assert outcome.exit_code == 0 and not outcome.losses, outcome
+        assert outcome.exit_code == 0, outcome
+        warnings = {f"job {job} was already running with the volume {name}" for job in self.jobs.values() for name in self.names.values()}
+        assert {each.cause.split(",")[0] for each in outcome.losses} == warnings, outcome
         self.app_has.clear()
         seen = self.look("app")
         assert all(seen[each] == files[each] for each in "vw" if files[each] != before[each]), (files, seen)
