@@ -180,6 +180,7 @@ public:
           m_is_delta(seed % 2 == 0),
           m_overwrites(seed % 3 == 0),
           m_appends(seed % 3 == 1),
+          m_wants_new_files(m_appends && seed / 6 % 2 == 1),
           m_uses_pool(m_random.chance(0.4)) {
         for (std::uint64_t left = m_random.chance(0.2) ? 12 : 1 + m_random.below(4); left > 0; --left) add_file();  // many share partitions
         fs::create_directory_symlink(in, folder.file("link"));
@@ -282,10 +283,18 @@ private:
     }
 
     covey::task<void> write() {
-        const auto first = data::read(paths()).select("value").as<std::int64_t>().map(covey::fn<ask>, std::size_t{0}).skip_errors();
+        data::dataset<> rows = data::read(paths()).select("value");
+        if (m_wants_new_files && m_random.chance(0.3)) {
+            m_log += "; plan " + std::to_string(++m_plan);
+            m_may_refuse = true;
+            m_is_cost_known = false;
+        }
+        if (m_wants_new_files) rows = rows.filter(data::col("value") > -m_plan);
+        const auto first = rows.as<std::int64_t>().map(covey::fn<ask>, std::size_t{0}).skip_errors();
         const auto second = m_uses_pool ? first.map_batches<model>({.batch_size = 2}) : first.map(covey::fn<ask>, std::size_t{1});
         const auto plan = second.skip_errors().map(covey::fn<ask>, std::size_t{2});
-        const data::write_options options{.overwrite = m_overwrites, .resume = true, .append = m_appends};
+        const data::write_options options{
+            .overwrite = m_overwrites, .resume = true, .append = m_appends, .new_files_only = m_wants_new_files};
         return m_is_delta ? plan.write_delta(out, options) : plan.write_parquet(out, options);
     }
 
@@ -293,7 +302,8 @@ private:
         const auto says = [](const std::string& text, const char* words) { return text.find(words) != std::string::npos; };
         if (!result.failure.empty()) {
             const bool follows_interruption = !m_is_cost_known && says(result.failure, "unfinished write");
-            const bool is_refusal = says(result.failure, "cannot resume") && (follows_interruption || (m_may_refuse && !m_overwrites));
+            const bool has_cause = says(result.failure, "cannot resume") || says(result.failure, "`new_files_only` cannot tell");
+            const bool is_refusal = has_cause && (follows_interruption || (m_may_refuse && !m_overwrites));
             m_is_cost_known = false;
             return is_refusal || says(result.failure, "every row was skipped") ? "" : "the run has failed";
         }
@@ -321,7 +331,9 @@ private:
     bool m_is_delta;
     bool m_overwrites;
     bool m_appends;
+    bool m_wants_new_files;
     bool m_uses_pool;
+    std::int64_t m_plan = 1;
     int m_files_made = 0;
     values m_removed;
     values m_written;

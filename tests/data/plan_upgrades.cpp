@@ -16,6 +16,7 @@ constexpr std::int64_t rows = old::files * old::file_rows;
 struct fixture {
     fixture() {
         fs::copy(covey_test::in_bin_dir("../corpus/samples/writes_0.5"), folder.path(), fs::copy_options::recursive);
+        fs::copy(covey_test::in_bin_dir("../corpus/samples/appends_0.5"), folder.path(), fs::copy_options::recursive);
         fs::current_path(folder.path());
         old::write_inputs();
     }
@@ -30,8 +31,16 @@ struct fixture {
         old::calls = 0;
         return failure_of(peers[0], old::writes().at(name)(in, name + state, &statistics));
     }
+    /// Returns the error or "no failure", and the warnings.
+    std::string append(const std::string& name, const data::dataset<>& input, const data::write_options& options = {.resume = true}) {
+        std::string failure;
+        const std::string warnings =
+            covey_test::stderr_of([&] { failure = failure_of(peers[0], old::append(name, input, name, options)); });
+        return failure + warnings;
+    }
     bool has_rows(const std::string& path, std::int64_t count) {
-        return sorted(peers[0].run(data::read<std::int64_t>(path).collect())) == first_numbers(static_cast<std::size_t>(count));
+        const numbers found = peers[0].run(data::read(path).select("value").as<std::int64_t>().collect());
+        return sorted(found) == first_numbers(static_cast<std::size_t>(count));
     }
 
     fs::path before = fs::current_path();
@@ -81,6 +90,47 @@ TEST_CASE_METHOD(fixture, "the writes of 0.5 take added files, and refuse change
     CHECK_THAT(run("sorted", "_done"), Contains("input files have changed") && Contains("overwrite"));
     CHECK(run("sorted", "_begun") == "no failure");
     CHECK(has_rows("sorted_begun", rows + old::file_rows));
+}
+
+TEST_CASE_METHOD(fixture, "an append that 0.5 has shuffled repeats no rows under any spelling of its path", "[data]") {
+    const std::string name = GENERATE("folder_keyed", "table_keyed", "folder_sorted", "table_sorted");
+    CAPTURE(name);
+    const auto is_refused = Contains("an earlier release has appended these paths in another spelling");
+    CHECK_THAT(append(name, data::read(old::here + "in/")), is_refused);
+    CHECK_THAT(append(name, data::read(old::here + "in")), Contains("no failure"));
+    CHECK(has_rows(name, rows));
+
+    old::write_input(old::files);
+    CHECK_THAT(append(name, data::read(old::here + "in/")), is_refused);
+    CHECK_THAT(append(name, data::read(old::here + "in")), Contains("input files have changed") && Contains("name only the new files"));
+    CHECK(has_rows(name, rows));
+
+    const std::string added = old::here + "in/" + std::to_string(old::files) + ".csv";
+    CHECK_THAT(append(name, data::read(added)), Contains("no failure") && Contains("are not recorded"));
+    CHECK_THAT(append(name, data::read(old::here + "in/")), is_refused);
+    CHECK(has_rows(name, rows + old::file_rows));
+}
+
+TEST_CASE_METHOD(fixture, "the first append of a plan warns of rows whose files 0.5 has not recorded", "[data]") {
+    const std::string name = GENERATE("folder_load", "table_load");
+    const bool wants_new_files = GENERATE(false, true);
+    const int step_between = GENERATE(0, 1, 2);
+    CAPTURE(name, wants_new_files, step_between);
+    auto read_next = [number = old::files]() mutable {
+        old::write_input(number);
+        return data::read("in/" + std::to_string(number++) + ".csv");
+    };
+    if (step_between == 1) CHECK(append(name, read_next(), {}) == "no failure");
+    if (step_between == 2) {
+        const data::write_options compaction{.overwrite = true};
+        const data::dataset<> all = data::read(name);
+        peers[0].run(name.starts_with("table") ? all.write_delta(name, compaction) : all.write_json_lines(name, compaction));
+    }
+    const data::write_options options{.resume = true, .new_files_only = wants_new_files};
+    CHECK_THAT(append(name, read_next(), options), Contains("no failure") && Contains("are not recorded"));
+    CHECK(append(name, read_next(), options) == "no failure");
+    CHECK_THAT(append(name, read_next().filter(data::col("value") >= 0), options), Contains("are not recorded"));
+    CHECK(has_rows(name, rows + (step_between == 1 ? 4 : 3) * old::file_rows));
 }
 
 }  // namespace covey_test_data_upgrades

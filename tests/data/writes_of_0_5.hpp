@@ -1,5 +1,6 @@
-// The writes whose finished and interrupted runs are in samples/writes_0.5. Release 0.5 has made those with `begin_all`, so the plans must
-// not change. Their records have the absolute paths and the times of the input, so it is found through the working directory's link.
+// The writes whose runs are in samples/writes_0.5 and samples/appends_0.5. Release 0.5 has made those with `begin_all` and `append_all`,
+// so the plans must not change. Their records have the absolute paths and the times of the input, so it is found through the working
+// directory's link.
 #pragma once
 
 #include <covey/data.hpp>
@@ -91,6 +92,24 @@ inline covey::task<void> begin_all() {
                 if (!is_interrupted) throw;
             }
         }
+    }
+    fs::remove_all("in");
+}
+
+/// Appends whose records in 0.5 name neither files nor partitions. The name of each says what it is: a "folder" or a "table" that is
+/// "keyed" by a column, "sorted", or a "load" without `resume`.
+inline covey::task<void> append(const std::string& name, const data::dataset<>& rows, const std::string& out, data::write_options options) {
+    options.append = true;
+    if (name.ends_with("keyed")) options.partition_by = "unused";
+    const data::dataset<> plan = name.ends_with("sorted") ? rows.sort("value") : rows;
+    return name.starts_with("table") ? plan.write_delta(out, options) : plan.write_json_lines(out, options);
+}
+
+inline covey::task<void> append_all() {
+    for (int number = 0; number < files; ++number) write_input(number);
+    for (const std::string name : {"folder_keyed", "table_keyed", "folder_sorted", "table_sorted", "folder_load", "table_load"}) {
+        covey::task<void> writing = append(name, data::read(here + "in"), name, {.resume = !name.ends_with("load")});
+        co_await std::move(writing);
     }
     fs::remove_all("in");
 }

@@ -213,7 +213,6 @@ inline void identify(const execution& run, output_request& request) {
     for (const std::string& text : run.what.explanations) request.earlier_fingerprints.push_back(std::to_string(fnv1a(text)));
     request.fingerprint = request.earlier_fingerprints.back();
     request.shape = std::to_string(fnv1a(run.what.shape));
-    if (request.append && request.resume) request.respellings = respelled_fingerprints(run.what);
     request.layout = layout_text(run.layout);
     request.has_hidden_arguments = code.has_hidden_arguments;
     if (code.names == 0) return;
@@ -265,6 +264,7 @@ inline task<bool> try_write(plan what, output_request request, run_options optio
     const bool adds_files = request.append && request.resume && !request.replaces;
     auto run = std::make_shared<execution>(here, optimize(what, output, output_name(request), adds_files), options, *history);
     identify(*run, request);
+    if (adds_files) request.respellings = respelled_fingerprints(what, output, output_name(request));
     auto begin = [&request] { return begin_output(request); };
     const std::unique_ptr<output_transaction> to = co_await blocking(begin);
     std::exception_ptr untyped;

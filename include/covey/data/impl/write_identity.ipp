@@ -5,6 +5,7 @@
 #include <covey/data/detail/execution.hpp>
 #include <covey/data/detail/format.hpp>
 #include <covey/data/impl/io/partition_facts.ipp>
+#include <covey/data/impl/plan.ipp>
 #include <covey/data/impl/prepare.ipp>
 #include <covey/util/assert.hpp>
 
@@ -123,8 +124,11 @@ inline partition_facts facts_of(const execution& run, const input_parts& parts, 
     return facts;
 }
 
-/// Returns the fingerprints of the plan with the usual other spellings of its paths: absolute or relative, and with or without a final slash.
-inline std::vector<std::string> respelled_fingerprints(const physical_plan& what) {
+/// Returns the fingerprints of an append, by each engine, with the usual other spellings of its paths: absolute or relative, and with or
+/// without a final slash.
+inline std::vector<std::string> respelled_fingerprints(const plan& what, const sink& output, const std::string& output_name) {
+    std::vector<physical_plan> by_engine;
+    for (int engine = 1; engine <= engine_version; ++engine) by_engine.push_back(optimizer(engine, true).run(what, output, output_name));
     enum class start : std::uint8_t { absolute, relative, dot };
     std::error_code error;
     const std::filesystem::path here = std::filesystem::current_path(error);
@@ -143,7 +147,7 @@ inline std::vector<std::string> respelled_fingerprints(const physical_plan& what
                 }
                 return paths;
             };
-            found.insert(std::to_string(fnv1a(explain_with_paths(what, respell))));
+            for (const physical_plan& each : by_engine) found.insert(std::to_string(fnv1a(explain_with_paths(each, respell))));
         }
     }
     return {found.begin(), found.end()};

@@ -95,6 +95,11 @@ public:
         return all;
     }
 
+    bool has_unrecorded_rows() const override {
+        const writable_table table(target());
+        return has_only_unrecorded_rows(table) || (table.snapshot && table.snapshot->receipts().contains(unrecorded_receipt()));
+    }
+
     std::set<std::string> doubted_receipts() const override {
         const writable_table table(target());
         if (!table.snapshot) return {};
@@ -167,11 +172,17 @@ public:
 private:
     static constexpr std::string_view run_suffix = "-run-";
 
+    static bool has_only_unrecorded_rows(const writable_table& table) {
+        return table.snapshot && !table.snapshot->live_files().empty() && !table.snapshot->receipts().contains(checked_receipt());
+    }
+
     /// Returns the receipts of a commit, with one for the rows that it removes or other writers have removed. The log may forget those.
     std::vector<std::string> receipts_after(const writable_table& table, const write_record& record) const {
         std::vector<std::string> all = record.receipts;
         const bool was_checked = table.snapshot && table.snapshot->receipts().contains(checked_receipt());
         if (was_checked || !all.empty()) all.push_back(checked_receipt());
+        const bool keeps_rows = !overwrites() || !record.rewritten.empty();
+        if (!all.empty() && keeps_rows && has_only_unrecorded_rows(table)) all.push_back(unrecorded_receipt());
         if (!was_checked) return all;
         std::vector<std::string> removed;
         for (const auto& each : m_first_replaced) {

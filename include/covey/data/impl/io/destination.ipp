@@ -61,6 +61,14 @@ private:
     std::set<std::string> m_folders;
 };
 
+/// Returns the receipts of a folder whose rows stay.
+inline std::vector<std::string> kept_receipts(const manifest& old) {
+    std::vector<std::string> all = old.receipts;
+    const bool has_rows = std::ranges::any_of(old.files, [](const partition_file& file) { return file.rows != 0; });
+    if (has_rows && old.write.shape.empty() && std::ranges::count(all, unrecorded_receipt()) == 0) all.push_back(unrecorded_receipt());
+    return all;
+}
+
 /// How an output differs from what a write has left.
 struct output_changes {
     bool has_lost_rows = false;
@@ -100,6 +108,11 @@ public:
     virtual std::optional<manifest> committed() const { return m_single_file ? std::nullopt : find_manifest(m_target); }
 
     virtual std::vector<std::string> receipts() const { return committed().value_or(manifest{}).receipts; }
+
+    /// Returns true if there were rows before the first commit that has recorded its input files.
+    virtual bool has_unrecorded_rows() const {
+        return std::ranges::count(kept_receipts(committed().value_or(manifest{})), unrecorded_receipt()) != 0;
+    }
 
     /// Returns the receipts whose rows may have been removed or changed.
     virtual std::set<std::string> doubted_receipts() const {
@@ -165,6 +178,7 @@ public:
         std::vector<std::string> replaced = existing_files();
         if (m_single_file) return publish_file(staged.front());
         manifest result = m_append ? committed().value_or(manifest{}) : manifest{};
+        result.receipts = kept_receipts(result);
         const std::string old_schema = std::exchange(result.write, record.write).schema;
         if (result.write.schema.empty()) result.write.schema = old_schema;
         result.receipts.insert(result.receipts.end(), record.receipts.begin(), record.receipts.end());

@@ -17,6 +17,7 @@
 //   covey 0 files, done, stamps               as above, for a load: any write other than an append with `resume`
 //   covey 0 lost TIME                         the output may lack rows of the receipts from that time up to this one's; see receipt_times
 //   covey 0 checked                           all earlier losses of a Delta table have such a receipt
+//   covey 0 unrecorded                        an earlier release or another tool has written rows before any files were recorded
 #pragma once
 
 #include <covey/core/hash.hpp>
@@ -38,6 +39,7 @@ inline constexpr std::string_view shared_key = "covey 0000000000000000 ";
 using receipt_times = std::map<std::string, std::int64_t>;
 
 inline std::string checked_receipt() { return std::string(shared_key) + "checked"; }
+inline std::string unrecorded_receipt() { return std::string(shared_key) + "unrecorded"; }
 inline std::string loss_receipt(std::int64_t since) { return std::string(shared_key) + "lost " + std::to_string(since); }
 
 /// Returns the receipts whose rows the output may lack. A loss that has no receipt yet concerns all from `lost_since` on.
@@ -206,6 +208,15 @@ public:
     }
     bool is_new() const {
         return std::ranges::none_of(m_keys, [this](const std::string& key) { return has_any(key); });
+    }
+
+    /// Returns true if it reads files, and neither this append nor one with other paths has committed.
+    bool is_first_of_its_kind() const { return !m_shape_key.empty() && !has_any(m_shape_key) && is_new(); }
+
+    /// Returns true if this spelling of the paths is new, and the commits of another name neither their files nor their partitions.
+    bool has_only_unrecorded_spellings() const {
+        const auto is_unrecorded = [this](const std::string& key) { return !has_any(key + "files ") && !has_any(key + "part "); };
+        return !has_any(m_keys.front()) && std::any_of(m_keys.begin() + 1, m_keys.end(), is_unrecorded);
     }
 
     /// Returns those of these files that the input has.

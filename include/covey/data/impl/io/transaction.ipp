@@ -6,6 +6,7 @@
 #pragma once
 
 #include <covey/data/detail/input_parts.hpp>
+#include <covey/data/impl/io/append_review.ipp>
 #include <covey/data/impl/io/delta_destination.ipp>
 #include <covey/data/impl/io/partition_facts.ipp>
 #include <covey/data/impl/io/partitioned_writer.ipp>
@@ -86,6 +87,12 @@ public:
         m_was_appended = m_adds_rows && std::ranges::any_of(m_receipts->inputs(), is_current);
         if (m_was_appended && std::ranges::any_of(m_receipts->gaps(), is_current)) warn_of_gaps();
         if (m_was_appended && m_doubted.empty()) return leave_appended();  // otherwise `set_parts` looks at the files first
+        if (m_adds_rows && m_receipts->has_only_unrecorded_spellings()) {
+            fail(path(),
+                 "cannot resume, because an earlier release has appended these paths in another spelling, such as with a final slash, and "
+                 "has not recorded their files; spell them as before, name only the new files, or " +
+                     way_to_start_again());
+        }
         m_is_repeated = m_is_repeated || (m_adds_rows && std::ranges::any_of(m_receipts->open_inputs(), is_current));
         const std::vector<std::string> layouts = m_receipts->layouts();
         if (m_was_committed && layouts.empty() && !m_may_replace && (m_is_repeated || !m_request.new_files_only)) {
@@ -160,14 +167,15 @@ public:
         const auto is_staged = [&](const std::string& name) { return by_input.contains(name + m_staged_suffix); };
         if (m_has_other_paths && m_published.empty() && !m_accepted.empty() && std::ranges::none_of(m_parts, is_staged)) fail_other_plan();
         if (m_was_appended) {
-            check_doubted_files();
+            review().check_doubted_files(m_doubted);
             return leave_appended();
         }
         std::multimap<std::string, std::size_t> published = match_published();
         if (m_was_committed) return;
         if (m_adds_rows) {
-            check_moved_files();
-            m_request.new_files_only ? check_new_files(published) : warn_of_other_writes(published);
+            review().check_moved_files(m_request.new_files_only);
+            m_request.new_files_only ? review().check_new_files(published, m_doubted) : review().warn_of_other_writes(published);
+            if (m_receipts->is_first_of_its_kind() && m_destination->has_unrecorded_rows()) review().warn_of_unrecorded_rows();
         }
         const auto is_fixed = [&](const std::string& name) { return is_ordered(name) && published.contains(name); };
         const bool is_order_fixed = !m_destination->copies_files() && std::ranges::any_of(m_parts, is_fixed);
@@ -335,9 +343,6 @@ public:
 
 private:
     static constexpr std::string_view retry_start = "again ";
-    static constexpr std::string_view choices_in_doubt =
-        "name only the new files to leave those rows as they are, append such a file without `resume` to add all its rows again, or write "
-        "all input with `overwrite` to replace the output";
 
     /// Takes over the staging folder, with the partitions of the unfinished write if it is the same.
     void open() {
@@ -530,151 +535,7 @@ private:
         return found == m_published.end() || !m_receipts->failed_in(found->second, name).empty();
     }
 
-    /// Returns the path of the first file of these partitions that meets the condition, or an empty one if a partition reads no files.
-    template <class Condition>
-    std::optional<std::string> find_file(const std::vector<std::size_t>& partitions, Condition is_wanted) const {
-        for (const std::size_t partition : partitions) {
-            const auto found = m_facts.files.find(partition);
-            if (found == m_facts.files.end()) return "";
-            for (const read_file& file : found->second.files) {
-                if (is_wanted(found->second.source, file)) return file.path;
-            }
-        }
-        return std::nullopt;
-    }
-
-    /// Returns a file of the partitions that are not committed which may have rows of the `missing` ones, which appends have committed.
-    std::optional<std::string> reread_file(const std::vector<std::size_t>& partitions,
-                                           const std::multimap<std::string, std::size_t>& missing) const {
-        // A partition of one split is known by its name, even if the receipts leave out its file.
-        const bool hides_files = !m_receipts->has_other_paths() ||
-                                 std::ranges::any_of(missing, [](const auto& each) { return input_part::parse(each.first).splits != 1; });
-        const std::vector<known_files> known = m_receipts->read_files();
-        const std::set<std::uint64_t> times = gone_files() == 0 ? std::set<std::uint64_t>() : m_receipts->appended_times();
-        const bool may_have_moved_rows = m_facts.reads_table && !m_receipts->has_other_paths() && gone_files() != 0;
-        return find_file(partitions, [&](std::size_t source, const read_file& file) {
-            const known_files& earlier = known.at(source);
-            return earlier.hashes.contains(file.hash) || (hides_files && file.hash > earlier.complete_up_to) || may_have_moved_rows ||
-                   times.contains(file.time);
-        });
-    }
-
-    /// Returns the number of appended files that the input no longer has.
-    std::size_t gone_files() const {
-        std::set<std::uint64_t> all;
-        for (known_files& each : m_receipts->read_files()) all.merge(each.hashes);
-        return all.size() - m_receipts->in_input(all).size();
-    }
-
-    /// The same paths have lost files and gained others, which may be a compaction as well as a cleanup.
-    void warn_of_gone_files(const std::vector<std::size_t>& new_partitions) {
-        const std::size_t gone = m_receipts->has_other_paths() ? 0 : gone_files();
-        const std::optional<std::string> added = find_file(new_partitions, [](std::size_t, const read_file&) { return true; });
-        if (gone == 0 || !added || m_receipts->has_warned_of(gone)) return;
-        m_gone_files = gone;
-        warn("the input has lost " + std::to_string(gone) + " of the files that were appended, whose rows stay. If new files such as " +
-             *added + " have those rows too, as after a compaction, they are added a second time");
-    }
-
-    void warn_of_other_input() {
-        std::set<std::uint64_t> earlier;
-        for (known_files& each : m_receipts->read_files()) earlier.merge(each.hashes);
-        const std::size_t again = m_receipts->in_input(earlier).size();
-        std::string text = "this write has appended other input before, and now appends all of its current input";
-        if (again != 0) {
-            text += ". It has read " + std::to_string(again) + " of these files already, and adds their rows again" +
-                    (m_published.empty() ? ", because a shuffle or `limit` mixes them with others" : "") +
-                    "; name only the new files to avoid that";
-        }
-        warn(text);
-    }
-
-    /// Returns the files of the input whose rows this run may add.
-    std::set<std::uint64_t> files_to_add(const std::multimap<std::string, std::size_t>& published) const {
-        std::vector<std::set<std::uint64_t>> by_source = m_facts.unpruned;
-        for (const auto& each : m_facts.files) by_source.at(each.second.source).clear();
-        std::set<std::uint64_t> all;
-        for (std::set<std::uint64_t>& each : by_source) all.merge(each);
-        for (const auto& [partition, part] : m_facts.files) {
-            if (published.contains(m_parts.at(partition))) continue;
-            for (const read_file& file : part.files) all.insert(file.hash);
-        }
-        return all;
-    }
-
-    /// Another write may be the first load or an earlier version of this append, or have added other rows from the same files. Appends
-    /// that take turns with it get a warning only in its first run.
-    void warn_of_other_writes(const std::multimap<std::string, std::size_t>& published) {
-        const known_files known = m_receipts->is_new() ? m_receipts->files_of_others(false) : m_receipts->files_of_loads();
-        std::set<std::uint64_t> shared = files_to_add(published);
-        std::erase_if(shared, [&known](std::uint64_t each) { return !known.hashes.contains(each); });
-        if (m_receipts->is_new()) shared.merge(m_receipts->shared_in_part(m_facts.joined_sources));
-        for (const known_files& own : m_receipts->read_files())
-            std::erase_if(shared, [&own](std::uint64_t each) { return own.hashes.contains(each); });
-        if (shared.empty()) return;
-        warn("another write to this output has read " + std::to_string(shared.size()) +
-             " of these files, and this append adds their rows again; set `new_files_only`, or name only the new files");
-    }
-
-    /// Files in other folders may be copies that are meant to be added, unless the append asks for new ones.
-    void check_moved_files() {
-        if (!m_receipts->is_new()) return;
-        const std::set<std::uint64_t> stamps = m_receipts->all_stamps();
-        const known_files known = m_receipts->files_of_others(true);
-        const auto is_moved = [&](const auto& each) {
-            return stamps.contains(each.first) && !known.hashes.contains(each.second) && each.second <= known.complete_up_to;
-        };
-        const auto moved = std::ranges::count_if(m_facts.stamps, is_moved);
-        if (moved == 0) return;
-        const std::string cause =
-            "an earlier write has read " + std::to_string(moved) + " of these files in another folder, by their names, sizes and times";
-        if (m_request.new_files_only) fail(path(), cause + "; move them back, or name only the new files");
-        warn(cause + ", and this one adds their rows again; name only the new files to avoid that");
-    }
-
-    /// Throws if the input has a file whose rows the output may have lost. Only the user knows whether that was meant.
-    void check_doubted_files() const {
-        std::set<std::uint64_t> versions;  // not those of a join's small side, which is read in any case
-        for (const auto& each : m_facts.omitted) versions.insert(each.second.begin(), each.second.end());
-        for (const auto& each : m_facts.files) {
-            for (const read_file& file : each.second.files) versions.insert(file.version);
-        }
-        std::set<std::string> doubted;
-        for (const std::uint64_t each : versions) {
-            if (m_doubted.contains(each)) doubted.insert(m_facts.paths.at(each));
-        }
-        if (doubted.empty()) return;
-        const std::string more = doubted.size() == 1 ? "" : " and " + std::to_string(doubted.size() - 1) + " more files";
-        fail(path(),
-             "`new_files_only` cannot tell which rows of " + *doubted.begin() + more +
-                 " are in the output, because rows may have been deleted, overwritten or undone by a restore since they were added; " +
-                 std::string(choices_in_doubt));
-    }
-
-    /// Throws unless the partitions that are not committed have only files that no other write has read.
-    void check_new_files(const std::multimap<std::string, std::size_t>& published) const {
-        const known_files known = m_receipts->files_of_others(true);
-        if (m_receipts->lacks_files()) {
-            fail(path(),
-                 "`new_files_only` cannot tell which files the earlier writes have read; leave it out, and name only the new files");
-        }
-        check_doubted_files();
-        std::vector<std::size_t> unmatched;
-        for (std::size_t partition = 0; partition < m_parts.size(); ++partition) {
-            if (!published.contains(m_parts[partition])) unmatched.push_back(partition);
-        }
-        const std::optional<std::string> file = find_file(unmatched, [&known](std::size_t, const read_file& each) {
-            return known.hashes.contains(each.hash) || each.hash > known.complete_up_to;
-        });
-        if (file == "") fail(path(), "`new_files_only` needs a plan without a shuffle; leave it out, and name only the new files");
-        if (file) {
-            fail(path(),
-                 "`new_files_only` cannot tell which rows of " + *file +
-                     " are in the output, because it has changed, some of its rows have failed, it is joined, a `limit` has cut it, "
-                     "or not all files are recorded; " +
-                     std::string(choices_in_doubt));
-        }
-    }
+    append_review review() { return {path(), *m_receipts, m_facts, m_parts, m_warnings}; }
 
     /// Returns what the partitions of an append have done with their files.
     file_outcomes outcomes() const {
@@ -731,10 +592,10 @@ private:
         bool may_overlap = std::ranges::any_of(missing, is_read_again);
         std::optional<std::string> reread;
         if (m_adds_rows && !missing.empty()) {
-            reread = reread_file(unmatched, missing);
+            reread = review().reread_file(unmatched, missing);
             if (!reread && !may_overlap) {
                 missing.clear();
-                warn_of_gone_files(unmatched);
+                m_gone_files = review().warn_of_gone_files(unmatched);
             }
             may_overlap = may_overlap || (reread && m_receipts->has_other_paths());
         }
@@ -743,7 +604,8 @@ private:
             return {};
         }
         if (m_adds_rows && !has_match && m_committed.write.id.empty() && !may_overlap) {
-            if (!missing.empty() || (!m_receipts->inputs().empty() && m_published.empty())) warn_of_other_input();
+            if (!missing.empty() || (!m_receipts->inputs().empty() && m_published.empty()))
+                review().warn_of_other_input(m_published.empty());
             return {};
         }
         if (!missing.empty() && !m_may_replace) fail_changed_input(reread.value_or(""));
@@ -824,7 +686,7 @@ private:
             const auto is_kept = [this](const partition_file& file) {
                 return file.rows == 0 || m_sources.rewritten.contains(base_name(file.name));
             };
-            std::ranges::copy(old.receipts, std::back_inserter(receipts));
+            std::ranges::copy(kept_receipts(old), std::back_inserter(receipts));
             if (!old.receipts.empty() && !std::ranges::all_of(old.files, is_kept)) receipts.push_back(loss_receipt(0));
         }
         if (m_record.write.has_gaps) m_sources.done.clear();
