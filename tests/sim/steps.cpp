@@ -147,6 +147,30 @@ TEST_CASE("steps on a large mesh take one round also when their calls grow", "[p
     }
 }
 
+TEST_CASE("a first step waits for its links without calling thieves", "[place][steps]") {
+    mesh_of mesh(60);
+    mesh.sim.run_for(2s);
+    mesh.set_event_time(10us);
+    const std::uint64_t notices = mesh.peers[0]->placement_statistics().notices;
+    starts.clear();
+    const auto& running = mesh.start(run_steps({way::remote, 60, 500'000}));
+    mesh.sim.run_for(10ms);
+    CHECK(starts.size() == 60);
+    CHECK(mesh.peers[0]->placement_statistics().notices == notices);
+    REQUIRE(mesh.sim.run_until([&] { return running.is_done(); }, 1s));
+}
+
+TEST_CASE("a link that does not open delays a first step briefly", "[place][steps]") {
+    const auto [width, microseconds] = GENERATE(table<std::size_t, int>({{40, 1000}, {40, 50'000}, {80, 1000}}));
+    CAPTURE(width, microseconds);
+    mesh_of mesh(40);
+    mesh.sim.run_for(2s);
+    for (sim::host_index h = 1; h < 40; h += 8) mesh.sim.pause(mesh.sim.at(h), 3s);
+    CHECK(time_of(mesh, {way::remote, width, microseconds, 1, 0}, 39) < 3 * microseconds * 1us + 60ms);
+    CHECK(time_of(mesh, {way::remote, width, microseconds}, 38) < 3 * microseconds * 1us + 600ms);
+    mesh.sim.run_for(10s);
+}
+
 TEST_CASE("a few calls open a few links, and use the same peers in each step", "[place][steps]") {
     mesh_of mesh(40);
     mesh.sim.run_for(2s);

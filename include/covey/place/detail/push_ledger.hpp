@@ -57,6 +57,8 @@ public:
         known.pushed_at = m_pushed_at = now;
         known.has_asked_since = false;
     }
+    /// Calls wait for a link to a free peer, which counts as a push for `has_pushed_lately`.
+    void on_connecting(time_point now) noexcept { m_pushed_at = now; }
     struct crossing {
         std::size_t workers = 0;  ///< of those that a request calls free
         bool is_news = false;     ///< it is the first request since the push

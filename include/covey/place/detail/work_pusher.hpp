@@ -23,8 +23,8 @@ public:
     void push() noexcept;
     void push_soon() noexcept;
     /// @}
-    /// Returns true if every other worker has just been pushed its share of that group's calls (0: those without constraints), and few
-    /// remain. Replies then fetch the rest, and thieves would only make the shares uneven and open links.
+    /// Returns true if every other worker has just been pushed its share of that group's calls (0: those without constraints), or will be
+    /// when its new link is open, and few remain. Replies then fetch the rest, and thieves would only make the shares uneven and open links.
     bool has_dealt(std::uint64_t group_id) noexcept;
     /// Returns up to `max` peers that are left out of pushes, but have no call from here. They may well be idle, and have a link.
     std::vector<peer_id> avoided_peers(std::size_t max);

@@ -136,6 +136,7 @@ COVEY_INLINE void work_pusher::assign_from(const source& from, pass& state) {
             if (m_connecting.contains(m->id())) continue;
             m_calls.services().spawn_control(connect(m->id()));
             m_connecting.insert(m->id());
+            m_ledger.on_connecting(state.now);
         }
     }
     state.lacks_workers = state.lacks_workers || found < wanted;
@@ -185,19 +186,21 @@ COVEY_INLINE bool work_pusher::has_dealt(std::uint64_t group_id) noexcept {
         std::shared_ptr<call_group> found = groups.find(group_id);
         return std::pair(found, found != nullptr ? found->calls.size : calls.size());
     });
-    std::size_t workers = 0, calls = 0;
+    std::size_t workers = 0, calls = 0, promised = 0;
     try {
         refresh_members();
         for (const member* m : candidates(group.get())) {
             const std::size_t its_workers = workers_of(*m, group.get()), its_calls = m_ledger.recent_calls(m->id(), now);
-            if (its_calls < its_workers) return false;
+            const bool awaits_link = its_calls < its_workers && m_connecting.contains(m->id());
+            if (its_calls < its_workers && !awaits_link) return false;
+            if (awaits_link) promised += its_workers;
             workers += its_workers;
             calls += its_calls;
         }
     } catch (const std::bad_alloc&) {
         return false;
     }
-    return workers != 0 && queued <= workers + m_calls.env().concurrency() * (1 + calls / workers);
+    return workers != 0 && queued <= promised + workers + m_calls.env().concurrency() * (1 + calls / workers);
 }
 
 COVEY_INLINE std::vector<peer_id> work_pusher::avoided_peers(std::size_t max) {
