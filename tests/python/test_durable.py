@@ -196,7 +196,8 @@ def test_tasks_and_forked_children_share_a_dictionary():
             pool.submit(add, counts).result()
         print(counts["n"])
     """
-    assert script(text).stdout == "15\n"
+    done = script(text)
+    assert (done.stdout, done.stderr) == ("15\n", "")
 
 
 @pytest.mark.usefixtures("cluster")

@@ -34,7 +34,7 @@ def _report_programs(objects: list[Any]) -> None:
     """The forker kills them next."""
     popen: Any = getattr(sys.modules.get("subprocess"), "Popen", ())
     for each in objects:
-        if issubclass(type(each), popen) and getattr(each, "pid", None) and each.poll() is None:
+        if issubclass(type(each), popen) and getattr(each, "pid", None) and not hasattr(type(each), "ends_with_parent") and each.poll() is None:
             program = each.args[0] if isinstance(each.args, (list, tuple)) else str(each.args).partition(" ")[0]
             _channel.warn(f"an actor or worker ends, and kills the program {program} that it has started; wait for it first")
 
