@@ -688,6 +688,21 @@ TEST_CASE_METHOD(nightly_fixture, "an append of new files refuses those whose ro
     CHECK(stored() == numbers{1, 2, 3, 4});
 }
 
+TEST_CASE_METHOD(nightly_fixture, "an append of new files goes on after a first run in which every row has failed", "[data]") {
+    is_delta = GENERATE(false, true);
+    const auto append = [this] {
+        const auto rows = data::read(in).select("value").as<std::int64_t>().map(covey::fn<ask>, std::size_t{1}).skip_errors();
+        return run(is_delta ? rows.write_delta(out, only_new) : rows.write_parquet(out, only_new));
+    };
+    add("a", 1);
+    current.down[1] = {1};
+    CHECK_THAT(append().warnings, Contains("every row was skipped"));
+    current.reset();
+    add("a", 2);
+    CHECK(append().failure.empty());
+    CHECK(stored() == numbers{1, 2});
+}
+
 TEST_CASE_METHOD(nightly_fixture, "an append to partitioned output adds each file once", "[data]") {
     is_delta = GENERATE(false, true);
     data::write_options options = GENERATE(false, true) ? only_new : nightly;

@@ -76,6 +76,8 @@ TEST_CASE_METHOD(fixture, "the writes of 0.5 take added files, and refuse change
 
         old::write_input(1);
         if (name.ends_with("append")) {
+            const data::write_options only_new{.resume = true, .new_files_only = true};
+            CHECK_THAT(append(name + "_done", data::read("in").select("value"), only_new), Contains("cannot tell which files"));
             CHECK(run(name, "_done", "in/") == "no failure");
             CHECK(old::calls == old::file_rows);
         }

@@ -107,10 +107,6 @@ public:
     /// Throws unless the partitions that are not committed have only files that no other write has read.
     void check_new_files(const named_parts& published, const std::set<std::uint64_t>& doubted_versions) const {
         const known_files known = m_receipts->files_of_others(true);
-        if (m_receipts->lacks_files()) {
-            fail(*m_path,
-                 "`new_files_only` cannot tell which files the earlier writes have read; leave it out, and name only the new files");
-        }
         check_doubted_files(doubted_versions);
         std::vector<std::size_t> unmatched;
         for (std::size_t partition = 0; partition < m_parts->size(); ++partition) {

@@ -172,11 +172,7 @@ public:
         }
         std::multimap<std::string, std::size_t> published = match_published();
         if (m_was_committed) return;
-        if (m_adds_rows) {
-            review().check_moved_files(m_request.new_files_only);
-            m_request.new_files_only ? review().check_new_files(published, m_doubted) : review().warn_of_other_writes(published);
-            if (m_receipts->is_first_of_its_kind() && m_destination->has_unrecorded_rows()) review().warn_of_unrecorded_rows();
-        }
+        if (m_adds_rows) check_append(published);
         const auto is_fixed = [&](const std::string& name) { return is_ordered(name) && published.contains(name); };
         const bool is_order_fixed = !m_destination->copies_files() && std::ranges::any_of(m_parts, is_fixed);
         bool leaves_gaps = false;
@@ -536,6 +532,17 @@ private:
     }
 
     append_review review() { return {path(), *m_receipts, m_facts, m_parts, m_warnings}; }
+
+    void check_append(const append_review::named_parts& published) {
+        review().check_moved_files(m_request.new_files_only);
+        // A commit of this release also names no files if it has no rows of any.
+        if (m_request.new_files_only && m_receipts->lacks_files() && m_destination->has_unrecorded_rows()) {
+            fail(path(),
+                 "`new_files_only` cannot tell which files the earlier writes have read; leave it out, and name only the new files");
+        }
+        m_request.new_files_only ? review().check_new_files(published, m_doubted) : review().warn_of_other_writes(published);
+        if (m_receipts->is_first_of_its_kind() && m_destination->has_unrecorded_rows()) review().warn_of_unrecorded_rows();
+    }
 
     /// Returns what the partitions of an append have done with their files.
     file_outcomes outcomes() const {
