@@ -186,7 +186,7 @@ struct link_of_chain {
     void nothing() {}
 };
 
-TEST_CASE("a cycle of calls ends, and names who is in it", "[actor]") {
+TEST_CASE("a cycle of calls ends, and names who is in it", "[actor][waits]") {
     group peers(2);
     const std::size_t other = GENERATE(0u, 1u);  // two of three are there
     std::vector<actor<link_of_chain>> all;

@@ -157,7 +157,7 @@ TEST_CASE("arguments are sent once to each peer, and what is told comes before l
     CHECK(peers[0].run(asks.call<&worker::ask>(mesh)) == 12 * 112);
 }
 
-TEST_CASE("a peer that leaves, and a member that is late, hurt nobody else", "[actor_mesh]") {
+TEST_CASE("a peer that leaves, and a member that is late, hurt nobody else", "[actor_mesh][waits]") {
     group peers(4);
     const actor_mesh<worker> mesh = make(peers, 8);
     std::size_t late = 0;
@@ -260,7 +260,7 @@ public:
     picky& operator=(const picky&) = delete;
 };
 
-TEST_CASE("a mesh has all of its actors or none", "[actor_mesh]") {
+TEST_CASE("a mesh has all of its actors or none", "[actor_mesh][waits]") {
     group peers(2);
     const auto failed = outcome_of(peers[0], spawn_mesh<picky>({.target = peers.id(1)}, 5, 3));
     CHECK(failed.type == "std::invalid_argument");
@@ -283,7 +283,7 @@ TEST_CASE("members that begin anew are called where they are", "[actor_mesh]") {
     for (const int sum : values(peers[0].run(mesh.call_all<&worker::add>(1)))) CHECK((sum == 101 || sum == 102));
 }
 
-TEST_CASE("an actor that calls its own mesh learns that it waits for itself", "[actor_mesh]") {
+TEST_CASE("an actor that calls its own mesh learns that it waits for itself", "[actor_mesh][waits]") {
     group peers(2);
     const actor_mesh<worker> mesh = make(peers, 2);
     for (std::size_t i = 0; i < 2; ++i) {

@@ -272,7 +272,7 @@ task<void> call_after_stop(handle to) {
     co_await to.call<&journal::append>(0);
 }
 
-TEST_CASE("a cancelled actor call that has not begun does not run", "[actor]") {
+TEST_CASE("a cancelled actor call that has not begun does not run", "[actor][waits]") {
     const home where = GENERATE(home::local, home::remote, home::named_local, home::named_remote);
     CAPTURE(where);
     group peers(2, {}, 2);
@@ -314,7 +314,7 @@ task<int> cancel_blocked_tell(handle to) {
     co_return next + 1;
 }
 
-TEST_CASE("a cancelled tell that waits for space sends nothing, and the earlier ones run", "[actor]") {
+TEST_CASE("a cancelled tell that waits for space sends nothing, and the earlier ones run", "[actor][waits]") {
     const home where = GENERATE(home::local, home::remote, home::named_local, home::named_remote);
     CAPTURE(where);
     group peers(2, {}, 2);

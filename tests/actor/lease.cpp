@@ -245,7 +245,7 @@ TEST_CASE("a lease is renewed, and ends with its holder", "[actor][lease][waits]
     CHECK(second.token() > first.token());
 }
 
-TEST_CASE("there is no lease without a majority of its voters", "[actor][lease]") {
+TEST_CASE("there is no lease without a majority of its voters", "[actor][lease][waits]") {
     group peers(4);
     const std::vector<peer_id> voters = first_of(peers, 3);
     const lease_options options{.deadline = 1500ms, .length = 1s};

@@ -52,7 +52,7 @@ TEST_CASE("an actor with a name has its GPU, and another one where it goes on", 
     CHECK(peers[0].run(take(30s)) == peers.id(1).value);
 }
 
-TEST_CASE("an actor with a name waits until what it takes is free", "[actor][names][resources]") {
+TEST_CASE("an actor with a name waits until what it takes is free", "[actor][names][resources][waits]") {
     group peers(3, with_a_gpu());
     const actor<model> a = peers[0].run(spawn_actor<model>({.target = peers.id(2), .gpus = 1, .name = "model", .restarts = 3}));
     std::optional<actor<model>> first = peers[0].run(spawn_actor<model>({.target = peers.id(0), .gpus = 1}));

@@ -101,7 +101,7 @@ TEST_CASE("a peer says what happens to its actors with names", "[actor][names]")
     events = {};
 }
 
-TEST_CASE("options keep a name that was computed, as a variable and inside co_await", "[actor][names]") {
+TEST_CASE("options keep a name that was computed, as a variable and inside co_await", "[actor][names][waits]") {
     group peers(1);
     const std::string bank = "accounts-of-the-bank/";
     const actor_options ann{.name = bank + "ann"}, bob{.name = bank + "bob"};
@@ -112,7 +112,7 @@ TEST_CASE("options keep a name that was computed, as a variable and inside co_aw
     CHECK_THROWS_WITH(peers[0].run(get_or_spawn<ledger>(std::string(300, 'x'))), Catch::Contains("at most 200 bytes"));
 }
 
-TEST_CASE("an actor is found by its name from every peer", "[actor][names]") {
+TEST_CASE("an actor is found by its name from every peer", "[actor][names][waits]") {
     group peers(3);
     const actor<ledger> a = peers[0].run(spawn_actor<ledger>({.target = peers.id(1), .name = "books"}));
     CHECK(a.name() == "books");
@@ -154,7 +154,7 @@ TEST_CASE("an actor is found by its name from every peer", "[actor][names]") {
     CHECK(peers[1].run(next.call<&ledger::read>()).empty());
 }
 
-TEST_CASE("of many who want a name one gets it", "[actor][names]") {
+TEST_CASE("of many who want a name one gets it", "[actor][names][waits]") {
     group peers(4, {}, 2);
     const auto ask = []() -> task<int> {
         actor<account> same = co_await get_or_spawn<account>("till", 100);
@@ -233,7 +233,7 @@ struct unlucky {
     int count() const { return starts; }
 };
 
-TEST_CASE("an actor whose restart fails is not forgotten, though the others who kept its name have died", "[actor][names]") {
+TEST_CASE("an actor whose restart fails is not forgotten, though the others who kept its name have died", "[actor][names][waits]") {
     group peers(3);
     std::atomic<std::size_t> last{3};
     unlucky::alone = [&](peer_id left) {

@@ -618,7 +618,7 @@ int settled(const counter& c) {
     return seen;
 }
 
-TEST_CASE("a function's peer that grants and does not read gets no more than the link takes", "[call][streams][hostile]") {
+TEST_CASE("a function's peer that grants and does not read gets no more than the link takes", "[call][streams][hostile][waits]") {
     hostile_writer h;
     REQUIRE(h.connect());
     alive.reset();

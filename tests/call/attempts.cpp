@@ -129,7 +129,7 @@ task<std::uint64_t> meet_after(int earlier, std::vector<peer_id> among) {
     co_return co_await remote(on_any_of(among), meets, 2);
 }
 
-TEST_CASE("a call runs on one of those named, on the one with the least to do", "[call][retries]") {
+TEST_CASE("a call runs on one of those named, on the one with the least to do", "[call][retries][waits]") {
     group peers(4);
     peer& a = peers[0];
     const std::vector<peer_id> ids{peers.id(1), peers.id(3)};

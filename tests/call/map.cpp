@@ -176,7 +176,7 @@ TEST_CASE("map_as_completed gives what is there, with its place", "[call][map]")
     }
 }
 
-TEST_CASE("map goes on when a peer ends in the middle", "[call][map]") {
+TEST_CASE("map goes on when a peer ends in the middle", "[call][map][waits]") {
     group peers(3);
     const bool with_goodbye = GENERATE(false, true);
     INFO("with a goodbye: " << with_goodbye);

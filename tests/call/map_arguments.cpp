@@ -126,7 +126,7 @@ TEST_CASE("shared arguments reach each peer once, and are dropped after the map"
     CHECK(self.run(map(inputs, look_up, shared)) == expected);
 }
 
-TEST_CASE("a peer drops shared arguments whose owner is gone", "[call][map]") {
+TEST_CASE("a peer drops shared arguments whose owner is gone", "[call][map][waits]") {
     group peers(2);
     const std::vector<peer_id> other{peers.id(1)};
     received.reset();

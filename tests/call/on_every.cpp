@@ -88,7 +88,7 @@ TEST_CASE("every peer answers for itself, in the order of asking", "[call][on_ev
     CHECK(*lambda[2] == 42);
 }
 
-TEST_CASE("a peer that fails, is unknown or is gone is its own outcome", "[call][on_every]") {
+TEST_CASE("a peer that fails, is unknown or is gone is its own outcome", "[call][on_every][waits]") {
     group peers(3);
     peer& a = peers[0];
     const std::vector<peer_id> asked{peers.id(0), peer_id{0x4711}, peers.id(1), peers.id(2)};

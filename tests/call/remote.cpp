@@ -289,7 +289,7 @@ TEST_CASE("a peer can be called before the news of it has come", "[call][remote]
     }
 }
 
-TEST_CASE("what cannot be called says what to write", "[call][remote]") {
+TEST_CASE("what cannot be called says what to write", "[call][remote][waits]") {
     group peers(2);
     peer& a = peers[0];
     std::string text;

@@ -266,7 +266,7 @@ TEST_CASE("an exception comes after the items before it", "[call][streams]") {
     CHECK(peers[0].run(remote(on(target), plain, 4)) == 4);
 }
 
-TEST_CASE("an item that does not travel ends its stream and nothing else", "[call][streams]") {
+TEST_CASE("an item that does not travel ends its stream and nothing else", "[call][streams][waits]") {
     peer_config config;
     config.links.body_bytes_max = 64 * 1024;
     group peers(2, config);

@@ -302,7 +302,7 @@ TEST_CASE("tellings wait for the credit that calls wait for", "[call][tell]") {
     }
 }
 
-TEST_CASE("what cannot be told is thrown at who tells it", "[call][tell]") {
+TEST_CASE("what cannot be told is thrown at who tells it", "[call][tell][waits]") {
     peer_config config;
     config.links.body_bytes_max = 64 * 1024;
     group peers(2, config);

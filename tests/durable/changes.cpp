@@ -113,7 +113,7 @@ TEST_CASE("the names of fields and enumerators are found in nested types") {
           "N18covey_test_durable7changes7pictureE parts 3\nN18covey_test_durable7changes7pictureE width 0\n");
 }
 
-TEST_CASE_METHOD(two_runs, "a field or enumerator that has moved suspends the job") {
+TEST_CASE_METHOD(two_runs, "a field or enumerator that has moved suspends the job", "[waits]") {
     const std::string kind = GENERATE("step", "state", "queue");
     const std::string_view names = detail::names_of<picture>();
     CAPTURE(kind);
@@ -144,7 +144,7 @@ weights shuffled_weights(covey::random_source& dice) {
     return made;
 }
 
-TEST_CASE_METHOD(two_runs, "equal values are equal, however they are encoded") {
+TEST_CASE_METHOD(two_runs, "equal values are equal, however they are encoded", "[waits]") {
     covey::random_source dice(1);
     const durable::open_options options{.location = location};
     const auto values = run(durable::dict<double, weights>::open("values", options));
@@ -178,7 +178,7 @@ TEST_CASE("the canonical encoding reaches into nested types") {
     CHECK(make(0.0F, {1, 2, 2, 14}) != make(0.0F, {1, 1, 2, 14}));
 }
 
-TEST_CASE_METHOD(two_runs, "a journal belongs to one job, not to its ID") {
+TEST_CASE_METHOD(two_runs, "a journal belongs to one job, not to its ID", "[waits]") {
     const auto steps_run_by = [&](const char* instance, const char* token) {
         start_job("nightly", instance, token);
         runs = 0;

@@ -260,7 +260,7 @@ TEST_CASE("an actor keeps its durable state when its peer dies") {
     CHECK_THROWS_AS(f.run(durable::state<std::string>::open("balance", {.location = f.location})), durable::suspended);
 }
 
-TEST_CASE_METHOD(fixture, "dictionary operations") {
+TEST_CASE_METHOD(fixture, "dictionary operations", "[waits]") {
     const auto d = run(counts::open("seen", {.location = location}));
     CHECK(run(d.get("a")) == std::nullopt);
     CHECK(run(d.insert("a", 1)));
@@ -281,7 +281,7 @@ TEST_CASE_METHOD(fixture, "dictionary operations") {
     CHECK(run(d.get("a")) == 4);
 }
 
-TEST_CASE_METHOD(fixture, "a queue delivers again until an item is acknowledged") {
+TEST_CASE_METHOD(fixture, "a queue delivers again until an item is acknowledged", "[waits]") {
     const auto q = run(inbox::open("inbox", {.location = location, .token = 1}, 2));
     CHECK_FALSE(run(q.try_pop()).has_value());
     run(q.push("a"));
@@ -305,7 +305,7 @@ TEST_CASE_METHOD(fixture, "a queue delivers again until an item is acknowledged"
     CHECK(run(next.pop()).value == "a");
 }
 
-TEST_CASE("collections work from every peer, and survive the peer that serves them") {
+TEST_CASE("collections work from every peer, and survive the peer that serves them", "[waits]") {
     fixture f(3);
     const durable::open_options options{.location = f.location};
     f.peers[2].run(inbox::open("inbox", options));

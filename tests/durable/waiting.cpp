@@ -33,7 +33,7 @@ covey::task<std::array<int, 2>> pop_all(numbers a, numbers b, int count) {
     co_return next;
 }
 
-TEST_CASE("a pop that times out or loses a race hides no item") {
+TEST_CASE("a pop that times out or loses a race hides no item", "[waits]") {
     const covey_test::temporary_directory folder;
     covey_test_call::group peers(2);
     const std::string& location = folder.path();

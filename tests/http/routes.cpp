@@ -289,7 +289,7 @@ TEST_CASE("text arrives unchanged or is refused", "[http]") {
     CHECK_THAT(failure_of(client.call("POST /events", "\r")), Contains("carriage return"));
 }
 
-TEST_CASE("every peer serves, including one that joins later", "[http]") {
+TEST_CASE("every peer serves, including one that joins later", "[http][waits]") {
     covey_test_call::group peers(2);
     const auto instance = peers[0].run(covey::spawn_actor<backend>({.target = peers.id(1)}));
     const auto start = [&](const http::server_options& options) {

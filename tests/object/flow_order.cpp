@@ -191,7 +191,7 @@ TEST_CASE("dataflow finishes graphs that need more than that share", "[dataflow]
     CHECK(peers[0].run(nested(4))[0] == 81);
 }
 
-TEST_CASE("held dataflow calls start eventually, and do not delay the end of their peer", "[dataflow]") {
+TEST_CASE("held dataflow calls start eventually, and do not delay the end of their peer", "[dataflow][waits]") {
     std::vector<block_future> all;
     {
         group peers(1, small_store());

@@ -112,7 +112,7 @@ TEST_CASE("other peers get objects of any size, as arguments and as results", "[
     for (std::size_t i = 0; i < 3; ++i) CHECK(sinks_to(peers[i], 0));
 }
 
-TEST_CASE("an object stays as long as a handle of it is anywhere", "[object]") {
+TEST_CASE("an object stays as long as a handle of it is anywhere", "[object][waits]") {
     group peers(3);
     // Peer 0 makes it and forgets it; peer 1 hands it on and forgets it; peer 2 reads it when both have long done so.
     const long sum = peers[2].run([](group& all) -> task<long> {

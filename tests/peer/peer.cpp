@@ -93,7 +93,7 @@ task<void> two_are_left(peer& self) {
     }
 }
 
-TEST_CASE("peers find each other through any one, and see who leaves", "[peer]") {
+TEST_CASE("peers find each other through any one, and see who leaves", "[peer][waits]") {
     peer a(one_thread("a"));
     peer_config config = one_thread("b");
     config.join = {to_string(a.address())};
@@ -202,7 +202,7 @@ TEST_CASE("with a key everything is encrypted and works the same", "[peer][key]"
     CHECK_THAT(text, Catch::Contains("one interface"));
 }
 
-TEST_CASE("another key, no key, another cluster: they do not join, and calls go on", "[peer][key]") {
+TEST_CASE("another key, no key, another cluster: they do not join, and calls go on", "[peer][key][waits]") {
     const key_file right;
     const key_file wrong;
     peer_config base;

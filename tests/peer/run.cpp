@@ -202,7 +202,7 @@ TEST_CASE("a serving peer runs what the main one sends and ends with it", "[peer
     CHECK(server.err.empty());
 }
 
-TEST_CASE("a serving peer whose main one is killed ends with 1", "[peer][run]") {
+TEST_CASE("a serving peer whose main one is killed ends with 1", "[peer][run][waits]") {
     program main_peer({"call-and-wait"});
     const std::string address = main_peer.line();
     program server({"--covey-serve", "--covey-join", address});

@@ -111,7 +111,7 @@ TEST_CASE("a name that is unknown at first is looked up until it is known", "[pe
     b.close();
 }
 
-TEST_CASE("who is left alone asks whoever its seeds are by then", "[peer][seeds]") {
+TEST_CASE("who is left alone asks whoever its seeds are by then", "[peer][seeds][waits]") {
     auto first = std::make_unique<peer>(config_of({}, "first"));
     named_environment env;
     env.set_name("mesh.test:7400", {first->address()});

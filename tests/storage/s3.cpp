@@ -66,7 +66,7 @@ TEST_CASE("temporary S3 failures are retried with the whole body", "[storage][s3
     }
 }
 
-TEST_CASE("S3 retries are bounded", "[storage][s3]") {
+TEST_CASE("S3 retries are bounded", "[storage][s3][waits]") {
     const mock_reply reply = GENERATE(failure(500, "InternalError"), mock_reply{200, "partial", "", 10}, mock_reply{mock_reply::stall});
     mock_s3 server(script{reply});
     server.variables.set("AWS_MAX_ATTEMPTS", "2");

@@ -36,6 +36,9 @@ function(covey_register_case name filter tags)
   add_test("${test}" "${bin}/isolate_test" "${program}" "${filter}")
   set_tests_properties("${test}" PROPERTIES LABELS "${label};${target}" TIMEOUT ${seconds} PROCESSORS ${quarters}
     ENVIRONMENT "${environment}" SKIP_RETURN_CODE 77 FAIL_REGULAR_EXPRESSION "No test cases matched;No tests ran")
+  if(target STREQUAL "test_python")  # each is a whole file, which would otherwise start last and run alone
+    set_tests_properties("${test}" PROPERTIES COST 20)
+  endif()
   if(tags MATCHES "\\[serial\\]")
     set_tests_properties("${test}" PROPERTIES RUN_SERIAL ON)
   endif()

@@ -94,7 +94,7 @@ task<void> block_one_rank(train::session& run) {
     co_await run.barrier();
 }
 
-TEST_CASE("the watchdog names a rank that blocks its only worker", "[train]") {
+TEST_CASE("the watchdog names a rank that blocks its only worker", "[train][waits]") {
     group peers(2);
     train::run_options options = on_ranks(2);
     options.stall_timeout = 300ms;
