@@ -140,6 +140,8 @@ class Release:
         archives = [found[1] for word in fragments if (found := re.fullmatch(r"(?:.*/)?lib(covey_\w+)\.a", word))]
         libraries += [each for each in dict.fromkeys(archives) if each in current and each != "covey_lean"]
         libraries += [word for word in dict.fromkeys(fragments) if re.match(r"/.*\.so|-l|-Wl,-rpath,", word) and str(self.top) not in word]
+        for folder in re.findall(r"(?<!\S)-L(\S+)", " ".join(each["fragment"] for each in target["link"].get("commandFragments", []))):
+            libraries += [f"-L{folder}", f"-Wl,-rpath,{folder}", "-Wl,--allow-shlib-undefined"]  # of an optional dependency
         groups = target["compileGroups"]
         includes = [each["path"] for each in groups[0].get("includes", []) if Path(each["path"]) != self.top / "include"]
         definitions = dict.fromkeys(each["define"] for group in groups for each in group.get("defines", []))
