@@ -51,4 +51,5 @@ sys.stderr.write("\r10%\r50%")
 if "PORT" in os.environ:
     quiet = type("Quiet", (http.server.SimpleHTTPRequestHandler,), {"log_message": lambda *_: None})
     http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), quiet).serve_forever()
-time.sleep(240)
+for _ in range(2400):  # Python handles a signal that comes just before a sleep only after it
+    time.sleep(0.1)
