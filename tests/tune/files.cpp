@@ -99,7 +99,7 @@ TEST_CASE("the table fits its width and prints no control characters", "[tune]")
     REQUIRE(lines.size() == 6);
     CHECK(lines[0] == "1 complete, 0 pruned, 1 failed, 1 running; leading value 0.25");
     CHECK(lines[2].starts_with("0      complete  0.25   5  "));
-    CHECK(lines[5] == "trial 1 failed: <script>'\"&?[2J\?\?\?'); DROP TABLE trials; --");
+    CHECK(lines[5] == "trial 1 failed: <script>'\"&?[2J | \?\?'); DROP TABLE trials; --");
     for (const std::string& line : tune::detail::format_table(contents, 30)) CHECK(line.size() <= 30);
 }
 

@@ -29,7 +29,7 @@ std::vector<std::string> cells_of(const trial_record& trial, const std::vector<s
 /// Keeps the first and the last line, which in a traceback has the cause.
 std::string abridged(std::string error) {
     const std::size_t first = error.find('\n'), last = error.rfind('\n');
-    return first != last ? error.replace(first, last + 1 - first, " ... ") : error;
+    return first == error.npos ? error : error.replace(first, last + 1 - first, first == last ? " | " : " ... ");
 }
 
 bool is_terminal(std::FILE* output) {
