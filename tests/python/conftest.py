@@ -8,6 +8,7 @@ import pytest
 from support import IS_SANITIZED, PYTHON_FOR_CPP, program, sanitizer_options
 
 os.environ["COVEY_MEMBERSHIP"] = "suspicion_floor=10min"  # nobody is declared dead when a busy machine pauses a process
+os.environ["OPENBLAS_THREAD_TIMEOUT"] = "4"  # or NumPy's threads spin in each script after its import
 os.environ["HF_HUB_DISABLE_TELEMETRY"] = "1"
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background job ignores it, and scripts would inherit that
 
