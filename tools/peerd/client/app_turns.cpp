@@ -16,7 +16,8 @@ void stop_app_replicas(observer& looking, const std::string& app, std::chrono::s
         if (daemon.state() != covey::member_state::alive || peer_of_daemon(daemons, daemon_id_of(daemon)) != daemon.id()) continue;
         std::string failure;
         try {
-            failure = ask_daemon(looking, daemon.id(), limit, control_volumes, volume_order{volume_action::reload, app, true}).failure;
+            const volume_order order{volume_action::reload, app, true};
+            failure = ask_daemon(looking, daemon.id(), limit, control_volumes, order).failure;
         } catch (const std::runtime_error& e) {
             failure = "daemon " + daemon.name() + ": " + e.what();
         }
