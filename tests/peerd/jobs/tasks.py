@@ -155,6 +155,10 @@ def resuming():
     assert "exists with" not in run("submit", "--id", "list", "--each-line", "lines", "true").stderr
     assert "with other volumes" in run("submit", "--id", "list", "--each-line", "lines", "--volume", "v=v", "true").stderr
     assert "with other tasks" in run("submit", "--id", "list", "--each-line", write("lines", "b\n"), "true").stderr
+    Path("code").mkdir()
+    peerd("submit", "--id", "files", "--working-dir", "code", "true")
+    write("code/added", "")
+    assert "or other files" in run("submit", "--id", "files", "--working-dir", "code", "true").stderr
     peerd("stop", "train")
     resumed = Process(PEERD, *words, "--resume", "--env", "RATE=3", "sh", "-c", script)
     resumed.expect("(is being stopped)")

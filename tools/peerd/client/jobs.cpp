@@ -113,7 +113,8 @@ void warn_of_kept_request(const job_spec& given, job_spec kept) {
     const char* other = options_of(kept) != options_of(given) ? "other volumes or options" : nullptr;
     if (kept.environment != given.environment) other = "other variables";
     if (tasks_of(kept) != tasks_of(given) || kept.settings.array.lines != given.settings.array.lines) other = "other tasks";
-    if (kept.program != given.program || kept.argv != given.argv) other = "another program or arguments";
+    if (kept.program != given.program) other = "another program or other files";
+    if (kept.argv != given.argv) other = "another program or arguments";
     if (other != nullptr) std::fprintf(stderr, "peerd: job %s exists with %s, which are kept\n", given.id.c_str(), other);
 }
 
