@@ -252,7 +252,12 @@ def local():
     Dashboard("--publish-logs", listen="0.0.0.0:0").job(job, lambda job: job["log"])
     launcher.stop()
     dashboard.job(job, lambda job: job["state"] == "ended")
-    assert not os.listdir(os.environ["XDG_RUNTIME_DIR"] + "/covey")
+    listings = os.environ["XDG_RUNTIME_DIR"] + "/covey"
+    assert not os.listdir(listings)
+    for mode, warnings in ((0o700, 0), (0o755, 1)):
+        os.chmod(listings, mode)
+        done = subprocess.run([PEERD, "stack"], capture_output=True, text=True, timeout=240, check=False)
+        assert done.stderr.count(f"are not shown, because {listings} is not") == warnings, done
 
 
 ENGINE = """import http.server, os, time

@@ -22,11 +22,14 @@ namespace peerd {
 
 namespace {
 
+std::string local_jobs_path() {
+    const char* const runtime = std::getenv("XDG_RUNTIME_DIR");
+    return runtime != nullptr && *runtime == '/' ? std::string(runtime) + "/covey" : "/tmp/covey-" + std::to_string(geteuid());
+}
+
 /// Returns an empty path unless the directory is private to this user.
 std::string local_jobs_directory() {
-    const char* const runtime = std::getenv("XDG_RUNTIME_DIR");
-    const std::string path =
-        runtime != nullptr && *runtime == '/' ? std::string(runtime) + "/covey" : "/tmp/covey-" + std::to_string(geteuid());
+    const std::string path = local_jobs_path();
     mkdir(path.c_str(), S_IRWXU);
     struct stat status{};
     const bool is_private = lstat(path.c_str(), &status) == 0 && S_ISDIR(status.st_mode) && status.st_uid == geteuid() &&
@@ -160,6 +163,8 @@ descriptor connect_to_launcher(const std::string& listing) {
     limit_socket_waits(launcher);
     return use_socket_path(::connect, launcher, socket_next_to(listing)) ? std::move(launcher) : descriptor();
 }
+
+std::string unusable_listing_directory() { return local_jobs_directory().empty() ? local_jobs_path() : std::string(); }
 
 std::vector<std::string> find_job_listings() {
     std::vector<std::string> listings;

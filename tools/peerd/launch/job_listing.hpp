@@ -31,6 +31,8 @@ private:
     std::thread m_thread;
 };
 
+/// Returns the directory of the listings if this user cannot have it alone, so that no job is listed; otherwise an empty path.
+std::string unusable_listing_directory();
 /// Returns the files of the listed jobs, and removes those of launchers that were killed.
 std::vector<std::string> find_job_listings();
 /// Returns a socket to the launcher of a listed job, whose operations time out after a second; empty on failure.

@@ -2,13 +2,16 @@
 
 #include <peerd/launch/job_listing.hpp>
 
+#include <covey/util/text.hpp>
 #include <covey/wire/codec.hpp>
 
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
+#include <cstdio>
 #include <filesystem>
 #include <fstream>
+#include <mutex>
 #include <stdexcept>
 
 #include <sys/socket.h>
@@ -36,6 +39,12 @@ std::optional<job_report> ask_launcher(const local_job& job) {
 }
 
 std::vector<local_job> find_local_jobs() {
+    static std::once_flag checked;
+    std::call_once(checked, [] {
+        if (const std::string directory = unusable_listing_directory(); !directory.empty())
+            std::fprintf(stderr, "peerd: warning: jobs of `peerd run` are not shown, because %s is not your directory with mode 700\n",
+                         covey::util::printable(directory).c_str());
+    });
     std::vector<local_job> jobs;
     for (const std::string& path : find_job_listings()) {
         try {
