@@ -263,6 +263,10 @@ def sandbox():
     assert "same destination" in peerd(*box, "--files", "in/a=b", "--files", "slow.sh=b", "sh", code=1)
     assert "--output missing" in peerd(*box, "--output", "missing", "sh", "-c", ":", code=1)
     assert "--image is required" in peerd("sandbox", "true", code=2)
+    for bound in ("--memory-mib=200", "--cpus=1"):
+        done = subprocess.run([PEERD, *box, bound, "sh", "-c", "echo ran"], input="", capture_output=True, text=True, check=False)
+        assert done.stdout == "ran\n" or "cannot be enforced on this host" in done.stderr, done
+    assert "more than this peer has" in peerd(*box, "--memory-mib=100000000", "sh", code=1)
     marked = f"600.{os.getpid()}"
     running = Process(PEERD, *box, "sh", "-c", f"echo ready; sleep {marked}")
     running.expect("(ready)")

@@ -3,6 +3,7 @@
 #include <covey/peer.hpp>
 #include <covey/process.hpp>
 #include <covey/sched/blocking.hpp>
+#include <covey/sched/machine.hpp>
 #include <covey/task/when_all.hpp>
 #include <covey/util/files.hpp>
 
@@ -207,6 +208,7 @@ int main(int argc, char** argv) {
         const covey::prepared_image held = covey::prepare_image(image, {.progress_fd = STDERR_FILENO, .checks_registry = true});
         const covey::util::descriptor key = make_private_key();
         covey::peer_config config;
+        config.memory_mib = covey::machine_memory_mib();  // --memory-mib is reserved from it
         config.key_file = "/proc/self/fd/" + std::to_string(key.get());
         covey::peer self(config);
         return self.run(run_request(std::move(request), image, self.id()));
