@@ -72,6 +72,7 @@ def test_each_trial_keeps_the_names_that_it_ran_with(capfd):
     assert 'values of "mae", but is ranked with trial 0, which has "loss"' in capfd.readouterr().err
     shown = run(TUNE, "--show", "--study=s.db")
     assert shown.stdout.startswith("best: trial 1, mae 0.3\n") and "is ranked with" in shown.stderr
+    assert "not used" not in shown.stderr and "a.json is not used" in run(TUNE, "--show", "--study=s.db", "--json", "a.json").stderr
     assert [each.metrics for each in search("loss", 2, 3, 4).trials] == [{"loss": 2}, {"mae": 0.3}, {"loss": 4}]
     capfd.readouterr()
     search("loss", 2, 3, 4, same_metrics=True)

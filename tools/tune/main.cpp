@@ -10,6 +10,7 @@
 #include <covey/tune/detail/program_hooks.hpp>
 #include <covey/tune/detail/winner_doubts.hpp>
 #include <covey/util/files.hpp>
+#include <covey/util/text.hpp>
 
 #include <unistd.h>
 
@@ -104,6 +105,9 @@ void show_study(const arguments& given) {
     namespace fs = std::filesystem;
     const std::string path = given.value_of("study");
     if (path.empty()) throw usage_error("--show needs --study FILE");
+    if (!given.command.empty())
+        std::fprintf(stderr, "covey-tune: --show runs nothing, so the command that begins with %s is not used\n",
+                     covey::util::printable(given.command.front()).c_str());
     if (!fs::exists(path)) throw std::runtime_error("the study " + path + " does not exist");
     const covey::tune::results found = covey::tune::results::load(path);
     std::string folder =
