@@ -50,6 +50,14 @@ def test_a_reference_that_is_an_argument_by_itself_arrives_as_its_value():
     assert covey.remote(lambda first, second: (first, second)).remote(covey.put(1), second=covey.put(2)).result() == (1, 2)
 
 
+def test_get_refuses_a_second_value_in_place_of_the_timeout():
+    for make in (covey.put, covey.remote(abs).remote):
+        first, second = make(1), make(2)
+        with pytest.raises(TypeError, match="as a list"):
+            covey.get(first, second)
+        assert covey.get([first, second]) == [1, 2]
+
+
 def test_a_reference_inside_a_value_stays_one():
     outer = covey.put([covey.put("inner")])
     assert apply.remote(lambda refs: refs[0].get(), outer).result() == "inner"

@@ -156,6 +156,8 @@ def get(what: Any, timeout: float | None = None) -> Any:
         >>> covey.get([covey.remote(abs).remote(-1), covey.put(2)])
         [1, 2]
     """
+    if isinstance(timeout, (Ref, concurrent.futures.Future)):
+        raise TypeError("covey.get takes several values as a list: write covey.get([first, second])")
     if isinstance(what, Ref):
         return what.get()
     if isinstance(what, concurrent.futures.Future):
