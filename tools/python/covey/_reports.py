@@ -58,7 +58,10 @@ class Reporter:
             return
         self._due = time.monotonic() + _INTERVAL_S
         for needs in self._session.take_long_waits():
-            self.warn(f"{needs}, and has waited for 5 s because other calls or actors hold them; an actor holds its own until it ends")
+            self.warn(
+                f"{needs}, and has waited for 5 s because other calls or actors hold them, or their machine has not joined yet; "
+                "an actor holds its own until it ends"
+            )
         self.report_failures(is_last=False)
 
     def report_failures(self, is_last: bool) -> None:
