@@ -55,7 +55,7 @@ void channel::end_output() {
 
 void channel::abort() noexcept {
     m_is_aborted = true;
-    const linger reset{1, 0};
+    const ::linger reset{1, 0};
     setsockopt(m_socket.get(), SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
 }
 
