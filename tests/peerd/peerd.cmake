@@ -84,8 +84,6 @@ if(NOT Python3_FOUND)
   endforeach()
   return()
 endif()
-# The scripts run with -B, so each would compile the harness again. Python ignores bytecode whose source has changed since.
-execute_process(COMMAND ${Python3_EXECUTABLE} -m compileall -q -x "/(programs|samples)/" ${here} OUTPUT_QUIET ERROR_QUIET)
 set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd> COVEY_TEST_HAS_SQLITE=$<BOOL:${has_sqlite}>)
 
 # The quarters of a core that a script takes. Its daemons mostly wait, but under a sanitizer they and each command need most of a core.
