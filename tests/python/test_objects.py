@@ -53,8 +53,9 @@ def test_a_reference_that_is_an_argument_by_itself_arrives_as_its_value():
 def test_get_refuses_a_second_value_in_place_of_the_timeout():
     for make in (covey.put, covey.remote(abs).remote):
         first, second = make(1), make(2)
-        with pytest.raises(TypeError, match="as a list"):
-            covey.get(first, second)
+        for arguments in ((first, second), (first, [second]), ([first], (second,))):
+            with pytest.raises(TypeError, match="as a list"):
+                covey.get(*arguments)
         assert covey.get([first, second]) == [1, 2]
 
 

@@ -156,7 +156,7 @@ def get(what: Any, timeout: float | None = None) -> Any:
         >>> covey.get([covey.remote(abs).remote(-1), covey.put(2)])
         [1, 2]
     """
-    if isinstance(timeout, (Ref, concurrent.futures.Future)):
+    if isinstance(timeout, (Ref, concurrent.futures.Future, list, tuple, set)):
         raise TypeError("covey.get takes several values as a list: write covey.get([first, second])")
     if isinstance(what, Ref):
         return what.get()
