@@ -89,8 +89,13 @@ void require_same_call(std::uint64_t& common, std::uint64_t gang_call, std::uint
 /// Without a call, the gang has failed for that cause.
 task<void> receive_departure(std::string gang, departure left) {
     const std::shared_ptr<local_ranks> ranks = co_await find_ranks(std::move(gang));
-    if (ranks != nullptr && left.gang_call == 0) ranks->fail(left.cause, left.failed_rank);
+    if (ranks != nullptr && left.gang_call == 0) ranks->fail_for(left);
     if (ranks != nullptr && left.gang_call != 0) ranks->note(left);
+}
+
+task<std::optional<departure>> tell_fatal_departure(std::string gang) {
+    const std::shared_ptr<local_ranks> ranks = co_await find_ranks(std::move(gang));
+    co_return ranks != nullptr ? ranks->fatal_departure() : std::nullopt;
 }
 
 namespace {
@@ -149,6 +154,32 @@ void local_ranks::fail(const std::string& why, std::optional<std::uint32_t> fail
     if (open != nullptr) open->is_over.set();
 }
 
+void local_ranks::fail_for(const departure& left) {
+    std::unique_lock lock(m_mutex);
+    if (m_failure.empty() && !m_fatal_departure) m_fatal_departure = left;
+    lock.unlock();
+    fail(left.cause, left.failed_rank);
+}
+
+std::optional<departure> local_ranks::fatal_departure() {
+    const std::lock_guard lock(m_mutex);
+    return m_fatal_departure;
+}
+
+task<void> local_ranks::adopt_departure_of(covey::peer_id host) {
+    if (fatal_departure()) co_return;
+    try {
+        const covey::call_options options{.deadline = std::chrono::seconds(5)};
+        const std::optional<departure> left =
+            co_await covey::remote(covey::on(host, options), covey::control_fn<tell_fatal_departure>(), m_name);
+        if (left) fail_for(*left);
+    } catch (const covey::error&) {
+        // The loss of that host is the cause.
+    } catch (const covey::stopped&) {
+        // The caller fails the gang all the same.
+    }
+}
+
 void local_ranks::leave(std::uint64_t gang_call, std::string cause, std::optional<std::uint32_t> failed_rank) {
     std::unique_lock lock(m_mutex);
     const departure left{gang_call, m_rounds, std::move(cause), failed_rank};
@@ -186,7 +217,7 @@ void local_ranks::fail_if_deserted() {
     lock.unlock();
     if (failure.cause.empty()) return;
     for (const covey::peer_id each : m_other_hosts) m_pool->spawn(send_departure(each, m_name, failure));
-    fail(failure.cause, failure.failed_rank);
+    fail_for(failure);
 }
 
 task<void> local_ranks::join_hosts() {
@@ -263,6 +294,7 @@ task<result> local_ranks::run(collective what) {
     const bool is_last = problem.empty() && now->calls.size() == m_count;
     lock.unlock();
     fail_if_deserted();
+    covey::peer_id lost;
     try {
         if (is_last) {
             result output = co_await perform(&now->calls);
@@ -275,11 +307,12 @@ task<result> local_ranks::run(collective what) {
         }
         if (problem.empty()) co_await now->is_over.wait();
     } catch (const covey::error& e) {
-        const bool is_loss = e.code() == errc::group_broken && std::ranges::count(m_peers, e.peer()) != 0;
-        problem = is_loss ? describe_loss(m_peers, e.peer(), signature) : extension::without_code(e.code(), e.what());
+        if (e.code() == errc::group_broken && std::ranges::count(m_peers, e.peer()) != 0) lost = e.peer();
+        problem = lost ? describe_loss(m_peers, lost, signature) : extension::without_code(e.code(), e.what());
     } catch (const covey::stopped&) {
         problem = "a rank was interrupted in a collective";
     }
+    if (lost) co_await adopt_departure_of(lost);
     if (!problem.empty()) fail(problem);
     const std::lock_guard guard(m_mutex);
     if (problem.empty() && now->output) co_return *now->output;

@@ -62,6 +62,10 @@ public:
     void leave(std::uint64_t gang_call, std::string cause, std::optional<std::uint32_t> failed_rank);
     /// Returns false if another rank has left that call before.
     bool note(const departure& left);
+    /// Fails the gang because an operation waits for a rank that has left its call.
+    void fail_for(const departure& left);
+    /// Returns that departure, if the gang has failed for one.
+    std::optional<departure> fatal_departure();
 
 private:
     struct round;
@@ -72,6 +76,8 @@ private:
     const departure* departure_from(std::uint64_t gang_call) const;
     /// Fails the gang if the current operation waits for a rank that has left.
     void fail_if_deserted();
+    /// A host that fails leaves the group, and that news can overtake the departure that caused it. So this asks the host for one.
+    covey::task<void> adopt_departure_of(covey::peer_id host);
 
     const std::shared_ptr<interpreter_pool> m_pool;
     std::vector<covey::peer_id> m_other_hosts;
@@ -87,6 +93,7 @@ private:
     std::shared_ptr<covey::cpu_group> m_hosts;  // null if all ranks are here, and after a failure
     std::string m_failure;
     std::optional<std::uint32_t> m_failed_rank;
+    std::optional<departure> m_fatal_departure;
     std::uint64_t m_rounds = 0;
     std::deque<departure> m_departures;  // the newest first
 };
