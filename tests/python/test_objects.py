@@ -74,6 +74,22 @@ def test_an_object_outlives_the_interpreter_that_has_put_it():
     assert small.get() == 1 and (large.get() == np.arange(1e6)).all() and apply.remote(np.sum, large).result() == large.get().sum()
 
 
+def test_fewer_replicas_than_were_asked_for_cause_a_warning():
+    with pytest.warns(RuntimeWarning, match="makes 1 of 2 replicas"):
+        assert covey.put(1, replicas=2).get() == 1
+
+
+def test_the_workers_know_each_other_before_the_first_task():
+    script(
+        """
+        import covey
+        seen = covey.get([covey.remote(lambda: covey.workers()).options(cores=1).remote() for _ in range(10)])
+        assert len(covey.workers()) == 5 and all(each == covey.workers() for each in seen), seen
+        """,
+        *(*RUN, "-n", "6", "--threads", "1"),
+    )
+
+
 def test_an_object_is_lost_with_its_host_unless_it_has_a_replica():
     """Each of these peers stands for a host."""
     script(

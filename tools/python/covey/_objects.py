@@ -6,6 +6,7 @@ import importlib.util
 import pickle
 import sys
 import time
+import warnings
 from collections.abc import Generator, Iterable, Sequence
 from typing import Any, Generic, TypeVar, overload
 
@@ -101,7 +102,8 @@ def put(value: T, *, replicas: int = 0) -> Ref[T]:
 
     Args:
         value: Anything that can be pickled. The processes of a host read its arrays and tensors in place.
-        replicas: How many copies other workers keep, from 0 to 3, so that it outlives this host.
+        replicas: How many copies other workers keep, from 0 to 3, so that it outlives this host. The workers of a host share
+            one copy, so it warns if there are too few hosts.
 
     Returns:
         A reference, which keeps the value alive.
@@ -116,7 +118,9 @@ def put(value: T, *, replicas: int = 0) -> Ref[T]:
     session = _session.kept()
     if replicas and replicas <= len(_session.workers_of(session)):
         peers = sum(bool(label) for _, _, label in session.native.members())
-        replicas = min(replicas, peers - _session.is_interpreter())  # the workers of one host have one copy
+        if replicas > (others := peers - _session.is_interpreter()):  # the workers of one host have one copy
+            warnings.warn(f"covey.put makes {others} of {replicas} replicas, because too few other hosts have workers", RuntimeWarning, stacklevel=2)
+            replicas = others
     handles: list[Any] = []
     buffers: list[pickle.PickleBuffer] = []
     pickler = _SharingPickler if "torch" in sys.modules else _ObjectPickler

@@ -109,6 +109,8 @@ class Session:
             raise error(f"no worker can be used: {reason}", "build_mismatch" if others else "no_such_resources")
         if others:
             warnings.warn(f"some workers are not used: this process has {VERSION}, and {others}", stacklevel=2)
+        if sum(bool(is_worker) for _, _, is_worker in members) > 1:
+            self._wait_for(self.native.introduce_workers())
         self.expected_peers = 0
 
     def have_workers_ended(self) -> bool:
@@ -244,8 +246,10 @@ def acquire(workers: int | None, settings: Settings, keep: bool) -> Session:
             if not settings and "address" in ended.settings:  # they must not silently become local ones
                 workers, settings = workers or (ended.launcher.workers if ended.launcher else None), ended.settings
         if _current is None and _connect is not None:
-            _current = Session(_connect())
-            _current.is_kept = True
+            connected = Session(_connect())
+            connected.native.await_own_join().wait(None, False)
+            connected.is_kept = True
+            _current = connected
         elif _current is None:
             _current = _start(workers, settings)
         elif settings and _current.launcher is not None and settings != _current.settings:

@@ -206,6 +206,8 @@ void bind_session(nb::module_& m) {
         .def_static("start_main", &start_main)
         .def("close", &close_main)
         .def("members", [](const py_session& self) { return self.self->members(); })
+        .def("introduce_workers", [](const py_session& self) { return self.wrap(self.self->run(introduce_workers())); })
+        .def("await_own_join", [](const py_session& self) { return self.wrap(self.self->run(await_own_join())); })
         .def("resources", [](const py_session& self) { return self.self->resources(); })
         .def("make_group", &make_group, "max_running"_a, "is_ordered"_a = false)
         .def("call", &submit_function, "options"_a, "group"_a, "function"_a.none(), "modules"_a, "initializer"_a.none(), "data"_a,

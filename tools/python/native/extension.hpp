@@ -7,6 +7,7 @@
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/call_start.hpp>
+#include <covey/call/detail/pending_join.hpp>
 #include <covey/call/spawn.hpp>
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/group/cpu_group.hpp>
@@ -78,6 +79,7 @@ using covey::detail::operation_on;
 
 // A peer that does not start with covey::run.
 using covey::detail::peer_variables;
+using covey::detail::pending_join;
 using covey::detail::scaling_agent;
 using covey::detail::scaling_settings;
 

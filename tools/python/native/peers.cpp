@@ -68,6 +68,17 @@ main_peer::main_peer() {
 
 main_peer::~main_peer() { m_peer->leave(covey::peer::farewell::give_up); }
 
+covey::task<result> introduce_workers() {
+    const covey::task_context& here = co_await covey::get_context();
+    co_await here.peer->wait_for_members(1, std::chrono::seconds(1));  // it counts itself, so this only shares the members
+    co_return result();
+}
+
+covey::task<result> await_own_join() {
+    co_await extension::pending_join::wait();
+    co_return result();
+}
+
 worker_peer start_worker_peer(int forker, unsigned slots, unsigned threaded) {
     foreign::set_interpreter(&run_for_cpp);
     std::future<worker_peer> started = started_worker().get_future();

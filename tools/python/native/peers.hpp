@@ -26,6 +26,11 @@ private:
     std::shared_ptr<session> m_session;
 };
 
+/// Returns once the workers know each other, which a C++ job awaits before its main coroutine.
+covey::task<result> introduce_workers();
+/// Returns once this peer knows the members that its seed knew. A peer that joins a running job can get a call before that.
+covey::task<result> await_own_join();
+
 struct worker_peer {
     std::shared_ptr<session> operations;
     std::shared_ptr<interpreter_pool> interpreters;
