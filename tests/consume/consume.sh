@@ -73,8 +73,11 @@ use_flags() {
 case $way in
     fetch_content)
         make_repository
+        # shellcheck disable=SC2016  # the backticks are Markdown's
+        sed -n '/^```cpp$/,/^```$/{/^```/!p}' "$source_dir/README.md" > "$work_dir/project/hello.cpp"
         configure_project -DCONSUME=fetch_content -DCOVEY_URL="file://$work_dir/covey.git"
-        build peerd
+        build peerd hello
+        "$(< "$work_dir/build/peerd_path")" run -n 2 "$work_dir/build/hello" | grep -c '^hello from hello-[01], process' | grep -x 2
         check_app
         run_programs header_only compiled lean gpu fabric http app_call data process durable train
         ;;

@@ -16,6 +16,11 @@ if(TARGET covey::peerd)
   file(GENERATE OUTPUT peerd_path CONTENT $<TARGET_FILE:covey::peerd>)
 endif()
 
+if(EXISTS ${PROJECT_SOURCE_DIR}/hello.cpp)  # the README's example
+  add_executable(hello hello.cpp)
+  target_link_libraries(hello PRIVATE covey::covey)
+endif()
+
 add_executable(header_only main.cpp)
 target_link_libraries(header_only PRIVATE covey::header_only)
 add_executable(compiled main.cpp)
