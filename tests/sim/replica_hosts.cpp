@@ -218,8 +218,8 @@ private:
     [[maybe_unused]] bool m_prevents_serialization = true;
 };
 
-TEST_CASE("state that a handoff loses is reported unless the other peers leave too", "[sim][actor]") {
-    const bool all_leave = GENERATE(true, false);
+TEST_CASE("state that a handoff loses is reported unless all peers leave before the next call", "[sim][actor]") {
+    const bool all_leave = GENERATE(true, false), is_called = GENERATE(true, false);
     const double before = series("covey_actor_state_lost_total");
     machines world(1, 2, 3);
     world.join({0, 1, 2, 3});
@@ -227,14 +227,19 @@ TEST_CASE("state that a handoff loses is reported unless the other peers leave t
     const actor<unsaved_counter> a = world.run(spawn_actor<unsaved_counter>(restartable));
     world.run(a.call<&unsaved_counter::add>());
     world.leave_now(0);
-    CHECK(world.run(a.call<&unsaved_counter::add>()) == 1);
+    if (is_called) {
+        CHECK(world.run(a.call<&unsaved_counter::add>()) == 1);
+        CHECK(series("covey_actor_state_lost_total") == before + 1);
+    } else {
+        CHECK(count_lines(world, 1s, "has lost state") == 0);
+    }
     if (all_leave) {
         for (const auto& each : world.mesh.peers) {
             if (each != nullptr) each->close();
         }
     }
     world.mesh.sim.run_for(5s);
-    CHECK(series("covey_actor_state_lost_total") == before + (all_leave ? 0 : 1));
+    CHECK(series("covey_actor_state_lost_total") == before + (all_leave && !is_called ? 0 : 1));
 }
 
 TEST_CASE("a virtual actor that was stopped or has moved has lost nothing", "[sim][actor]") {

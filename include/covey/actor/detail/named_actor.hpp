@@ -33,11 +33,12 @@ inline constexpr const char* departure_reason = "its peer has left";
 /// Runs the calls of its instance once each, and has the keepers of the name know what came of them before anybody else does. Thread-safe.
 class named_actor final : public std::enable_shared_from_this<named_actor> {
 public:
-    /// `resources`: what it takes of this peer; null: nothing.
-    named_actor(name_record about, std::shared_ptr<resource_place> resources)
+    /// `resources`: what it takes of this peer; null: nothing. `unreported_loss` is the cause for `report_loss`, or empty.
+    named_actor(name_record about, std::shared_ptr<resource_place> resources, std::string unreported_loss = {})
         : m_maker(actor_maker::find(about.plan.maker)),
           m_record(std::make_shared<const name_record>(std::move(about))),
-          m_resources(std::move(resources)) {}
+          m_resources(std::move(resources)),
+          m_loss(std::move(unreported_loss)) {}
     named_actor(const named_actor&) = delete;
     named_actor& operator=(const named_actor&) = delete;
     ~named_actor() = default;
@@ -110,6 +111,8 @@ public:
     void hear(call_service& calls, peer_id keeper, const name_stamp& told, const name_answer& said);
     /// It has run for a while, so a restart would be the first of a row.
     void has_lasted();
+    /// Reports the state that it has started without, at most once. Its first call does so too.
+    void report_loss(call_service& calls);
 
 private:
     enum class interest : std::uint8_t { open, found, abandoned };
@@ -220,6 +223,8 @@ private:
     mutable std::mutex m_mutex;
     std::shared_ptr<const name_record> m_record;  // as the keepers are to have it
     std::shared_ptr<resource_place> m_resources;
+    const std::string m_loss;
+    std::atomic<bool> m_is_loss_reported{false};
     std::map<peer_id, copy> m_keepers;
     std::map<peer_id, voter> m_voters;        // only with replicas, from when it has the lease
     std::optional<voter_copy> m_newest_copy;  // during the recovery

@@ -163,7 +163,8 @@ private:
     /// Tells the keepers that an actor whose peer is missing has been stopped; see name_keeper::end.
     static task<void> end_absent(std::shared_ptr<names> self, std::string name, tenure held);
     static task<tenure> claim_new(std::shared_ptr<names> self, std::string name);
-    static task<void> begin(std::shared_ptr<names> self, name_record about, bool is_new, std::shared_ptr<resource_place> resources);
+    static task<void> begin(std::shared_ptr<names> self, name_record about, bool is_new, std::shared_ptr<resource_place> resources,
+                            std::string unreported_loss = {});
     static task<void> give_up(std::shared_ptr<names> self, std::shared_ptr<named_actor> actor);
     static task<void> take_over(std::shared_ptr<names> self, orphan found, std::shared_ptr<resource_place> resources);
     /// Has a peer that has what the actor takes go on with it.

@@ -411,9 +411,14 @@ inline task<std::uint64_t> ask_first_open(peer_id caller, std::string name, deli
     throw refusal(errc::overloaded, concat({"the link to the actor \"", name, "\" is full, and an earlier call must be repeated first"}));
 }
 
+COVEY_INLINE void named_actor::report_loss(call_service& calls) {
+    if (!m_loss.empty() && !m_is_loss_reported.exchange(true)) names::of(calls)->report_lost_state(calls, record()->name, m_loss);
+}
+
 COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_number call, const std::type_info* type, method_kind kind,
                                                        const named_method& method) {
     const task_context& around = co_await get_context();
+    if (!m_loss.empty()) report_loss(calls_of(around));
     std::shared_ptr<actor_place> place;
     method_outcome how;
     bool runs = false;

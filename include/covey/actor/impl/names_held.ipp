@@ -96,13 +96,21 @@ COVEY_INLINE task<void> names::give_up(std::shared_ptr<names> self, std::shared_
     self->drop(actor, true);
 }
 
-COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record about, bool is_new,
-                                     std::shared_ptr<resource_place> resources) {
+/// Reports lost state unless this peer leaves soon. When a job ends, its peers leave together, and nobody misses that state.
+inline task<void> report_if_staying(std::shared_ptr<named_actor> actor) {
+    co_await schedule_after(std::chrono::seconds(2));
+    call_service& calls = calls_of(co_await get_context());
+    if (!calls.is_closed() && !calls.records().leaves) actor->report_loss(calls);
+}
+
+COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record about, bool is_new, std::shared_ptr<resource_place> resources,
+                                     std::string unreported_loss) {
     call_service& calls = calls_of(co_await get_context());
     const std::string name = about.name;
     ++about.starts;
     const std::shared_ptr<actors>& home = actors_of(calls);
-    const auto actor = std::make_shared<named_actor>(about, std::move(resources));
+    const auto actor = std::make_shared<named_actor>(about, std::move(resources), unreported_loss);
+    if (!unreported_loss.empty()) calls.services().spawn_control(report_if_staying(actor));
     std::vector<located_peer> keepers;
     std::uint64_t host = 0;
     std::size_t missed = 0;
@@ -180,13 +188,6 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
 COVEY_INLINE bool names::has_crashed(call_service& calls, const name_record& last) {
     const std::optional<crash_log::crash> known = calls.records().crashes.find(last.held.holder);
     return known && known->report.cause != crash_cause::killed;
-}
-
-/// Reports lost state unless this peer leaves soon. When a job ends, its peers leave together, and nobody misses that state.
-inline task<void> report_if_staying(std::shared_ptr<names> all, std::string name, std::string cause) {
-    co_await schedule_after(std::chrono::seconds(2));
-    call_service& calls = calls_of(co_await get_context());
-    if (!calls.is_closed() && !calls.records().leaves) all->report_lost_state(calls, name, cause);
 }
 
 COVEY_INLINE bool names::may_restart_here(call_service& calls, bool is_main, const name_record& last) {
@@ -306,6 +307,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             calls.env().log(log_level::info,
                             concat({"the actor \"", name, "\" restarts here: peer ", to_string(last.held.holder), " is gone"}));
             bool is_doubtful = false;
+            std::string unreported_loss;
             // Any other state is that of an earlier passivation or move.
             const bool is_handed_over = !last.state.empty() && last.vacant != name_record::vacancy::none && last.why == departure_reason;
             if (last.plan.replicas == 0 && !is_handed_over) {
@@ -314,7 +316,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
                 const std::shared_ptr<const mesh::view> current = calls.members();
                 const bool has_main = std::ranges::any_of(current->members, [](const member& m) { return m.role() == member_role::main; });
                 if (last.vacant == name_record::vacancy::left || !has_main) {
-                    calls.services().spawn_control(report_if_staying(self, name, std::move(cause)));
+                    unreported_loss = std::move(cause);
                 } else {
                     self->report_lost_state(calls, name, cause);
                 }
@@ -335,7 +337,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             last.version = 1;
             if (last.vacant == name_record::vacancy::none) last.why.clear();  // it may be that of an earlier move
             last.vacant = name_record::vacancy::none;
-            co_await begin(self, std::move(last), false, std::move(resources));
+            co_await begin(self, std::move(last), false, std::move(resources), std::move(unreported_loss));
         }
     } catch (const std::exception& e) {
         const auto* const refused = dynamic_cast<const refusal*>(&e);
