@@ -193,7 +193,13 @@ class Scenarios:
         assert gpu.container["resources"]["limits"] == {"nvidia.com/gpu": "2"} and gpu.passes(gpu.container["livenessProbe"])
         self.delete("coveyjobs/queued")
 
-        self.apply("CoveyJob", "endless", cluster="shared", command=["nightly", "--gate", "/never"])
+        # The cluster has no storage, so durable steps run only on a voter, which has a volume.
+        durable = {"cluster": "shared", "command": ["nightly", "--gate", "/never"]}
+        self.apply("CoveyJob", "refused", submitArgs=["--where", "group=workers"], **durable)
+        assert self.wait("coveyjobs/refused", "Failed")["exitCode"] == 1
+        assert "no durable location" in self.logs({"covey.io/job": "refused"})
+        self.delete("coveyjobs/refused")
+        self.apply("CoveyJob", "endless", submitArgs=["--where", "group=voters"], **durable)
         until("the job runs", lambda: "ran publish" in self.logs({"covey.io/job": "endless"}))
         self.refuses("cannot be changed", self.change, "coveyjobs/endless", image=NEW_IMAGE)
         self.delete("coveyjobs/endless")
