@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 from harness import PEERD, Process, need_state_directories, peerd, run_case, until
-from storage.manage import listing, start, use_s3
+from storage.manage import listing, shell, start, use_s3
 from storage.programs import operations
 
 PYTHON = "/usr/bin/python3" if Path("/usr/bin/python3").exists() else sys.executable
@@ -89,6 +89,8 @@ class Trial:
         job.child.wait(240)
         until(lambda: stored(self.name), lambda found: found == describe("plain"), pause=0.5)  # the daemon commits what was left
         until(lambda: not listing("volume", "kept"), pause=0.2)
+        # Until the new daemon has reported, the leader gives jobs to the old one, which fails those without requeues.
+        shell("true", "--where", f"node={node}")
 
     def upload(self):
         folder, before = f"up{self.dice.randrange(10**9)}", describe("plain")
