@@ -287,7 +287,7 @@ def check_administrator(page, app_url):
     views = [("overview", "#/", "main", ["alice~train", "alice~web", "bob~private-schedule", "Recent failures", MARKUP]),
              ("job", "#/jobs/alice~train", "#detail", ["sh-1", "MiB", "%", MARKUP]),
              ("array", "#job=alice~sweep", "#detail", ["of 50 tasks done", "task 7", "by task number"]),
-             ("task", "#/jobs/alice~sweep?task=7", "#detail", ["1 CPU for each task", "-le 20", "lines of task 7", "succeeded"]),
+             ("task", "#/jobs/alice~sweep?task=7", "#detail", ["1 CPU for each task", "lines of task 7", "succeeded"]),
              ("ended-job", "#/jobs/alice~broken-" + "long" * 25, "#detail", ["The job has failed", "no such file"]),
              ("apps", "#/apps", "#apps", ["alice~web", app_url, "bob~private-app", "≤"]),
              ("app", "#/apps/alice~web", "main", [app_url, "HTTP 500", "GET /broken", "MiB"]),
@@ -297,6 +297,7 @@ def check_administrator(page, app_url):
         page.load(f"{dashboard.url}/{address}")
         page.shows(selector, *texts)
         assert page.text("#trouble") == "" and (name == "ended-job" or page.text("#job-trouble") == ""), page.text("main")
+        assert name != "task" or "-le 20" not in page.text("main")  # only the owner sees arguments
         page.check_layout(name)
     for address, table, names in (("#/volumes?q=IMAG", "volumes", ["alice~images"]), ("#/apps?owner=bob", "apps", ["bob~private-app"])):
         page.load(f"{dashboard.url}/{address}")
@@ -315,7 +316,8 @@ def check_user(page, app_url):
     assert app["name"] == "web" and app["traffic"]["requests_per_second"] > app["traffic"]["errors_per_second"] and app["traffic"]["p99_ns"], app
     assert re.search(r'covey_app_requests_total{peer="\S+",app="web",code="500"}', dashboard.get("/metrics"))
     for address, texts in (("#/", ["train", "web"]), ("#/jobs", ["sweep", "prepare"]), ("#/jobs/prepare", [MARKUP]), ("#/apps", [app_url]),
-                           ("#/machines", ["node-a"]), ("#/volumes", ["images", "3.0 KiB"])):
+                           ("#/machines", ["node-a"]), ("#/volumes", ["images", "3.0 KiB"]),
+                           ("#/jobs/sweep?task=7", ["-le 20", "lines of task 7"])):
         page.load(f"{dashboard.url}/{address}")
         page.shows("main", *texts)
         assert not re.search("private|bob|old-|alice~", page.evaluate("document.querySelector('main').textContent")), page.text("main")
