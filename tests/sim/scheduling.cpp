@@ -95,7 +95,8 @@ TEST_CASE("long calls of every kind spread over all workers", "[place][schedulin
         const auto takes_two_rounds = [&](const char* kind, int count, int total, const std::function<task<int>()>& make) {
             INFO("COVEY_SIM_SEED=" << seed << ", " << kind);
             CHECK(c.run(repeat(count, make)) == total * 5000);
-            CHECK(c.took < 10200ms);
+            // The last nested calls may be found only when their peer next announces them, which it does every 250 ms.
+            CHECK(c.took < (count == total ? 10200ms : 10300ms));
         };
         takes_two_rounds("plain", 24, 24, [] { return remote(fn<compute>, 5000); });
         takes_two_rounds("cores", 24, 24, [] { return remote({.cores = 1}, fn<compute>, 5000); });
