@@ -65,4 +65,21 @@ TEST_CASE("a team goes on from its last commit whoever dies and comes", "[place]
     CHECK(changes > 10);
 }
 
+/// As a function that has restored its last step.
+task<std::size_t> join_and_return(team& mine) {
+    const cpu_group peers = co_await mine.join();
+    co_return peers.size();
+}
+
+task<int> run_idle_team() {
+    const std::size_t size = co_await run_team({.least = 4}, fn<join_and_return>);
+    co_return size == 4 ? 0 : 1;
+}
+
+TEST_CASE("a team ends although its group takes so long to connect that only some ranks wait for it", "[place][team]") {
+    const std::chrono::milliseconds delay(GENERATE(250, 300, 350));
+    const sim::check_options options{.faults = {}, .network = {.delay_min = delay - 50ms, .delay_mean = delay}};
+    covey_test::check_seeds(8, [](peer&) { return run_idle_team(); }, options);
+}
+
 }  // namespace covey_test_simulate_teams

@@ -74,6 +74,14 @@ task<bool> copy_if_there(object<T> from, T& to) {
     co_return false;
 }
 
+/// Joins a group of all ranks of an epoch. It may form at some ranks while the others give up connecting and join again. The barrier then
+/// ends the epoch; without it, those would wait for a rank that may never use the group.
+inline task<cpu_group> join_team_group(std::string name, std::size_t ranks) {
+    cpu_group all = co_await cpu_group::join(std::move(name), ranks, std::chrono::minutes(10));
+    co_await all.barrier();
+    co_return all;
+}
+
 }  // namespace detail
 
 /// What the function of a team is given, for one epoch: from when it is called until it returns. To be used by one coroutine at a time.
@@ -99,7 +107,7 @@ public:
     template <class Group = cpu_group, class... Options>
     task<Group> join(Options... options) const {
         std::string name = "team " + std::to_string(m_epoch.team) + "." + std::to_string(m_epoch.number);
-        cpu_group all = co_await cpu_group::join(name, size(), std::chrono::minutes(10));
+        cpu_group all = co_await detail::join_team_group(name, size());
         if constexpr (std::is_same_v<Group, cpu_group>) {
             static_assert(sizeof...(Options) == 0);
             co_return all;

@@ -101,7 +101,7 @@ inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-
     state.group = co_await mine.join();
     if (what.checkpoints) {
         std::string name = "checkpoints " + std::to_string(token);
-        cpu_group writers = co_await cpu_group::join(std::move(name), mine.size(), std::chrono::minutes(10));
+        cpu_group writers = co_await covey::detail::join_team_group(std::move(name), mine.size());
         task_context context = service_host::of(here).control_context();
         context.stop = {};  // a process that is told to end still saves; `close` stops the writer
         state.writer =

@@ -116,7 +116,7 @@ private:
         const bool may_run = co_await ask<serve_begin>(m_what.attempt, m_call.self() == m_what.coordinator);
         if (!may_run) throw stopped{};
         if (m_team == nullptr) co_return;
-        m_group = co_await cpu_group::join("trial " + attempt_name(), m_team->size(), std::chrono::minutes(10));
+        m_group = co_await covey::detail::join_team_group("trial " + attempt_name(), m_team->size());
     }
 
     /// Waits until all ranks have returned, and gives each the values of rank 0.
