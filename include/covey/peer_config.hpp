@@ -113,6 +113,8 @@ struct peer_config {
     /// The address that others are told instead of `bind`, for NAT and port mapping (COVEY_ADVERTISE): "203.0.113.7:7400". Without a
     /// port, or with port 0, the bound port is used. A name is looked up once. Empty: the bound address.
     std::string advertise{};
+    /// Peers with different numbers refuse each other, unless one has 0. The daemons and commands of `peerd` set it.
+    std::uint16_t cluster_protocol = 0;
 
     /// From COVEY_BIND, COVEY_JOIN, COVEY_KEY_FILE, COVEY_CERTIFICATE_FILE, COVEY_PRIVATE_KEY_FILE, COVEY_AUTHORITY_FILE, COVEY_CLUSTER,
     /// COVEY_NAME, COVEY_THREADS, COVEY_BUSY_POLL (0 or 1), COVEY_ROLE (main, serve), COVEY_LABELS ("zone=a,rack=3"), COVEY_RESOURCES

@@ -1,6 +1,6 @@
 # Two images, built from the root of the repository:
 #
-#   docker build -f tools/operator/Dockerfile --target operator -t REGISTRY/covey-operator:0.6.0 .
+#   docker build -f tools/operator/Dockerfile --target operator -t REGISTRY/covey-operator:0.7.0 .
 #   docker build -f tools/operator/Dockerfile --target runtime -t REGISTRY/app:1 .
 #
 # "runtime" has peerd and the example primes. Use it for a CoveyCluster, or as the base of your program's image.

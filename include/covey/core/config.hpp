@@ -7,7 +7,7 @@
 #define COVEY_VERSION_MAJOR 0
 #define COVEY_VERSION_MINOR 6
 #define COVEY_VERSION_PATCH 0
-#define COVEY_VERSION "0.6.0"
+#define COVEY_VERSION "0.7.0"
 /// @}
 
 /// @cond

@@ -110,6 +110,7 @@ struct peer::state final : net::link_events {
         hello.build_id = build_id();
         hello.table_digest = function_table::instance().digest();
         hello.observer = config.role == member_role::observer;
+        hello.cluster_protocol = config.cluster_protocol;
         hello.call_credit = config.call_credit;
         hello.body_bytes_max = config.links.body_bytes_max;
 
@@ -266,17 +267,30 @@ struct peer::state final : net::link_events {
             link->abort(errc::shut_down, "this peer is starting");
             return;
         }
+        if (const std::string why = protocol_refusal(link->remote()); !why.empty()) {
+            link->close(errc::bad_address, why);  // the code with which a peer of any protocol gives up joining
+            return refused_link(*link, errc::build_mismatch, why);
+        }
         if (const std::string why = detail::loopback_refusal(*link, *membership->members()); !why.empty()) {
             link->close(errc::bad_address, why);
-            return refused_address(*link, why);
+            return refused_link(*link, errc::bad_address, why);
         }
         if (admitted && !admitted->on_link_up(link)) return;
         if (!link->is_for_membership()) calls->on_link_up(link);
     }
 
-    /// One of the two sides advertises loopback. That ends this peer's attempt to join, or is logged once for each other peer.
-    void refused_address(const net::link& link, const std::string& why) {
-        if (!membership->has_joined()) return refused(error(errc::bad_address, why));
+    /// Returns an empty text if the two sides have the same cluster protocol, or one of them has none.
+    std::string protocol_refusal(const net::hello& other) const {
+        const unsigned own = config.cluster_protocol, theirs = other.cluster_protocol;
+        if (own == 0 || theirs == 0 || own == theirs) return {};
+        return detail::concat({config.name, " has cluster protocol ", own, ", and ", other.name, " has ", theirs, "; upgrade ",
+                               own < theirs ? config.name : other.name,
+                               ". To upgrade a cluster, stop all its daemons, install the same peerd on every host, and start them again"});
+    }
+
+    /// The two sides cannot work together. That ends this peer's attempt to join, or is logged once for each other peer.
+    void refused_link(const net::link& link, errc code, const std::string& why) {
+        if (!membership->has_joined()) return refused(error(code, why));
         if (last_refused.exchange(link.peer().value) != link.peer().value) env.log(log_level::warning, why);
     }
 
@@ -325,7 +339,7 @@ struct peer::state final : net::link_events {
         keys->on_link_down(*link, text);
         views->on_link_down(*link, text);
         reach->on_link_down(*link);
-        if (why == errc::bad_address) refused_address(*link, text);
+        if (why == errc::bad_address) refused_link(*link, errc::bad_address, text);
         if (why == errc::auth_failed && admitted && link->initiated_by_us()) refused(error(errc::auth_failed, text));
         // A connection that broke without a goodbye: if its port refuses us now, the process is gone.
         if (why == errc::link_lost && !link->is_relayed()) knock(link->peer(), link->address());
@@ -431,7 +445,7 @@ struct peer::state final : net::link_events {
                 } catch (const error& e) {
                     if (e.code() == errc::auth_failed || e.code() == errc::wrong_cluster) {
                         refused(e);
-                    } else if (e.code() != errc::bad_address || link == nullptr) {  // else see refused_address
+                    } else if (e.code() != errc::bad_address || link == nullptr) {  // else see refused_link
                         membership->on_stream_failed(to);
                         knock_at(to);
                     }
@@ -542,7 +556,7 @@ struct peer::state final : net::link_events {
     peer_id id;
     endpoint bound;
     endpoint advertised;
-    std::atomic<std::uint64_t> last_refused{0};  // the id of a peer; see refused_address
+    std::atomic<std::uint64_t> last_refused{0};  // the id of a peer; see refused_link
     stop_source stop;
     task_context root;
     std::atomic<bool> ready{false};

@@ -33,6 +33,7 @@ struct hello {
     std::string name;                  ///< for people; at most 64 bytes without control characters
     std::string build_id;              ///< hex digits; equal for the same program file
     std::uint64_t table_digest = 0;    ///< of its function table
+    std::uint16_t cluster_protocol = 0;  ///< see peer_config::cluster_protocol
     bool observer = false;             ///< it runs nothing for others
     bool for_membership = false;       ///< of the side that dialled: the link is for the membership alone
     std::uint32_t call_credit = 1024;  ///< calls that the other side may have in flight towards it

@@ -141,6 +141,7 @@ void remember_addresses(const std::string& path, const covey::mesh::view& seen) 
 
 void set_trust(covey::peer_config& config, const mesh_options& options) {
     config.cluster = options.cluster;
+    config.cluster_protocol = options.is_of_job ? 0 : cluster_protocol;
     config.key_file = options.key_file;
     config.certificate_file = options.certificates.certificate;
     config.private_key_file = options.certificates.private_key;

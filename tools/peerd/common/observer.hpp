@@ -11,7 +11,7 @@
 
 namespace peerd {
 
-/// The key, certificates and the name of the cluster.
+/// The key, certificates, and the name and protocol number of the cluster.
 void set_trust(covey::peer_config& config, const mesh_options& options);
 
 /// Returns "ADDRESS:0" with the address of this machine that packets to "host:port" come from. Sends nothing. Throws covey::error.

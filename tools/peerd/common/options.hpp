@@ -9,6 +9,9 @@
 
 namespace peerd {
 
+/// Daemons and commands with different numbers refuse each other. Raise it when a release changes what they say to each other.
+inline constexpr std::uint16_t cluster_protocol = 2;
+
 /// Which mesh, and how to be let in.
 struct mesh_options {
     std::string address = "127.0.0.1:7400";  ///< a member's
@@ -18,6 +21,7 @@ struct mesh_options {
     bool json = false;           ///< for programs
     std::string address_book{};  ///< a file in which the addresses of the daemons are remembered; may be empty
     bool refuses_calls = false;  ///< its members are not trusted
+    bool is_of_job = false;      ///< its members are a user's programs, which any release may have built
 };
 
 /// Programs of `peerd run --address`.

@@ -23,13 +23,12 @@ namespace peerd {
 struct job_relay::inspection {
     explicit inspection(const job_monitor::mesh_access& access)
         : key(secret_file(access.key, secret::of_one_child)),
-          reader({access.address,
-                  "/proc/self/fd/" + std::to_string(key.get()),
-                  {},
-                  access.cluster.empty() ? "covey" : access.cluster,
-                  false,
-                  {},
-                  true}) {}
+          reader({.address = access.address,
+                  .key_file = "/proc/self/fd/" + std::to_string(key.get()),
+                  .certificates = {},
+                  .cluster = access.cluster.empty() ? "covey" : access.cluster,
+                  .refuses_calls = true,
+                  .is_of_job = true}) {}
 
     const descriptor key;
     std::timed_mutex in_use;

@@ -59,6 +59,7 @@ std::vector<local_job> find_local_jobs() {
             job.mesh.cluster = text("cluster");
             job.mesh.key_file = text("key_file");
             job.mesh.certificates = {text("certificate_file"), text("private_key_file"), text("authority_file")};
+            job.mesh.is_of_job = true;
             jobs.push_back(std::move(job));
         } catch (const nlohmann::json::exception&) {
             // The job has ended.
