@@ -56,7 +56,7 @@ if(COVEY_HAVE_DATA)
 endif()
 if(peerd_target)
   set(parts bundles/bundle_manifest apps/cron bundles/libraries bundles/ignore_rules bundles/program_store apps/stored_formats apps/time_zone
-    common/coded_error common/disk_space common/owners common/text)
+    common/disk_space common/owners common/text)
   list(TRANSFORM parts REPLACE "(.+)" "${PROJECT_SOURCE_DIR}/tools/peerd/\\1.cpp")
   file(CONFIGURE OUTPUT image_files.cpp CONTENT "#include <covey/process/impl/images/hashes.ipp>\n#include <covey/process/impl/launching/files.ipp>\n")
   target_sources(fuzz_deployment PRIVATE ${parts} ${CMAKE_CURRENT_BINARY_DIR}/image_files.cpp)

@@ -118,18 +118,21 @@ bool is_out_of_reach(const error& e) noexcept;
 class remote_error : public basic_error<> {
 public:
     /// For the library, which makes one of an answer.
-    remote_error(std::string type_name, std::string message, peer_id peer);
+    remote_error(std::string type_name, std::string message, peer_id peer, std::error_code code = {});
 
     /// The demangled type of the original exception, as the other peer saw it: "std::out_of_range".
     const std::string& type_name() const noexcept { return m_type; }
     /// The original `what()`.
     const std::string& message() const noexcept { return m_message; }
     peer_id peer() const noexcept { return m_peer; }
+    /// The code of the original exception if that was a covey::error, and otherwise none.
+    const std::error_code& thrown_code() const noexcept { return m_code; }
 
 private:
     std::string m_type;
     std::string m_message;
     peer_id m_peer;
+    std::error_code m_code;
 };
 
 /// The third outcome beside value and error: the operation was asked to stop and did. It is thrown by the await that

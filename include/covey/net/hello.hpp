@@ -29,14 +29,14 @@ struct hello {
     cluster_id cluster{};  ///< another one is refused
     peer_id id{};
     epoch_t epoch = 0;
-    endpoint address{};                ///< where it listens; 0.0.0.0 stands for the address that the connection comes from
-    std::string name;                  ///< for people; at most 64 bytes without control characters
-    std::string build_id;              ///< hex digits; equal for the same program file
-    std::uint64_t table_digest = 0;    ///< of its function table
+    endpoint address{};                  ///< where it listens; 0.0.0.0 stands for the address that the connection comes from
+    std::string name;                    ///< for people; at most 64 bytes without control characters
+    std::string build_id;                ///< hex digits; equal for the same program file
+    std::uint64_t table_digest = 0;      ///< of its function table
     std::uint16_t cluster_protocol = 0;  ///< see peer_config::cluster_protocol
-    bool observer = false;             ///< it runs nothing for others
-    bool for_membership = false;       ///< of the side that dialled: the link is for the membership alone
-    std::uint32_t call_credit = 1024;  ///< calls that the other side may have in flight towards it
+    bool observer = false;               ///< it runs nothing for others
+    bool for_membership = false;         ///< of the side that dialled: the link is for the membership alone
+    std::uint32_t call_credit = 1024;    ///< calls that the other side may have in flight towards it
     std::uint32_t body_bytes_max = 64u * 1024u * 1024u;  ///< the largest body of a frame that it takes; at least 4 KiB
     std::uint64_t message_bytes_max = 0;                 ///< see link_config::message_bytes_max
     bool takes_wide_credit = true;                       ///< its streams accept more credit than 1,024 items and 4 MiB

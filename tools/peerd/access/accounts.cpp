@@ -168,7 +168,7 @@ void account_service::attach(covey::service_host& services) {
         const nlohmann::json known = nlohmann::json::parse(file);
         for (const auto& [key, value] : known.items()) records[key].value = value.get<std::string>();
     } catch (const nlohmann::json::exception&) {
-        throw std::runtime_error(m_file + " is damaged; remove it");
+        throw_failure(failure_code::failed, m_file + " is damaged", "remove it");
     }
     if (const auto own = records.find(accounts_prefix + m_own); own != records.end() && decode_account(own->second.value).is_removed())
         throw std::runtime_error(removal_notice);

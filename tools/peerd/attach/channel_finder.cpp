@@ -40,8 +40,6 @@ bool channel_finder::is_at(const covey::member& daemon, const std::string& job, 
     };
     m_looking.wait_for(daemon.id());
     return m_looking.self().run(covey::timeout(ask(daemon.id(), probe), records_deadline));
-} catch (const covey::remote_error&) {
-    throw;
 } catch (const covey::error& e) {
     excuse = "; " + printable(daemon.name()) + (e.code() == covey::errc::unknown_function ? " is too old for this" : ": " + words_of(e));
     return false;
@@ -83,7 +81,7 @@ void channel_finder::find() {
             throw missing("no " + name + " is running; an idle app has no replica, and `peerd app scale NAME --min 1` keeps one");
         if (!job) throw missing("no " + name + " is running" + (m_wanted ? " that process" : "") + "; `peerd ps` lists the jobs");
         if (is_array(job->spec))
-            throw std::runtime_error(name + " is an array, whose tasks have no lasting process; submit one task as a job");
+            throw_failure(failure_code::conflict, name + " is an array, whose tasks have no lasting process", "submit one task as a job");
         if (job->has_ended()) throw_failure(failure_code::conflict, name + " has ended");
         if (job->phase == job_phase::queued) throw std::runtime_error(name + " is queued: " + printable(job->reason));
         const bool is_attached = has_attached_main(job->spec);
@@ -92,7 +90,8 @@ void channel_finder::find() {
             return number - each.first < each.count;
         };
         if (m_wanted && std::ranges::none_of(job->shares, has_it))
-            throw std::runtime_error(name + " has no process " + std::to_string(*m_wanted) + " on a daemon; see `peerd ps`");
+            throw_failure(failure_code::not_found, name + " has no process " + std::to_string(*m_wanted) + " on a daemon",
+                          "see `peerd ps`");
         if (!excuse.empty() || steady_ms() >= give_up) throw missing(name + " has no such process that runs");
     }
 }

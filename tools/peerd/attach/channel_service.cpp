@@ -6,6 +6,7 @@
 #include <peerd/attach/job_ports.hpp>
 #include <peerd/attach/lasting_channel.hpp>
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/jobs/job_service.hpp>
@@ -136,7 +137,7 @@ struct channel_opening {
         if (!job || job->describe().here.empty()) return nullptr;
         const std::shared_ptr<job_attachment>& attachment = job->attachment();
         if (!attachment || (attachment->what == attached::main) != (request.kind == channel_request::type::tunnel))
-            throw std::runtime_error("this job was not submitted for that; `peerd exec` runs a command in it");
+            throw_failure(failure_code::conflict, "this job was not submitted for that", "`peerd exec` runs a command in it");
         if (attachment->is_taken.exchange(true)) throw std::runtime_error("another command is attached to this job");
         host.has_read();
         if (request.kind == channel_request::type::input) {

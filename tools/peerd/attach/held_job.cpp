@@ -103,8 +103,6 @@ std::unique_ptr<remote_channel> held_job::attach(channel_request request, int li
         try {
             std::unique_ptr<remote_channel> channel = hosts.empty() ? nullptr : m_looking.self().run(open_channel_at(hosts[0], request));
             if (channel) return channel;
-        } catch (const covey::remote_error&) {
-            throw;
         } catch (const covey::error&) {
             // The job ends if this daemon is lost, or gets no client in time.
         }

@@ -1,5 +1,7 @@
 #include <peerd/attach/job_ports.hpp>
 
+#include <peerd/common/failure.hpp>
+
 #include <covey/util/hex.hpp>
 
 #include <algorithm>
@@ -98,7 +100,8 @@ std::vector<covey::endpoint> addresses_of_job(const job_host& host, const std::s
     if (!certain.empty()) return certain;
     const std::set<std::string> others = sockets_of(false);
     std::erase_if(addresses, [&](const covey::endpoint& each) { return count_among(each, others).first != 0; });
-    if (addresses.empty()) throw std::runtime_error("another job has " + port + " there; this job's log may say which one it has taken");
+    if (addresses.empty())
+        throw_failure(failure_code::conflict, "another job has " + port + " there", "this job's log may say which one it has taken");
     warning = "the daemon cannot confirm that what listens on " + port + " belongs to this job";
     return addresses;
 }

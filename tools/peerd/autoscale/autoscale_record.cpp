@@ -1,5 +1,6 @@
 #include <peerd/autoscale/autoscale_record.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/records/record_json.hpp>
 
 #include <stdexcept>
@@ -30,7 +31,7 @@ autoscale_record decode_autoscale(std::string_view value) {
             // Reported below.
         }
     } else if (value.starts_with("covey-autoscale ")) {
-        throw std::runtime_error("the autoscaler's record has a newer format; upgrade peerd");
+        throw_failure(failure_code::too_old, "the autoscaler's record has a newer format", "upgrade peerd");
     }
     throw std::runtime_error("the autoscaler's record is damaged");
 }

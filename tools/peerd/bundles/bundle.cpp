@@ -6,6 +6,7 @@
 #include <peerd/bundles/job_sources.hpp>
 #include <peerd/bundles/libraries.hpp>
 #include <peerd/bundles/live_files.hpp>
+#include <peerd/common/failure.hpp>
 
 #include <algorithm>
 #include <cerrno>
@@ -203,7 +204,8 @@ bundle collect_bundle(const std::string& program, const bundle_options& options)
 
 bundle collect_image_bundle(const std::string& command, const bundle_options& options) {
     if (!options.libraries.empty())
-        throw std::runtime_error("--library is for a program of this machine, but " + command + " is the image's; use --files");
+        throw_failure(failure_code::bad_argument, "--library is for a program of this machine, but " + command + " is the image's",
+                      "use --files");
     bundle_collector collector(command);
     collector.use_command(command);
     return collector.collect(options);

@@ -1,5 +1,7 @@
 #include <peerd/bundles/bundle.hpp>
 
+#include <peerd/common/failure.hpp>
+
 #include <nlohmann/json.hpp>
 
 #include <algorithm>
@@ -92,7 +94,7 @@ std::string bundle_manifest::encode() const {
     try {
         return std::string(magic) + all.dump();
     } catch (const json::exception&) {
-        throw std::runtime_error("cannot ship a file whose name is not UTF-8; rename it");
+        throw_failure(failure_code::bad_argument, "cannot ship a file whose name is not UTF-8", "rename it");
     }
 }
 
@@ -105,7 +107,8 @@ bundle_manifest bundle_manifest::decode(std::string_view bytes) {
         require_in_manifest(all.at("version").is_number_unsigned(), "the version is not a number");
         const auto stored = all.at("version").get<std::uint64_t>();
         if (stored == 0 || stored > max_version)
-            throw std::runtime_error("the bundle has format version " + std::to_string(stored) + "; upgrade peerd on this machine");
+            throw_failure(failure_code::too_old, "the bundle has format version " + std::to_string(stored),
+                          "upgrade peerd on this machine");
         if (stored >= 2) {
             all.at("command").get_to(manifest.command);
             all.at("directory").get_to(manifest.directory);

@@ -1,6 +1,7 @@
 #include <peerd/bundles/git_rules.hpp>
 
 #include <peerd/bundles/image.hpp>
+#include <peerd/common/failure.hpp>
 
 #include <covey/util/tool.hpp>
 
@@ -18,7 +19,7 @@ std::string read_git_file(const std::filesystem::path& file) {
     std::string text = is_regular_file(file, unreadable) ? covey::detail::images::read_text(file, max_bytes + 1) : "";
     if (text.size() > max_bytes) throw std::runtime_error("cannot use " + file.string() + ": it is larger than 1 MiB");
     if (text.find('\0') != std::string::npos)
-        throw std::runtime_error("cannot use " + file.string() + ": it has NUL bytes, as UTF-16 does; save it as UTF-8");
+        throw_failure(failure_code::failed, "cannot use " + file.string() + ": it has NUL bytes, as UTF-16 does", "save it as UTF-8");
     return text;
 }
 

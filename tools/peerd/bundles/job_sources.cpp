@@ -3,6 +3,7 @@
 #include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/git_rules.hpp>
 #include <peerd/bundles/named_files.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/launch/process.hpp>
 
 #include <covey/util/text.hpp>
@@ -56,7 +57,8 @@ std::pair<fs::path, std::string> parse_files_option(const std::string& option) {
     if (name.size() > 1 && name.back() == '/') name.pop_back();
     if (split == std::string::npos && name != "." && !is_contained_path(name)) name = fs::path(name).filename();
     if (name != "." && !is_contained_path(name))
-        throw std::runtime_error("--files " + option + ": the destination leaves the job's folder; use SOURCE=RELATIVE/PATH");
+        throw_failure(failure_code::bad_argument, "--files " + option + ": the destination leaves the job's folder",
+                      "use SOURCE=RELATIVE/PATH");
     if (name == ".") name = fs::is_directory(source) ? "" : source.filename();
     return {source, name};
 }
@@ -126,7 +128,8 @@ public:
         for (const exclusion& each : m_excluded) {
             if (each.has_matched) continue;
             if (options.working_directory.empty() && !options.files.empty())
-                throw std::runtime_error("--exclude " + shell_line({each.text}) + " does not apply to --files; use --working-dir");
+                throw_failure(failure_code::bad_argument, "--exclude " + shell_line({each.text}) + " does not apply to --files",
+                              "use --working-dir");
             std::fprintf(stderr, "peerd: warning: --exclude %s matches nothing%s\n", shell_line({each.text}).c_str(),
                          each.text.starts_with('!') ? "; to add a file of a folder that is left out, use --files" : "");
         }
@@ -291,7 +294,8 @@ private:
     void add_tree(const fs::path& source, const std::string& name, const fs::path& root, int depth, bool is_copy = false) {
         if (depth > max_depth)
             throw std::runtime_error("cannot ship " + source.string() + ": it is nested too deeply, or links form a cycle");
-        if (m_sources.size() >= max_files) throw std::runtime_error("cannot ship more than 100000 files; pack them into an archive");
+        if (m_sources.size() >= max_files)
+            throw_failure(failure_code::bad_argument, "cannot ship more than 100000 files", "pack them into an archive");
         std::error_code unreadable;
         const fs::file_status type = fs::status(source, unreadable);
         const bool is_link = depth != 0 && fs::is_symlink(source);
@@ -407,8 +411,9 @@ private:
                    (fs::is_directory(known.path, is_dangling) && fs::is_directory(source.path, is_dangling));
         };
         if (!m_taken.insert(name).second && !is_same()) {
-            throw std::runtime_error("--files " + known.path + " and " + source.path + " have the same destination, " + name +
-                                     "; use SOURCE=DESTINATION");
+            throw_failure(failure_code::bad_argument,
+                          "--files " + known.path + " and " + source.path + " have the same destination, " + name,
+                          "use SOURCE=DESTINATION");
         }
         known = std::move(source);
     }

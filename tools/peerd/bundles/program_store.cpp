@@ -37,7 +37,7 @@ std::string in_mib(std::uint64_t bytes) { return std::to_string((bytes + (1u << 
 
 std::string program_store::usual_directory() {
     const std::string cache = covey::detail::images::user_cache_directory();
-    if (cache.empty()) throw std::runtime_error("HOME is not set; choose a program cache with --programs DIRECTORY");
+    if (cache.empty()) throw_failure(failure_code::failed, "HOME is not set", "choose a program cache with --programs DIRECTORY");
     return cache + "/programs";
 }
 
@@ -54,9 +54,10 @@ program_store::program_store(std::string directory, std::uint64_t bytes_max)
     if (covey::detail::images::make_private_directory(m_directory)) return;
     const unsigned type = covey::detail::images::type_of_target(m_directory);
     if (type == 0) throw std::runtime_error("the folder for programs, " + m_directory + ", cannot be created");
-    if (type != S_IFDIR) throw std::runtime_error(m_directory + " is not a directory; choose a program cache with --programs DIRECTORY");
-    throw std::runtime_error("others may use " + m_directory + ", so programs cannot be kept there; make it your own, with chmod 700, or " +
-                             "name another with --programs DIRECTORY");
+    if (type != S_IFDIR)
+        throw_failure(failure_code::failed, m_directory + " is not a directory", "choose a program cache with --programs DIRECTORY");
+    throw_failure(failure_code::failed, "others may use " + m_directory + ", so programs cannot be kept there",
+                  "make it your own, with chmod 700, or " + "name another with --programs DIRECTORY");
 }
 
 std::optional<std::string> program_store::find(const std::string& hash) {

@@ -2,6 +2,7 @@
 
 #include <peerd/bundles/image.hpp>
 #include <peerd/common/disk_space.hpp>
+#include <peerd/common/failure.hpp>
 
 #include <algorithm>
 #include <cerrno>
@@ -113,14 +114,14 @@ void make_mount_point(const std::string& root, const std::string& path) {
     const std::string failure = "cannot put a volume at " + path + ": ";
     const auto require_no_files = [&](const std::string& folder) {
         if (fs::exists(folder) && !(fs::is_directory(folder) && fs::is_empty(folder)))
-            throw std::runtime_error(failure + "--files or --working-dir has files there; add --exclude /" + path +
-                                     ", or choose another path");
+            throw_failure(failure_code::bad_argument, failure + "--files or --working-dir has files there",
+                          "add --exclude /" + path + ", or choose another path");
     };
     std::error_code missing;
     fs::path folder = root;
     for (const fs::path& name : fs::path(path)) {
         if (fs::is_symlink(folder))
-            throw std::runtime_error(failure + folder.filename().string() + " is a link; name the folder that it leads to");
+            throw_failure(failure_code::failed, failure + folder.filename().string() + " is a link", "name the folder that it leads to");
         fs::permissions(folder, fs::perms::owner_all, fs::perm_options::add, missing);
         folder /= name;
     }

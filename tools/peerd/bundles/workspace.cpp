@@ -301,7 +301,8 @@ void workspace::place_libraries(program_store& store, const bundle_manifest& man
     for (const bundle_manifest::library& each : manifest.libraries) {
         if (each.is_fallback && !launching::find_system_library(has_base() ? m_image->root : "", each.name).empty()) continue;
         if (store.directory().find_first_of(":;$") != std::string::npos)
-            throw std::runtime_error("the loader cannot use a program cache with ':', ';' or '$' in its path; change peerd up --programs");
+            throw_failure(failure_code::failed, "the loader cannot use a program cache with ':', ';' or '$' in its path",
+                          "change peerd up --programs");
         const std::string folder = each.is_fallback ? "spare" : "lib";
         if (std::string& path = each.is_fallback ? m_spare_libraries : m_libraries; path.empty()) {
             fs::create_directory(root / folder);

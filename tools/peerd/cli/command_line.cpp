@@ -1,6 +1,7 @@
 #include <peerd/cli/command_line.hpp>
 
 #include <peerd/cli/logins.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/observe/job_sources.hpp>
 
 #include <covey/core/detail/setting_numbers.hpp>
@@ -53,7 +54,7 @@ std::string find_own_program(const std::string& name) {
     std::string file = images::parent_of(images::link_target("/proc/self/exe")) + "/" + name;
     if (images::type_of_target(file) == 0) file = covey::util::find_in_path(name);
     if (file.empty())
-        throw std::runtime_error("this needs the program " + name + " beside peerd or in PATH; build the target of that name");
+        throw_failure(failure_code::failed, "this needs the program " + name + " beside peerd or in PATH", "build the target of that name");
     return file;
 }
 

@@ -2,6 +2,7 @@
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/embedded_files.hpp>
 #include <peerd/cli/logins.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/launch/process_group.hpp>
 #include <peerd/observe/watch.hpp>
 
@@ -172,7 +173,7 @@ struct dashboard_options {
 std::string read_token_file(const std::string& path) {
     constexpr std::size_t min_bytes = 16, max_bytes = 256;
     std::ifstream file(path);
-    if (!file) throw std::runtime_error("cannot read --token-file " + path + "; `peerd keygen FILE` makes one");
+    if (!file) throw_failure(failure_code::bad_argument, "cannot read --token-file " + path, "`peerd keygen FILE` makes one");
     std::string token;
     file.width(max_bytes + 1);
     file >> token;

@@ -2,6 +2,7 @@
 #include <peerd/bundles/program_store.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/cli/logins.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/hosting/cgroup_tree.hpp>
@@ -254,7 +255,7 @@ std::vector<finding> look_at_daemons(const doctor_options& options) {
                            "this needs an administrator, and peerd 0.6 on that host; or run peerd doctor there", name});
         }
     }
-    if (all.empty()) throw std::runtime_error("no member runs jobs; see peerd members");
+    if (all.empty()) throw_failure(failure_code::failed, "no member runs jobs", "see peerd members");
     return all;
 }
 

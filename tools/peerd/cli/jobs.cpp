@@ -118,7 +118,7 @@ int run_stop(const jobs_options& options) {
         try {
             stop_one(looking, each, options.mesh.json);
         } catch (const std::runtime_error& e) {
-            if (dynamic_cast<const covey::error*>(&e) != nullptr && dynamic_cast<const covey::remote_error*>(&e) == nullptr) throw;
+            if (dynamic_cast<const covey::error*>(&e) != nullptr) throw;
             const bool is_named = std::ranges::count(options.chosen.ids, each) != 0;
             const std::optional<job_record> job = is_named ? std::nullopt : find_submitted(looking, each);
             if (job && job->has_ended()) continue;  // meanwhile, as in a chain

@@ -1,5 +1,6 @@
 // `peerd journal` and `peerd queue`.
 #include <peerd/cli/storage_commands.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/launch/job_report.hpp>
 #include <peerd/storage/journals.hpp>
@@ -52,16 +53,18 @@ std::list<job_folder> folders_of_job(storage_client& client, const std::string& 
     const std::optional<job_record> job = find_submitted(client.looking(), job_of_journal(wanted));
     if (job && (wanted == job->spec.id || wanted == journal_name(job->spec))) {
         if (deletes && !job->has_ended())
-            throw std::runtime_error("job " + job->spec.id + " is " + phase_name(job->phase) + ", and uses its journal; stop it first");
+            throw_failure(failure_code::conflict, "job " + job->spec.id + " is " + phase_name(job->phase) + ", and uses its journal",
+                          "stop it first");
         const std::string own = journal_name(job->spec);
         const bool has_own = std::any_of(all.begin(), all.end(), [&](const job_folder& each) { return each.name == own; });
         all.remove_if([&](const job_folder& each) { return each.name != (has_own ? own : wanted); });
         const auto is_latest = [&](const job_folder& each) { return !job->shares.empty() && each.site.daemon == job->shares[0].daemon; };
         if (const auto latest = std::find_if(all.begin(), all.end(), is_latest); latest != all.end()) all.splice(all.begin(), all, latest);
     }
-    if (all.empty()) throw std::runtime_error("job " + printable(wanted) + " has no journal; `peerd journal list` lists them");
+    if (all.empty())
+        throw_failure(failure_code::not_found, "job " + printable(wanted) + " has no journal", "`peerd journal list` lists them");
     if (std::any_of(all.begin(), all.end(), [&](const job_folder& each) { return each.name != all.front().name; }))
-        throw std::runtime_error("several jobs had the ID " + wanted + "; give a whole name from `peerd journal list`");
+        throw_failure(failure_code::bad_argument, "several jobs had the ID " + wanted, "give a whole name from `peerd journal list`");
     return all;
 }
 
@@ -169,7 +172,8 @@ std::list<job_folder> folders_with_queue(storage_client& client, const storage_o
     std::list<job_folder> all = folders_of_job(client, options.name, deletes);
     all.remove_if([&](const job_folder& each) { return !each.has(queue_folder(options.item)); });
     if (all.empty())
-        throw std::runtime_error(printable("job " + options.name + " has no queue " + options.item) + "; `peerd queue list` lists them");
+        throw_failure(failure_code::not_found, printable("job " + options.name + " has no queue " + options.item),
+                      "`peerd queue list` lists them");
     return all;
 }
 

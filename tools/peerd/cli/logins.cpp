@@ -2,6 +2,7 @@
 
 #include <peerd/access/accounts.hpp>
 #include <peerd/access/job_logins.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 
 #include <covey/process/detail/image_files.hpp>
@@ -128,7 +129,7 @@ std::string default_state_directory() {
 
 std::string save_login(const credentials& given, const std::string& cluster) {
     constexpr std::size_t authority_digits = 8;
-    if (logins_folder().empty()) throw std::runtime_error("there is no place for the login; set HOME");
+    if (logins_folder().empty()) throw_failure(failure_code::failed, "there is no place for the login", "set HOME");
     const std::string name = given.name + "@" + certificate_hash(given.authority).substr(0, authority_digits);
     std::string folder = logins_folder() + "/" + name;
     write_private_folder(folder, {{"authority.crt", given.authority},
@@ -169,7 +170,7 @@ void use_login(mesh_options& options, bool has_address, bool has_cluster) {
     const std::string folder = logins_folder() + "/" + current_login() + "/";
     const std::vector<std::string> addresses = read_lines(folder + "addresses"), cluster = read_lines(folder + "cluster");
     if (addresses.empty() || cluster.empty())
-        throw std::runtime_error("the login in " + folder + " is incomplete; use `peerd login` again");
+        throw_failure(failure_code::auth_failed, "the login in " + folder + " is incomplete", "use `peerd login` again");
     // Only a mesh on loopback can do without a key.
     const bool is_local =
         options.address.starts_with("127.") || options.address.starts_with("localhost:") || options.address.starts_with("[::1]");
@@ -195,12 +196,12 @@ bool is_machine_without_login() {
 }
 
 void require_unused_state(const std::string& directory) {
-    if (directory.empty()) throw std::runtime_error("there is no place for the daemon's state; set HOME, or give --state-dir");
+    if (directory.empty()) throw_failure(failure_code::failed, "there is no place for the daemon's state", "set HOME, or give --state-dir");
     make_state_directory(directory);
     if (!fs::exists(directory + machine_folder) && !fs::exists(directory + "/state.db")) return;
-    throw std::runtime_error(directory + " already belongs to a cluster; start its daemon with `peerd up" +
-                             (directory == default_state_directory() ? "" : " --state-dir " + directory) +
-                             "`, or give another --state-dir");
+    throw_failure(failure_code::conflict, directory + " already belongs to a cluster",
+                  "start its daemon with `peerd up" + (directory == default_state_directory() ? "" : " --state-dir " + directory) +
+                      "`, or give another --state-dir");
 }
 
 void save_machine(const std::string& directory, const credentials& given, std::map<std::string, std::string> files,

@@ -2,6 +2,7 @@
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/cli/command_line.hpp>
 #include <peerd/client/secrets.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_client.hpp>
 
@@ -23,7 +24,8 @@ struct secret_options {
 };
 
 int run_secret_set(const secret_options& options) {
-    if (isatty(STDIN_FILENO) != 0) throw std::runtime_error("the terminal would show the value; pipe it in, or use < FILE");
+    if (isatty(STDIN_FILENO) != 0)
+        throw_failure(failure_code::bad_argument, "the terminal would show the value", "pipe it in, or use < FILE");
     constexpr std::string_view byte_order_mark = "\xEF\xBB\xBF";
     std::string value(max_secret_bytes + byte_order_mark.size() + 3, '\0');
     value.resize(std::fread(value.data(), 1, value.size(), stdin));
@@ -47,7 +49,8 @@ int run_secret_list(const secret_options& options) {
 }
 
 int run_functions_key(const secret_options& options) {
-    if (isatty(STDOUT_FILENO) != 0) throw std::runtime_error("the terminal would show the key; it is for the Python package");
+    if (isatty(STDOUT_FILENO) != 0)
+        throw_failure(failure_code::bad_argument, "the terminal would show the key", "it is for the Python package");
     observer looking(options.mesh, "peerd-secret");
     std::fputs(client::functions_key(looking).c_str(), stdout);
     return worked;

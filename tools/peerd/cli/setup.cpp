@@ -97,7 +97,8 @@ struct new_machine {
             address = covey::detail::with_default_port(advertised,
                                                        static_cast<std::uint16_t>(std::stoul(address.substr(address.rfind(':') + 1))));
         } else if (host_in(address) == "0.0.0.0" || host_in(address) == "[::]") {
-            throw std::runtime_error("other machines cannot reach " + address + "; bind this machine's own address, or add --advertise");
+            throw_failure(failure_code::bad_argument, "other machines cannot reach " + address,
+                          "bind this machine's own address, or add --advertise");
         }
         const std::set<std::string> own{"--bind", "--json", "--machines", "--name", "--state-dir", "INVITATION"};
         const std::set<std::string> paths{"--autoscale", "--programs", "--share-path", "--share-writable", "--storage"};
@@ -140,7 +141,7 @@ void print_invitation(const std::string& text, const std::string& person, unsign
 int run_init(const setup_options& options, const CLI::App& command) {
     new_machine own(options, command, own_network_address());
     if (own.name == first_administrator)
-        throw std::runtime_error("the name admin is the first administrator's; choose another with --name");
+        throw_failure(failure_code::bad_argument, "the name admin is the first administrator's", "choose another with --name");
     const auto made = covey::net::authority::create("covey authority").own();
     const descriptor certificate = secret_file(made.certificate, secret::of_one_child),
                      key = secret_file(made.private_key, secret::of_one_child),
@@ -174,8 +175,8 @@ covey::peer_id find_authority(observer& looking) {
     for (const covey::member& each : looking.view().members) {
         if (each.label(authority_label) && each.state() == covey::member_state::alive) return each.id();
     }
-    throw std::runtime_error(
-        "no daemon with the authority's key is up; start that of `peerd init`, or one with `peerd up --authority-key`");
+    throw_failure(failure_code::failed, "no daemon with the authority's key is up",
+                  "start that of `peerd init`, or one with `peerd up --authority-key`");
 }
 
 credentials redeem(const invitation& given, const std::string& machine) {
@@ -191,8 +192,8 @@ credentials redeem(const invitation& given, const std::string& machine) {
     } catch (const covey::error&) {
         // Its message names files that the person has never seen.
     }
-    if (!terms) throw std::runtime_error("the invitation is damaged or incomplete; copy all of it");
-    if (wall_clock_ms() > terms->end_ms()) throw std::runtime_error("this invitation has expired; ask for a new one");
+    if (!terms) throw_failure(failure_code::auth_failed, "the invitation is damaged or incomplete", "copy all of it");
+    if (wall_clock_ms() > terms->end_ms()) throw_failure(failure_code::auth_failed, "this invitation has expired", "ask for a new one");
     observer looking(mesh, "peerd-invited");
     return ask_daemon(looking, find_authority(looking), std::chrono::minutes(1), redeem_invitation, machine);
 }
@@ -216,7 +217,7 @@ int run_login(const std::string& given) {
     } else if (given != "-" && given.find(',') == std::string::npos) {
         choose_login(given);
     } else {
-        if (default_state_directory().empty()) throw std::runtime_error("there is no place for the login; set HOME");
+        if (default_state_directory().empty()) throw_failure(failure_code::failed, "there is no place for the login", "set HOME");
         const invitation found = read_invitation(given);
         const credentials person = redeem(found, {});
         const std::string folder = save_login(person, found.cluster);

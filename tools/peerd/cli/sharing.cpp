@@ -85,7 +85,7 @@ int run_quota_remove(const sharing_options& options) {
     records_client client(options.mesh);
     const bool exists = client.ask(list_quotas).contains(options.name);
     client.ask(set_quota, options.name, quota());
-    if (!exists) throw std::runtime_error(printable(options.name) + " has no quota; `peerd quota list` lists them");
+    if (!exists) throw_failure(failure_code::not_found, printable(options.name) + " has no quota", "`peerd quota list` lists them");
     return worked;
 }
 
@@ -177,7 +177,8 @@ int run_unshare(const sharing_options& options, shared_kind kind) {
         if (!client.ask(set_share, kind, options.name, each, share_access::none)) unchanged.push_back(each);
     }
     if (client.ask(list_shares, kind)[options.name].contains(all_users))
-        throw std::runtime_error(printable(options.name) + " is still shared with everyone; unshare that, and share it with single users");
+        throw_failure(failure_code::conflict, printable(options.name) + " is still shared with everyone",
+                      "unshare that, and share it with single users");
     if (!unchanged.empty()) throw std::runtime_error(printable(options.name) + " is not shared with " + printable(unchanged[0]));
     return worked;
 }

@@ -82,7 +82,7 @@ void forward_port(observer& looking, channel_finder& finder, descriptor listener
             finder.find();
             failures = 0;
         } catch (const request_error& e) {
-            if (e.code() == failure_code::conflict || ++failures == max_failures) throw;
+            if ((e.code() == failure_code::conflict && !is_from_callee(e)) || ++failures == max_failures) throw;
         } catch (const std::exception&) {
             if (++failures == max_failures) throw;
         }

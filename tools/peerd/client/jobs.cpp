@@ -210,8 +210,8 @@ std::string read_log(observer& looking, const std::string& id) {
 
 std::optional<job_record> find_unless_direct(observer& looking, const std::string& id) try {
     return find_submitted(looking, id);
-} catch (const covey::remote_error&) {
-    if (id.size() == 8 && id.find_first_not_of("0123456789abcdef") == std::string::npos) return std::nullopt;
+} catch (const std::exception& e) {
+    if (is_from_callee(e) && id.size() == 8 && id.find_first_not_of("0123456789abcdef") == std::string::npos) return std::nullopt;
     throw;
 }
 

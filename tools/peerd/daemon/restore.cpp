@@ -2,6 +2,7 @@
 
 #include <peerd/access/accounts.hpp>
 #include <peerd/apps/stored_formats.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/cost.hpp>
 #include <peerd/jobs/job_arrays.hpp>
@@ -117,8 +118,9 @@ void prepare_restore(const std::string& directory, bool has_key, bool has_certif
                                 names_with_access(database.load_records()), SIZE_MAX);
     }
     if (!has_key && !has_certificates)
-        throw std::runtime_error("a backup has no keys; for a cluster of `peerd init`, copy the first machine's `cluster` folder into " +
-                                 directory + ", and otherwise give the cluster's --key-file or certificates");
+        throw_failure(failure_code::failed, "a backup has no keys",
+                      "for a cluster of `peerd init`, copy the first machine's `cluster` folder into " + directory +
+                          ", and otherwise give the cluster's --key-file or certificates");
     const record_map records = database.load_records();
     std::vector<record_change> changes;
     std::vector<std::string> jobs = suspend_restored_jobs(records_below(records, active_jobs_prefix), changes);

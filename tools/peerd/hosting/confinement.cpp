@@ -1,6 +1,7 @@
 #include <peerd/hosting/confinement.hpp>
 
 #include <peerd/bundles/image.hpp>
+#include <peerd/common/failure.hpp>
 
 #include <covey/core/detail/concat.hpp>
 #include <covey/util/tool.hpp>
@@ -114,7 +115,7 @@ launching::mount_table job_confinement::list_mounts() const {
 
 void job_confinement::try_with_program() const {
     const scratch_folder scratch = launching::make_temporary_folder();
-    if (!scratch) throw std::runtime_error("no temporary folder can be written; set TMPDIR");
+    if (!scratch) throw_failure(failure_code::failed, "no temporary folder can be written", "set TMPDIR");
     std::filesystem::permissions(scratch->path(), std::filesystem::perms(0755));
     program probe;
     probe.argv = {"/bin/sh", "-c", R"(: > "$TMPDIR/probe" && test $$ -lt 10)"};

@@ -1,6 +1,7 @@
 #include <peerd/hosting/deploy.hpp>
 
 #include <peerd/common/audit_log.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/host_loan.hpp>
@@ -27,7 +28,7 @@ namespace {
 
 job_host& host() {
     auto* const here = find_service<job_host>();
-    if (here == nullptr) throw std::runtime_error("this machine does not accept jobs; start its `peerd up` with --deploy");
+    if (here == nullptr) throw_failure(failure_code::conflict, "this machine does not accept jobs", "start its `peerd up` with --deploy");
     return *here;
 }
 
@@ -35,9 +36,9 @@ job_host& host() {
 job_host& host_for(const covey::context& ctx) {
     job_host& here = host();
     if (here.wants_certificate() && ctx.caller_role() != covey::net::link_role::deploy) {
-        throw std::runtime_error(
-            "starting jobs, stopping them and reading logs needs a certificate for the role deploy; make one with `peerd certs issue "
-            "AUTHORITY NAME --role deploy`");
+        throw_failure(failure_code::auth_failed, "starting jobs, stopping them and reading logs needs a certificate for the role deploy",
+                      "make one with `peerd certs issue "
+                      "AUTHORITY NAME --role deploy`");
     }
     return here;
 }

@@ -1,6 +1,7 @@
 #include <peerd/hosting/gpu_launch.hpp>
 
 #include <peerd/bundles/image.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/hosting/gpu_device_files.hpp>
 #include <peerd/hosting/nccl_network.hpp>
 #include <peerd/hosting/rdma_libraries.hpp>
@@ -50,7 +51,7 @@ void warn_of_several_mig_devices(process_plan& plan, const std::vector<std::stri
 }  // namespace
 
 program describe_namespace_holder(const confinement_options& how, const scratch_folder& scratch) {
-    if (!scratch) throw std::runtime_error("no temporary folder can be written; set TMPDIR");
+    if (!scratch) throw_failure(failure_code::failed, "no temporary folder can be written", "set TMPDIR");
     std::filesystem::permissions(scratch->path(), std::filesystem::perms(0755));
     program holder;
     holder.confined = how.identity;

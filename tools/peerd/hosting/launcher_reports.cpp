@@ -1,5 +1,6 @@
 #include <peerd/hosting/launcher_reports.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/launch/process_table.hpp>
 
@@ -54,7 +55,7 @@ void launcher_reports::close() {
 
 covey::task<bool> offer_report(covey::context& ctx, job_report report) {
     auto* const reports = find_service<launcher_reports>();
-    if (reports == nullptr) throw std::runtime_error("this member is not a daemon; ask one that runs `peerd up`");
+    if (reports == nullptr) throw_failure(failure_code::conflict, "this member is not a daemon", "ask one that runs `peerd up`");
     if (!reports->may_deploy(ctx)) throw std::runtime_error("reporting on a job needs a certificate for the role deploy");
     return reports->take(std::move(report));
 }

@@ -1,5 +1,6 @@
 #include <peerd/jobs/job_files.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
 #include <peerd/jobs/job_scheduler.hpp>
 #include <peerd/jobs/job_service.hpp>
@@ -55,7 +56,8 @@ covey::task<bool> copy_job_file(program_store& store, covey::peer_id from, const
         co_return true;
     } catch (const covey::error&) {
         co_return false;
-    } catch (const covey::remote_error&) {
+    } catch (const std::exception& e) {
+        if (!is_from_callee(e)) throw;
         co_return false;
     }
 }

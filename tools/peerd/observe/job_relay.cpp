@@ -1,6 +1,7 @@
 #include <peerd/observe/job_relay.hpp>
 
 #include <peerd/common/callers.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/jobs/job_record.hpp>
 #include <peerd/launch/process.hpp>
@@ -45,7 +46,7 @@ constexpr auto ended_job_shown_for = 10min;
 
 job_relay& relay_here() {
     auto* const here = find_service<job_relay>();
-    if (here == nullptr) throw std::runtime_error("this member is not a daemon; ask one that runs `peerd up`");
+    if (here == nullptr) throw_failure(failure_code::conflict, "this member is not a daemon", "ask one that runs `peerd up`");
     return *here;
 }
 

@@ -1,5 +1,6 @@
 #include <peerd/observe/job_sources.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_service.hpp>
@@ -222,7 +223,7 @@ one_look::one_look(const view_options& options, const char* name) {
     }
     m_census = find_jobs(options, m_client.get(), seen);
     if (!options.job.empty() && m_census.jobs.empty())
-        throw std::runtime_error("no job " + printable(options.job) + " is running; `peerd top` lists the jobs");
+        throw_failure(failure_code::not_found, "no job " + printable(options.job) + " is running", "`peerd top` lists the jobs");
 }
 
 void one_look::for_each_member(const std::function<void(covey::peer&, const covey::member&)>& f) {

@@ -1,6 +1,7 @@
 #include <peerd/observe/records_reader.hpp>
 
 #include <peerd/apps/schedules.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_client.hpp>
 #include <peerd/launch/job_monitor.hpp>
 #include <peerd/observe/durable_steps.hpp>
@@ -212,7 +213,8 @@ recorded_jobs records_reader::read(observer& client, const std::vector<covey::me
     try {
         if (has_details)
             all["schedules"] = schedules_json(client.call(covey::on(asked, {.deadline = reader_deadline}), list_schedules), jobs);
-    } catch (const covey::remote_error&) {
+    } catch (const std::exception& e) {
+        if (!is_from_callee(e)) throw;
         has_details = false;  // it lacks the deploy role
     }
     shown.insert(opened.begin(), opened.end());

@@ -1,11 +1,13 @@
 #include <peerd/records/record_store.hpp>
 
+#include <peerd/common/failure.hpp>
 #include <peerd/common/options.hpp>
 #include <peerd/common/services.hpp>
 #include <peerd/records/leader_route.hpp>
 #include <peerd/records/record_database.hpp>
 #include <peerd/records/state_origin.hpp>
 
+#include <covey/call/exception.hpp>
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/net/certificate.hpp>
@@ -66,7 +68,8 @@ void make_state_directory(const std::string& directory) {
         throw std::system_error(errno, std::generic_category(), "cannot create the state directory " + directory);
     if (!S_ISDIR(info.st_mode)) throw std::runtime_error("--state-dir " + directory + " is not a directory");
     if (info.st_uid != geteuid() || (info.st_mode & (S_IRWXG | S_IRWXO)) != 0)
-        throw std::runtime_error("other users have access to the state directory " + directory + "; make it your own, with chmod 700");
+        throw_failure(failure_code::failed, "other users have access to the state directory " + directory,
+                      "make it your own, with chmod 700");
 }
 
 void write_backup_state(const std::string& directory, const record_map& records) {
@@ -284,7 +287,8 @@ covey::task<record_result> record_store::state::ask_leader(leader_path path, con
         }
     } catch (const covey::error& e) {
         if (!request.writes.empty() && !covey::has_not_run.contains(e.code())) result.status = record_status::unknown;
-    } catch (const covey::remote_error&) {
+    } catch (const std::exception& e) {
+        if (covey::as_remote_error(e) == nullptr) throw;
         // It is shutting down, and has not accepted the request.
     }
     co_return result;
@@ -293,19 +297,20 @@ covey::task<record_result> record_store::state::ask_leader(leader_path path, con
 record_store::record_store(const state_options& options, covey::peer_config& config) : m_state(std::make_unique<state>(options, config)) {
     state& s = *m_state;
     if (options.recovers && s.replica.header().last.index == 0)
-        throw std::runtime_error("--recover needs the state directory of a voter; " + options.directory + " has no records");
+        throw_failure(failure_code::failed, "--recover needs the state directory of a voter, and " + options.directory + " has no records");
     const replica_header& header = s.replica.header();
     if (!options.recovers && header.last.index != 0 && header.voters.empty())
-        throw std::runtime_error(options.directory + " is a backup; to restore a cluster from it, start this daemon once with --recover");
+        throw_failure(failure_code::failed, options.directory + " is a backup",
+                      "to restore a cluster from it, start this daemon once with --recover");
     if (s.may_create && header.store == 0 && !options.creates_store && has_had_store(options.directory))
-        throw std::runtime_error(options.directory +
-                                 " has lost its cluster's records; start it once with --state-dir and --join ADDRESS of " +
-                                 "another machine, or restore a backup; --create-store starts without any jobs, accounts or removals");
+        throw_failure(failure_code::failed, options.directory + " has lost its cluster's records",
+                      "start it once with --state-dir and --join ADDRESS of " +
+                          "another machine, or restore a backup; --create-store starts without any jobs, accounts or removals");
     if (is_copied_state(options.directory)) {
         if (!options.recovers && !s.replica.can_catch_up())
-            throw std::runtime_error(options.directory +
-                                     " is a copy from one of two voters, which cannot tell what it lacks; empty it, and if the others then "
-                                     "have no majority, start the daemon with the latest records once with --recover");
+            throw_failure(failure_code::failed, options.directory + " is a copy from one of two voters, which cannot tell what it lacks",
+                          "empty it, and if the others then "
+                          "have no majority, start the daemon with the latest records once with --recover");
         s.replica.set_restored();
         if (!options.recovers && header.voters.size() > 1)
             std::fprintf(stderr, "peerd: %s is a copy, so this daemon votes only after all other voters have answered\n",
@@ -388,7 +393,8 @@ void record_store::distrust(std::vector<std::string> names) {
 
 void record_store::require_daemon(const covey::context& ctx) const {
     if (ctx.caller_role() != covey::net::link_role::peer || !m_state->is_trusted(ctx.caller()))
-        throw std::runtime_error("only daemons may do that; with certificates, name each of them with `peerd up --trust-daemon NAME`");
+        throw_failure(failure_code::auth_failed, "only daemons may do that",
+                      "with certificates, name each of them with `peerd up --trust-daemon NAME`");
 }
 
 covey::task<void> record_store::tick() { return m_state->tick(); }

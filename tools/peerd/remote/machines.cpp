@@ -2,6 +2,7 @@
 
 #include <peerd/bundles/local_program.hpp>
 #include <peerd/bundles/scripts.hpp>
+#include <peerd/common/failure.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/gpu_device_files.hpp>
 #include <peerd/hosting/launcher_reports.hpp>
@@ -93,7 +94,8 @@ unsigned machines::prepare(const std::vector<std::string>& argv, unsigned peers)
         shared = m_placement.share_out(view, peers);
     } while (leave_out_unreachable());
     if (!shared && peers > 1)
-        throw std::runtime_error("no machine in the mesh at " + m_options.mesh.address + " accepts jobs; start `peerd up` with --deploy");
+        throw_failure(failure_code::conflict, "no machine in the mesh at " + m_options.mesh.address + " accepts jobs",
+                      "start `peerd up` with --deploy");
     if (!shared) std::fputs("peerd: no other machine of that mesh accepts jobs (peerd up --deploy)\n", stderr);
     const unsigned here = shared.value_or(1);
     m_first = m_placement.all();

@@ -133,10 +133,13 @@ remote_storage::reply remote_storage::ask(operation what, const std::string& key
     std::string cause = "it is not running";
     try {
         if (target) return m_self.run(m_self.remote(covey::on(target, {.deadline = m_deadline}), use_storage, what, key, std::move(value)));
-    } catch (const covey::remote_error& e) {
-        throw covey::storage::storage_error(e.message());
     } catch (const covey::error& e) {
         cause = e.what();
+    } catch (const covey::storage::storage_error&) {
+        throw;
+    } catch (const std::runtime_error&) {
+        const failure_report why = current_failure();
+        throw coded_error<covey::storage::storage_error>(why.code, why.cause, why.remedy);
     }
     throw covey::error(covey::errc::unreachable, "cannot reach the storage of daemon " + m_name + ": " + cause);
 }

@@ -22,7 +22,7 @@ class AccessDeniedError(Error):
 
 
 class UpgradeRequiredError(Error):
-    """A daemon is too old for the request."""
+    """The cluster runs another release of peerd, or a later release has written the data."""
 
 
 class UnreachableError(Error):

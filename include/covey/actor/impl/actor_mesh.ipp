@@ -23,7 +23,7 @@ COVEY_INLINE member_failure caught_member_failure(peer_id self) {
     } catch (const error& e) {
         return {code(errc_of(e)), {}, without_code(e.code(), e.what()), e.peer() ? e.peer() : self};
     } catch (const remote_error& e) {
-        return {0, e.type_name(), e.message(), e.peer()};
+        return {0, e.type_name(), error_record(e.message(), e.thrown_code()), e.peer()};
     } catch (const received_exception& e) {
         return {0, e.origin.type_name(), current_exception_record(), e.origin.peer()};
     } catch (const stopped&) {
@@ -206,7 +206,7 @@ COVEY_INLINE void rethrow_for_member_made(std::uint32_t place, std::uint32_t of)
     } catch (const error& e) {
         throw error(errc_of(e), concat({which, without_code(e.code(), e.what())}), e.peer());
     } catch (const remote_error& e) {
-        throw remote_error(e.type_name(), concat({which, e.message()}), e.peer());
+        throw remote_error(e.type_name(), concat({which, e.message()}), e.peer(), e.thrown_code());
     } catch (const received_exception& e) {
         throw_remote(e.origin.type_name(), concat({which, current_exception_record()}), e.origin.peer());
     } catch (...) {

@@ -15,7 +15,7 @@ COVEY_INLINE void rethrow_from_method(peer_id self, bool is_local) {
         if (is_local) throw error(e);
         throw;
     } catch (const refusal& e) {  // of an actor that this one has called
-        if (is_local) throw remote_error("covey::error", e.what(), self);
+        if (is_local) throw remote_error("covey::error", e.what(), self, e.code());
         throw error(e);
     } catch (const carried_exception& e) {
         if (!is_local) throw;

@@ -289,7 +289,7 @@ inline method_outcome caught_in_method() {
     } catch (const refused_result& e) {
         return {method_outcome::outcome::refusal, static_cast<std::uint16_t>(e.code().value()), e.what(), {}};
     } catch (const refusal& e) {  // of an actor that this one has called
-        return {method_outcome::outcome::exception, 0, e.what(), "covey::error"};
+        return {method_outcome::outcome::exception, 0, error_record(e.what(), e.code()), "covey::error"};
     } catch (const stopped&) {
         return {method_outcome::outcome::exception, 0, "the method has awaited something that was cancelled", "covey::stopped"};
     } catch (...) {

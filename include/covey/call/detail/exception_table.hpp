@@ -1,7 +1,7 @@
 // The exception types that arrive at the caller as themselves.
 //
 // An exception is sent as a type name and a record. The record is its what(); for an exposed type, a zero byte and the serialized members
-// follow. Code that stores or forwards failures therefore handles both kinds as two strings.
+// follow, and for a covey::error its code. Code that stores or forwards failures therefore handles both kinds as two strings.
 #pragma once
 
 #include <covey/core/bytes.hpp>
@@ -43,6 +43,9 @@ struct received_exception {
 
 /// Returns the record of the exception being handled; empty if memory is exhausted.
 std::string current_exception_record() noexcept;
+
+/// Returns the record of an exception that is not exposed. `code` is empty unless it was a covey::error.
+std::string error_record(std::string message, const std::error_code& code);
 
 /// Returns the what() in a record.
 inline std::string_view message_of_record(std::string_view record) noexcept { return record.substr(0, record.find('\0')); }

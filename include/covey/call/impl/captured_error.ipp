@@ -11,7 +11,7 @@ COVEY_INLINE captured_error captured_error::current(peer_id self) {
     } catch (const stopped&) {
         throw;
     } catch (const remote_error& e) {
-        return {0, e.type_name(), e.message(), e.peer()};
+        return {0, e.type_name(), detail::error_record(e.message(), e.thrown_code()), e.peer()};
     } catch (const detail::received_exception& e) {
         return {0, e.origin.type_name(), detail::current_exception_record(), e.origin.peer()};
     } catch (const error& e) {

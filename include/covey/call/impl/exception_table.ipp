@@ -27,7 +27,13 @@ inline const exception_entry* find_exception_entry(std::string_view name) noexce
     return found;
 }
 
+COVEY_INLINE std::string error_record(std::string message, const std::error_code& code) {
+    if (code) message.append({'\0', static_cast<char>(code.value())});
+    return message;
+}
+
 inline std::string exception_record(const std::exception& thrown) {
+    if (typeid(thrown) == typeid(error)) return error_record(thrown.what(), static_cast<const error&>(thrown).code());
     const auto* const received = dynamic_cast<const received_exception*>(&thrown);
     const std::type_info& type = received != nullptr ? *received->exposed_type : reported_type(typeid(thrown));
     const exception_entry* entry = first_exception_entry.load();
@@ -67,7 +73,10 @@ COVEY_INLINE std::exception_ptr remote_exception(std::string type, std::string_v
     } catch (const std::exception& e) {
         message.append(" (cannot receive the exception as its own type: ").append(e.what()).append(")");
     }
-    return std::make_exception_ptr(remote_error(std::move(type), std::move(message), peer));
+    std::error_code code;
+    if (type == "covey::error" && record.size() == message.size() + 2)
+        code = errc_from(static_cast<unsigned char>(record.back()), errc::bad_message);
+    return std::make_exception_ptr(remote_error(std::move(type), std::move(message), peer, code));
 }
 
 COVEY_INLINE void throw_remote(std::string type, std::string_view record, peer_id peer) {

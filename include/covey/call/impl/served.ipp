@@ -406,7 +406,7 @@ COVEY_INLINE void served_call::fail() noexcept {
             answer(failure_kind::returned, errc::overloaded, {}, {});
             m_is_returned = true;
         } else if (m_stage == stage::running) {
-            answer(failure_kind::exception, {}, "covey::error", e.what());
+            answer(failure_kind::exception, {}, "covey::error", detail::error_record(e.what(), e.code()));
         } else {
             answer(failure_kind::library, static_cast<errc>(e.code().value()), {}, e.what());
         }

@@ -67,11 +67,12 @@ COVEY_INLINE bool detail::is_out_of_reach(const error& e) noexcept {
     return e.code() == errc::peer_lost || e.code() == errc::link_lost || e.code() == errc::unreachable || e.code() == errc::unknown_peer;
 }
 
-COVEY_INLINE remote_error::remote_error(std::string type_name, std::string message, peer_id peer)
+COVEY_INLINE remote_error::remote_error(std::string type_name, std::string message, peer_id peer, std::error_code code)
     : basic_error(detail::concat({"peer ", to_string(peer), ": ", type_name, ": ", message})),
       m_type(std::move(type_name)),
       m_message(std::move(message)),
-      m_peer(peer) {}
+      m_peer(peer),
+      m_code(code) {}
 
 COVEY_INLINE const std::type_info& detail::reported_type(const std::type_info& thrown) noexcept {
     if (thrown == typeid(basic_error<>)) return typeid(std::runtime_error);

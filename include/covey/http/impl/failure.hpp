@@ -8,17 +8,11 @@
 
 namespace covey::http::detail {
 
-/// Translates a covey::error of another peer, whose code the wire does not carry. Its text begins with the code's own words, which are
-/// therefore part of the wire format. Nothing else may choose a status by a message.
-inline bool was_sent_with_code(const remote_error& origin, errc code) {
-    return origin.type_name() == "covey::error" && origin.message().starts_with(make_error_code(code).message());
-}
-
 /// Also recognizes an error that a remote handler let through, which arrives as a remote_error.
 inline bool has_code(const std::exception& thrown, errc code) {
     if (const auto* const own = dynamic_cast<const error*>(&thrown)) return own->code() == code;
     const remote_error* const origin = as_remote_error(thrown);
-    return origin != nullptr && was_sent_with_code(*origin, code);
+    return origin != nullptr && origin->thrown_code() == code;
 }
 
 inline std::optional<status_error> expected_failure(const std::exception& thrown) {

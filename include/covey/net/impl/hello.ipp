@@ -53,9 +53,10 @@ COVEY_INLINE void encode(const hello& h, byte_buffer& out) {
     writer.text(h.name);
     writer.text(h.build_id);
     writer.number(h.table_digest);
-    writer.number(static_cast<std::uint8_t>(
-        detail::hello_has_cluster_protocol | (h.observer ? detail::hello_observer : 0) | (h.for_membership ? detail::hello_for_membership : 0) |
-        (h.message_bytes_max != 0 ? detail::hello_has_message_limit : 0) | (h.takes_wide_credit ? detail::hello_takes_wide_credit : 0)));
+    writer.number(static_cast<std::uint8_t>(detail::hello_has_cluster_protocol | (h.observer ? detail::hello_observer : 0) |
+                                            (h.for_membership ? detail::hello_for_membership : 0) |
+                                            (h.message_bytes_max != 0 ? detail::hello_has_message_limit : 0) |
+                                            (h.takes_wide_credit ? detail::hello_takes_wide_credit : 0)));
     writer.number(h.call_credit);
     writer.number(h.body_bytes_max);
     if (h.message_bytes_max != 0) writer.number(h.message_bytes_max);
@@ -84,7 +85,8 @@ COVEY_INLINE hello decode_hello(bytes_view body) {
     h.call_credit = reader.number<std::uint32_t>();
     h.body_bytes_max = reader.number<std::uint32_t>();
     if ((flags & detail::hello_has_message_limit) != 0) h.message_bytes_max = reader.number<std::uint64_t>();
-    h.cluster_protocol = (flags & detail::hello_has_cluster_protocol) != 0 ? reader.number<std::uint16_t>() : detail::first_cluster_protocol;
+    h.cluster_protocol =
+        (flags & detail::hello_has_cluster_protocol) != 0 ? reader.number<std::uint16_t>() : detail::first_cluster_protocol;
     if (const char* fault = detail::hello_fault(h)) throw error(errc::bad_message, covey::detail::concat({"hello: ", fault}));
     return h;
 }

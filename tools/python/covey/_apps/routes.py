@@ -206,7 +206,7 @@ class Route:
             self._idle.append((link, time.monotonic()))
         else:
             link.close()
-        return response.status, data, _is_overload(response, data)
+        return response.status, data, _is_overload(response)
 
     def request(self, verb: str, path: str, token: str, body: bytes | None = None, stopper: Stopper | None = None) -> Any:
         """Returns the JSON of a successful answer. Only POST is not repeated once it may have arrived."""
@@ -254,11 +254,10 @@ class Route:
         return "\nits last output:\n" + "\n".join(lines[-20:]) if lines else ""
 
 
-def _is_overload(response: http.client.HTTPResponse, data: bytes) -> bool:
+def _is_overload(response: http.client.HTTPResponse) -> bool:
     if response.status != 503:
         return response.status == 429
-    code = response.getheader("Covey-Error")
-    return code == "overloaded" if code else data == b'{"error":"the app is overloaded"}'  # gateways up to 0.5 send only this
+    return response.getheader("Covey-Error") == "overloaded"
 
 
 def _cause_of(status: int, data: bytes) -> str:
