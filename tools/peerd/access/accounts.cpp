@@ -254,7 +254,6 @@ covey::task<std::vector<std::string>> remove_account(covey::context& ctx, std::s
     if (name == who.name) throw_failure(failure_code::auth_failed, "another administrator must remove " + name);
     if (!covey::net::parse_certified_name("covey:peer/" + name))
         throw_failure(failure_code::bad_argument, "no certificate can have the name " + printable(name));
-    require_third_format(records);
     co_await state_service<account_service>().refresh(true);
     const std::string key = accounts_prefix + name;
     const record stored = co_await records.get(key);

@@ -183,7 +183,7 @@ covey::task<std::string> make_invitation(covey::context& ctx, invited what, std:
     auto& records = for_deployer<record_store>(ctx);
     const caller who = caller_of(ctx);
     if (what != invited::machine && what != invited::user && what != invited::administrator)
-        throw_failure(failure_code::too_old, "this needs a newer daemon");
+        throw_failure(failure_code::bad_argument, "unknown kind of invitation");
     std::string text = own_issuer().invite(what, person, lifetime_s).text();
     co_await state_service<account_service>().refresh(true);
     if (what != invited::machine) {

@@ -1,7 +1,6 @@
 #include <peerd/apps/app_host.hpp>
 
 #include <peerd/apps/app_service.hpp>
-#include <peerd/apps/gateway_features.hpp>
 #include <peerd/apps/user_apps.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
@@ -34,10 +33,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-failure_report too_old_for_options(const std::string& daemon) {
-    return {failure_code::too_old, "these options need a newer peerd on all daemons", "upgrade " + daemon, {}};
-}
-
 [[noreturn]] void throw_report(const failure_report& failure) { throw_failure(failure.code, failure.cause, failure.remedy); }
 
 /// Describes the current exception, which a call to that daemon has thrown.
@@ -49,48 +44,32 @@ failure_report failure_on(const std::string& daemon) {
     return failure;
 }
 
-covey::task<void> refresh_daemon(covey::peer_id daemon, char& is_too_old) {
+covey::task<void> refresh_daemon(covey::peer_id daemon) {
     try {
         co_await covey::remote(covey::on(daemon, {.deadline = 3s}), refresh_apps);
-    } catch (const covey::error& e) {
-        is_too_old = e.code() == covey::errc::unknown_function ? 1 : 0;
     } catch (const std::exception&) {
         // It reads the records by itself as well.
     }
 }
 
-covey::task<void> check_daemon(covey::member daemon, std::optional<app_version> version, const app_definition& app,
-                               failure_report& failure) {
-    const bool must_be_new = app.has_third_format() || app.has_fourth_format();
-    const std::string no_app;
+covey::task<void> check_gateway(covey::member daemon, const app_version& version, failure_report& failure) {
     try {
-        if (app.has_fourth_format()) {
-            const auto features = co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), tell_app_warnings, no_app);
-            if (!ignored_gateway_options(app.versions[0], features).empty()) failure = too_old_for_options(daemon.name());
-        }
         co_await covey::remote(covey::on(daemon.id(), {.deadline = 10s}), check_app_gateway, version);
-    } catch (const covey::error& e) {
+    } catch (const covey::error&) {
         // A daemon that is lost reports its own faults when it returns.
-        if (e.code() == covey::errc::unknown_function && must_be_new) failure = too_old_for_options(daemon.name());
     } catch (const std::exception&) {
         failure = failure_on(daemon.name());
     }
 }
 
-/// Throws unless all daemons can read the app's record, and its gateways its token and certificate.
-covey::task<void> check_daemons(record_store& records, const app_definition& app) {
-    if (!app.has_first_format()) {
-        const std::string too_old = co_await refresh_daemons(records);
-        if (!too_old.empty()) throw_report(too_old_for_options(too_old));
-    }
-    if (!app.has_third_format() && !app.has_fourth_format() && !app.versions[0].has_token()) co_return;
+/// Throws unless the app's gateways can read its token and certificate.
+covey::task<void> check_gateways(record_store& records, const app_definition& app) {
     const std::vector<covey::member> daemons = records.daemons();
     std::vector<failure_report> failures(daemons.size());
     covey::scope calls;
     for (std::size_t i = 0; i < daemons.size(); ++i) {
-        std::optional<app_version> version;
-        if (app.gateway_on(daemon_id_of(daemons[i])) != nullptr) version = app.versions[0];
-        if (daemons[i].state() == covey::member_state::alive) calls.spawn(check_daemon(daemons[i], version, app, failures[i]));
+        if (daemons[i].state() == covey::member_state::alive && app.gateway_on(daemon_id_of(daemons[i])) != nullptr)
+            calls.spawn(check_gateway(daemons[i], app.versions[0], failures[i]));
     }
     co_await calls.join();
     for (const failure_report& each : failures) {
@@ -123,7 +102,7 @@ covey::task<void> check_shared_ports(record_store& records, const std::string& n
 
 covey::task<void> check_definition(record_store& records, const std::string& name, const app_definition& app) {
     co_await check_app_of_user(records, name, app);
-    co_await check_daemons(records, app);
+    co_await check_gateways(records, app);
     co_await check_shared_ports(records, name, app);
 }
 
@@ -302,22 +281,18 @@ app_definition with_limits(const record_store& records, app_definition app, cons
 
 }  // namespace
 
-covey::task<std::string> refresh_daemons(record_store& records) {
-    const std::vector<covey::member> daemons = records.daemons();
-    std::string too_old(daemons.size(), 0);
+covey::task<void> refresh_daemons(record_store& records) {
     covey::scope calls;
-    for (std::size_t i = 0; i < daemons.size(); ++i) {
-        if (daemons[i].state() == covey::member_state::alive) calls.spawn(refresh_daemon(daemons[i].id(), too_old[i]));
+    for (const covey::member& each : records.daemons()) {
+        if (each.state() == covey::member_state::alive) calls.spawn(refresh_daemon(each.id()));
     }
     co_await calls.join();
-    const std::size_t found = too_old.find('\1');
-    co_return found != std::string::npos ? daemons[found].name() : std::string();
 }
 
-covey::task<void> check_app_gateway(covey::context& ctx, std::optional<app_version> version) {
-    if (!version) co_return;
-    check_gateway_settings(decode_settings(version->options.extras).gateway);
-    co_await for_daemon<app_service>(ctx).check_credentials(*version);
+covey::task<void> check_app_gateway(covey::context& ctx, app_version version) {
+    app_service& apps = for_daemon<app_service>(ctx);
+    check_gateway_settings(decode_settings(version.options.extras).gateway);
+    co_await apps.check_credentials(version);
 }
 
 covey::task<void> check_app_request(covey::context& ctx, app_request request) {
@@ -373,7 +348,7 @@ covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app
         if (entry.next() != nullptr)
             throw_failure(failure_code::conflict, "the app is rolling to another build", "try again when that has ended");
         app_rollout rollout{random_id(), {}, with_limits(records, *entry.current, limits)};
-        co_await check_daemons(records, rollout.app);
+        co_await check_gateways(records, rollout.app);
         const replica_options& wanted = rollout.app.versions[0].options;
         audit(who, "app scale", name, std::to_string(wanted.min) + " to " + std::to_string(wanted.max) + " replicas", i != 0);
         if (rollout.app.is_local() != entry.current->is_local()) {
@@ -455,7 +430,6 @@ covey::task<std::vector<std::string>> tell_app_contents(covey::context& ctx, std
 }
 
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name) {
-    if (name.empty()) return gateway_features();
     const std::string stored = require_submitter(ctx).own(name);
     app_service& apps = state_service<app_service>();
     std::set<std::string> all = apps.replicas().warnings(stored);
@@ -465,31 +439,6 @@ std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::strin
         all.insert("the token is short, and could be guessed; use at least 16 random characters, as from `openssl rand -hex 24`");
     return {all.begin(), all.end()};
 }
-
-covey::task<app_record> deploy_app(covey::context& ctx, std::string name, std::string listen, app_build build, bool allow_unauthenticated) {
-    app_request request{std::move(name), std::move(listen), {}, app_version{std::move(build), {}}, allow_unauthenticated};
-    record_store& records = for_deployer<record_store>(ctx);
-    const app_entry entry = co_await read_app(records, request.name);
-    if (!entry.current || entry.current->gateway_on(records.id()) == nullptr) request.gateways.push_back({records.id(), {}, {}});
-    const app_definition app = co_await roll_app(ctx, request);
-    co_return record_of(app);
-}
-
-covey::task<app_record> roll_back_app(covey::context& ctx, std::string name) {
-    app_request request;
-    request.name = std::move(name);
-    const app_definition app = co_await roll_app(ctx, request);
-    co_return record_of(app);
-}
-
-covey::task<std::map<std::string, app_record>> list_apps(covey::context& ctx) {
-    const std::map<std::string, app_definition> all = co_await list_app_definitions(ctx);
-    std::map<std::string, app_record> apps;
-    for (const auto& each : all) apps[each.first] = record_of(each.second);
-    co_return apps;
-}
-
-app_status tell_app_status(covey::context& ctx, const std::string& name) { return tell_app_details(ctx, name).status; }
 
 }  // namespace peerd
 
@@ -505,7 +454,3 @@ template struct covey::expose<peerd::tell_app_details>;
 template struct covey::expose<peerd::tell_app_version>;
 template struct covey::expose<peerd::tell_app_contents>;
 template struct covey::expose<peerd::tell_app_warnings>;
-template struct covey::expose<peerd::deploy_app>;
-template struct covey::expose<peerd::roll_back_app>;
-template struct covey::expose<peerd::list_apps>;
-template struct covey::expose<peerd::tell_app_status>;

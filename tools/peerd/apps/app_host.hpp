@@ -51,13 +51,13 @@ struct app_limits {
     std::optional<std::uint32_t> min, max, concurrency, max_requests, idle_s;
 };
 
-/// Has all daemons apply the latest records. Returns the name of one that is too old for that, or an empty text.
-covey::task<std::string> refresh_daemons(record_store& records);
+/// Has all daemons apply the latest records.
+covey::task<void> refresh_daemons(record_store& records);
 
 /// Changes the current version, and keeps its replicas unless it stops being local.
 covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app_limits limits);
-/// Throws unless this daemon could be a gateway of the version. Without one, it only shows that the daemon knows gateway_settings.
-covey::task<void> check_app_gateway(covey::context& ctx, std::optional<app_version> version);
+/// For daemons. Throws unless this one could be a gateway of the version.
+covey::task<void> check_app_gateway(covey::context& ctx, app_version version);
 /// Records a rollout, and returns when the new version serves alone. The rollout continues if the caller or this daemon is lost.
 covey::task<app_definition> roll_app(covey::context& ctx, app_request request);
 /// Makes the checks of `roll_app`, and changes nothing.
@@ -73,15 +73,7 @@ covey::task<std::optional<app_version>> tell_app_version(covey::context& ctx, st
 /// Returns `build_has_files` if the current build has files that its command does not name, and `build_has_image` for an image or packages.
 covey::task<std::vector<std::string>> tell_app_contents(covey::context& ctx, std::string name);
 inline constexpr const char* missing_token_warning = "the gateway cannot read the app's token, so it refuses requests";
-/// Returns what is wrong with the app's token and replicas on this daemon. Without a name, it shows that the daemon reads version 4,
-/// and returns its `gateway_features`.
+/// Returns what is wrong with the app's token and replicas on this daemon.
 std::vector<std::string> tell_app_warnings(covey::context& ctx, const std::string& name);
-
-// ---- The same in the forms that earlier versions know.
-
-covey::task<app_record> deploy_app(covey::context& ctx, std::string name, std::string listen, app_build build, bool allow_unauthenticated);
-covey::task<app_record> roll_back_app(covey::context& ctx, std::string name);
-covey::task<std::map<std::string, app_record>> list_apps(covey::context& ctx);
-app_status tell_app_status(covey::context& ctx, const std::string& name);
 
 }  // namespace peerd

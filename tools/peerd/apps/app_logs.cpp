@@ -91,12 +91,6 @@ covey::task<replica_logs> tell_replica_logs(covey::context& ctx, std::string nam
     co_return logs;
 }
 
-covey::task<std::string> tell_app_log(covey::context& ctx, std::string name) {
-    const replica_logs logs = co_await tell_replica_logs(ctx, std::move(name));
-    co_return format_logs(logs);
-}
-
 }  // namespace peerd
 
 template struct covey::expose<peerd::tell_replica_logs>;
-template struct covey::expose<peerd::tell_app_log>;

@@ -18,9 +18,7 @@ void merge_logs(replica_logs& logs, replica_logs more);
 /// Returns the lines in the order of their times. Those of scheduled replicas begin with "[SLOT] ", and requests with "[access] ".
 std::string format_logs(const replica_logs& logs);
 
-/// Remote functions that need the deploy role. They return about the last 64 KiB of each log on this daemon, copies included. @{
+/// A remote function. Returns about the last 64 KiB of each log on this daemon, copies included.
 covey::task<replica_logs> tell_replica_logs(covey::context& ctx, std::string name);
-covey::task<std::string> tell_app_log(covey::context& ctx, std::string name);
-/// @}
 
 }  // namespace peerd

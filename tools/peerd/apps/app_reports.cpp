@@ -4,14 +4,6 @@
 
 namespace peerd {
 
-void apps_report::set_clean_exit(const replica_report& replica, bool is_clean) { apps[replica.address()].requests = is_clean ? 1 : 0; }
-
-bool apps_report::has_retired(const replica_report& replica) const {
-    if (!replica.was_ready) return false;
-    if (const auto said = apps.find(replica.address()); said != apps.end()) return said->second.requests != 0;
-    return replica.failure.starts_with("the program ended with exit code 0");  // daemons up to 0.5 send only this
-}
-
 const app_report& heard_report::about(const std::string& name) const {
     static const app_report nothing;
     const auto found = report.apps.find(name);

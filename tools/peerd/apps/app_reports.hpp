@@ -24,7 +24,8 @@ struct replica_report {
     bool has_main = true;  ///< false: only workers of it are on this daemon
     bool is_local = false;
     bool was_ready = false;
-    std::string failure;  ///< with its last error output
+    std::string failure;       ///< with its last error output
+    bool has_retired = false;  ///< it has served and then exited with 0, as a Python function's replica does to get newer volumes
 
     /// Returns the name of this process in the relay.
     std::string address() const { return id + "/" + std::to_string(token); }
@@ -44,12 +45,6 @@ struct apps_report {
     bool is_leaving = false;
     hop_address hop;
     std::map<std::string, app_report> apps;
-
-    /// Says of a replica with a failure whether that was only an exit with 0. Earlier versions fix this struct, and ignore the entry of
-    /// `apps` that carries it.
-    void set_clean_exit(const replica_report& replica, bool is_clean);
-    /// Returns whether it has served and then exited with 0, as a Python function's replica does to get newer volumes.
-    bool has_retired(const replica_report& replica) const;
 };
 
 struct heard_report {

@@ -161,7 +161,7 @@ void app_service::note_change(const std::string& name, const apps_report& from, 
     if (each.local) each.local->on_failure(from.daemon, replica, now);
     if (each.scheduled) each.scheduled->on_failure(from.daemon, replica, now);
     const app_entry& entry = entry_of(name);
-    if (!entry.current || entry.current->version_id != replica.version || from.has_retired(replica)) return;
+    if (!entry.current || entry.current->version_id != replica.version || replica.has_retired) return;
     each.failure = replica.failure;
     if (!replica.was_ready) each.refuses_until = now + refusal_time;
 }
@@ -188,7 +188,6 @@ void app_service::update() {
     bool has_scheduled = false;
     for (replica_report& each : m_replicas.update(m_catalog, m_is_leaving)) {
         has_scheduled = has_scheduled || (!each.is_local && each.has_main);
-        if (!each.failure.empty()) own.set_clean_exit(each, m_replicas.has_exited_cleanly(each));
         app_report& about = own.apps[std::string(app_of_replica(each.id))];
         about.replicas.push_back(std::move(each));
     }

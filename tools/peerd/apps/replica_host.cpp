@@ -1,6 +1,5 @@
 #include <peerd/apps/replica_host.hpp>
 
-#include <peerd/apps/gateway_features.hpp>
 #include <peerd/apps/idle_stops.hpp>
 #include <peerd/apps/replica_ports.hpp>
 #include <peerd/bundles/exclusions.hpp>
@@ -46,6 +45,13 @@ std::string with_last_errors(const std::string& cause, std::string errors) {
     errors.erase(errors.find_last_not_of('\n') + 1);
     if (errors.empty() || cause.find(errors) != std::string::npos) return cause;
     return cause + (errors.find('\n') == std::string::npos ? ": " : "; its error output ends with: ...") + errors;
+}
+
+/// Returns true if the app's only machine serves it to anyone at all addresses, so that a replica's own port adds nothing.
+bool is_open_to_all(const app_definition& app) {
+    const app_version& version = app.versions.at(0);
+    return app.is_local() && !version.has_token() && covey::endpoint::parse(app.gateways[0].listen).is_unspecified() &&
+           decode_settings(version.options.extras).gateway == gateway_settings();
 }
 
 }  // namespace
@@ -96,7 +102,7 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     if (each != nullptr && each->report.state != replica_state::ended) return each;
     each = std::make_shared<replica>();
     replica_settings own = spec.settings.replica;
-    own.needs_protocol |= !find_token_secret(spec.settings.secrets).empty();  // an older leader does not say
+    own.needs_protocol |= !find_token_secret(spec.settings.secrets).empty();  // a stored replica may lack the flag
     each->report.id = spec.id;
     each->report.token = token;
     each->report.version = own.version.value_or(0);
@@ -371,7 +377,7 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
         const outcome result = attempt.report.state;
         if (result == outcome::exited && report.pid != 0) {
             cause = "the program ended with " + attempt.report.reason;
-            each.has_exited_cleanly = attempt.report.exit_code == 0;
+            report.has_retired = report.was_ready && attempt.report.exit_code == 0;
         } else if (result == outcome::cannot_start || (result == outcome::lost && report.is_local)) {
             cause = attempt.report.reason;
         } else {
@@ -430,12 +436,6 @@ std::vector<replica_report> replica_host::update(const app_catalog& apps, bool i
     all.reserve(m_replicas.size());
     for (const auto& each : m_replicas) all.push_back(each.second->report);
     return all;
-}
-
-bool replica_host::has_exited_cleanly(const replica_report& which) const {
-    const std::lock_guard lock(m_mutex);
-    const auto found = m_replicas.find({which.id, which.token});
-    return found != m_replicas.end() && found->second->has_exited_cleanly;
 }
 
 std::set<std::string> replica_host::warnings(const std::string& app) const {

@@ -39,8 +39,6 @@ public:
 
     /// Follows the runner, and ends the replicas that have failed or drained. `is_leaving`: requests have no time limit of their own.
     std::vector<replica_report> update(const app_catalog& apps, bool is_leaving);
-    /// Returns true if it has ended by itself, with exit code 0.
-    bool has_exited_cleanly(const replica_report& which) const;
     /// Returns what is wrong with the app's replicas that serve, each thing once.
     std::set<std::string> warnings(const std::string& app) const;
     void start_local(job_spec spec);
@@ -69,7 +67,6 @@ private:
         bool needs_http = false;           // its app has gateway_settings
         std::optional<bool> has_calls;     // spawned ones; nothing until it has been asked
         bool is_ending = false;
-        bool has_exited_cleanly = false;
         bool has_sessions = false;
         bool cuts_streams = false;  // it has no --drain-timeout, and a successor may have to wait for it
         std::optional<time> retired_at;

@@ -102,7 +102,6 @@ covey::task<void> adopt_schedule(const caller& who, std::string& name, const sch
     }
     spec = adopt_spec(who, std::move(spec));
     check_job_spec(spec);
-    if (has_third_format(spec)) require_third_format(records);
     co_await require_shares(records, spec);
     co_await state_service<secret_store>().reveal(spec.settings.secrets);
 }

@@ -20,7 +20,6 @@ namespace peerd {
 PEERD_JSON_FIELDS(schedule_rule, cron, zone, missed, overlap)
 PEERD_JSON_FIELDS(schedule_progress, handled, pending, started, skipped)
 PEERD_JSON_FIELDS(app_build, number, program, blobs, argv, environment, secrets, idle_s, ready_limit_s, by)
-PEERD_JSON_FIELDS(app_record, daemon, machine, listen, builds)
 PEERD_JSON_FIELDS(replica_options, min, max, concurrency, max_requests, peers, cpus, gpus, memory_mib, resources, where, health,
                   health_timeout_s, route_by, extras)
 PEERD_JSON_FIELDS(app_version, build, options)
@@ -30,23 +29,30 @@ PEERD_JSON_FIELDS(app_rollout, id, failure)
 
 namespace {
 
-constexpr std::string_view second_app_format = "covey-app 2\n";
-constexpr std::string_view third_app_format = "covey-app 3\n";
-constexpr std::string_view fourth_app_format = "covey-app 4\n";
+constexpr int app_format = 4;
 constexpr const char* token_extra = "gateway/token-secret";
 constexpr const char* first_id_extra = "app/first-id";    // of a version that was scaled, without its daemon
 constexpr const char* scheduled_extra = "app/scheduled";  // it stays so, because becoming local would replace its replicas
 constexpr int secret_nonce_bytes = 12;
 constexpr int secret_tag_bytes = 16;
 
-std::string format_line(const std::string& kind) { return "covey-" + kind + " 1\n"; }
+std::string format_line(const std::string& kind, int version = 1) { return "covey-" + kind + " " + std::to_string(version) + "\n"; }
 
 [[noreturn]] void reject_damaged(const std::string& kind) { throw std::runtime_error("the stored " + kind + " is damaged"); }
 
-std::string_view after_format_line(std::string_view value, const std::string& kind) {
-    if (value.starts_with(format_line(kind))) return value.substr(format_line(kind).size());
+std::string_view after_format_line(std::string_view value, const std::string& kind, int max_version = 1) {
+    for (int version = 1; version <= max_version; ++version) {
+        if (const std::string line = format_line(kind, version); value.starts_with(line)) return value.substr(line.size());
+    }
     if (!value.starts_with("covey-" + kind + " ")) reject_damaged(kind);
     throw_failure(failure_code::too_old, "the stored " + kind + " has a newer format", "upgrade peerd");
+}
+
+/// Version 1 has one gateway and default options. Versions 2 to 4 have the present layout.
+app_definition read_first_app_format(const nlohmann::json& json) {
+    app_definition app{{json.get<gateway_address>()}, {}};
+    for (const nlohmann::json& each : json.at("builds")) app.versions.push_back({each.get<app_build>(), {}});
+    return app;
 }
 
 const unsigned char* as_openssl_bytes(std::string_view text) { return reinterpret_cast<const unsigned char*>(text.data()); }
@@ -150,35 +156,12 @@ std::string app_version::secret_of_token() const {
     return find_token_secret(build.secrets, own != options.extras.end() ? own->second : token_secret);
 }
 
-bool app_version::has_fourth_format() const {
-    const auto keys = {token_extra,          "gateway/cors-origins", "gateway/request-timeout", "gateway/keep-prefix",
-                       "gateway/access-log", "app/gateway-gpus",     "gateway/own-login",       "gateway/trusted-proxies"};
-    return options.route_by == "cookie" ||
-           std::any_of(keys.begin(), keys.end(), [this](const char* each) { return options.extras.contains(each); });
-}
-
 void app_version::keep_scheduled() { options.extras[scheduled_extra] = "1"; }
 
 bool app_definition::is_local() const {
     const replica_options& options = versions.front().options;
     return gateways.size() == 1 && options.max == 1 && options.peers == 1 && options.cpus == 0 && options.gpus == 0 &&
            options.memory_mib == 0 && options.resources.empty() && options.where.empty() && !options.extras.contains(scheduled_extra);
-}
-
-bool app_definition::has_first_format() const {
-    const auto has_defaults = [](const app_version& each) { return each.options == replica_options(); };
-    return gateways.size() == 1 && std::all_of(versions.begin(), versions.end(), has_defaults);
-}
-
-bool app_definition::has_third_format() const {
-    const auto is_new = [](const auto& extra) { return extra.first.starts_with("gateway/") || extra.first == first_id_extra; };
-    return std::any_of(versions.begin(), versions.end(), [&](const app_version& each) {
-        return std::any_of(each.options.extras.begin(), each.options.extras.end(), is_new);
-    });
-}
-
-bool app_definition::has_fourth_format() const {
-    return std::any_of(versions.begin(), versions.end(), [](const app_version& each) { return each.has_fourth_format(); });
 }
 
 void app_definition::keep_version_id() {
@@ -220,38 +203,19 @@ void check_health_path(const std::string& path) {
         throw_failure(failure_code::bad_argument, "a health check is `none`, `grpc` or a path such as /healthz, in ASCII without spaces");
 }
 
-app_record record_of(const app_definition& app) {
-    const gateway_address& first = app.gateways.at(0);
-    app_record plain{first.daemon, first.machine, first.listen, {}};
-    for (const app_version& each : app.versions) plain.builds.push_back(each.build);
-    return plain;
-}
-
-app_definition definition_of(const app_record& app) {
-    app_definition whole{{{app.daemon, app.machine, app.listen}}, {}};
-    for (const app_build& each : app.builds) whole.versions.push_back({each, {}});
-    return whole;
-}
-
 std::string encode_app_definition(const app_definition& app) {
     try {
-        if (app.has_first_format()) return format_line("app") + nlohmann::json(record_of(app)).dump();
-        const std::string_view format = app.has_fourth_format()  ? fourth_app_format
-                                        : app.has_third_format() ? third_app_format
-                                                                 : second_app_format;
-        return std::string(format) + nlohmann::json(app).dump();
+        return format_line("app", app_format) + nlohmann::json(app).dump();
     } catch (const nlohmann::json::exception&) {
         throw_failure(failure_code::bad_argument, "an app's arguments and environment must be UTF-8");
     }
 }
 
 app_definition decode_app_definition(std::string_view value) {
-    const bool is_later =
-        value.starts_with(second_app_format) || value.starts_with(third_app_format) || value.starts_with(fourth_app_format);
-    const std::string_view body = is_later ? value.substr(second_app_format.size()) : after_format_line(value, "app");
+    const std::string_view body = after_format_line(value, "app", app_format);
     try {
         const nlohmann::json json = nlohmann::json::parse(body);
-        app_definition app = is_later ? json.get<app_definition>() : definition_of(json.get<app_record>());
+        app_definition app = value.starts_with(format_line("app")) ? read_first_app_format(json) : json.get<app_definition>();
         check_app(app);
         // Running replicas carry this number, so a change to it replaces them.
         const std::map<std::string, std::string>& extras = app.versions[0].options.extras;

@@ -59,14 +59,6 @@ struct app_build {
     std::string by;
 };
 
-/// An app as version 1 of its record has it: with one gateway, and default options.
-struct app_record {
-    daemon_id daemon = 0;
-    std::string machine;            ///< the daemon's name
-    std::string listen;             ///< "HOST:PORT"
-    std::vector<app_build> builds;  ///< the current one, then the previous one if there is any
-};
-
 inline constexpr std::uint32_t max_replicas = 256;
 inline constexpr const char* no_health_check = "none";
 
@@ -97,8 +89,6 @@ struct app_version {
     /// Returns the name of the secret with its tokens, or an empty text.
     std::string secret_of_token() const;
     bool has_token() const { return !secret_of_token().empty(); }
-    /// Returns true if it has an option that the readers of version 3 would ignore or refuse.
-    bool has_fourth_format() const;
     /// Keeps it from being local.
     void keep_scheduled();
 };
@@ -117,11 +107,6 @@ struct app_definition {
 
     /// Returns true if there is nothing to schedule: one process that reserves nothing runs on the only gateway.
     bool is_local() const;
-    /// Returns true if an app_record says it all. It is then stored as one, which earlier versions can read.
-    bool has_first_format() const;
-    /// Returns true if earlier versions would serve it wrongly: it has gateway_settings, or was scaled.
-    bool has_third_format() const;
-    bool has_fourth_format() const;
     /// Call it before changing the first version's limits, so that its replicas continue. It needs a `version_id`.
     void keep_version_id();
     /// Returns null if that daemon is none.
@@ -131,8 +116,6 @@ struct app_definition {
 void check_app(const app_definition& app);
 /// Throws std::runtime_error for a value that replica_options::health cannot have.
 void check_health_path(const std::string& path);
-app_record record_of(const app_definition& app);
-app_definition definition_of(const app_record& app);
 std::string encode_app_definition(const app_definition& app);
 app_definition decode_app_definition(std::string_view value);
 

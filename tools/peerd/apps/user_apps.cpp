@@ -46,7 +46,6 @@ covey::task<void> check_app_of_user(record_store& records, std::string name, con
     constexpr std::size_t max_apps_of_user = 32;
     const std::string user = owner_in(name);
     if (user.empty()) co_return;
-    require_third_format(records);
     job_spec replica = replica_spec(std::string(app_job_prefix) + name + ":0", app, 0);
     for (const auto* const source : {&replica.settings.gateway.tls_cert, &replica.settings.gateway.tls_key}) {
         if (*source && !(*source)->starts_with(secret_source))

@@ -24,7 +24,7 @@ bool depends_on_hold(const job_record& job) {
     return attachment && (job.phase == job_phase::queued || (job.phase == job_phase::running && *attachment == "connection"));
 }
 
-/// Throws if a daemon does not answer, or is too old to.
+/// Throws if a daemon does not answer.
 covey::task<std::set<std::string>> ask_for_held_jobs(std::vector<covey::member> members) {
     std::set<std::string> held;
     for (const covey::member& each : members) {

@@ -172,14 +172,10 @@ std::shared_ptr<channel_end> make_socket_end(descriptor socket) { return std::ma
 
 covey::task<std::unique_ptr<remote_channel>> open_channel_at(covey::peer_id daemon, channel_request request) {
     using type = channel_request::type;
-    try {
-        if (request.kind != type::probe && request.kind != type::port && request.kind != type::app) {
-            covey::task<std::unique_ptr<remote_channel>> opening = connect_lasting(daemon, request, random_id() | (std::uint64_t{1} << 63),
-                                                                                   static_cast<std::uint32_t>(reconnect_timeout().count()));
-            co_return co_await std::move(opening);
-        }
-    } catch (const covey::error& e) {
-        if (e.code() != covey::errc::unknown_function || request.kind == type::hold) throw;
+    if (request.kind != type::probe && request.kind != type::port && request.kind != type::app) {
+        covey::task<std::unique_ptr<remote_channel>> opening = connect_lasting(daemon, request, random_id() | (std::uint64_t{1} << 63),
+                                                                               static_cast<std::uint32_t>(reconnect_timeout().count()));
+        co_return co_await std::move(opening);
     }
     covey::stream<channel_item> items = covey::remote_stream(covey::on(daemon), open_channel, covey::moved(request));
     covey::task<std::unique_ptr<remote_channel>> opening = await_opening(daemon, std::move(items), 0);

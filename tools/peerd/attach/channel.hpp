@@ -44,7 +44,7 @@ struct channel_request {
         tunnel,   ///< stands for the attached main process on the daemon's network
         dial,     ///< connects from `tunnel` to the address `words[0]`
         accept,   ///< takes the connection `number` at `tunnel`
-        hold,     ///< as hold_job, with the submission in `number`; only for a lasting channel
+        hold,     ///< its end stops the job of the submission `number`, or only while queued if that reads input; it is lasting
     };
     static constexpr std::uint32_t any_process = UINT32_MAX;
 
@@ -79,9 +79,6 @@ covey::stream<channel_item> open_channel(covey::context& ctx, channel_request re
 /// `timeout_s` for another. With 0, it only connects to a channel that exists.
 covey::stream<channel_item> open_lasting_channel(covey::context& ctx, channel_request request, std::uint64_t key, std::uint32_t timeout_s);
 covey::task<void> write_channel(covey::context& ctx, std::uint64_t channel, covey::stream<channel_item> items);
-/// Stops the job when the call is cancelled, as when the caller has gone. A job that reads the caller's input is stopped only while it
-/// is queued. Returns when this daemon shuts down.
-covey::task<void> hold_job(covey::context& ctx, std::string id, std::uint64_t submission);
 
 // ---- At the client
 
@@ -94,7 +91,7 @@ struct remote_channel {
     /// Returns what names it as channel_request::tunnel.
     std::uint64_t name() const noexcept { return key != 0 ? key : opened.number; }
 };
-/// Returns null if it is absent there. Destroy it before the peer. All but probes and ports are lasting, unless the daemon is too old.
+/// Returns null if it is absent there. Destroy it before the peer. All but probes and ports are lasting.
 covey::task<std::unique_ptr<remote_channel>> open_channel_at(covey::peer_id daemon, channel_request request);
 /// Passes items on in both directions, until the daemon closes the channel. Throws what ends it otherwise.
 covey::task<void> join_channel(std::unique_ptr<remote_channel> far, std::shared_ptr<channel_end> near);

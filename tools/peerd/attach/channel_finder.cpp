@@ -41,7 +41,7 @@ bool channel_finder::is_at(const covey::member& daemon, const std::string& job, 
     m_looking.wait_for(daemon.id());
     return m_looking.self().run(covey::timeout(ask(daemon.id(), probe), records_deadline));
 } catch (const covey::error& e) {
-    excuse = "; " + printable(daemon.name()) + (e.code() == covey::errc::unknown_function ? " is too old for this" : ": " + words_of(e));
+    excuse = "; " + printable(daemon.name()) + ": " + words_of(e);
     return false;
 }
 

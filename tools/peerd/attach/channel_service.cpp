@@ -108,7 +108,7 @@ struct channel_opening {
             if (!process) co_return nullptr;
             if (request.kind == type::probe) co_return std::make_shared<empty_end>();
             if (request.kind == type::command) co_return run_command(*process);
-            if (request.kind != type::port) throw std::runtime_error("this needs a newer daemon");
+            if (request.kind != type::port) throw std::runtime_error("unknown kind of channel");
             for (const std::string& each : {std::string("127.0.0.1"), std::string("[::1]"), process->plan->own_host()})
                 addresses.push_back(covey::endpoint::parse(each + ":" + std::to_string(request.number)));
             const auto choose = [&] { addresses = addresses_of_job(host, request.job, addresses, note); };
@@ -303,24 +303,8 @@ covey::task<void> write_channel(covey::context& ctx, std::uint64_t channel, cove
     }
 }
 
-covey::task<void> hold_job(covey::context& ctx, std::string id, std::uint64_t submission) {
-    id = require_submitter(ctx).own(id);
-    auto& jobs = state_service<job_service>();
-    const auto& host = state_service<job_host>();
-    const job_hold held(id);
-    try {
-        while (!host.is_closing()) co_await covey::schedule_after(std::chrono::milliseconds(250));
-    } catch (const covey::stopped&) {
-        // The caller has gone.
-    }
-    if (host.is_closing()) co_return;
-    covey::task<void> stopping = stop_abandoned_job(&jobs, std::move(id), submission);
-    co_await covey::shield(std::move(stopping));
-}
-
 }  // namespace peerd
 
 template struct covey::expose<peerd::open_channel>;
 template struct covey::expose<peerd::open_lasting_channel>;
 template struct covey::expose<peerd::write_channel>;
-template struct covey::expose<peerd::hold_job>;

@@ -11,14 +11,6 @@
 
 namespace peerd {
 
-void require_attachment_support(observer& looking) {
-    reconnect_timeout();  // a bad value is refused before there is a job
-    for (const covey::member& each : state_daemons(looking)) {
-        if (!knows_attachments({each.labels().begin(), each.labels().end()}))
-            throw std::runtime_error("daemon " + printable(each.name()) + " is too old for attached jobs; upgrade its peerd");
-    }
-}
-
 held_job::held_job(observer& looking, job_record submitted)
     : m_looking(looking),
       m_job(std::move(submitted)),
@@ -44,20 +36,12 @@ held_job::~held_job() {
 }
 
 covey::task<void> held_job::hold_at(covey::peer_id daemon) {
-    std::unique_ptr<remote_channel> channel;
-    try {
-        covey::task<std::unique_ptr<remote_channel>> opening =
-            open_channel_at(daemon, {.kind = channel_request::type::hold, .job = id(), .number = m_job.submission});
-        channel = co_await std::move(opening);
-    } catch (const covey::error& e) {
-        if (e.code() != covey::errc::unknown_function) throw;
-    }
-    if (channel) {
-        covey::task<void> joined = join_channel(std::move(channel), make_hold_end(nullptr));
-        co_await std::move(joined);
-    } else {
-        co_await covey::remote(covey::on(daemon), hold_job, m_job.spec.id, m_job.submission);
-    }
+    covey::task<std::unique_ptr<remote_channel>> opening =
+        open_channel_at(daemon, {.kind = channel_request::type::hold, .job = id(), .number = m_job.submission});
+    std::unique_ptr<remote_channel> channel = co_await std::move(opening);
+    if (!channel) co_return;
+    covey::task<void> joined = join_channel(std::move(channel), make_hold_end(nullptr));
+    co_await std::move(joined);
 }
 
 /// When a daemon goes, another one takes its place.

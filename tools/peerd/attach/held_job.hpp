@@ -10,9 +10,6 @@
 
 namespace peerd {
 
-/// Throws std::runtime_error if a daemon would run such a job as an ordinary one.
-void require_attachment_support(observer& looking);
-
 /// Holds the job, and prints its log on another thread. One thread uses it, and its functions block.
 class held_job {
 public:

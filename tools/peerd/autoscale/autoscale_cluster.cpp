@@ -63,7 +63,7 @@ cluster_entrance scaled_cluster::entrance() {
     try {
         if (!std::exchange(m_has_asked_for_key, true)) m_secrets_key_file = ask(tell_secrets_key_path);
     } catch (const std::runtime_error&) {
-        // A daemon of an earlier version does not tell.
+        // Nodes then start without that key.
     }
     if (std::ifstream(m_secrets_key_file)) way.secrets_key_file = m_secrets_key_file;
     return way;

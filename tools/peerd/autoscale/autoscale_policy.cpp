@@ -199,12 +199,12 @@ std::set<std::string> scaling_policy::jobs_that_must_wait(const cluster_load& lo
 node_packing scaling_policy::pack(const cluster_load& load, scaling_time now) {
     std::vector<spare_node> spare;
     for (const host_load& host : load.hosts) {
-        if (host.is_answering && !host.is_closing && !host.labels.contains(fault_label) && !m_nodes.contains(host.name))
+        if (host.is_answering && !host.is_closing && !host.has_fault && !m_nodes.contains(host.name))
             spare.push_back({&host.capacity, &host.labels, host.free});
     }
     std::vector<node*> usable;
     for (auto& [name, each] : m_nodes) {
-        if (each.host != nullptr && each.host->labels.contains(fault_label)) continue;
+        if (each.host != nullptr && each.host->has_fault) continue;
         const bool is_booting = !each.has_joined && find_type(each.type) != nullptr;
         if (each.state != phase::stopping && !each.is_leaving && (each.host != nullptr || is_booting)) usable.push_back(&each);
     }

@@ -46,11 +46,9 @@ public:
         if (all.image) add_image(*all.image);
         add_files(sources, named);
         warn_of_live_files(m_read);
-        add_copies_of_links(sources);
         m_manifest.place = find_among_files(sources, options).value_or(options.installed);
         all.program = all.hash = m_manifest.program;
         all.has_files = !m_manifest.files.empty() || !m_manifest.layers.empty();
-        all.version = m_manifest.version();
         if (all.has_files || !m_manifest.libraries.empty() || !m_manifest.named.empty() || !m_manifest.place.path.empty()) {
             const std::string encoded = with_exclusions(m_manifest.encode(), options.excluded);
             bundle_manifest::decode(encoded);  // the daemons would refuse it for the same reasons
@@ -124,42 +122,6 @@ private:
     void finish_pack() {
         const std::string hash = add_data(std::exchange(m_pack, {}));
         for (const auto& [list, index] : std::exchange(m_packed, {})) (*list)[index].blob = hash;
-    }
-
-    /// Earlier daemons make no links. For them each link also describes a copy of its target, which adds no bytes to send.
-    void add_copies_of_links(const job_sources& sources) {
-        std::vector<bundle_manifest::file>& files = m_manifest.files;
-        const std::size_t count = files.size();
-        for (std::size_t i = 0; i < count && !m_manifest.has_bare_links; ++i) {
-            if (!files[i].link.empty()) m_manifest.has_bare_links = !copy_target(sources, i, files[i].path, 0);
-        }
-        if (m_manifest.has_bare_links) files.resize(count);
-    }
-
-    /// Makes entry number `at` a copy of what `name` leads to. Returns false for a dangling link, a cycle, or too many copies.
-    bool copy_target(const job_sources& sources, std::size_t at, const std::string& name, int depth) {
-        constexpr std::size_t max_entries = 100'000;
-        constexpr int max_depth = 4;
-        std::vector<bundle_manifest::file>& files = m_manifest.files;
-        const auto first_from = [&](const std::string& path) {
-            const auto end = files.begin() + std::ssize(sources);
-            return static_cast<std::size_t>(std::ranges::lower_bound(files.begin(), end, path, {}, &bundle_manifest::file::path) -
-                                            files.begin());
-        };
-        const std::string target = resolve_destination(sources, name).value_or("");
-        if (!sources.contains(target) || depth > max_depth) return false;
-        const bundle_manifest::file original = files[first_from(target)];
-        files[at].blob = original.blob;
-        files[at].offset = original.offset;
-        files[at].bytes = original.bytes;
-        files[at].is_executable = original.is_executable;
-        for (std::size_t i = first_from(target + "/"); i < sources.size() && files[i].path.starts_with(target + "/"); ++i) {
-            const bundle_manifest::file each = files[i];
-            files.push_back({files[at].path + each.path.substr(target.size()), each.blob, each.offset, each.bytes, each.is_executable});
-            if (files.size() > max_entries || !is_contained_path(files.back().path)) return false;
-            if (!each.link.empty() && !copy_target(sources, files.size() - 1, each.path, depth + 1)) return false;
-        }
-        return true;
     }
 
     /// A program such as ./gradlew finds its neighbours only there. A compiled one must also find the shipped libraries.

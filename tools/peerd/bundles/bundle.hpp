@@ -56,7 +56,7 @@ struct bundle_options {
 
 /// The stored description of a bundle. It is a blob itself, whose hash identifies the bundle.
 struct bundle_manifest {
-    static constexpr unsigned max_version = 3;
+    static constexpr unsigned version = 3;
     static constexpr std::string_view magic{"\0covey-bundle\n", 14};
     static constexpr std::size_t max_bytes = std::size_t{32} << 20;
 
@@ -72,10 +72,9 @@ struct bundle_manifest {
         std::uint64_t offset = 0;
         std::uint64_t bytes = 0;
         bool is_executable = false;
-        // Earlier daemons ignore these, in any version.
         std::optional<std::uint32_t> mode{};
         std::optional<std::int64_t> modified_ns{};
-        std::string link{};  ///< its target. The first fields, and the entries below it, describe a copy for those daemons
+        std::string link{};  ///< its target; a link has no blob
     };
 
     std::string name;     ///< of the program's file
@@ -84,18 +83,12 @@ struct bundle_manifest {
     std::vector<file> files;
     std::vector<std::string> layers;       ///< tar archives, lowest first
     std::vector<std::string> environment;  ///< of the image, "NAME=value"
-    // Version 2:
-    std::string command;    ///< the path of a program of the image
-    std::string directory;  ///< of the image, in which that starts if the job has no files
-    bool has_base = true;   ///< false: the layers only add packages to the host's system
-    // Version 3:
-    bool has_bare_links = false;  ///< some links have no copy
-    // Earlier daemons ignore these, in any version:
-    std::vector<file> named;  ///< for a host that lacks a file that an argument names; `path` is that argument
+    std::string command;                   ///< the path of a program of the image
+    std::string directory;                 ///< of the image, in which that starts if the job has no files
+    bool has_base = true;                  ///< false: the layers only add packages to the host's system
+    std::vector<file> named;               ///< for a host that lacks a file that an argument names; `path` is that argument
     program_place place;
 
-    /// Returns the oldest format that can express it.
-    unsigned version() const { return has_bare_links ? 3 : command.empty() && has_base ? 1 : 2; }
     std::string encode() const;
     /// Throws std::runtime_error for a damaged or newer manifest, and for a path that leaves the job's folder.
     static bundle_manifest decode(std::string_view bytes);
@@ -116,7 +109,6 @@ struct bundle {
     std::string program;                         ///< the hash of the program alone
     bool has_files = false;                      ///< or an image
     std::vector<blob> blobs;                     ///< the one named by `hash` is last
-    unsigned version = 1;                        ///< of the manifest
     std::shared_ptr<const layered_image> image;  ///< keeps the files of the layers
 
     /// Returns the hashes of all other blobs, for job_spec::blobs.

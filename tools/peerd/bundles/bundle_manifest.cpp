@@ -64,6 +64,21 @@ bundle_manifest::file decode_file(const nlohmann::json& all) {
     return file;
 }
 
+/// A stored manifest may also describe each link as a copy of its target: in the link's own fields, and in entries below it.
+void drop_copies_of_links(std::vector<bundle_manifest::file>& files) {
+    std::set<std::string, std::less<>> links;
+    for (bundle_manifest::file& each : files) {
+        if (each.link.empty()) continue;
+        links.insert(each.path);
+        each = {.path = each.path, .blob = {}, .modified_ns = each.modified_ns, .link = each.link};
+    }
+    std::erase_if(files, [&links](const bundle_manifest::file& each) {
+        std::size_t end = each.path.find('/');
+        while (end != std::string::npos && !links.contains(std::string_view(each.path).substr(0, end))) end = each.path.find('/', end + 1);
+        return end != std::string::npos;
+    });
+}
+
 }  // namespace
 
 bool is_contained_path(std::string_view path) {
@@ -78,13 +93,9 @@ bool is_contained_path(std::string_view path) {
 
 std::string bundle_manifest::encode() const {
     using nlohmann::json;
-    json all = {{"version", version()},       {"name", name},           {"program", program},        {"layers", layers},
-                {"libraries", json::array()}, {"files", json::array()}, {"environment", environment}};
-    if (version() >= 2) {
-        all["command"] = command;
-        all["directory"] = directory;
-        all["base"] = has_base;
-    }
+    json all = {{"version", version},         {"name", name},           {"program", program},         {"layers", layers},
+                {"libraries", json::array()}, {"files", json::array()}, {"environment", environment}, {"command", command},
+                {"directory", directory},     {"base", has_base}};
     for (const library& each : libraries)
         all["libraries"].push_back({{"name", each.name}, {"blob", each.blob}, {"fallback", each.is_fallback}});
     for (const file& each : files) all["files"].push_back(encode_file(each));
@@ -106,7 +117,7 @@ bundle_manifest bundle_manifest::decode(std::string_view bytes) {
         const json all = json::parse(bytes.substr(magic.size()));
         require_in_manifest(all.at("version").is_number_unsigned(), "the version is not a number");
         const auto stored = all.at("version").get<std::uint64_t>();
-        if (stored == 0 || stored > max_version)
+        if (stored == 0 || stored > version)
             throw_failure(failure_code::too_old, "the bundle has format version " + std::to_string(stored),
                           "upgrade peerd on this machine");
         if (stored >= 2) {
@@ -120,7 +131,6 @@ bundle_manifest bundle_manifest::decode(std::string_view bytes) {
         all.at("environment").get_to(manifest.environment);
         for (const json& each : all.at("libraries")) manifest.libraries.push_back({each.at("name"), each.at("blob"), each.at("fallback")});
         for (const json& each : all.at("files")) manifest.files.push_back(decode_file(each));
-        manifest.has_bare_links = stored >= 3;
         if (all.contains("named")) {
             for (const json& each : all["named"]) manifest.named.push_back(decode_file(each));
         }
@@ -130,6 +140,7 @@ bundle_manifest bundle_manifest::decode(std::string_view bytes) {
         require_in_manifest(false, e.what());
     }
     check_manifest(manifest);
+    drop_copies_of_links(manifest.files);
     return manifest;
 }
 

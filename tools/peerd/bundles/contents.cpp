@@ -21,8 +21,7 @@ sent_items list_contents(const bundle& what) {
         all.push_back({covey::detail::images::read_text(file.path, 4) == "\177ELF" ? "library" : "script", each.name, file.bytes});
     }
     for (const bundle_manifest::file& each : manifest.files) {
-        if (!each.modified_ns) continue;  // it only describes a link's target to earlier daemons
-        all.push_back({!each.link.empty() ? "link" : each.blob.empty() ? "folder" : "file", each.path, each.link.empty() ? each.bytes : 0});
+        all.push_back({!each.link.empty() ? "link" : each.blob.empty() ? "folder" : "file", each.path, each.bytes});
     }
     for (const bundle_manifest::file& each : manifest.named) all.push_back({"file", each.path, each.bytes});
     for (const std::string& each : manifest.layers) all.push_back({"layer", each, blobs.at(each)->bytes});

@@ -9,7 +9,7 @@ inline constexpr std::string_view exclusion_mark = "--exclude ";
 
 /// Returns the pattern as a line of .gitignore.
 std::string rule_of_exclusion(std::string pattern);
-/// Adds the patterns to an encoded manifest. Earlier daemons ignore them.
+/// Adds the patterns to an encoded manifest.
 std::string with_exclusions(const std::string& manifest, const std::vector<std::string>& patterns);
 /// Returns each pattern of a stored bundle after `exclusion_mark`. Blocks.
 std::vector<std::string> read_exclusions(const std::string& path);

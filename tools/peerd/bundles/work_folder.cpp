@@ -38,21 +38,6 @@ void set_mode_and_time(const std::string& path, const bundle_manifest::file& ent
     if (!is_set) throw std::system_error(errno, std::generic_category(), "cannot set the mode and time of " + path);
 }
 
-/// Leaves out the copies that are meant for earlier daemons.
-std::vector<const bundle_manifest::file*> entries_outside_links(const std::vector<bundle_manifest::file>& files) {
-    std::set<std::string_view> links;
-    for (const bundle_manifest::file& each : files) {
-        if (!each.link.empty()) links.insert(each.path);
-    }
-    std::vector<const bundle_manifest::file*> kept;
-    for (const bundle_manifest::file& each : files) {
-        std::size_t end = each.path.find('/');
-        while (end != std::string::npos && !links.contains(std::string_view(each.path).substr(0, end))) end = each.path.find('/', end + 1);
-        if (end == std::string::npos) kept.push_back(&each);
-    }
-    return kept;
-}
-
 std::size_t stamp_of_state(const std::string& name, std::uint64_t bytes, timespec time) {
     return stamp_of_name(name + "//" + std::to_string(bytes) + "/" + std::to_string(time.tv_sec) + "." + std::to_string(time.tv_nsec));
 }
@@ -74,30 +59,29 @@ descriptor copy_blob_range(const std::string& blob, std::uint64_t offset, std::u
 
 /// Links come after all files and folders, so one with the name of either fails. Modes come last, because they may forbid writing.
 std::vector<std::size_t> write_files(program_store& store, const std::vector<bundle_manifest::file>& files, const std::string& root) {
-    const std::vector<const bundle_manifest::file*> entries = entries_outside_links(files);
     std::uint64_t bytes = 0;
-    for (const auto* const each : entries) bytes += each->link.empty() ? each->bytes : 0;
+    for (const bundle_manifest::file& each : files) bytes += each.bytes;
     require_room_for_job("the job's files", store.directory(), bytes);
     std::map<std::string, std::string> blobs;
-    for (const auto* const each : entries) {
-        const fs::path path = fs::path(root) / each->path;
-        fs::create_directories(each->blob.empty() && each->link.empty() ? path : path.parent_path());
-        if (each->blob.empty() || !each->link.empty()) continue;
-        std::string& blob = blobs[each->blob];
-        if (blob.empty()) blob = require_blob(store, each->blob);
-        copy_blob_range(blob, each->offset, each->bytes, path, each->is_executable);
+    for (const bundle_manifest::file& each : files) {
+        const fs::path path = fs::path(root) / each.path;
+        fs::create_directories(each.blob.empty() && each.link.empty() ? path : path.parent_path());
+        if (each.blob.empty()) continue;
+        std::string& blob = blobs[each.blob];
+        if (blob.empty()) blob = require_blob(store, each.blob);
+        copy_blob_range(blob, each.offset, each.bytes, path, each.is_executable);
     }
-    for (const auto* const each : entries) {
-        if (!each->link.empty()) fs::create_symlink(each->link, fs::path(root) / each->path);
+    for (const bundle_manifest::file& each : files) {
+        if (!each.link.empty()) fs::create_symlink(each.link, fs::path(root) / each.path);
     }
     std::vector<std::size_t> stamps;
-    for (const auto* const each : entries) {
-        set_mode_and_time(root + "/" + each->path, *each);
-        if (each->blob.empty()) continue;
-        stamps.insert(stamps.end(), {stamp_of_file(root, each->path), stamp_of_name(each->path)});
+    for (const bundle_manifest::file& each : files) {
+        set_mode_and_time(root + "/" + each.path, each);
+        if (each.blob.empty()) continue;
+        stamps.insert(stamps.end(), {stamp_of_file(root, each.path), stamp_of_name(each.path)});
         // stamp_task_folder moves the time of a file that is this new.
-        if (const std::time_t second = each->modified_ns.value_or(0) / 1'000'000'000; second >= std::time(nullptr))
-            stamps.push_back(stamp_of_state(each->path, each->bytes, {second - 1, 999'999'999}));
+        if (const std::time_t second = each.modified_ns.value_or(0) / 1'000'000'000; second >= std::time(nullptr))
+            stamps.push_back(stamp_of_state(each.path, each.bytes, {second - 1, 999'999'999}));
     }
     return stamps;
 }

@@ -259,7 +259,7 @@ json app_forward(control_session& session, const json& request) {
     return address;
 }
 
-/// Returns the answers of all daemons, or else the first that is not null. One that is silent or too old gives none.
+/// Returns the answers of all daemons, or else the first that is not null. One that is silent gives none.
 json function_ask(control_session& session, const json& request) {
     const std::string name = name_in(request, check_record_name), text = text_in(request.at("request"));
     json answers = json::array();
@@ -380,7 +380,8 @@ constexpr auto table = std::to_array<operation>({
 nlohmann::json run_operation(control_session& session, const nlohmann::json& request) {
     const std::string name = request.at("op").get<std::string>();
     const auto* const found = std::ranges::find(operations::table, name, &operations::operation::name);
-    if (found == operations::table.end()) throw_failure(failure_code::too_old, "this peerd has no operation " + name, "upgrade it");
+    if (found == operations::table.end())
+        throw_failure(failure_code::too_old, "this peerd has no operation " + name, "use the peerd of the package's release");
     // A field that is ignored, such as "dry_run", could do harm.
     for (const auto& each : request.items()) {
         if (each.key() != "op" && found->fields.find(" " + each.key() + " ") == std::string_view::npos)

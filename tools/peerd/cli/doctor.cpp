@@ -252,7 +252,7 @@ std::vector<finding> look_at_daemons(const doctor_options& options) {
             add_gpu_findings(all, looking.call(covey::on(each.id(), {.deadline = std::chrono::minutes(2)}), tell_gpu_findings), name);
         } catch (const std::exception& e) {
             all.push_back({"GPUs", verdict::bad, "not checked: " + printable(words_of(e)),
-                           "this needs an administrator, and peerd 0.6 on that host; or run peerd doctor there", name});
+                           "this needs an administrator; or run peerd doctor there", name});
         }
     }
     if (all.empty()) throw_failure(failure_code::failed, "no member runs jobs", "see peerd members");

@@ -22,7 +22,7 @@ namespace {
 /// The folder of one job in one storage.
 struct job_folder {
     storage_site site;
-    std::string name;                ///< "ID@INSTANCE", or "ID" from an earlier version
+    std::string name;                ///< "ID@INSTANCE", or "ID" for a stored job without an instance
     std::vector<std::string> parts;  ///< such as "steps" and "queues/inbox"
 
     bool has(const std::string& part) const { return std::count(parts.begin(), parts.end(), part) != 0; }

@@ -76,7 +76,6 @@ std::vector<job_record> find_dependents(observer& looking, const std::string& id
 }
 
 void submit_again(observer& looking, job_spec spec) {
-    std::erase_if(spec.environment, [](const std::string& each) { return variable_name(each) == instance_variable; });
     if (spec.settings.attachment)
         throw_failure(failure_code::conflict, "job " + spec.id + " was attached to the command that submitted it",
                       "run that command again");

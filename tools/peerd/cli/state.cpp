@@ -68,7 +68,7 @@ int run_state(const mesh_options& options) {
             fault = ask_daemon(looking, m.id(), std::chrono::seconds(3), tell_host_fault);
             if (status.leader) limits = ask_daemon(looking, m.id(), std::chrono::seconds(1), tell_host_limits);
         } catch (const std::exception&) {
-            // Its role says so, the caller may not see the storage, or the daemon is too old to know of faults.
+            // Its role says so, or the caller may not see the storage.
         }
         if (status.store != 0) census.stores.insert(status.store);
         if (status.is_leader) ++census.leaders;

@@ -22,12 +22,7 @@ command_line::command<storage_options> add_storage_command(command_line& line, C
     const auto added = line.add<storage_options>(group, name, help, [run](const storage_options& options) {
         observer looking(options.mesh, "peerd-storage");
         storage_client client(looking, options.daemon);
-        try {
-            run(client, options);
-        } catch (const covey::error& e) {
-            if (e.code() != covey::errc::unknown_function) throw;
-            throw_failure(failure_code::too_old, "the daemon is too old for this command", "upgrade its peerd");
-        }
+        run(client, options);
         return worked;
     });
     added.syntax.add_option("--daemon", added.options.daemon, "Only the storage of this daemon, if theirs differ")->type_name("NAME");

@@ -177,7 +177,7 @@ int report_job_end(const job_record& job, bool json) {
 }
 
 job_record submit_held_job(observer& looking, const submit_options& options, const std::vector<std::string>& argv) {
-    require_attachment_support(looking);
+    reconnect_timeout();  // a bad value is refused before there is a job
     const submission made = client::submit(looking, {options, argv});
     if (!made.is_new) throw_failure(failure_code::conflict, "job " + made.job.spec.id + " exists already", "use another --id");
     return made.job;

@@ -2,7 +2,6 @@
 
 #include <peerd/apps/app_logs.hpp>
 #include <peerd/apps/gateway_credentials.hpp>
-#include <peerd/apps/gateway_features.hpp>
 #include <peerd/common/text.hpp>
 
 #include <cstdio>
@@ -65,15 +64,12 @@ app_details ask_app_gateway(app_directory& mesh, const std::string& name, const 
         return down("the daemon " + gateway.machine + " was replaced by another of that name; deploy with --on, or use peerd app remove");
     if (daemon == nullptr) return down("the app's machine, " + gateway.machine + ", is down; start it, or use peerd app remove");
     if (mesh.silent.contains(daemon->id())) return down("the daemon " + gateway.machine + " does not answer");
-    app_details details;
     try {
-        with_fallback([&] { details = ask_daemon(mesh.looking, daemon->id(), survey_deadline, tell_app_details, name); },
-                      [&] { details.status = ask_daemon(mesh.looking, daemon->id(), survey_deadline, tell_app_status, name); });
+        return ask_daemon(mesh.looking, daemon->id(), survey_deadline, tell_app_details, name);
     } catch (const std::exception& e) {
         mesh.silent.insert(daemon->id());
         return down(words_of(e));
     }
-    return details;
 }
 
 void add_daemon_warnings(app_survey& survey, app_directory& mesh, const std::string& name) {
@@ -87,16 +83,8 @@ void add_daemon_warnings(app_survey& survey, app_directory& mesh, const std::str
         std::vector<std::string> said;
         try {
             said = ask_daemon(mesh.looking, daemon.id(), survey_deadline, tell_app_warnings, name);
-            if (!missing_feature_warnings(app, has_replica, {}).empty()) {
-                const auto features = ask_daemon(mesh.looking, daemon.id(), survey_deadline, tell_app_warnings, std::string());
-                for (std::string& each : missing_feature_warnings(app, has_replica, features)) said.push_back(std::move(each));
-            }
-        } catch (const covey::error& e) {
-            if (e.code() != covey::errc::unknown_function) {
-                mesh.silent.insert(daemon.id());
-            } else if (has_replica && !is_open_to_all(app)) {
-                said.emplace_back("its peerd is too old to keep other machines from a program that listens on all addresses");
-            }
+        } catch (const covey::error&) {
+            mesh.silent.insert(daemon.id());
         } catch (const std::exception& e) {
             said.push_back("it cannot report on the app: " + words_of(e));
         }
@@ -121,13 +109,6 @@ const gateway_address& shown_gateway(const app_definition& app, const app_survey
 void print_app_warnings(const std::string& name, const app_survey& survey) {
     for (const std::string& each : survey.warnings)
         std::fprintf(stderr, "peerd: warning: app %s: %s\n", name.c_str(), printable(each).c_str());
-}
-
-bool knows_fourth_app_format(observer& looking, covey::peer_id daemon) try {
-    ask_daemon(looking, daemon, survey_deadline, tell_app_warnings, std::string());
-    return true;
-} catch (const covey::error& e) {
-    return e.code() != covey::errc::unknown_function;
 }
 
 app_survey survey_app(app_directory& mesh, const std::string& name, const std::vector<job_record>& jobs) {

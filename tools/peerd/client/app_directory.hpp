@@ -13,12 +13,11 @@ namespace peerd {
 
 /// A view of the mesh's apps, and of the daemons that serve them.
 struct app_directory {
-    explicit app_directory(observer& connection) : looking(connection), first(find_state_daemon(looking)), daemons(state_daemons(looking)) {
-        with_fallback([&] { apps = looking.call(covey::on(first), list_app_definitions); },
-                      [&] {
-                          for (const auto& each : looking.call(covey::on(first), list_apps)) apps[each.first] = definition_of(each.second);
-                      });
-    }
+    explicit app_directory(observer& connection)
+        : looking(connection),
+          first(find_state_daemon(looking)),
+          daemons(state_daemons(looking)),
+          apps(looking.call(covey::on(first), list_app_definitions)) {}
 
     const app_definition& app(const std::string& name) const {
         const auto found = apps.find(name);
@@ -48,9 +47,6 @@ struct app_directory {
     std::map<std::string, app_definition> apps;
     std::set<covey::peer_id> silent;  ///< daemons that have not answered, and are not asked about further apps
 };
-
-/// Returns false only if the daemon has answered that it does not.
-bool knows_fourth_app_format(observer& looking, covey::peer_id daemon);
 
 /// What the daemons of an app say.
 struct app_survey {

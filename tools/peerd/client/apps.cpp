@@ -26,26 +26,18 @@ app_view scale(observer& looking, const std::string& name, const app_limits& lim
     if (before.max == 1 && std::max(limits.max.value_or(1), limits.min.value_or(1)) > 1)
         warn_of_several_writers(name, decode_settings(before.extras));
     app_definition app;
-    with_fallback([&] { show_deployment(mesh, daemon, name, [&] { app = looking.call(covey::on(daemon), scale_app, name, limits); }); },
-                  [] { throw_failure(failure_code::too_old, "this command needs a newer peerd on all daemons"); });
+    show_deployment(mesh, daemon, name, [&] { app = looking.call(covey::on(daemon), scale_app, name, limits); });
     return {name, app, survey_app(mesh, name, {})};
 }
 
 std::string read_app_log(observer& looking, const std::string& name) {
     app_directory mesh(looking);
-    const auto app = mesh.apps.find(name);
-    std::string text;
-    if (app != mesh.apps.end() && app->second.has_first_format()) {
-        text = mesh.looking.call(covey::on(mesh.require_gateway(app->second.gateways)), tell_app_log, name);
-    } else {
-        replica_logs logs;
-        for_each_machine(mesh.looking, [&](const covey::member& m) {
-            if (daemon_id_of(m) != 0) merge_logs(logs, ask_daemon(mesh.looking, m.id(), records_deadline, tell_replica_logs, name));
-        });
-        if (logs.empty()) mesh.app(name);
-        text = format_logs(logs);
-    }
-    return text;
+    replica_logs logs;
+    for_each_machine(looking, [&](const covey::member& m) {
+        if (daemon_id_of(m) != 0) merge_logs(logs, ask_daemon(looking, m.id(), records_deadline, tell_replica_logs, name));
+    });
+    if (logs.empty()) mesh.app(name);
+    return format_logs(logs);
 }
 
 /// An app whose first deployment is in progress is not listed yet.

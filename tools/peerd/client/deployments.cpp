@@ -72,28 +72,10 @@ std::set<std::string> describe_losses(const std::string& app, const data_losses&
 }
 
 deployment roll(app_directory& mesh, covey::peer_id daemon, const app_request& request) {
-    const covey::call_options there = covey::on(daemon);
-    const auto older = [&] {
-        if (!request.version) return definition_of(mesh.looking.call(there, roll_back_app, request.name));
-        if (request.gateways.size() > 1 || request.version->options != replica_options())
-            throw_failure(failure_code::too_old, "these options need a newer peerd on all daemons");
-        const std::string& listen =
-            request.gateways.empty() || request.gateways[0].listen.empty() ? request.listen : request.gateways[0].listen;
-        return definition_of(
-            mesh.looking.call(there, deploy_app, request.name, listen, request.version->build, request.allow_unauthenticated));
-    };
-    // An earlier version would store these options and ignore them.
-    if (request.version && decode_settings(request.version->options.extras).gateway != gateway_settings()) {
-        with_fallback([&] { mesh.looking.call(there, check_app_gateway, std::optional<app_version>()); },
-                      [] { throw_failure(failure_code::too_old, "these options need a newer peerd on all daemons"); });
-    }
-    if (request.version && request.version->has_fourth_format() && !knows_fourth_app_format(mesh.looking, daemon))
-        throw_failure(failure_code::too_old, "these options need a newer peerd on all daemons");
     app_definition& app = mesh.apps[request.name];
     std::optional<running_volumes> written;
     if (may_write_volumes(app)) written.emplace(mesh.looking, request.name, app, 0);
-    show_deployment(mesh, daemon, request.name,
-                    [&] { app = with_fallback([&] { return mesh.looking.call(there, roll_app, request); }, older); });
+    show_deployment(mesh, daemon, request.name, [&] { app = mesh.looking.call(covey::on(daemon), roll_app, request); });
     deployment done;
     if (written) done.losses = written->await_last_commits(30, false);
     warn_of_app_volumes(mesh.looking, {{request.name, app}}, describe_losses(request.name, done.losses));
@@ -146,15 +128,9 @@ void check_deploy_options(const app_options& options) {
         std::fputs("peerd: warning: the gateway checks a token only with --secret COVEY_HTTP_TOKEN, not with --env\n", stderr);
 }
 
-/// An earlier daemon does not show the variables.
 std::optional<app_version> previous_version(app_directory& mesh, covey::peer_id daemon, const app_options& options) {
     if (!mesh.apps.contains(options.name)) return std::nullopt;
-    return with_fallback([&] { return ask_daemon(mesh.looking, daemon, records_deadline, tell_app_version, options.name); },
-                         [&] {
-                             if (options.keeps_options)
-                                 throw_failure(failure_code::too_old, "--keep-options needs a newer peerd on the app's gateways");
-                             return std::optional(mesh.app(options.name).versions.at(0));
-                         });
+    return ask_daemon(mesh.looking, daemon, records_deadline, tell_app_version, options.name);
 }
 
 void take_previous_options(app_options& options, const deploy_hooks& hooks, const app_version& previous,
@@ -173,9 +149,7 @@ void take_previous_options(app_options& options, const deploy_hooks& hooks, cons
 /// Files and packages belong to a build, so --keep-options cannot keep them.
 void warn_of_dropped_contents(app_directory& mesh, covey::peer_id daemon, const app_options& options, const bundle& sent) {
     const bundle_options& given = options.job.bundle;
-    const std::vector<std::string> before =
-        with_fallback([&] { return ask_daemon(mesh.looking, daemon, records_deadline, tell_app_contents, options.name); },
-                      [] { return std::vector<std::string>(); });
+    const std::vector<std::string> before = ask_daemon(mesh.looking, daemon, records_deadline, tell_app_contents, options.name);
     warn_of_dropped_exclusions(before, given, sent);
     for (const std::string& each : before) {
         const char* const dropped = each == build_has_files && given.files.empty() && given.working_directory.empty()
@@ -215,17 +189,14 @@ public:
             std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());
         if (m_options.keeps_options) check_deploy_options(m_options);
         warn_of_own_port_variable(m_options.argv);
-        m_draft = draft_service(looking, m_daemon, m_options.job, m_options.argv);
+        m_draft = draft_service(m_options.job, m_options.argv);
         if (m_previous) warn_of_dropped_contents(m_mesh, m_daemon, m_options, m_draft.files);
     }
 
-    /// Returns false if the daemon is too old for its part.
-    bool check(const std::set<std::string>& promised_volumes) {
+    void check(const std::set<std::string>& promised_volumes) {
         require_secrets(m_mesh.looking, m_options.build.secrets);
         const app_request request = request_for(check_draft(m_mesh.looking, m_draft, promised_volumes));
-        bool is_whole = true;
-        with_fallback([&] { m_mesh.looking.call(covey::on(m_daemon), check_app_request, request); }, [&] { is_whole = false; });
-        return is_whole;
+        m_mesh.looking.call(covey::on(m_daemon), check_app_request, request);
     }
 
     sent_items contents() const { return list_draft(m_draft); }
@@ -343,7 +314,7 @@ deployment deploy(observer& looking, const app_options& options, const deploy_ho
 
 sent_items check(observer& looking, const app_options& options, const deploy_hooks& hooks) {
     deployment_plan plan(looking, options, hooks);
-    if (!plan.check({})) warn_of_partial_check();
+    plan.check({});
     return plan.contents();
 }
 
@@ -362,12 +333,11 @@ std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> 
     std::vector<app_outcome> outcomes(all.size());
     std::vector<std::unique_ptr<deployment_plan>> plans;
     const std::set<std::string> promised = written_volumes(all);
-    bool is_check_whole = true;
     const auto prepare = [&](std::size_t i) {
         if (std::ranges::count(all, all[i].name, &app_options::name) != 1) throw_misuse("two apps have the name " + all[i].name);
         build_image_once(all[i], all);
         plans.push_back(std::make_unique<deployment_plan>(looking, all[i], hooks));
-        if (!plans[i]->check(promised)) is_check_whole = false;
+        plans[i]->check(promised);
         if (is_dry_run) outcomes[i].sent = plans[i]->contents();
     };
     const auto start = [&](std::size_t i) {
@@ -375,7 +345,6 @@ std::vector<app_outcome> deploy_all(observer& looking, std::vector<app_options> 
         outcomes[i].state = app_outcome::fate::deployed;
     };
     if (!step_all(outcomes, 1, prepare)) return outcomes;
-    if (is_dry_run && !is_check_whole) warn_of_partial_check();
     if (is_dry_run || !step_all(outcomes, 1, [&](std::size_t i) { plans[i]->send(); })) return outcomes;
     if (step_all(outcomes, max_parallel_rolls, start)) return outcomes;
     for (std::size_t i = 0; i < all.size(); ++i) {

@@ -111,7 +111,7 @@ void check_ranks_per_host_option(rank_range range, std::uint64_t per_host) try {
     throw_misuse(e.what());
 }
 
-job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv) {
+job_draft draft_job(const submit_options& options, const std::vector<std::string>& argv) {
     job_spec spec = options.spec;
     spec.argv = argv;
     spec.by = own_name();
@@ -127,7 +127,6 @@ job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_optio
     if (has_ranks(spec)) {
         check_rank_environment(options.secrets);
         check_ranks_per_host_option(rank_range_of(spec), spec.settings.ranks_per_host.value_or(1));
-        require_rank_support(looking, daemon, spec.settings.ranks_per_host.has_value());
     }
     bundle lines;
     std::vector<std::string> first_lines;
@@ -145,21 +144,6 @@ job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_optio
     }
     if (spec.settings.array.parallel && !is_array(spec)) throw_misuse("--parallel needs --array or --each-line");
     if (spec.settings.array.after_each && !is_array(spec)) throw_misuse("--after-each needs --array or --each-line");
-    // An earlier version would run the program once, and at once.
-    const bool is_new_kind = has_third_format(spec) || !spec.settings.after_any.empty();
-    for (const covey::member& each : is_new_kind ? state_daemons(looking) : std::vector<covey::member>()) {
-        if (!each.label(job_format_label))
-            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for arrays and --after",
-                          "upgrade its peerd");
-        if (spec.settings.array.after_each && !knows_after_each({each.labels().begin(), each.labels().end()}))
-            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for --after-each", "upgrade its peerd");
-        if (each.label(job_format_label) != "3") continue;
-        if (!spec.settings.after_any.empty())
-            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for --after-any", "upgrade its peerd");
-        if (is_array(spec))
-            std::fprintf(stderr, "peerd: warning: until daemon %s is upgraded, tasks there share their files and outputs\n",
-                         printable(each.name()).c_str());
-    }
     job_outline outline{spec.environment, has_ranks(spec)};
     for (const auto& [path, name] : spec.settings.volumes) outline.volumes.push_back(path);
     for (const auto& each : spec.settings.outputs) outline.outputs.push_back(each.first);
@@ -177,8 +161,8 @@ job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_optio
     return {std::move(spec), std::move(files), std::move(lines), options.keeps_volume_versions};
 }
 
-job_draft draft_service(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv) try {
-    return draft_job(looking, daemon, options, argv);
+job_draft draft_service(const submit_options& options, const std::vector<std::string>& argv) try {
+    return draft_job(options, argv);
 } catch (const start_failure&) {
     const failure_report why = current_failure();
     throw_failure(why.code, why.cause, why.remedy);

@@ -32,9 +32,9 @@ struct job_draft {
 };
 
 /// It builds the image. Throws start_failure for a program that cannot be run.
-job_draft draft_job(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv);
+job_draft draft_job(const submit_options& options, const std::vector<std::string>& argv);
 /// The same for a program that runs later, so that a failure has no exit code of its own.
-job_draft draft_service(observer& looking, covey::peer_id daemon, const submit_options& options, const std::vector<std::string>& argv);
+job_draft draft_service(const submit_options& options, const std::vector<std::string>& argv);
 /// Creates its volumes, and sends the files that the daemon lacks.
 job_spec send_draft(observer& looking, covey::peer_id daemon, const job_draft& draft);
 /// Returns the same without an effect, and checks its secrets. `promised`: volumes that will exist by then.

@@ -141,7 +141,7 @@ std::string new_job_id() { return "job-" + to_hex(random_id() >> 24, 10); }
 
 submission submit(observer& looking, const job_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
-    const job_draft draft = draft_job(looking, daemon, request.job, request.argv);
+    const job_draft draft = draft_job(request.job, request.argv);
     commit_parent(looking, draft.spec.settings);
     const job_spec spec = completed(send_draft(looking, daemon, draft));
     const std::optional<job_record> earlier = request.resumes ? find_resumable(looking, spec.id) : std::nullopt;
@@ -165,9 +165,9 @@ submission submit(observer& looking, const job_request& request) {
 
 sent_items check(observer& looking, const job_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
-    const job_draft draft = draft_job(looking, daemon, request.job, request.argv);
+    const job_draft draft = draft_job(request.job, request.argv);
     const job_spec spec = completed(check_draft(looking, draft));
-    with_fallback([&] { ask_daemon(looking, daemon, records_deadline, check_submission, spec); }, warn_of_partial_check);
+    ask_daemon(looking, daemon, records_deadline, check_submission, spec);
     return list_draft(draft);
 }
 

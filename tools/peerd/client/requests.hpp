@@ -11,22 +11,8 @@
 
 namespace peerd {
 
-/// Calls `older` if the daemon lacks the remote function that `newer` calls.
-template <class Newer, class Older>
-auto with_fallback(Newer newer, Older older) {
-    try {
-        return newer();
-    } catch (const covey::error& e) {
-        if (e.code() != covey::errc::unknown_function) throw;
-    }
-    return older();
-}
-
 /// For options that do not fit together. A command then exits with 2.
 [[noreturn]] inline void throw_misuse(std::string what) { throw start_failure{std::move(what), 2}; }
-
-/// The fallback of a check that only the daemon can make.
-void warn_of_partial_check();
 
 /// Returns true once so many seconds have passed since it was made, and never without a number.
 std::function<bool()> timer_for(std::optional<double> seconds);

@@ -14,11 +14,10 @@ namespace {
 
 /// Also warns of what it drops from the schedule that it replaces.
 job_draft draft_schedule(observer& looking, covey::peer_id daemon, const schedule_request& request) {
-    job_draft draft = draft_service(looking, daemon, request.job, request.argv);
+    job_draft draft = draft_service(request.job, request.argv);
     if (!request.job.lines_file.empty())
         std::fputs("peerd: every run gets the lines that --each-line has now; add the schedule again when they change\n", stderr);
-    std::vector<std::string> dropped;
-    with_fallback([&] { dropped = looking.call(covey::on(daemon), tell_schedule_options, request.name); }, [] {});
+    std::vector<std::string> dropped = looking.call(covey::on(daemon), tell_schedule_options, request.name);
     warn_of_dropped_exclusions(dropped, request.job.bundle, draft.files);
     std::optional<bundle_manifest> manifest;
     if (draft.files.has_files) manifest = bundle_manifest::decode(draft.files.blobs.back().data);
@@ -44,11 +43,7 @@ sent_items check(observer& looking, const schedule_request& request) {
     const covey::peer_id daemon = find_state_daemon(looking);
     const job_draft draft = draft_schedule(looking, daemon, request);
     const job_spec spec = check_draft(looking, draft);
-    with_fallback([&] { looking.call(covey::on(daemon), check_schedule, request.name, request.rule, spec); },
-                  [&] {
-                      cron_expression(request.rule.cron).next_after(0, time_zone(request.rule.zone));
-                      warn_of_partial_check();
-                  });
+    looking.call(covey::on(daemon), check_schedule, request.name, request.rule, spec);
     return list_draft(draft);
 }
 

@@ -57,15 +57,8 @@ void delete_secret(observer& looking, const std::string& name) {
     if (!looking.call(covey::on(daemon), remove_secret, name)) throw_failure(failure_code::not_found, "there is no secret " + name);
     for (const std::string& user : users)
         std::fprintf(stderr, "peerd: warning: %s names %s, and cannot start a process without it\n", printable(user).c_str(), name.c_str());
-    const auto is_too_old = [&](const covey::member& each) { return !knows_fourth_app_format(looking, each.id()); };
-    if (!users.empty() && without_owner(name) == token_secret && std::ranges::any_of(state_daemons(looking), is_too_old))
-        std::fputs("peerd: warning: gateways with an earlier peerd still accept the token; to revoke it, set another\n", stderr);
 }
 
-std::string functions_key(observer& looking) {
-    return with_fallback(
-        [&] { return looking.call(covey::on(find_state_daemon(looking)), tell_functions_key); },
-        []() -> std::string { throw_failure(failure_code::too_old, "Python functions need a newer peerd on all daemons"); });
-}
+std::string functions_key(observer& looking) { return looking.call(covey::on(find_state_daemon(looking)), tell_functions_key); }
 
 }  // namespace peerd::client

@@ -9,7 +9,7 @@
 
 namespace peerd {
 
-/// Values are part of the wire format, and names are printed: never change either.
+/// Their names are printed: never change one.
 enum class failure_code : std::uint8_t {
     failed,
     bad_argument,

@@ -8,7 +8,7 @@
 
 namespace peerd {
 
-/// These are stored and printed. A newer daemon may send others.
+/// These are stored and printed.
 namespace loss_kind {
 inline constexpr const char* failed_commit = "failed_commit";
 inline constexpr const char* replaced_file = "replaced_file";

@@ -114,14 +114,13 @@ host_report identity_of(const up_options& options, const record_store& records, 
     report.daemon = records.id();
     report.boot = records.boot();
     report.name = own.name();
-    report.is_closing = options.refuses_jobs;  // which leaders of all versions understand
+    report.is_closing = options.refuses_jobs;
     if (!options.state.storage.empty()) report.storage = storage_of(options.state);
     report.lease_ms = options.state.lease_s * 1000;
     report.capacity.cpus = options.state.cpus != 0 ? options.state.cpus : self.threads();
     report.capacity.memory_mib = options.peer.memory_mib != 0 ? options.peer.memory_mib : covey::machine_memory_mib();
     report.capacity.custom.insert(own.resources().begin(), own.resources().end());
     report.labels.insert(own.labels().begin(), own.labels().end());
-    report.labels[replicas_label] = "yes";
     if (options.gpus != 0) report.gpus = covey::machine_gpus();
     if (report.gpus.empty()) {
         for (unsigned i = 0; i < options.gpus; ++i) report.gpus.push_back(std::to_string(i));
@@ -159,7 +158,7 @@ public:
         covey::scope& tasks = m_tasks.emplace(self.root_context());
         const bool has_no_storage = m_options.scaling.is_worker && m_options.state.storage.empty();
         host_report identity = identity_of(m_options, m_records, self);
-        if (m_sharing.confines()) identity.labels[confinement_label] = "yes";
+        identity.confines = m_sharing.confines();
         job_runner& runner = m_runner.emplace(
             m_host, tasks,
             job_runner::setup{std::move(identity),
@@ -350,7 +349,6 @@ int run_up(const up_options& options) {
     if (has_state) make_state_directory(options.state.directory);
     if (options.state.recovers) prepare_restore(options.state.directory, !config.key_file.empty(), !config.certificate_files().empty());
     if (has_state) config.add_label(std::string(volume_format_label) + "=5");
-    if (has_state) config.add_label(std::string(job_format_label) + "=6");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     if (host) create_gpu_device_files();
     if (host && covey::detail::has_rdma_card()) covey::detail::raise_locked_memory_limit();  // for NCCL in jobs

@@ -1,11 +1,9 @@
 #include <peerd/hosting/bundle_transfer.hpp>
 
 #include <peerd/bundles/workspace.hpp>
-#include <peerd/common/failure.hpp>
 #include <peerd/hosting/deploy.hpp>
 #include <peerd/hosting/job_host.hpp>
 
-#include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/sched/blocking.hpp>
 #include <covey/task/when_all.hpp>
@@ -19,9 +17,6 @@
 #include <vector>
 
 namespace peerd {
-
-/// Returns the newest manifest format that this daemon opens.
-std::uint32_t bundle_format() { return bundle_manifest::max_version; }
 
 namespace {
 
@@ -62,16 +57,7 @@ covey::task<std::vector<const bundle::blob*>> missing_blobs(covey::peer_id daemo
 
 }  // namespace
 
-covey::task<std::uint32_t> bundle_format_of(covey::peer_id daemon) {
-    try {
-        co_return co_await covey::remote(covey::on(daemon), bundle_format);
-    } catch (const covey::error& e) {
-        if (e.code() != covey::errc::unknown_function) throw;
-    }
-    co_return 0;
-}
-
-covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
+covey::task<std::uint64_t> send_bundle(covey::peer_id to, const bundle& what) {
     constexpr std::uint64_t min_reported_bytes = 32 << 20;
     std::vector<const bundle::blob*> distinct;
     std::set<std::string_view> hashes;
@@ -79,26 +65,15 @@ covey::task<sent_bundle> send_bundle(covey::peer_id to, const bundle& what) {
         if (hashes.insert(each.hash).second) distinct.push_back(&each);
     }
     covey::task<std::vector<const bundle::blob*>> asking = missing_blobs(to, std::move(distinct));
-    const auto [format, missing] = co_await covey::when_all(bundle_format_of(to), std::move(asking));
-    const bool is_whole = format >= what.version;
-    if (!is_whole && what.version > 2) {
-        throw_failure(failure_code::too_old, "this peerd is too old for links that lead outside the job's files, nowhere or in a cycle",
-                      "upgrade it, or --exclude them");
-    }
-    if (!is_whole && what.version > 1)
-        throw_failure(failure_code::too_old, "this peerd is too old for --conda, --pip and the programs of an image", "upgrade it");
-    if (!is_whole && what.has_files)
-        throw_failure(failure_code::too_old, "this peerd is too old for --files, --working-dir and --image", "upgrade it");
-    sent_bundle sent;
-    sent.hash = is_whole ? what.hash : what.program;
+    const std::vector<const bundle::blob*> missing = co_await std::move(asking);
+    std::uint64_t sent = 0;
     for (const bundle::blob* const blob : missing) {
         const bundle::blob& each = *blob;
-        if (!is_whole && each.hash != what.program) continue;
         if (what.image && each.bytes >= min_reported_bytes)
             std::fprintf(stderr, "image: sending %.0f MiB\n", static_cast<double>(each.bytes) / (1 << 20));
         covey::stream<std::string> pieces = pieces_of_blob(each);
         co_await covey::remote(covey::on(to), take_program, each.hash, each.bytes, std::move(pieces));
-        sent.bytes += each.bytes;
+        sent += each.bytes;
     }
     co_return sent;
 }
@@ -117,5 +92,3 @@ covey::task<void> add_workspace(program_store& store, std::string hash, launch_o
 }
 
 }  // namespace peerd
-
-template struct covey::expose<peerd::bundle_format>;

@@ -88,9 +88,7 @@ covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint6
     co_await keep_pieces(arriving, pieces);
 }
 
-bool takes_ranks(covey::context& ctx) { return !host_for_submitter(ctx).is_closing(); }
-
-bool takes_ranks_per_host(covey::context& ctx) { return takes_ranks(ctx); }
+bool takes_jobs(covey::context& ctx) { return !host_for_submitter(ctx).is_closing(); }
 
 covey::stream<happening> run_peers(covey::context& ctx, job_order order) {
     job_host& here = host_for(ctx);
@@ -217,8 +215,7 @@ std::unique_ptr<job_host> make_job_host(const deploy_options& options, covey::pe
 
 template struct covey::expose<peerd::has_program>;
 template struct covey::expose<peerd::take_program>;
-template struct covey::expose<peerd::takes_ranks>;
-template struct covey::expose<peerd::takes_ranks_per_host>;
+template struct covey::expose<peerd::takes_jobs>;
 template struct covey::expose<peerd::run_peers>;
 template struct covey::expose<peerd::end_job>;
 template struct covey::expose<peerd::signal_job>;

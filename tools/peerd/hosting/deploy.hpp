@@ -42,16 +42,14 @@ struct job_part {
 covey::task<bool> has_program(covey::context& ctx, std::string hash);
 /// `pieces`: the bytes of the program, so many.
 covey::task<void> take_program(covey::context& ctx, std::string hash, std::uint64_t bytes, covey::stream<std::string> pieces);
-/// Returns false if the daemon is shutting down. Daemons that lack this function would take ranks for peers.
-bool takes_ranks(covey::context& ctx);
-/// The same. Leaders that lack this function would ignore --ranks-per-host.
-bool takes_ranks_per_host(covey::context& ctx);
+/// Returns false if the daemon is shutting down.
+bool takes_jobs(covey::context& ctx);
 /// Starts them, and tells what happens to them until the last has ended. When nobody reads that any more, because who did has gone, they are ended.
 covey::stream<happening> run_peers(covey::context& ctx, job_order order);
 /// Asks the job's peers here to end, and kills them after some seconds; `now`: at once. `by`: who wants that, if it is not who started it. False: there is no
 /// such job here.
 covey::task<bool> end_job(covey::context& ctx, std::string job, std::string by, bool now);
-/// Passes SIGUSR1 or SIGUSR2 on to the job's processes here. Daemons that lack this function also ignore the order's --stop-grace.
+/// Passes SIGUSR1 or SIGUSR2 on to the job's processes here.
 void signal_job(covey::context& ctx, std::string job, std::int32_t number);
 /// Called by the job's launcher. The state with the highest `sequence` counts.
 covey::task<void> set_job_state(covey::context& ctx, std::string job, job_state state, std::uint64_t sequence);

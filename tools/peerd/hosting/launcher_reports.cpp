@@ -69,7 +69,7 @@ covey::task<void> report_to_daemon(covey::peer_id daemon, std::shared_ptr<job_mo
             co_await covey::schedule_after(std::chrono::milliseconds(400));
         }
     } catch (const std::exception&) {
-        // The daemon is gone, or too old to take reports.
+        // The daemon is gone.
     }
 }
 

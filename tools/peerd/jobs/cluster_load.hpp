@@ -67,6 +67,7 @@ struct host_load {
     bool is_closing = false;
     bool is_busy = false;        ///< it has processes, or has been assigned some
     std::int64_t silent_ms = 0;  ///< since its last report
+    bool has_fault = false;
 };
 
 struct cluster_load {

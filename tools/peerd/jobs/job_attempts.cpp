@@ -80,7 +80,6 @@ job_order job_runner::order_of(const attempt& each) const {
     order.environment.insert(order.environment.end(),
                              {"COVEY_CLUSTER=job-" + token, "COVEY_JOB_ID=" + without_owner(array_of_batch(spec.id)),
                               "COVEY_JOB_TOKEN=" + token, "COVEY_JOB_STORAGE=" + m_setup.storage});
-    // A daemon of an earlier version keeps only the setting when it resumes a job.
     if (spec.settings.history.instance) order.environment.push_back(instance_variable + ("=" + *spec.settings.history.instance));
     order.environment.insert(order.environment.end(), spec.environment.begin(), spec.environment.end());
     if (each.policy.runs_ranks) {

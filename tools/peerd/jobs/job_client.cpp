@@ -170,28 +170,10 @@ covey::peer_id find_state_daemon(observer& looking) {
         try {
             if (ask_daemon(looking, all[i].id(), 3s, tell_host_fault).empty()) return all[i].id();
         } catch (const std::exception&) {
-            break;  // it is too old to know, or the command reports the failure
+            break;  // the command reports the failure
         }
     }
     return all[0].id();
-}
-
-void require_rank_support(observer& looking, covey::peer_id daemon, bool has_per_host) {
-    bool is_checked = false;
-    for (const covey::member& m : state_daemons(looking)) {
-        if (m.id() != daemon && (m.label(worker_label) || m.state() != covey::member_state::alive)) continue;
-        try {
-            ask_daemon(looking, m.id(), m.id() == daemon ? records_deadline : 3s, has_per_host ? takes_ranks_per_host : takes_ranks);
-            is_checked = is_checked || m.id() == daemon;
-        } catch (const covey::error& e) {
-            if (e.code() == covey::errc::unknown_function)
-                throw_failure(failure_code::too_old,
-                              "daemon " + printable(m.name()) + " is too old for --ranks" + (has_per_host ? "-per-host" : ""),
-                              "upgrade its peerd");
-            if (m.id() == daemon) throw;
-        }
-    }
-    if (!is_checked) throw covey::error(covey::errc::unreachable, "the daemon has left the mesh");
 }
 
 std::vector<job_record> list_submitted(observer& looking, bool with_ended) {

@@ -34,8 +34,6 @@ std::string timestamp_text(std::int64_t time_ms);
 std::vector<covey::member> state_daemons(observer& looking);
 /// Prefers a daemon without a fault, which can store a program. Throws std::runtime_error if there is none at all.
 covey::peer_id find_state_daemon(observer& looking);
-/// Throws std::runtime_error if `daemon`, or another that may become the leader, is too old for ranks.
-void require_rank_support(observer& looking, covey::peer_id daemon, bool has_per_host);
 /// Returns the daemons that take programs, by name.
 std::vector<covey::member> machines_of(observer& looking);
 /// Calls `ask` for each of those, and reports its failures on standard error.
@@ -73,7 +71,7 @@ private:
     observer& m_looking;
     const std::string m_id;
     const std::uint64_t m_number;
-    std::set<covey::peer_id> m_daemons;  // that have a call, or are too old; for the observer's thread
+    std::set<covey::peer_id> m_daemons;  // that have a call; for the observer's thread
     covey::scope m_calls;
 };
 

@@ -48,7 +48,6 @@ bool has_stopped_growing(const job_spec& spec) {
 std::map<std::string, std::string> labels_for_jobs(std::map<std::string, std::string> labels) {
     labels.erase("state");
     labels.erase("deploy");
-    labels.erase(job_format_label);
     return labels;
 }
 

@@ -19,7 +19,7 @@ struct log_piece {
     std::string text;
 };
 
-/// A piece without text that has one of these as its `peer` describes the log, and older readers print nothing for it. Values are stored.
+/// A piece without text that has one of these as its `peer` describes the log. Values are stored.
 enum class log_mark : std::uint32_t {
     start = 0xffffff00,  ///< of the job. `time_ms`: its token; `is_error`: the main peer is here
     continued,           ///< the same, at the top of further segments of that start

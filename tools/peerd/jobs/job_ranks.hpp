@@ -8,9 +8,6 @@
 
 namespace peerd {
 
-/// In the labels of a host_report: the daemon can run ranks.
-inline constexpr const char* ranks_label = "covey.ranks";
-
 inline bool has_ranks(const job_spec& spec) { return spec.settings.ranks.has_value(); }
 /// Returns `peers` as both bounds for any other job.
 inline rank_range rank_range_of(const job_spec& spec) { return spec.settings.ranks.value_or(rank_range{spec.peers, spec.peers}); }

@@ -17,15 +17,12 @@ namespace peerd {
 
 namespace {
 
-constexpr char job_format_version = 1;
-/// The layout is the same. Earlier versions would run such a job as an ordinary one if they could read it.
-constexpr char ranks_format_version = 2;
-/// Likewise.
-constexpr char third_format_version = 3;
+/// All versions have one layout.
+constexpr char job_format_version = 3;
 constexpr std::size_t max_awaited_jobs = 100;
 constexpr std::size_t job_spec_bytes_max = std::size_t{256} << 10;
-/// A stored format: a record has the kind of its reason only as one of these beginnings, or as the ending `blocked_by_apps`, and daemons
-/// of all versions read them. Never change one.
+/// A stored format: a record has the kind of its reason only as one of these beginnings, or as the ending `blocked_by_apps`.
+/// Never change one.
 constexpr std::array reason_phrases{"waits for a node of type ", "the daemons cannot run ",        "cannot start on ", "is held ",
                                     "waits for its start on ",   "it did not start, because job ", "waits behind job "};
 
@@ -64,10 +61,6 @@ const char* phase_name(job_phase phase) noexcept {
 std::string owner_of(const job_spec& spec) {
     std::string user = owner_in(spec.id);
     return !user.empty() ? user : spec.settings.owner.value_or(spec.by);
-}
-
-bool has_third_format(const job_spec& spec) {
-    return !owner_in(spec.id).empty() || is_array(spec) || is_batch_id(spec.id) || !spec.settings.after.empty();
 }
 
 void check_job_id(const std::string& whole) {
@@ -113,7 +106,7 @@ void check_job_spec(const job_spec& spec) {
     if (spec.peers == 0 || spec.peers > 1024) throw_failure(failure_code::bad_argument, "a job has 1 to 1024 peers");
     if (const std::optional<std::string>& held = spec.settings.attachment; held && *held != "connection") {
         if (*held != "main" && *held != "input" && *held != "terminal")
-            throw_failure(failure_code::too_old, "this kind of job needs a newer daemon");
+            throw_failure(failure_code::bad_argument, "unknown kind of attachment");
         if (spec.settings.ranks || is_array(spec))
             throw_failure(failure_code::bad_argument, "ranks and arrays have no main process to attach to");
         if (spec.max_restarts != 0 || spec.max_requeues != 0)
@@ -153,18 +146,18 @@ std::map<std::string, std::string> daemons_used_by(const job_record& job) {
 std::string encode_job(const job_record& job) {
     covey::byte_buffer encoded;
     covey::wire::encode(encoded, job);
-    const char version = has_third_format(job.spec) ? third_format_version
-                         : has_ranks(job.spec)      ? ranks_format_version
-                                                    : job_format_version;
-    return std::string(1, version).append(covey::as_text(encoded.view()));
+    return std::string(1, job_format_version).append(covey::as_text(encoded.view()));
 }
 
 job_record decode_job(std::string_view value) {
-    if (value.empty() || value[0] < job_format_version || value[0] > third_format_version)
+    if (value.empty() || value[0] < 1 || value[0] > job_format_version)
         throw_failure(failure_code::too_old, "a job record has a format that needs a newer peerd");
     job_record job;
     covey::wire::decode_into(covey::as_bytes_view(value.substr(1)), job);
-    if (value[0] == ranks_format_version && !has_ranks(job.spec)) job.spec.settings.ranks = {job.spec.peers, job.spec.peers};
+    // Version 2 marks a job with ranks. Records of any version may repeat the instance as a variable.
+    if (value[0] == 2 && !has_ranks(job.spec)) job.spec.settings.ranks = {job.spec.peers, job.spec.peers};
+    if (job.spec.settings.history.instance)
+        std::erase_if(job.spec.environment, [](const std::string& each) { return each.starts_with(instance_variable + std::string("=")); });
     return job;
 }
 

@@ -30,16 +30,6 @@ inline bool is_batch_id(std::string_view id) noexcept { return id.find('+') != i
 /// Returns any other id as it is.
 inline std::string array_of_batch(std::string_view id) { return std::string(id.substr(0, id.find('+'))); }
 
-/// In a daemon's labels: it knows owners, arrays and --after. Unless the value is 3, it also knows --after-any, and keeps tasks apart.
-/// From 5 on, it knows attached jobs, and from 6 on --after-each.
-inline constexpr const char* job_format_label = "job-format";
-inline std::uint64_t job_format_in(const std::map<std::string, std::string>& labels) {
-    const auto format = labels.find(job_format_label);
-    return format != labels.end() ? std::strtoull(format->second.c_str(), nullptr, 10) : 0;
-}
-inline bool knows_attachments(const std::map<std::string, std::string>& labels) { return job_format_in(labels) >= 5; }
-inline bool knows_after_each(const std::map<std::string, std::string>& labels) { return job_format_in(labels) >= 6; }
-
 /// The exit code of a start that has reached its time limit, as from timeout(1).
 inline constexpr int timed_out_exit_code = 124;
 /// The exit code by which a program asks not to be restarted.
@@ -105,8 +95,6 @@ inline bool is_array(const job_spec& spec) noexcept {
 inline bool has_attached_main(const job_spec& spec) noexcept { return spec.settings.attachment == "main"; }
 /// Returns whose share of the cluster the job uses: the name in a certificate, or else the one that its submitter has given.
 std::string owner_of(const job_spec& spec);
-/// Returns true if earlier versions would run it wrongly.
-bool has_third_format(const job_spec& spec);
 
 /// A record has no member for the kind of its `reason`. It stores these as the phrase with which that begins.
 enum class reason_kind : std::uint8_t { waits_for_node, fits_nowhere, cannot_start, held, slow_start, awaited_failed, behind_job, other };

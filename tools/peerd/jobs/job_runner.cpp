@@ -16,8 +16,6 @@ namespace peerd {
 
 namespace {
 
-constexpr std::size_t max_remembered_rank_starts = 1000;
-
 std::string time_limit_reason(const job_spec& spec) {
     return "it reached its --time-limit of " + std::to_string(spec.settings.time_limit_s.value_or(0)) + " s";
 }
@@ -28,12 +26,8 @@ host_report job_runner::report() const {
     host_report report = m_setup.identity;
     const std::lock_guard lock(m_mutex);
     report.is_closing = report.is_closing || m_is_closing || m_is_draining;
-    report.labels[ranks_label] = "yes";
-    if (!m_fault.empty()) report.labels[fault_label] = "yes";
-    if (const host_loan all = lent(); all.cpus != 0 || !all.gpus.empty()) {
-        std::string& text = report.labels[loans_label] = std::to_string(all.cpus);
-        for (const std::string& gpu : all.gpus) text.append(" ").append(gpu);
-    }
+    report.has_fault = !m_fault.empty();
+    report.lent = lent();
     for (const auto& each : m_attempts) {
         report.attempts.push_back(each->report);
         if (each->stage == attempt_stage::preparing && each->report.state == attempt_outcome::running && each->report.reason.empty())
@@ -306,16 +300,10 @@ void job_runner::apply(const std::vector<job_assignment>& assigned, std::chrono:
         if (!may_start(assignment)) continue;
         const auto added = std::make_shared<attempt>(assignment, policy_for(assignment));
         m_attempts.push_back(added);
-        const std::pair start(assignment.spec.id, assignment.token);
         if (added->policy.is_essential && assignment.share.boot != m_setup.identity.boot) {
             added->mark_over();
             settle(*added, attempt_outcome::lost, 0, "daemon " + m_setup.identity.name + " was restored");
-        } else if (std::find(m_started_ranks.begin(), m_started_ranks.end(), start) != m_started_ranks.end()) {
-            added->mark_over();
-            settle(*added, attempt_outcome::lost, 0, "a leader whose peerd is too old for --ranks has ended them");
         } else if (assignment.stopped_by.empty()) {
-            if (added->policy.runs_ranks) m_started_ranks.push_back(start);
-            if (m_started_ranks.size() > max_remembered_rank_starts) m_started_ranks.pop_front();
             m_tasks.spawn(run(added));
         } else {
             added->mark_over();

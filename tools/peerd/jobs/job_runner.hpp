@@ -111,8 +111,6 @@ private:
     mutable std::map<std::pair<std::string, std::uint64_t>, std::shared_ptr<attempt_log>> m_array_logs;
     mutable std::mutex m_mutex;  // guards the rest, and the attempts
     std::vector<std::shared_ptr<attempt>> m_attempts;
-    /// The ids and tokens of the latest ranks that have started here. They must not start again while the others go on.
-    std::deque<std::pair<std::string, std::uint64_t>> m_started_ranks;
     std::vector<std::weak_ptr<const host_loan>> m_loans;
     std::chrono::milliseconds m_lease_end{};
     bool m_is_draining = false;

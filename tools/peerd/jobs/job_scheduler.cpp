@@ -123,16 +123,6 @@ void job_scheduler::hear(host_report report, time now) {
     // A lower number that persists comes from a restored state directory.
     if (report.boot < known.report.boot && now - known.heard <= time(known.report.lease_ms)) return;
     if (report.boot == known.report.boot && known.report.is_closing && !report.is_closing) return;  // it was overtaken
-    known.has_fault = report.labels.erase(fault_label) != 0;
-    known.runs_replicas = report.labels.erase(replicas_label) != 0;
-    known.runs_ranks = report.labels.erase(ranks_label) != 0;
-    known.confines = report.labels.erase(confinement_label) != 0;
-    known.lent = {};
-    if (const auto lent = report.labels.extract(loans_label)) {
-        std::istringstream words(lent.mapped());
-        words >> known.lent.cpus;
-        for (std::string gpu; words >> gpu;) known.lent.gpus.push_back(gpu);
-    }
     known.report = std::move(report);
     known.heard = now;
 }

@@ -19,7 +19,6 @@ namespace peerd {
 
 /// One start of a job on one daemon.
 struct attempt_report {
-    /// Values are part of the wire format: never renumber.
     enum class outcome : std::uint8_t { running, exited, lost, cannot_start };
 
     std::string id;
@@ -30,11 +29,11 @@ struct attempt_report {
     std::string main_address;  ///< these two are for the daemons of the workers, and are never stored
     std::string key;
 
-    /// With `lost`: a fault of the machine kept the job from starting. A leader of an earlier version counts a requeue.
+    /// With `lost`: a fault of the machine kept the job from starting.
     static constexpr std::int32_t refused_exit_code = -1;
     bool is_refused() const noexcept { return state == outcome::lost && exit_code == refused_exit_code; }
 
-    /// While it is `running`: its `reason` until its processes have started. Earlier versions do not say that.
+    /// While it is `running`: its `reason` until its processes have started.
     static constexpr const char* preparing = "preparing";
 
     // A batch has no workers, so its `key` holds the exit codes of its tasks.
@@ -45,15 +44,6 @@ struct attempt_report {
     std::int64_t failure_time() const { return key.empty() ? INT64_MAX : std::atoll(key.c_str()); }
     /// @}
 };
-
-/// In the labels of a host_report: the daemon has a fault, and gets no jobs.
-inline constexpr const char* fault_label = "covey.fault";
-/// Likewise: the daemon can run the replicas of apps, unlike those of earlier versions.
-inline constexpr const char* replicas_label = "covey.replicas";
-/// Likewise: the daemon can confine the jobs of users.
-inline constexpr const char* confinement_label = "covey.confines";
-/// Likewise: what jobs of `peerd run` have of the daemon, as the number of CPUs and the names of GPUs, separated by spaces.
-inline constexpr const char* loans_label = "covey.lent";
 
 struct host_report {
     daemon_id daemon = 0;
@@ -66,6 +56,9 @@ struct host_report {
     std::map<std::string, std::string> labels;
     std::vector<attempt_report> attempts;
     std::string storage = {};  ///< its --storage; empty: the default, which no other daemon has
+    bool has_fault = false;    ///< it gets no jobs then
+    bool confines = false;     ///< it can confine the jobs of users
+    host_loan lent{};          ///< to jobs of `peerd run`
 };
 
 /// What a daemon tells the scheduler several times a second, while there is anything.
@@ -133,11 +126,6 @@ private:
         time heard;
         host_activity activity{};
         time activity_until{};
-        bool has_fault = false;
-        bool runs_replicas = false;
-        bool runs_ranks = false;
-        bool confines = false;
-        host_loan lent{};
     };
     /// A new leader needs so long to hear all daemons.
     static constexpr time first_reports_time{1500};

@@ -88,19 +88,13 @@ host_capacity job_scheduler::capacity_beside_loans(const host& daemon) {
 bool job_scheduler::would_fit_faulty_daemon(const job_spec& spec) const {
     return std::any_of(m_hosts.begin(), m_hosts.end(), [&spec](const auto& each) {
         const host_report& daemon = each.second.report;
-        return each.second.has_fault && host_capacity{&daemon, daemon.capacity, daemon.gpus, 0}.fits(spec);
+        return daemon.has_fault && host_capacity{&daemon, daemon.capacity, daemon.gpus, 0}.fits(spec);
     });
 }
 
-/// Leaves out --ranks, for which the reason names older daemons.
 bool job_scheduler::may_use(const job_record& job, const host_capacity& daemon) const {
     const job_spec& spec = job.spec;
-    const host& known = m_hosts.at(daemon.host->daemon);
-    // A daemon that is too old for replicas would also ignore volumes, and discard what the job writes.
-    if (!known.runs_replicas && (is_replica_id(spec.id) || !spec.settings.volumes.empty())) return false;
-    if (!known.confines && !owner_in(spec.id).empty()) return false;
-    if (is_array(spec) && !daemon.host->labels.contains(job_format_label)) return false;
-    if (spec.settings.attachment && !knows_attachments(daemon.host->labels)) return false;
+    if (!daemon.host->confines && !owner_in(spec.id).empty()) return false;
     return !spec.settings.progress.refused_at_ms.contains(daemon.host->daemon) && daemon.fits(spec);
 }
 
@@ -130,10 +124,8 @@ bool job_scheduler::is_blocked_by_parents(const job_record& job, placement_round
 
 void job_scheduler::hold_back_others(const job_record& job, bool is_held_by_quota, placement_round& round) const {
     const bool may_get_nodes = !types_for(job).empty() && could_ever_run(job.spec, m_wishes.types, round.now);
-    round.earlier->add_waiting(job, {is_held_by_quota, may_get_nodes}, [&](const host_capacity& each) {
-        return may_use(job, each) && may_use_storage(job, each.host->storage) &&
-               (!has_ranks(job.spec) || m_hosts.at(each.host->daemon).runs_ranks);
-    });
+    round.earlier->add_waiting(job, {is_held_by_quota, may_get_nodes},
+                               [&](const host_capacity& each) { return may_use(job, each) && may_use_storage(job, each.host->storage); });
 }
 
 /// Returns no shares if it must wait, and then sets its reason.
@@ -158,8 +150,6 @@ std::vector<job_share> job_scheduler::place(job_record& job, placement_round& ro
     std::ranges::copy_if(round.hosts, std::back_inserter(open), [&](const host_capacity& each) { return may_use(job, each); });
     ahead = round.earlier->limit_hosts(spec, open);
     if (is_replica_id(spec.id)) note_crowding(open, spec, round.jobs);
-    const bool fits_old_daemons = has_ranks(spec) && !place_job(open, job).empty();
-    if (has_ranks(spec)) std::erase_if(open, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_ranks; });
     const std::optional<rank_range> ranks = spec.settings.ranks;
     if (ranks) spec.settings.ranks = {ranks->min, static_cast<unsigned>(std::min<std::uint64_t>(ranks->max, allowed))};
     std::vector<job_share> shares = place_job(open, job);
@@ -168,8 +158,7 @@ std::vector<job_share> job_scheduler::place(job_record& job, placement_round& ro
     if (shares.empty() && was_refused && kind_of_reason(job) == reason_kind::cannot_start) return {};
     if (is_small && round.now - m_since < first_reports_time) shares.clear();  // more daemons may be about to report
     if (!shares.empty()) return shares;
-    job.reason =
-        fits_old_daemons && !is_small ? "waits for daemons whose peerd is new enough for --ranks" : explain_wait(job, ahead, round);
+    job.reason = explain_wait(job, ahead, round);
     return {};
 }
 
@@ -194,7 +183,7 @@ std::string job_scheduler::explain_wait(const job_record& job, const job_record*
     }
     std::vector<host_capacity> usable = round.idle;
     if (!owner_in(job.spec.id).empty()) {
-        std::erase_if(usable, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).confines; });
+        std::erase_if(usable, [](const host_capacity& each) { return !each.host->confines; });
         if (types.empty() && place_job(usable, job).empty()) return "waits for daemons that can isolate the jobs of users; see peerd state";
     }
     if (is_blocked_by_apps(job.spec, round)) return describe_wait(job.spec, types).append(blocked_by_apps);
@@ -263,7 +252,6 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         round.queue.push(*job);
     }
     mark_wanted_replicas(jobs, waiting, round.idle, m_quotas, [this](const auto& job, const auto& each) { return may_use(job, each); });
-    std::erase_if(round.hosts, [this](const host_capacity& each) { return !m_hosts.at(each.host->daemon).runs_replicas; });
     mark_crowded_replicas(jobs, round.hosts, wall_ms);
 }
 

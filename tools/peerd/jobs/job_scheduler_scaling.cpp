@@ -249,7 +249,7 @@ std::optional<cluster_load> job_scheduler::load(const record_map& active, const 
     for (auto& [id, each] : hosts) {
         // No job starts there, or none runs both there and on a new node.
         if (each.is_answering && (m_hosts.at(id).has_fault || m_hosts.at(id).report.storage != m_node_storage)) each.free = {};
-        if (each.is_answering && m_hosts.at(id).has_fault) each.labels[fault_label] = "yes";
+        each.has_fault = each.is_answering && m_hosts.at(id).report.has_fault;
         if (each.is_answering || each.is_busy) load.hosts.push_back(std::move(each));
     }
     std::erase_if(jobs, [this](const job_record& job) { return !may_use_storage(job, m_node_storage); });

@@ -97,12 +97,7 @@ void check_for_cycle(const job_spec& spec, const std::vector<job_record>& active
         throw_failure(failure_code::bad_argument, "--after would make job " + without_owner(spec.id) + " wait for itself");
 }
 
-/// A leader of an earlier version would find tasks missing.
 covey::task<void> check_after_each(record_store& records, const job_spec& spec) {
-    for (const covey::member& each : records.daemons()) {
-        if (each.is_live() && !knows_after_each({each.labels().begin(), each.labels().end()}))
-            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for --after-each", "upgrade its peerd");
-    }
     const std::string id = spec.settings.array.after_each.value_or("");
     const stored_job awaited = co_await read_job(records, id);
     if (!awaited.job || !is_array(awaited.job->spec))
@@ -147,7 +142,6 @@ std::string storage_of(const state_options& options) {
 }
 
 covey::task<void> job_service::check_admission(const job_spec& spec) {
-    if (has_third_format(spec)) require_third_format(records());
     co_await require_shares(records(), spec);
     if (spec.settings.array.after_each) co_await check_after_each(records(), spec);
     for (const std::string& each : spec.settings.after) {
@@ -197,9 +191,6 @@ covey::task<submission> job_service::submit(job_spec spec, bool resume) {
         } else {
             begin_job_history(made.job);
         }
-        // As a variable, which daemons of earlier versions pass on too.
-        if (const std::optional<std::string>& instance = made.job.spec.settings.history.instance)
-            made.job.spec.environment.push_back(instance_variable + ("=" + *instance));
         record_request request;
         request.writes.push_back({active_jobs_prefix + spec.id, 0, encode_job(made.job)});
         request.writes.push_back({ended_jobs_prefix + spec.id, found.version, std::nullopt});
@@ -337,14 +328,6 @@ covey::task<std::vector<job_record>> list_jobs(covey::context& ctx, bool with_en
 
 std::string tell_job_storage(covey::context& ctx) { return given_storage(for_submitter<job_service>(ctx).options()); }
 
-covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from) {
-    const std::string directory = log_directory(for_submitter<job_service>(ctx).options());
-    id = caller_of(ctx).own(id);
-    check_job_id(id);
-    const auto read = [&] { return read_job_log(directory, id, from); };
-    co_return co_await covey::blocking(read);
-}
-
 covey::task<log_page> follow_job_log(covey::context& ctx, std::string id, log_cursor from, std::optional<std::uint32_t> task,
                                      std::uint64_t hold) {
     const std::string directory = log_directory(for_submitter<job_service>(ctx).options());
@@ -368,7 +351,6 @@ covey::task<void> set_quota(covey::context& ctx, std::string owner, quota limits
     const caller who = caller_of(ctx);
     if (owner.empty() || owner.size() > 200)
         throw_failure(failure_code::bad_argument, "a quota needs the name of an owner, as `peerd ps` shows it");
-    require_third_format(records);
     record_changes changes;
     changes[quotas_prefix + owner] = limits.is_unlimited() ? std::nullopt : std::optional(encode_quota(limits));
     co_await overwrite_records(records, changes);
@@ -394,7 +376,6 @@ template struct covey::expose<peerd::check_submission>;
 template struct covey::expose<peerd::find_job>;
 template struct covey::expose<peerd::stop_job>;
 template struct covey::expose<peerd::list_jobs>;
-template struct covey::expose<peerd::tell_job_log>;
 template struct covey::expose<peerd::follow_job_log>;
 template struct covey::expose<peerd::hold_job_log>;
 template struct covey::expose<peerd::tell_job_storage>;

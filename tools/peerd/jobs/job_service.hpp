@@ -103,8 +103,7 @@ covey::task<submission> submit_job(covey::context& ctx, job_spec spec, bool resu
 covey::task<void> check_submission(covey::context& ctx, job_spec spec);
 covey::task<std::optional<job_record>> find_job(covey::context& ctx, std::string id);
 covey::task<std::optional<job_record>> stop_job(covey::context& ctx, std::string id, std::string by);
-covey::task<log_page> tell_job_log(covey::context& ctx, std::string id, log_cursor from);
-/// The same, with the output of only one task unless `task` is nothing. `hold`: that of the reader, which then advances, or 0.
+/// Returns a page of the log, with the output of only one task unless `task` is nothing. `hold`: that of the reader, which then advances, or 0.
 covey::task<log_page> follow_job_log(covey::context& ctx, std::string id, log_cursor from, std::optional<std::uint32_t> task,
                                      std::uint64_t hold);
 /// Until the call is cancelled, the job waits here before it writes over output that the reader with this number has not had.

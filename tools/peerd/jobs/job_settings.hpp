@@ -100,7 +100,7 @@ struct array_settings {
 
 /// What a resumed job keeps.
 struct job_history {
-    /// Tells the job from others that had its ID: a number below all its tokens, a dash and random digits. Earlier versions set none.
+    /// Tells the job from others that had its ID: a number below all its tokens, a dash and random digits. A stored job may have none.
     std::optional<std::string> instance;
     std::optional<std::string> storage;          ///< the --storage of the first start that had one
     std::optional<std::string> left_storage;     ///< the name of the daemon whose default storage the latest start has left behind
@@ -148,7 +148,7 @@ struct job_settings {
     gateway_settings gateway;
     job_history history;
     job_progress progress;
-    job_extras unknown;  ///< of newer versions, or damaged: that must not stop the scheduler
+    job_extras unknown;  ///< damaged, or of a later release: that must not stop the scheduler
 };
 
 job_extras encode_settings(const job_settings& settings);

@@ -46,24 +46,14 @@ void log_follower::take(source& from, const log_page& page) {
     queue(from, from.lines.add(page));
 }
 
-log_page log_follower::ask_for_page(observer& looking, covey::peer_id daemon, source& from) const {
-    try {
-        if (!from.is_old)
-            return ask_daemon(looking, daemon, log_page_deadline, follow_job_log, m_id, from.cursor, m_options.task, m_options.hold);
-    } catch (const covey::error& e) {
-        if (e.code() != covey::errc::unknown_function) throw;
-        from.is_old = true;
-    }
-    return ask_daemon(looking, daemon, log_page_deadline, tell_job_log, m_id, from.cursor);
-}
-
 void log_follower::read_own(observer& looking, const covey::member& daemon, bool is_last) {
     source& from = source_of(daemon_id_of(daemon));
     from.is_in_mesh = true;
     if (!is_last && from.failed_peer == daemon.id() && steady_ms() < from.retry_at) return;
     try {
         while (from.has_more && from.needs_page()) {
-            const log_page page = ask_for_page(looking, daemon.id(), from);
+            const log_page page =
+                ask_daemon(looking, daemon.id(), log_page_deadline, follow_job_log, m_id, from.cursor, m_options.task, m_options.hold);
             from.has_failed = false;
             from.has_more = !page.pieces.empty();
             take(from, page);
@@ -96,7 +86,7 @@ void log_follower::read_kept(observer& looking, const covey::member& keeper) {
             }
         }
     } catch (const std::exception&) {
-        // It is too old to keep any, or its failure is reported with its own log.
+        // Its failure is reported with its own log.
     }
 }
 
@@ -168,10 +158,11 @@ void log_follower::print(const log_piece& piece, const source* from) {
     if (m_options.reader) return m_options.reader(piece.text);
     m_has_printed_output = m_has_printed_output || !piece.is_error;
     const bool is_exact = m_options.is_exact && piece.peer == 0 && !piece.is_error;
-    const bool may_change = !piece.is_error && (!is_exact || (from != nullptr && from->is_old));
-    if (may_change && piece.text.find('\0') != std::string::npos && !std::exchange(m_has_warned_of_binary, true))
-        std::fprintf(stderr, "peerd: warning: the job's output is binary, and is printed as lines, which may change it; %s\n",
-                     is_exact ? "upgrade its daemon" : "`peerd submit -i` passes that of one process on unchanged");
+    if (!piece.is_error && !is_exact && piece.text.find('\0') != std::string::npos && !std::exchange(m_has_warned_of_binary, true))
+        std::fputs(
+            "peerd: warning: the job's output is binary, and is printed as lines, which may change it; "
+            "`peerd submit -i` passes that of one process on unchanged\n",
+            stderr);
     if (is_exact) {
         m_printer.print_bytes(piece.text);
         if (m_printer.has_lost_reader()) kill(getpid(), SIGPIPE);  // this thread has blocked its own

@@ -36,7 +36,6 @@ private:
         bool has_more = true;        ///< the daemon itself, in this poll
         bool is_drained = false;     ///< also its copies, in this poll
         bool is_in_mesh = false;
-        bool is_old = false;      ///< it lacks follow_job_log
         bool has_failed = false;  ///< when it was last asked
         covey::peer_id failed_peer{};
         std::chrono::milliseconds retry_at{};
@@ -47,7 +46,6 @@ private:
     source& source_of(daemon_id id);
     void queue(source& from, std::vector<log_piece> pieces) const;
     void take(source& from, const log_page& page);
-    log_page ask_for_page(observer& looking, covey::peer_id daemon, source& from) const;
     void read_own(observer& looking, const covey::member& daemon, bool is_last);
     void read_kept(observer& looking, const covey::member& keeper);
     void print_ready();

@@ -26,8 +26,6 @@ covey::task<void> log_hold::hold_everywhere() {
 covey::task<void> log_hold::hold_at(covey::peer_id daemon) {
     try {
         co_await covey::remote(covey::on(daemon), hold_job_log, m_id, m_number);
-    } catch (const covey::error& e) {
-        if (e.code() == covey::errc::unknown_function) co_return;
     } catch (const std::exception&) {
         // The reader notices what is missing.
     }

@@ -37,7 +37,7 @@ std::vector<log_piece> log_lines::add(const log_page& page) {
     // A gap before any output gets the time of what follows it.
     const auto first_text = std::find_if(page.pieces.begin(), page.pieces.end(), [](const log_piece& each) { return !each.text.empty(); });
     if (first_text != page.pieces.end() && m_time_ms == 0) m_time_ms = first_text->time_ms;
-    // Earlier versions write no marks, so only a missing segment shows a gap.
+    // In a stored log without marks, only a missing segment shows a gap.
     const bool is_unmarked = segment < min_instance_segment && !is_log_mark(page.pieces.front(), log_mark::follows);
     if (is_unmarked && segment > m_position.segment + 1) note_gap(trimmed_cause);
     for (const log_piece& piece : page.pieces) {

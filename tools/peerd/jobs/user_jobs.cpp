@@ -57,12 +57,4 @@ job_record show_job(const caller& who, job_record job) {
     return job;
 }
 
-void require_third_format(const record_store& records) {
-    for (const covey::member& each : records.daemons()) {
-        if (each.is_live() && !each.label(job_format_label))
-            throw_failure(failure_code::too_old, "daemon " + printable(each.name()) + " is too old for users, arrays and --after",
-                          "upgrade its peerd");
-    }
-}
-
 }  // namespace peerd

@@ -14,7 +14,4 @@ job_spec adopt_spec(const caller& who, job_spec given);
 /// Returns one of the caller's own jobs with the caller's names.
 job_record show_job(const caller& who, job_record job);
 
-/// Throws std::runtime_error if a daemon is too old for owners, arrays and --after.
-void require_third_format(const record_store& records);
-
 }  // namespace peerd

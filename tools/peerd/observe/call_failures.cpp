@@ -22,7 +22,7 @@ covey::task<failure_question> ask_for_failures(covey::peer_id member, std::uint6
         question.answer = co_await covey::remote(covey::on(question.member, {.deadline = std::chrono::seconds(2)}),
                                                  covey::control_fn<covey::detail::tell_failed_calls>());
     } catch (const covey::error& e) {
-        question.count = e.code() == covey::errc::unknown_function ? UINT64_MAX : 0;  // an older build is asked only once
+        question.count = e.code() == covey::errc::unknown_function ? UINT64_MAX : 0;  // a program without it is asked only once
     }
     co_return question;
 }

@@ -39,7 +39,7 @@ covey::task<std::optional<daemon_report>> try_describe_host(covey::peer_id daemo
     try {
         report = co_await covey::remote(covey::on(daemon, {.deadline = 3s}), describe_host);
     } catch (const std::exception&) {
-        // It is gone, busy or too old.
+        // It is gone or busy.
     }
     co_return report;
 }
@@ -193,7 +193,7 @@ std::vector<failed_call> job_reader::failed_calls(observer* client, const mesh_s
     if (m_local) return m_local->failed_calls();
     return client->call(covey::on(m_relay, {.deadline = 5s}), failed_calls_of_job, m_id);
 } catch (const std::exception&) {
-    return {};  // the job has ended, or its daemon is too old
+    return {};  // the job has ended
 }
 
 void job_reader::stop() {

@@ -103,15 +103,14 @@ nlohmann::json records_reader::capacity(observer& client, const std::vector<cove
     for (const covey::member& m : daemons) {
         try {
             if (!known.contains(m.id())) known[m.id()] = client.call(covey::on(m.id(), {.deadline = reader_deadline}), tell_capacity);
-        } catch (const covey::error& e) {
-            if (e.code() != covey::errc::unknown_function) continue;
+        } catch (const covey::error&) {
+            continue;
         }
         const job_resources& offered = m_offered[m.id()] = known[m.id()];
-        if (offered.cpus != 0)
-            all.push_back({{"id", to_string(m.id())},
-                           {"daemon", m.name()},
-                           {"offered", resources_json(offered)},
-                           {"reserved", resources_json(reserved[daemon_id_of(m)])}});
+        all.push_back({{"id", to_string(m.id())},
+                       {"daemon", m.name()},
+                       {"offered", resources_json(offered)},
+                       {"reserved", resources_json(reserved[daemon_id_of(m)])}});
     }
     return all;
 }

@@ -77,7 +77,7 @@ covey::task<bool> ask_health(covey::peer_id daemon, std::string* fault, std::vec
         *fault = co_await covey::remote(covey::on(daemon, {.deadline = service_deadline}), tell_host_fault);
         *limits = co_await covey::remote(covey::on(daemon, {.deadline = service_deadline}), tell_host_limits);
     } catch (const std::exception&) {
-        co_return false;  // it is busy or too old, or the caller has the role `call`
+        co_return false;  // it is busy, or the caller has the role `call`
     }
     co_return true;
 }

@@ -91,7 +91,7 @@ public:
     /// Call it first if the disk may be an older copy. The replica is then part of no majority until a leader has confirmed it.
     void set_restored() noexcept;
     bool is_restored() const noexcept { return m_is_restored; }
-    /// Returns false for one of two voters whose leader, of an earlier version, has not named the next voter.
+    /// Returns false for one of two voters whose stored header names no next voter.
     bool can_catch_up() const { return m_header.voters.size() != 2 || !is_voter(m_self) || next_voter().has_value(); }
     void receive(const replica_message& message, replica_time now);
     /// Exactly one result with this ticket follows.

@@ -38,7 +38,7 @@ public:
     /// Returns true if the replica at the other end wants no further request.
     virtual bool is_withdrawn() const noexcept { return false; }
 
-    /// Returns null unless it is established, and if the replica's daemon is too old to tell.
+    /// Returns null unless it is established.
     virtual const replica_facts* facts() const noexcept { return nullptr; }
     virtual refusal why_refused() const noexcept { return refusal::none; }
 

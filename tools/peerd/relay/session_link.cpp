@@ -29,7 +29,7 @@ std::string answer_session_frame(std::string_view payload, offer_table& offers, 
 
 std::optional<std::uint64_t> session_link::send(std::uint64_t key, session_event event) {
     if (m_replica.hop().empty()) return m_offers.note_session(m_replica.id(), key, event, now());
-    if (m_is_too_old || !m_replica.keys() || m_unanswered.size() == max_unanswered) return 0;
+    if (!m_replica.keys() || m_unanswered.size() == max_unanswered) return 0;
     // While its daemon is lost, one question at a time finds out whether it is back.
     if (m_is_lost && m_channel) return 0;
     m_unanswered.push_back({key, event, now()});
@@ -38,12 +38,10 @@ std::optional<std::uint64_t> session_link::send(std::uint64_t key, session_event
     return m_is_lost ? std::optional<std::uint64_t>(0) : std::nullopt;
 }
 
-/// A daemon that returns the heartbeat before any answer does not know sessions.
 void session_link::connect() {
     m_has_answered = false;
     m_channel = std::make_unique<hop_channel>(m_owner, dial(m_replica.hop()), m_replica.keys(), hop_channel::role::client);
     for (const question& each : m_unanswered) transmit(each);
-    m_channel->send_frame(hop_frame::heartbeat);
 }
 
 void session_link::transmit(const question& asked) {
@@ -66,10 +64,9 @@ std::vector<session_link::answer> session_link::advance() {
         m_unanswered.pop_front();
         m_has_answered = true;
     }
-    m_is_too_old = m_channel->take_heartbeat() && !m_has_answered;
     if (m_channel->has_failed() && m_has_answered && !m_unanswered.empty()) connect();  // it may only have been idle for too long
     const bool is_late = !m_unanswered.empty() && now() >= m_unanswered[0].since + session_answer_timeout;
-    if (m_is_too_old || is_late || m_channel->has_failed()) {
+    if (is_late || m_channel->has_failed()) {
         if (m_is_lost) m_unanswered.clear();
         for (const question& each : m_unanswered) answers.push_back({each.key, 0});
         m_unanswered.clear();

@@ -10,7 +10,7 @@ namespace peerd::relaying {
 /// Returns the payload that answers a hop_frame::session.
 std::string answer_session_frame(std::string_view payload, offer_table& offers, clock::time_point now);
 
-/// A table that cannot be reached, or whose daemon is too old to have one, counts as empty.
+/// A table that cannot be reached counts as empty.
 class session_link {
 public:
     struct answer {
@@ -46,7 +46,6 @@ private:
     std::deque<question> m_unanswered;
     bool m_is_lost = false;       // an answer has timed out, and none has come since; nobody waits for the next
     bool m_has_answered = false;  // on this channel
-    bool m_is_too_old = false;
 };
 
 }  // namespace peerd::relaying

@@ -22,7 +22,7 @@ covey::task<std::optional<std::vector<covey::node_type>>> try_report_demand(cove
     try {
         types = co_await covey::remote(covey::on(daemon, {.deadline = std::chrono::seconds(5)}), report_demand, report);
     } catch (const std::exception&) {
-        // It is gone, busy or too old.
+        // It is gone or busy.
     }
     co_return types;
 }

@@ -64,12 +64,14 @@ void close_scope(covey::peer& self, covey::scope& calls) {
 bool machines::leave_out_unreachable() {
     const auto probe = [](machine each, placement& among) -> covey::task<bool> {
         try {
-            co_await bundle_format_of(each.id);
+            co_await covey::remote(covey::on(each.id), takes_jobs);
         } catch (const covey::error& e) {
             if (e.code() != covey::errc::unreachable) co_return false;  // sending the program reports it
             std::fprintf(stderr, "peerd: leaving out %s: %s\n", each.name.c_str(), words_of(e).c_str());
             among.leave_out(each.id);
             co_return true;
+        } catch (const std::exception&) {
+            // It answers, and sending the program reports its refusal.
         }
         co_return false;
     };
@@ -123,9 +125,8 @@ covey::task<void> machines::bring(machine& to) {
     std::string why;
     try {
         if (!m_bundle) std::rethrow_exception(m_bundle_error);
-        const sent_bundle sent = co_await send_bundle(to.id, *m_bundle);
-        to.program = sent.hash;
-        const std::uint64_t bytes = sent.bytes;
+        const std::uint64_t bytes = co_await send_bundle(to.id, *m_bundle);
+        to.program = m_bundle->hash;
         if (bytes == 0) co_return;
         std::fprintf(stderr, "peerd: sent %s (%.1f MiB) to %s\n", name.c_str(), static_cast<double>(bytes) / (1 << 20), to.name.c_str());
         co_return;

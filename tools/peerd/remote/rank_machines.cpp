@@ -12,11 +12,6 @@ namespace peerd {
 
 namespace {
 
-bool is_unknown_function(const std::exception& failure) {
-    const auto* const error = dynamic_cast<const covey::error*>(&failure);
-    return error != nullptr && error->code() == covey::errc::unknown_function;
-}
-
 /// One start of the ranks. Its calls run on the observer's threads. The daemons end what still runs when it is destroyed.
 class remote_rank_start {
 public:
@@ -73,11 +68,11 @@ private:
         happening last{happening::what::ended, on.first, 0, {}};
         happening::what on_refusal = happening::what::failed;
         try {
-            const sent_bundle sent = co_await send_bundle(on.id, m_files);
+            co_await send_bundle(on.id, m_files);
             on_refusal = happening::what::ended;  // from here on, a daemon refuses only when it shuts down
             if (index != 0) co_await m_may_start.wait();
             if (m_is_ending) throw covey::stopped{};
-            job_order order = order_for(index, sent.hash);
+            job_order order = order_for(index, m_files.hash);
             covey::stream<happening> all = covey::remote_stream(covey::on(on.id), run_peers, covey::moved(order));
             for (;;) {
                 std::optional<happening> next = co_await all.next();
@@ -125,7 +120,7 @@ private:
             co_await covey::remote(covey::on(on.id, {.deadline = std::chrono::seconds(30)}), signal_job, m_order.job, number);
             co_return;
         } catch (const std::exception& e) {
-            warning.text += (is_unknown_function(e) ? "its peerd is too old; upgrade it" : words_of(e)) + "\n";
+            warning.text += words_of(e) + "\n";
         }
         co_await m_news.push(warning);
     }
@@ -207,15 +202,12 @@ private:
         std::string excuse;
         for (const auto& [name, daemon] : by_name) {
             if (places >= m_range.max) break;
-            std::string option = "--ranks";
             try {
                 m_looking.wait_for(daemon->id());
                 const covey::call_options there = covey::on(daemon->id(), {.deadline = std::chrono::seconds(5)});
-                if (!m_looking.call(there, takes_ranks)) continue;
-                option = "--stop-grace";
-                if (value_in(m_order.environment, stop_grace_variable)) m_looking.call(there, signal_job, std::string(), SIGUSR1);
+                if (!m_looking.call(there, takes_jobs)) continue;
             } catch (const std::exception& e) {
-                excuse = name + ": " + (is_unknown_function(e) ? "its peerd is too old for " + option + "; upgrade it" : words_of(e));
+                excuse = name + ": " + words_of(e);
                 continue;
             }
             machine& added = found.emplace_back();

@@ -2,7 +2,7 @@
 
 const missing = {thread: "a thread", resources: "resources", slot: "a link"};
 /// Daemons tell each other about themselves with these.
-const own_labels = /^covey\.|^(authority|deploy|job-format|state|volume-format)$/;
+const own_labels = /^covey\.|^(authority|deploy|state|volume-format)$/;
 const words = {alive: "", suspect: "does not answer", lost: "lost", left: "left"};
 
 function show_member(card, m, now) {
