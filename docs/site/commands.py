@@ -11,7 +11,7 @@ from pages import escaped
 
 SECTION = re.compile(r"^([A-Z]\w+|Options .*):\n((?:  .*\n)+)", re.MULTILINE)
 ENTRY = re.compile(r"^  (\S+(?: \S+)?)(.*\n(?:   .*\n)*)", re.MULTILINE)
-NOTE = re.compile(r" ?\[(required|-?[\d.]+ to [^]]+|(?:one of|default|variable|needs|not with|alias): [^]]+)\]")
+NOTE = re.compile(r" ?\[(required|-?[\d.]+ to [^]]+|(?:one of|default|variable|needs|not with): [^]]+)\]")
 
 
 @dataclass(frozen=True)

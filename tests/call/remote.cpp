@@ -339,7 +339,8 @@ TEST_CASE("exceptions arrive with their type and text, the same from everywhere"
     // An error of the function's own is no error of the call: it is not retried, and its code is not taken for ours.
     const outcome own = attempt(3);
     CHECK(own.type == "covey::error");
-    CHECK_THAT(own.message, Catch::Contains("the kitchen is closed"));
+    CHECK(own.message == error(errc::overloaded, "the kitchen is closed").what());
+    CHECK((own.thrown_code == errc::overloaded && !own.code && !range.thrown_code));
     CHECK(attempt(4).ended);
 }
 

@@ -101,11 +101,12 @@ private:
 
 /// How a task ended that should not have had a value.
 struct outcome {
-    std::error_code code;  ///< of a covey::error
-    std::string text;      ///< what()
-    std::string type;      ///< of a remote_error
-    std::string message;   ///< of a remote_error
-    covey::peer_id peer;   ///< that the error names
+    std::error_code code;         ///< of a covey::error
+    std::string text;             ///< what()
+    std::string type;             ///< of a remote_error
+    std::string message;          ///< of a remote_error
+    std::error_code thrown_code;  ///< of a remote_error
+    covey::peer_id peer;          ///< that the error names
     bool stopped = false;
     bool ended = false;  ///< with a value
 };
@@ -124,6 +125,7 @@ outcome outcome_of(covey::peer& on, covey::task<T> t) {
         result.text = e.what();
         result.type = e.type_name();
         result.message = e.message();
+        result.thrown_code = e.thrown_code();
         result.peer = e.peer();
     } catch (const covey::stopped&) {
         result.stopped = true;

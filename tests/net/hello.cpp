@@ -19,6 +19,7 @@ hello sample() {
     h.name = "node-1";
     h.build_id = "0123456789abcdef";
     h.table_digest = 99;
+    h.cluster_protocol = 7;
     h.observer = true;
     h.for_membership = true;
     h.call_credit = 17;
@@ -46,6 +47,16 @@ TEST_CASE("a hello survives the wire, and may grow at its end", "[net][hello]") 
     CHECK(net::decode_hello(out) == sample());
     out.append("of a later version", 18);
     CHECK(net::decode_hello(out) == sample());
+}
+
+TEST_CASE("a hello that states no cluster protocol has the first", "[net][hello]") {
+    byte_buffer out;
+    encode(sample(), out);
+    std::string unstated(as_text(out).substr(0, out.size() - 2));
+    unstated[unstated.size() - 1 - 4 - 4 - 8] &= ~16;
+    hello expected = sample();
+    expected.cluster_protocol = 1;
+    CHECK(net::decode_hello(as_bytes_view(unstated)) == expected);
 }
 
 TEST_CASE("a hello that cannot be meant is not sent", "[net][hello]") {

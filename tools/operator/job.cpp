@@ -178,7 +178,7 @@ private:
     json submit_command(const pod_group& group) const {
         const auto count = [this](const char* key, int more) { return std::to_string(number(field(m_next.spec, key)) + more); };
         json command = json::array({"peerd", "submit", "--id", job_id_of(m_job), "-n", count("replicas", 1), "--gpus", count("gpus", 0),
-                                    "--restarts", count("restarts", 0), "--requeues", count("requeues", 0)});
+                                    "--max-restarts", count("restarts", 0), "--requeues", count("requeues", 0)});
         if (const std::int64_t cpus = group.cpus()) append(command, json::array({"--cpus", std::to_string(cpus)}));
         if (const std::int64_t mib = group.memory_mib()) append(command, json::array({"--memory-mib", std::to_string(mib)}));
         for (const json& each : field(m_next.spec, "env")) append(command, json::array({"--env", field(each, "name")}));

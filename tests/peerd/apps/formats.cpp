@@ -1,11 +1,12 @@
 // Stored formats. The files in samples/ are frozen: add new ones, and change none.
 #include "support.hpp"
 
-#include <peerd/apps/app_reports.hpp>
 #include <peerd/apps/gateway_credentials.hpp>
 #include <peerd/bundles/exclusions.hpp>
 
 #include <fuzz/targets/deployment.hpp>
+
+#include <nlohmann/json.hpp>
 
 #include <random>
 
@@ -17,6 +18,9 @@ std::string replaced(std::string text, const std::string& from, const std::strin
     return text.replace(text.find(from), from.size(), to);
 }
 
+/// Returns a stored app of version 2 or 3 as it is written now: those have the present layout.
+std::string as_version_4(std::string stored) { return stored.replace(stored.find("covey-app "), 11, "covey-app 4"); }
+
 }  // namespace
 
 TEST_CASE("a version 1 bundle opens, and none may leave the job's folder") {
@@ -24,7 +28,9 @@ TEST_CASE("a version 1 bundle opens, and none may leave the job's folder") {
     const auto manifest = peerd::bundle_manifest::decode(stored);
     CHECK(manifest.blobs().size() == 4);
     CHECK(manifest.files.at(1).offset == 3);
-    CHECK(manifest.encode() == stored);
+    nlohmann::json expected = nlohmann::json::parse(stored.substr(peerd::bundle_manifest::magic.size()));
+    expected.update({{"version", 3}, {"command", ""}, {"directory", ""}, {"base", true}});
+    CHECK(manifest.encode().substr(peerd::bundle_manifest::magic.size()) == expected.dump());
     CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "\"version\":1", "\"version\":4")), Contains("upgrade"));
     for (const char* const path : {"../x", "/etc/x", "a/../../x", "", ".", "a//b", "a\\u0000b"}) {
         for (const char* const field : {"data/run.sh", "libw.so", "app"})
@@ -39,14 +45,13 @@ TEST_CASE("a version 2 bundle opens") {
     CHECK(manifest.command == "/covey-env/pip-1/bin/python");
     CHECK(manifest.directory == "/srv");
     CHECK_FALSE(manifest.has_base);
-    CHECK(manifest.encode() == stored);
+    CHECK(manifest.encode() == replaced(stored, "\"version\":2", "\"version\":3"));
     CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, "/srv", "srv")), Contains("not absolute"));
 }
 
 TEST_CASE("a version 3 bundle opens") {
     const std::string stored = sample("bundle-v3");
     const auto manifest = peerd::bundle_manifest::decode(stored);
-    CHECK(manifest.has_bare_links);
     CHECK((manifest.files.at(0).mode == 0640U && manifest.files.at(0).modified_ns == 1'700'000'000'123'456'789));
     CHECK(manifest.files.at(1).link == "/mnt/data");
     CHECK(manifest.named.at(0).path == "../app.js");
@@ -55,6 +60,20 @@ TEST_CASE("a version 3 bundle opens") {
     CHECK(manifest.encode() == stored);
     for (const auto& [from, to] : {std::pair("416", "2541"), std::pair("/usr/bin/node", "../node"), std::pair("../app.js", "../..")})
         CHECK_THROWS_WITH(peerd::bundle_manifest::decode(replaced(stored, from, to)), Contains("invalid bundle"));
+}
+
+TEST_CASE("the copies that a stored bundle has beside its links are dropped") {
+    peerd::bundle_manifest stored = peerd::bundle_manifest::decode(sample("bundle-v1"));
+    const std::string blob = stored.program;
+    stored.files = {{"d/f", blob, 0, 3},
+                    {.path = "l", .blob = {}, .link = "d"},
+                    {.path = "m", .blob = blob, .bytes = 3, .link = "d/f"},
+                    {"l/f", blob, 0, 3},
+                    {"l2/f", blob, 0, 3}};
+    words read;
+    for (const auto& each : peerd::bundle_manifest::decode(stored.encode()).files)
+        read.push_back(each.path + ">" + each.link + ":" + std::to_string(each.bytes));
+    CHECK(read == words{"d/f>:3", "l>d:0", "m>d/f:0", "l2/f>:3"});
 }
 
 TEST_CASE("a version 3 bundle with exclusions opens") {
@@ -71,9 +90,14 @@ TEST_CASE("version 1 schedules and apps open") {
     CHECK(peerd::encode_schedule(schedule) == sample("schedule-v1"));
     CHECK_THROWS_WITH(peerd::decode_schedule(replaced(sample("schedule-v1"), " 1\n", " 2\n")), Contains("upgrade"));
 
-    const peerd::app_record app = record_of(peerd::decode_app_definition(sample("app-v1")));
-    CHECK(app.builds.at(0).secrets == words{"TOKEN"});
-    CHECK(peerd::encode_app_definition(definition_of(app)) == sample("app-v1"));
+    const peerd::app_definition app = peerd::decode_app_definition(sample("app-v1"));
+    CHECK(app.versions.at(0).build.secrets == words{"TOKEN"});
+    const std::string rewritten = peerd::encode_app_definition(app);
+    CHECK(peerd::decode_app_definition(rewritten).version_id == app.version_id);
+    const auto json_of = [](const std::string& stored) { return nlohmann::json::parse(stored.substr(stored.find('\n'))); };
+    nlohmann::json whole = json_of(rewritten), first = whole.at("gateways").at(0);
+    for (const nlohmann::json& each : whole.at("versions")) first["builds"].push_back(each.at("build"));
+    CHECK(first == json_of(sample("app-v1")));
     CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v1"), " 1\n", " 5\n")), Contains("upgrade"));
 }
 
@@ -81,14 +105,14 @@ TEST_CASE("a version 2 app and a version 1 rollout open") {
     const peerd::app_definition app = peerd::decode_app_definition(sample("app-v2"));
     CHECK(app.gateways.at(1).listen == "[::]:8001");
     CHECK(app.versions.at(0).options.max == 6);
-    CHECK(peerd::encode_app_definition(app) == sample("app-v2"));
-    CHECK(record_of(peerd::decode_app_definition(sample("app-v2"))).machine == "a");
+    CHECK(peerd::encode_app_definition(app) == as_version_4(sample("app-v2")));
+    CHECK(app.gateways.at(0).machine == "a");
     CHECK_THROWS_WITH(peerd::decode_app_definition(replaced(sample("app-v2"), R"("max":6)", R"("max":1)")), Contains("damaged"));
 
     const peerd::app_rollout rollout = peerd::decode_rollout(sample("rollout-v1"));
     CHECK(rollout.failure == "bad\nbuild");
     CHECK(rollout.app.version_id == app.version_id);
-    CHECK(peerd::encode_rollout(rollout) == sample("rollout-v1"));
+    CHECK(peerd::encode_rollout(rollout) == as_version_4(sample("rollout-v1")));
     CHECK_THROWS_WITH(peerd::decode_rollout(replaced(sample("rollout-v1"), " 1\n", " 2\n")), Contains("upgrade"));
 }
 
@@ -101,7 +125,7 @@ TEST_CASE("a version 3 app and version 1 gateway keys open") {
     CHECK(rules.public_paths == words{"/health"});
     CHECK(peerd::gateway_secrets(app.versions[0]) == words{"TLS_KEY"});
     CHECK(app.version_id == 12345);
-    CHECK(peerd::encode_app_definition(app) == sample("app-v3"));
+    CHECK(peerd::encode_app_definition(app) == as_version_4(sample("app-v3")));
 
     const peerd::gateway_keys keys = peerd::decode_gateway_keys(sample("gateway-keys-v1"));
     CHECK(keys.at("0.0.0.0:443").size() == 2);
@@ -180,19 +204,6 @@ TEST_CASE("the deployment corpus and its mutations hold the fuzzer's properties"
             REQUIRE_NOTHROW(covey_fuzz::deployment(std::as_bytes(std::span(text))));
         }
     }
-}
-
-TEST_CASE("a report's flag says whether a replica has retired, and its text only without the flag") {
-    peerd::replica_report replica;
-    replica.was_ready = true;
-    replica.failure = "the program ended with exit code 0";
-    peerd::apps_report report;
-    CHECK(report.has_retired(replica));
-    report.set_clean_exit(replica, false);
-    CHECK_FALSE(report.has_retired(replica));
-    replica.failure = "other words";
-    report.set_clean_exit(replica, true);
-    CHECK(report.has_retired(replica));
 }
 
 }  // namespace covey_test_apps

@@ -34,8 +34,6 @@ def help_text() -> None:
         "submit --ranks": r"--ranks N\|MIN:MAX Start .*",
         "wait JOB": "JOB The job's id <required>",
     }
-    expected |= {f"{group} remove": ".* <alias: delete>" for group in GROUPS_WITH_REMOVE}
-    expected |= {f"{command} --max-restarts": ".* <alias: --restarts>" for command in ("run", "submit", "schedule add")}
     for name, pattern in expected.items():
         assert re.fullmatch(pattern, " ".join(found[name].split()).replace("[", "<").replace("]", ">")), found[name]
     assert "Usage: peerd schedule add [OPTIONS] PROGRAM [ARGUMENTS]\n" in peerd("schedule", "add", "--help")
@@ -48,13 +46,11 @@ def completion() -> None:
         return [line.partition("\t")[0] for line in peerd("__complete", *words).splitlines()]
 
     for group in GROUPS_WITH_REMOVE:
-        assert {"remove", "delete"}.intersection(complete(group, "")) == {"remove"}
-        assert complete(group, "del") == ["delete"]
-        assert complete(group, "delete", "--addr") == ["--address"]
+        assert complete(group, "rem") == ["remove"]
+        assert complete(group, "remove", "--addr") == ["--address"]
     for command in ("run", "submit"):
-        assert {"--max-restarts", "--restarts"}.intersection(complete(command, "--")) == {"--max-restarts"}
-        assert complete(command, "--rest") == ["--restarts"]
-        assert complete(command, "--restarts", "1", "") == [":programs"]
+        assert complete(command, "--max-rest") == ["--max-restarts"]
+        assert complete(command, "--max-restarts", "1", "") == [":programs"]
 
 
 def start_daemon() -> None:
@@ -68,24 +64,21 @@ def start_daemon() -> None:
 def restarts() -> None:
     start_daemon()
     for command in ("run", "submit"):
-        for option in ("--max-restarts", "--restarts"):
-            starts = Path(command + option).resolve()
-            peerd(command, "--ranks", "1", option, "1", "sh", "-c", f"echo start >> '{starts}'; exit 7", code=7)
-            assert starts.read_text("utf-8") == "start\n" * 2
-        peerd(command, "--restarts", "1", "--max-restarts", "2", "true", code=2)
+        starts = Path(command).resolve()
+        peerd(command, "--ranks", "1", "--max-restarts", "1", "sh", "-c", f"echo start >> '{starts}'; exit 7", code=7)
+        assert starts.read_text("utf-8") == "start\n" * 2
 
 
 def remove() -> None:
     start_daemon()
     Path("file").write_text("text", "utf-8")
-    for verb in ("remove", "delete"):
-        peerd("secret", "set", "doomed", stdin="text")
-        peerd("volume", "put", "doomed", "file")
-        peerd("schedule", "add", "--name", "doomed", "--cron", "0 0 1 1 *", "true")
-        for group in ("secret", "volume", "schedule"):
-            assert "doomed" in peerd(group, "list")
-            peerd(group, verb, "doomed")
-            assert "doomed" not in peerd(group, "list")
+    peerd("secret", "set", "doomed", stdin="text")
+    peerd("volume", "put", "doomed", "file")
+    peerd("schedule", "add", "--name", "doomed", "--cron", "0 0 1 1 *", "true")
+    for group in ("secret", "volume", "schedule"):
+        assert "doomed" in peerd(group, "list")
+        peerd(group, "remove", "doomed")
+        assert "doomed" not in peerd(group, "list")
 
 
 run_case({"help": help_text, "completion": completion, "restarts": restarts, "remove": remove}[sys.argv[1]])

@@ -45,7 +45,7 @@ TEST_CASE_METHOD(state_cluster, "one daemon runs a submitted job once, and remem
     CHECK(run(0, "submit", {"--id", "../a", "true"}).code == 2);
     CHECK(run(0, "submit", {"--env", "CUDA_VISIBLE_DEVICES=0", "true"}).code == 2);
     CHECK(run(0, "submit", {"./no-such-program"}).code == 127);
-    const finished broken = run(0, "submit", {"--restarts", "5", "--no-such-option"});
+    const finished broken = run(0, "submit", {"--max-restarts", "5", "--no-such-option"});
     CHECK(broken.code == 2);
     process second = peerd({"up", "--bind", "127.0.0.1:0", "--key-file", key, "--state-dir", files.file("d0")});
     CHECK(second.wait() == 1);
@@ -123,17 +123,17 @@ TEST_CASE_METHOD(state_cluster, "a job's children die with its daemon, and a cha
 
 TEST_CASE_METHOD(state_cluster, "a submitted job restarts with a higher token, unless it is suspended or stopped", "[timeout=300]") {
     add({"--job-lease", "120"});
-    const finished failing = run(0, "submit", {"--restarts", "1", "sh", "-c", "echo $COVEY_JOB_TOKEN; exit 3"});
+    const finished failing = run(0, "submit", {"--max-restarts", "1", "sh", "-c", "echo $COVEY_JOB_TOKEN; exit 3"});
     CHECK(failing.code == 3);
     REQUIRE(std::count(failing.out.begin(), failing.out.end(), '\n') == 2);
     CHECK(std::stoull(failing.out) < std::stoull(failing.out.substr(failing.out.find('\n'))));
 
-    const finished suspended = run(0, "submit", {"--id", "s", "--restarts", "3", "sh", "-c", "echo once; exit 75"});
+    const finished suspended = run(0, "submit", {"--id", "s", "--max-restarts", "3", "sh", "-c", "echo once; exit 75"});
     CHECK(suspended.code == 75);
     CHECK(suspended.out == "once\n");
     CHECK(run(0, "submit", {"--id", "s", "--resume", "true"}).code == 0);
 
-    CHECK(run(0, "submit", words{"-d", "--id", "long", "--restarts", "3"} + gated(files.file("gate"), "echo pid $$")).out == "long\n");
+    CHECK(run(0, "submit", words{"-d", "--id", "long", "--max-restarts", "3"} + gated(files.file("gate"), "echo pid $$")).out == "long\n");
     process logs = begin(0, "logs", {"-f", "long"});
     logs.expect("pid ", 60s);
     daemons[0].running->signal(SIGTERM);

@@ -27,7 +27,7 @@ TEST_CASE("a job record of format 1 is read and written") {
     CHECK(job.exit_code == 7);
     CHECK(job.restarts == 1);
     CHECK(job.shares.at(0).gpus == std::vector<std::string>{"0"});
-    CHECK(peerd::encode_job(job) == value);
+    CHECK(peerd::encode_job(job) == "\3" + value.substr(1));
 
     CHECK_THROWS(peerd::decode_job(value.substr(0, value.size() - 1)));
     value[0] = 4;
@@ -65,10 +65,10 @@ TEST_CASE("a job record of format 2, which has ranks, is read and written") {
     CHECK_THAT(*peerd::find_finished_share(job.spec, job.shares.at(0)), Contains("127.0.0.1:2"));
     CHECK(peerd::find_finished_share(job.spec, job.shares.at(1)) == nullptr);
     CHECK(value.at(0) == 2);
-    CHECK(peerd::encode_job(job) == value);
+    CHECK(peerd::encode_job(job) == "\3" + value.substr(1));
 }
 
-TEST_CASE("settings have the wire type and the keys of earlier versions") {
+TEST_CASE("settings have the wire type and the keys that are stored") {
     CHECK(covey::wire::type_schema<peerd::job_settings>() == covey::wire::type_schema<std::map<std::string, std::string>>());
     const peerd::job_extras stored{{"ranks", "2:4"},
                                    {"time_limit", "60"},

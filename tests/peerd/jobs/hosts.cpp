@@ -36,7 +36,7 @@ struct three_hosts : state_cluster {
 
     /// `publish` prints its line and then waits for the gate, at each start of the job.
     words nightly(const std::string& peers) const {
-        return {"--id", "nightly", "--restarts", "9", "-n", peers, program("nightly"), "--gate", files.file("gate"), "--trace", trace};
+        return {"--id", "nightly", "--max-restarts", "9", "-n", peers, program("nightly"), "--gate", files.file("gate"), "--trace", trace};
     }
     std::size_t runs_of(const std::string& step) const {
         std::ifstream lines(trace);

@@ -25,8 +25,7 @@ job_spec make_spec(const std::string& id, std::uint32_t cpus, std::int64_t limit
 struct queue_scene {
     host_report& add_host(std::uint32_t cpus) {
         const daemon_id id = hosts.size() + 1;
-        const label_map labels{{confinement_label, ""}, {job_format_label, ""}, {replicas_label, ""}, {ranks_label, ""}};
-        return hosts.emplace_back(host_report{id, 1, "d" + std::to_string(id), 4000, false, {cpus, 0, 0, {}}, {}, labels, {}});
+        return hosts.emplace_back(host_report{id, 1, "d" + std::to_string(id), 4000, false, {cpus, 0, 0, {}}, {}, {}, {}, {}, false, true});
     }
     void add(job_spec spec) { covey_test::add_queued_job(active, std::move(spec), ++now_ms); }
     /// Returns true if it has started.

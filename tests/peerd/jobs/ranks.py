@@ -158,9 +158,9 @@ def submitted():
     cluster, daemons = start_daemons("abc", "--gpus", "3")
     until(lambda: {each["GROUP_WORLD_SIZE"] for each in ranks_in(peerd("submit", "--ranks", "1:8", *RANK))}, lambda hosts: hosts == {"3"})
     check_layout(peerd("submit", "--ranks", "4", *RANK), [2, 1, 1])
-    check_failures("submit", "--ranks", "3", "--restarts")
+    check_failures("submit", "--ranks", "3", "--max-restarts")
     check_scripts("submit", "--ranks", "1")
-    peerd("submit", "--ranks", "3", "--restarts", "0", "--time-limit", "1", "sh", "-c", "[ $RANK = 0 ] || sleep 240", code=124)
+    peerd("submit", "--ranks", "3", "--max-restarts", "0", "--time-limit", "1", "sh", "-c", "[ $RANK = 0 ] || sleep 240", code=124)
     for bad in (["--ranks", "0"], ["--ranks", "2", "-n", "2"], ["--ranks", "2", "--max-peers", "3"]):
         peerd("submit", *bad, "true", code=2)
     assert "cannot be overridden" in peerd("submit", "--ranks", "2", "--env", "RANK=1", "true", code=1)
@@ -198,7 +198,7 @@ def volumes():
     script = (f"print('found', sorted(os.listdir('out'))); Path(f'out/{{start}}-early-{{rank}}').write_text('x'); "
               f"wait_for(f'{gates}/write-{{start}}'); Path(f'out/{{start}}-late-{{rank}}').write_text('x'); "
               f"Path(f'{gates}/wrote-{{start}}-{{rank}}').touch(); start == 3 or follow_others()")
-    peerd("submit", "-d", "--id", "job", "--ranks", "2:3", "--cpus", "1", "--restarts", "0", "--volume", "v=out", "--commit-every", "1",
+    peerd("submit", "-d", "--id", "job", "--ranks", "2:3", "--cpus", "1", "--max-restarts", "0", "--volume", "v=out", "--commit-every", "1",
           "--stop-grace", "1min", *RANK, script)
 
     def files():

@@ -46,7 +46,7 @@ def write():
     daemon = start_daemon()
     peerd("secret", "set", "TOKEN", stdin="sesame")
     peerd("submit", "--id", "succeeded", "./job", "seq 100")
-    peerd("submit", "--id", "failed", "--restarts", "1", "./job", "echo trying; exit 7", code=7)
+    peerd("submit", "--id", "failed", "--max-restarts", "1", "./job", "echo trying; exit 7", code=7)
     peerd("submit", "--id", "suspended", "./job", '"$NIGHTLY"; exit 75', code=75)
     peerd("submit", "--id", "stopped", "-d", "./job", "echo waiting; sleep 600")
     until(lambda: peerd("logs", "stopped"))

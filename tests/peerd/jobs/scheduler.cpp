@@ -67,17 +67,8 @@ TEST_CASE_METHOD(scene, "a job that a closing daemon has not started moves witho
     CHECK(jobs["a"].requeues == 0);
 }
 
-TEST_CASE_METHOD(scene, "a job with a volume waits for a daemon that knows volumes") {
-    settings.volumes["out"] = "results";
-    submit("a", 1, 0);
-    CHECK(jobs["a"].phase == job_phase::queued);
-    hosts[1].labels[replicas_label] = "yes";
-    plan();
-    CHECK(jobs["a"].shares.at(0).daemon == 2);
-}
-
-TEST_CASE_METHOD(scene, "replicas avoid older daemons, spread when they can, and leave no record") {
-    hosts[0].labels[replicas_label] = "yes";
+TEST_CASE_METHOD(scene, "replicas spread when they can, and leave no record") {
+    hosts[1].has_fault = true;
     for (const char* const id : {"app:web:0", "app:web:1"}) {
         submit(id, 1, 0);
         CHECK(jobs[id].shares.at(0).daemon == 1);
@@ -86,7 +77,7 @@ TEST_CASE_METHOD(scene, "replicas avoid older daemons, spread when they can, and
     plan();
     CHECK_FALSE(jobs["app:web:1"].spec.settings.replica.is_crowded);
 
-    hosts[1].labels[replicas_label] = "yes";
+    hosts[1].has_fault = false;
     submit("app:web:2", 1, 0);
     CHECK(jobs["app:web:2"].shares.at(0).daemon == 2);
     exit("app:web:2", 0);
@@ -199,12 +190,12 @@ TEST_CASE_METHOD(scene, "a job with a default storage restarts on its daemon, al
 }
 
 TEST_CASE_METHOD(scene, "a daemon with a fault gets no jobs until it has recovered") {
-    hosts[0].labels[fault_label] = "yes";
+    hosts[0].has_fault = true;
     submit("a", 1, 2);
     CHECK(jobs["a"].shares.at(0).daemon == 2);
     submit("wide", 2, 2);
     CHECK(jobs["wide"].reason == "waits for a daemon without a fault; see peerd state");
-    hosts[0].labels.clear();
+    hosts[0].has_fault = false;
     exit("a", 0);
     CHECK(jobs["wide"].phase == job_phase::running);
 }
@@ -255,7 +246,6 @@ struct rank_scene : scene {
     using outcome = attempt_report::outcome;
 
     rank_scene() {
-        for (host_report& host : hosts) host.labels[ranks_label] = "yes";
         settings.ranks = {2, 4};
         submit("a", 2, 1);
         REQUIRE(job.spec.peers == 4);
@@ -321,17 +311,13 @@ TEST_CASE_METHOD(rank_scene, "ranks that a daemon refuses start elsewhere at no 
     CHECK(job.restarts + job.requeues == 0);
 }
 
-TEST_CASE_METHOD(scene, "ranks avoid older daemons, and those with GPUs share a host") {
+TEST_CASE_METHOD(scene, "ranks with GPUs share a host") {
     settings.ranks = {2, 2};
     submit("a", 2, 1);
-    CHECK(jobs["a"].reason == "waits for daemons whose peerd is new enough for --ranks");
-    for (host_report& host : hosts) host.labels[ranks_label] = "yes";
-    plan();
     CHECK(jobs["a"].shares.at(0).gpus == std::vector<std::string>{"0", "1"});
 }
 
 TEST_CASE_METHOD(scene, "each host gets exactly the ranks that --ranks-per-host names, or the job waits") {
-    for (host_report& host : hosts) host.labels[ranks_label] = "yes";
     settings.ranks = {2, 2};
     settings.ranks_per_host = 1;
     submit("a", 2, 1);

@@ -22,8 +22,7 @@ unsigned seed_count() {
 struct shared_scene {
     shared_scene() {
         for (const daemon_id id : {1U, 2U})
-            hosts.push_back(
-                {id, 1, "d" + std::to_string(id), 4000, false, {2, 0, 0, {}}, {}, {{confinement_label, ""}, {job_format_label, ""}}, {}});
+            hosts.push_back({id, 1, "d" + std::to_string(id), 4000, false, {2, 0, 0, {}}, {}, {}, {}, {}, false, true});
     }
     void submit(job_spec spec) { covey_test::add_queued_job(active, std::move(spec), ++now_ms); }
     void submit(const std::string& id, std::int32_t priority = 0) {
@@ -217,7 +216,6 @@ TEST_CASE_METHOD(shared_scene, "a quota bounds arrays and ranks, and holds up no
     CHECK(scheduler->load(active, {}, std::chrono::milliseconds(now_ms)).value().needs.empty());
 
     active.clear();
-    for (host_report& each : hosts) each.labels["covey.ranks"] = "yes";
     ranks.id = "bob~ranks";
     ranks.needs.cpus = 1;
     ranks.settings.ranks = {1, 4};

@@ -92,8 +92,7 @@ protected:
         memory& d = *m.up;
         host_report own{m.id, d.database->boot(), "d", static_cast<std::uint32_t>(lease.count()), d.leaves_at.has_value(), {}, {}, {}, {}};
         own.gpus = {"0", "1"};
-        own.labels[ranks_label] = "yes";
-        if (m.files.is_full && m_random.chance(0.5)) own.labels[fault_label] = "yes";
+        if (m.files.is_full && m_random.chance(0.5)) own.has_fault = true;
         for (const memory::attempt& each : d.attempts) own.attempts.push_back(each.report);
         const std::uint64_t number = d.latest_report = ++m_tickets;
         const daemon_id relay = choose_relay(m);

@@ -195,7 +195,7 @@ def options():
              "--ready-limit 0.2s sleep 60": 1, "/nonexistent": 127, "/": 126, "": 2, "-n": 2, "-n 0 env": 2, "-n 1025 env": 2,
              "-n -1 env": 2, "-n 2x env": 2, "-n 1 -n 2 env": 2, "--isolate -n 1 env": 2, "--isolate=perhaps env": 2,
              "--ready-limit 2h env": 2, "--ready-limit soon env": 2, "--thread 1 env": 2,
-             "--restarts 1 env": 0, "--restarts 1 --max-restarts 1 env": 2}
+             "--max-restarts 1 --max-restarts 1 env": 2}
     cases = [("env", {"COVEY_ISOLATE": "on"}, 0), ("env", {"COVEY_ISOLATE": ""}, 0), ("env", {"COVEY_MAX_RESTARTS": "x"}, 2),
              ("--max-restarts 1 env", {"COVEY_MAX_RESTARTS": "x"}, 0), *((line, {}, code) for line, code in lines.items())]
     for line, variables, code in cases:

@@ -286,7 +286,7 @@ def check_administrator(page, app_url):
     until(dashboard.state, lambda state: [app["traffic"]["errors_per_second"] > 0 for app in state["apps"]] == [True, True])
     views = [("overview", "#/", "main", ["alice~train", "alice~web", "bob~private-schedule", "Recent failures", MARKUP]),
              ("job", "#/jobs/alice~train", "#detail", ["sh-1", "MiB", "%", MARKUP]),
-             ("array", "#job=alice~sweep", "#detail", ["of 50 tasks done", "task 7", "by task number"]),
+             ("array", "#/jobs/alice~sweep", "#detail", ["of 50 tasks done", "task 7", "by task number"]),
              ("task", "#/jobs/alice~sweep?task=7", "#detail", ["1 CPU for each task", "lines of task 7", "succeeded"]),
              ("ended-job", "#/jobs/alice~broken-" + "long" * 25, "#detail", ["The job has failed", "no such file"]),
              ("apps", "#/apps", "#apps", ["alice~web", app_url, "bob~private-app", "≤"]),

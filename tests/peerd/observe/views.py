@@ -295,7 +295,7 @@ def tokens():
         cleanup.callback(page.close)
         page.open(dashboard.url)
         until(lambda: page.text("#apps"), lambda text: "chat" in text)
-        page.evaluate("location.hash = '#cluster'")
+        page.evaluate("location.hash = '#/machines'")
         until(lambda: page.text("#language-models"), lambda text: "first token after" in text and "tokens/s per stream" in text)
     peerd("app", "remove", *mesh, "chat")
     until(lambda: dashboard.get("/metrics"), lambda text: "covey_app_" not in text)

@@ -93,7 +93,7 @@ def round_trip(count, size):
     assert [(each["volume"], each["files"]) for each in listing("volume", "list")] == [(name, len(tree)), (name + "2", 1)]
     assert len(listing("volume", "list", name, "many")) == count
     assert "\x1b" not in peerd("volume", "list", name)
-    peerd("volume", "delete", name)
+    peerd("volume", "remove", name)
     assert "no volume" in peerd("volume", "get", name, code=1)
     assert fetch(name + "2") == {"other": b"stays"}
 
@@ -108,7 +108,7 @@ def check_other_build():
     os.chmod("other-peerd", 0o755)
     peerd("volume", "put", "other", "text", program="./other-peerd")
     assert peerd("volume", "get", "other", "text", "-", program="./other-peerd") == "same"
-    peerd("volume", "delete", "other", program="./other-peerd")
+    peerd("volume", "remove", "other", program="./other-peerd")
 
 
 def files():
@@ -135,7 +135,7 @@ def files():
     assert "pipe" in peerd("volume", "put", "v", "local", code=1)
     for bad in (["put", "../v", "tool"], ["put", "v", "tool", "../x"], ["put", "v", "missing"], ["delete", ""], ["delete", "v", ""]):
         peerd("volume", *bad, code=2)
-    peerd("volume", "delete", "v", "bin")
+    peerd("volume", "remove", "v", "bin")
     assert sorted(fetch("v")) == ["binary", "dir/link", "dir/tool", "tool"]
 
     chunk = next(Path("a/storage/volumes/v/chunks").iterdir())
@@ -143,7 +143,7 @@ def files():
     assert chunk.name in peerd("volume", "get", "v", "tool", "damaged", code=1) and not Path("damaged").exists()
     Path("a/storage/volumes/v/deleting").touch()
     assert "being deleted" in shell("true", "--volume", "v=v", code=1)
-    peerd("volume", "delete", "v")
+    peerd("volume", "remove", "v")
     assert not Path("a/storage/volumes/v").exists()
 
 
@@ -164,7 +164,7 @@ def jobs():
     for target in (os.path.abspath("key"), "f", "missing", "latest"):
         shell(f"cd some/data; printf 3 > h; ln -sfn '{target}' latest", *volume)
         assert [each["target"] for each in listing("volume", "list", "v", "latest")] == [target]
-    peerd("volume", "delete", "v", "latest")
+    peerd("volume", "remove", "v", "latest")
     assert fetch("v") == {"f/g": b"2", "h": b"3"}
     shell("printf 1 > a/f; printf 2 > b/f", "--volume", "first=a", "--volume", "second=b")
     assert (fetch("first"), fetch("second")) == ({"f": b"1"}, {"f": b"2"})
@@ -185,7 +185,7 @@ def jobs():
     shell("trap 'printf bye > some/data/h; exit' TERM; echo ready; set +e; " + gate("never"), *volume, "-d", "--id", "long", "--stop-grace", "2min")
     until(lambda: "ready" in peerd("logs", "long"))
     for path in ([], ["h"]):
-        assert "used by job long" in peerd("volume", "delete", "v", *path, code=1)
+        assert "used by job long" in peerd("volume", "remove", "v", *path, code=1)
     peerd("stop", "long")
     peerd("wait", "long", code=143)
     assert fetch("v")["h"] == b"bye"
@@ -202,7 +202,7 @@ def apps():
         put(name, {"model": b"weights"})
         peerd("deploy", "--name", name, *options, "--volume", name + "=v", "--commit-every", "0", "/bin/sh", "-ec", script)
         assert http_get(listing("app", "list")[0]["url"] + "/model") == "weights"
-        assert "app " + name in peerd("volume", "delete", name, code=1)
+        assert "app " + name in peerd("volume", "remove", name, code=1)
         peerd("app", "remove", name)
         until(lambda name=name: name in fetch(name))
 
@@ -305,7 +305,7 @@ def records():
     del os.environ["COVEY_ADDRESS"]
     start("restored", "--recover")
     assert "daemon old node" in unanswered("submit", "--volume", "v=v", "/bin/true")
-    peerd("volume", "delete", "v", "--forget")
+    peerd("volume", "remove", "v", "--forget")
     assert fetch("v") == {"f": b"1"}
 
 
@@ -394,7 +394,7 @@ def roles():
     start_durable_job("--volume", "v=v")
     Dashboard().job("words", lambda job: job["steps"] and job["failed_calls"])
     act_as("call")
-    for command in (["volume", "list"], ["volume", "get", "v"], ["volume", "delete", "v"], ["journal", "get", "words"], ["schedule", "run", "x"]):
+    for command in (["volume", "list"], ["volume", "get", "v"], ["volume", "remove", "v"], ["journal", "get", "words"], ["schedule", "run", "x"]):
         assert "role deploy" in peerd(*command, code=1)
     state = until(Dashboard().state, lambda state: state["capacity"] and any(each["errors"] for each in state["jobs"][0]["mesh"]["calls"]))
     assert state["jobs"][0]["steps"] == state["jobs"][0]["failed_calls"] == []
@@ -417,10 +417,10 @@ def check_journals():
     items = [(each["value"], each["state"], each["deliveries"]) for each in listing("queue", "get", "words", "in box")]
     assert items == [(-1, "hidden", 1), (0, "ready", 0), (1, "ready", 0), (2, "ready", 0)]
     assert fetch("mounted") == {"note": b"from C++"}
-    deletions = [["queue", "delete", "words", "in box"], ["journal", "delete", journal["journal"]], ["volume", "delete", "mounted"]]
-    for command in [*deletions, ["journal", "delete", "words"]]:
+    deletions = [["queue", "remove", "words", "in box"], ["journal", "remove", journal["journal"]], ["volume", "remove", "mounted"]]
+    for command in [*deletions, ["journal", "remove", "words"]]:
         assert "job words" in peerd(*command, code=1)
-    assert "no journal" in peerd("journal", "delete", "word", code=1)
+    assert "no journal" in peerd("journal", "remove", "word", code=1)
     Path("go on").touch()
     peerd("wait", "words")  # reading has not fenced it
     for command in deletions:
@@ -437,7 +437,7 @@ def journals():
         shutil.copytree(samples / version, "a/storage/jobs/" + name, ignore=shutil.ignore_patterns("volumes"))
     assert listing("journal", "get", "old") == listing("journal", "get", "twice@1-a") != []
     assert [each["queue"] for each in listing("queue", "list", "twice")] == ["inbox", "pictures"]
-    assert "several jobs" in peerd("journal", "delete", "twice", code=1)
+    assert "several jobs" in peerd("journal", "remove", "twice", code=1)
     Path("a/storage/jobs/old/steps/log-00000000000000000007").unlink()
     assert "is missing" in peerd("journal", "get", "old", code=1)
 
@@ -454,7 +454,7 @@ def schedules():
         peerd("wait", job, code=4)
     assert "done" in peerd("schedule", "run", "rare", code=4)
     assert len(fetch("v")) == 3 and listing("schedule", "list") == before
-    assert "schedule rare" in peerd("volume", "delete", "v", code=1)
+    assert "schedule rare" in peerd("volume", "remove", "v", code=1)
     assert "no schedule" in peerd("schedule", "run", "other", code=1)
 
 

@@ -50,7 +50,7 @@ def versions():
     assert fetch("plain@1") == {"f": b"a name of its own"}
 
     # A job that starts from an old version finds its own checkpoint after a restart.
-    assert shell("cat v/text; [ -e v/step ] || { touch v/step; exit 1; }", "--volume", "v@2=v", "--restarts", "1").split() == ["2", "2"]
+    assert shell("cat v/text; [ -e v/step ] || { touch v/step; exit 1; }", "--volume", "v@2=v", "--max-restarts", "1").split() == ["2", "2"]
     peerd("schedule", "add", "--name", "rare", "--cron", "0 0 29 2 *", "--volume", "v@3=v", "cat", "v/text")
     assert len(chunks("v")) == 9
     for _ in range(2):

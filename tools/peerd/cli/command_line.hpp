@@ -38,12 +38,11 @@ struct command_line {
     CLI::App app{"peerd launches covey programs and monitors running meshes.", "peerd"};
     std::function<int()> chosen;  ///< gives the exit code
 
-    /// A command, or one of a group of them. `run(options)` is called when it was chosen. Every `remove` is also `delete`.
+    /// A command, or one of a group of them. `run(options)` is called when it was chosen.
     template <class Options, class Run>
     command<Options> add(CLI::App& group, const char* name, const char* help, Run run) {
         const auto options = std::make_shared<Options>();
         CLI::App* const syntax = group.add_subcommand(name, help);
-        if (syntax->get_name() == "remove") syntax->alias("delete");
         syntax->callback([this, options, run] { chosen = [options, run] { return run(*options); }; });
         return {*syntax, *options};
     }

@@ -53,9 +53,7 @@ void print_options(const CLI::App& command, const std::string& begin) {
     for (const CLI::Option* const option : command.get_options()) {
         for (const std::string& name : option->get_lnames()) {
             const std::string word = "--" + name;
-            if (!word.starts_with(begin)) continue;
-            print(word, option->get_description());
-            break;  // an alias is offered only where the main name does not match
+            if (word.starts_with(begin)) print(word, option->get_description());
         }
     }
 }
@@ -114,10 +112,7 @@ void print_words(const CLI::App& app, const std::vector<std::string>& words) {
     if (at.command->get_prefix_command()) return print(":programs");
     const std::vector<const CLI::App*> commands = commands_of(*at.command);
     for (const CLI::App* const each : commands) {
-        std::vector<std::string> names = each->get_aliases();
-        names.insert(names.begin(), each->get_name());
-        const auto name = std::ranges::find_if(names, [&last](const std::string& word) { return word.starts_with(last); });
-        if (name != names.end()) print(*name, each->get_description());
+        if (each->get_name().starts_with(last)) print(each->get_name(), each->get_description());
     }
     if (!commands.empty()) return;
     std::size_t arguments = 0;

@@ -66,7 +66,7 @@ int run_drain(const drain_options& options) {
 void add_drain(command_line& line) {
     auto [command, drain] = line.add<drain_options>("drain", "Move work, objects and named actors off a daemon, and stop it", run_drain);
     command.add_option("node", drain.node, "Name, id or address of the daemon")->required();
-    add_value(command, "--timeout,--drain-timeout", "DURATION", drain.timeout_s,
+    add_value(command, "--timeout", "DURATION", drain.timeout_s,
               "Time for its workers to leave and its jobs to finish (default: its --drain-timeout)")
         ->transform(as_seconds())
         ->check(CLI::Range(1U, max_drain_timeout_s));

@@ -89,7 +89,6 @@ std::vector<std::string> option_notes(const CLI::Option& option, const value_hel
     add("variable: ", option.get_envname());
     add("needs: ", sorted_option_names(option.get_needs()));
     add("not with: ", sorted_option_names(option.get_excludes()));
-    for (std::size_t i = 1; i < option.get_lnames().size(); ++i) add("alias: --", option.get_lnames()[i]);
     return notes;
 }
 
@@ -105,9 +104,7 @@ public:
     }
 
     std::string make_subcommand(const CLI::App* command) const override {
-        std::vector<std::string> notes = command->get_aliases();
-        for (std::string& note : notes) note.insert(0, "alias: ");
-        return help_entry(command->get_name(), command->get_description(), notes);
+        return help_entry(command->get_name(), command->get_description(), {});
     }
 
     std::string make_usage(const CLI::App* command, std::string name) const override {

@@ -295,7 +295,7 @@ void add_submit_options(CLI::App& command, submit_options& options) {
         ->check(CLI::Range(1, 1024))
         ->type_name("N");
     const CLI::Option* const restarts =
-        add_job_count(command, "--max-restarts,--restarts", spec.max_restarts,
+        add_job_count(command, "--max-restarts", spec.max_restarts,
                       "Restarts after the main process, a rank or a task has failed; --ranks raises the default to 3", 0, 1000000);
     add_job_count(command, "--requeues", spec.max_requeues, "Restarts after the daemon of the main process or of a rank was lost", 0,
                   1000000);

@@ -80,8 +80,8 @@ bool expire_refusals(job_progress& progress, std::int64_t wall_ms) {
 
 host_capacity job_scheduler::capacity_beside_loans(const host& daemon) {
     host_capacity left{&daemon.report, daemon.report.capacity, daemon.report.gpus, 0};
-    left.take({.cpus = daemon.lent.cpus, .custom = {}});
-    for (const std::string& gpu : daemon.lent.gpus) std::erase(left.gpus, gpu);
+    left.take({.cpus = daemon.report.lent.cpus, .custom = {}});
+    for (const std::string& gpu : daemon.report.lent.gpus) std::erase(left.gpus, gpu);
     return left;
 }
 
@@ -199,7 +199,7 @@ void job_scheduler::start(job_record& job, std::vector<job_share> shares, placem
     double nodes = 0;
     for (const job_share& share : shares) {
         const host& daemon = m_hosts.at(share.daemon);
-        COVEY_ASSERT(takes_jobs(daemon, round.now) && (daemon.confines || owner_in(job.spec.id).empty()));
+        COVEY_ASSERT(takes_jobs(daemon, round.now) && (daemon.report.confines || owner_in(job.spec.id).empty()));
         nodes += part_of_node(job.spec.needs, share.count, daemon.report.capacity, daemon.report.gpus.size());
     }
     job.phase = job_phase::running;

@@ -103,7 +103,8 @@ void job_scheduler::see_autoscaler(std::uint64_t version, const std::function<au
 bool job_scheduler::is_answering(const host& daemon, time now) { return now - daemon.heard < time(daemon.report.lease_ms / 2); }
 
 bool job_scheduler::takes_jobs(const host& daemon, time now) const {
-    return is_answering(daemon, now) && !daemon.report.is_closing && !daemon.has_fault && !m_wishes.cordoned.contains(daemon.report.name);
+    return is_answering(daemon, now) && !daemon.report.is_closing && !daemon.report.has_fault &&
+           !m_wishes.cordoned.contains(daemon.report.name);
 }
 
 bool job_scheduler::could_ever_run(const job_spec& spec, const std::vector<covey::node_type>& types, time now) const {
@@ -172,7 +173,7 @@ std::map<daemon_id, host_load> job_scheduler::host_loads(const std::vector<job_r
         loads[id] = {daemon.name,   amounts_of_host(daemon), amounts_of_host(daemon),
                      daemon.labels, is_answering(each, now), daemon.is_closing,
                      is_busy};
-        subtract_share(loads[id].free, {each.lent.cpus, static_cast<std::uint32_t>(each.lent.gpus.size()), 0, {}}, 1);
+        subtract_share(loads[id].free, {each.report.lent.cpus, static_cast<std::uint32_t>(each.report.lent.gpus.size()), 0, {}}, 1);
         loads[id].silent_ms = (now - each.heard).count();
     }
     for (const job_record& job : jobs) {
@@ -248,7 +249,7 @@ std::optional<cluster_load> job_scheduler::load(const record_map& active, const 
     load.hosts.reserve(hosts.size());
     for (auto& [id, each] : hosts) {
         // No job starts there, or none runs both there and on a new node.
-        if (each.is_answering && (m_hosts.at(id).has_fault || m_hosts.at(id).report.storage != m_node_storage)) each.free = {};
+        if (each.is_answering && (m_hosts.at(id).report.has_fault || m_hosts.at(id).report.storage != m_node_storage)) each.free = {};
         each.has_fault = each.is_answering && m_hosts.at(id).report.has_fault;
         if (each.is_answering || each.is_busy) load.hosts.push_back(std::move(each));
     }
@@ -306,12 +307,12 @@ void job_scheduler::add_extra_workers(std::vector<job_record>& jobs, time now) c
                 host_load& load = loads.at(id);
                 if (need.max_nodes == 0 || need.requests.empty()) break;
                 if (is_autoscaled_daemon(daemon.labels) != autoscaled || !takes_jobs(each, now) || load.free.cpus < 1) continue;
-                if (!may_use_storage(job, daemon.storage) || (!each.confines && !owner_in(job.spec.id).empty())) continue;
+                if (!may_use_storage(job, daemon.storage) || (!each.report.confines && !owner_in(job.spec.id).empty())) continue;
                 const auto is_there = [&daemon](const job_share& share) { return share.daemon == daemon.daemon; };
                 if (std::any_of(job.shares.begin(), job.shares.end(), is_there) || attempt_on(id, job) != nullptr || is_kept(load))
                     continue;
                 std::vector<std::string> gpus = unassigned_gpus(daemon, jobs);
-                for (const std::string& lent : each.lent.gpus) std::erase(gpus, lent);
+                for (const std::string& lent : each.report.lent.gpus) std::erase(gpus, lent);
                 load.free.gpus = static_cast<double>(gpus.size());
                 if (!serve_requests(need.requests, load.free, load.labels)) continue;
                 add_extra_share(job, {id, daemon.boot, daemon.name, daemon.lease_ms, 0, 1, std::move(gpus)}, all_of_free(load.free));

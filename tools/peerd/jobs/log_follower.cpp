@@ -132,7 +132,7 @@ void log_follower::print_ready() {
             if (!from.ready.empty() && (first == nullptr || from.ready.front().time_ms < first->ready.front().time_ms)) first = &from;
         }
         if (first == nullptr) return;
-        m_options.tail ? keep_for_tail(std::move(first->ready.front())) : print(first->ready.front(), first);
+        m_options.tail ? keep_for_tail(std::move(first->ready.front())) : print(first->ready.front());
         first->ready.pop_front();
     }
 }
@@ -150,11 +150,10 @@ void log_follower::print_tail() {
     std::size_t at = 0;
     for (; m_tail_lines > wanted; --m_tail_lines) at = first.find('\n', at) + 1;
     first.erase(0, at);
-    for (const log_piece& each : std::exchange(m_tail, {})) print(each, nullptr);
+    for (const log_piece& each : std::exchange(m_tail, {})) print(each);
 }
 
-/// `from` may be null.
-void log_follower::print(const log_piece& piece, const source* from) {
+void log_follower::print(const log_piece& piece) {
     if (m_options.reader) return m_options.reader(piece.text);
     m_has_printed_output = m_has_printed_output || !piece.is_error;
     const bool is_exact = m_options.is_exact && piece.peer == 0 && !piece.is_error;

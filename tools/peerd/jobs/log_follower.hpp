@@ -52,7 +52,7 @@ private:
     void warn_of_repetition(const job_record& job) const;
     void keep_for_tail(log_piece piece);
     void print_tail();
-    void print(const log_piece& piece, const source* from);
+    void print(const log_piece& piece);
 
     std::string m_id;
     std::uint64_t m_min_segment = 0;

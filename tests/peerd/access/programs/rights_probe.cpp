@@ -120,10 +120,6 @@ struct probe {
         use("peerd::calls_of_job", calls_of_job, mine, covey::peer_id());
         use("peerd::set_job_state", set_job_state, mine, job_state::running, std::uint64_t{0});
         use("peerd::signal_job", signal_job, mine, std::int32_t{SIGKILL});  // which it does not pass on
-        report("peerd::hold_job", [&] {
-            ask_daemon(looking, daemon, std::chrono::seconds(mine == "mine" ? 1 : 60), hold_job, mine, std::uint64_t{0});
-            return "allowed";
-        });
         report("peerd::hold_job_log", [&] {
             ask_daemon(looking, daemon, std::chrono::seconds(mine == "mine" ? 1 : 60), hold_job_log, mine, std::uint64_t{1});
             return "allowed";
@@ -154,7 +150,6 @@ struct probe {
         use("peerd::tell_app_version", tell_app_version, mine);
         use("peerd::tell_app_warnings", tell_app_warnings, mine);
         use("peerd::tell_functions_key", tell_functions_key);
-        use("peerd::tell_job_log", tell_job_log, mine, log_cursor());
         use("peerd::tell_job_log_end", tell_job_log_end, mine, std::uint64_t{0});
         use("peerd::tell_kept_logs", tell_kept_logs, mine, std::map<daemon_id, log_cursor>());
         use("peerd::tell_replica_logs", tell_replica_logs, mine);

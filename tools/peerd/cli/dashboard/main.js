@@ -4,9 +4,9 @@ const poll_ms = 1000, answer_ms = 5000;
 const views = {overview: "Overview", jobs: "Jobs", apps: "Apps", machines: "Machines", volumes: "Volumes"};
 const single = {jobs: "job", apps: "app"};
 
-/// Reads "#/VIEW/NAME?FILTERS". "#job=ID" and "#cluster" are the addresses of earlier versions.
+/// Reads "#/VIEW/NAME?FILTERS".
 function route() {
-  const [path, query] = location.hash.replace(/^#job=/, "#/jobs/").replace(/^#cluster$/, "#/machines").split(/\?(.*)/);
+  const [path, query] = location.hash.split(/\?(.*)/);
   const [, given, encoded = ""] = path.split("/"), filters = new URLSearchParams(query);
   const tab = Object.hasOwn(views, given) ? given : "overview", name = new URLSearchParams("name=" + encoded).get("name");
   const [q, state, owner, offset] = ["q", "state", "owner", "offset"].map(key => filters.get(key) || "");

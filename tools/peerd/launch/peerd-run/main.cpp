@@ -47,7 +47,7 @@ void set_option(job_options& job, const run_option& option, const std::string& n
 int print_help() {
     std::puts("Start a program as several processes of one mesh on this host\nUsage: peerd-run [OPTIONS] PROGRAM [ARGUMENTS]\n\nOptions:");
     for (const run_option& each : run_options) {
-        std::string name(each.names.substr(0, each.names.find(',', each.names.find("--"))));  // without aliases
+        std::string name(each.names);
         name.append(" ").append(each.value_name == "S" ? "DURATION" : each.value_name);
         std::printf("  %-24s%s\n", name.c_str(), each.help);
     }
