@@ -20,7 +20,7 @@ struct event_subject {
     std::string job, app;
 };
 
-/// Gives `take` the present states, and then each change, until it returns false. It compares states, which daemons of all versions tell,
+/// Gives `take` the present states, and then each change, until it returns false. It compares states,
 /// so it can miss a brief one. Throws failure_code::timed_out.
 void follow_events(observer& looking, const event_subject& filter, std::optional<double> timeout_s,
                    const std::function<bool(const state_event&)>& take);
