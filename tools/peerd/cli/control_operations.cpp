@@ -95,9 +95,7 @@ Request read_request(const json& given) {
     return request;
 }
 
-json outcome_json(const client::commit_outcome& done) {
-    return {{"versions", done.versions}, {"losses", result_json(done.losses)}, {"has_stale_replica", done.has_stale_replica}};
-}
+json outcome_json(const client::commit_outcome& done) { return {{"versions", done.versions}, {"losses", result_json(done.losses)}}; }
 
 json event_json(const client::state_event& event) {
     return {{"event", event.is_app ? "app" : "job"},

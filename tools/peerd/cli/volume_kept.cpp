@@ -75,7 +75,6 @@ std::size_t fetch_kept_folder(const kept_source& from, const std::string& target
 void run_volume_kept(storage_client& client, const storage_options& options) {
     nlohmann::json all = nlohmann::json::array();
     for (const covey::member& daemon : state_daemons(client.looking())) {
-        if (daemon.label(volume_format_label).value_or("3") == "3") continue;
         if (!options.daemon.empty() && options.daemon != daemon.name() && options.daemon != to_hex(daemon_id_of(daemon))) continue;
         const kept_source source{client.looking(), daemon.id(), options.name};
         std::vector<kept_folder> folders;

@@ -54,7 +54,6 @@ void volume_turn::stop_apps(const std::vector<volume_app>& apps, const char* hol
 void volume_turn::take_for_paths(const std::function<std::vector<std::string>()>& list_paths) {
     constexpr std::chrono::seconds max_wait(15);  // a request of the app may be waiting for this command
     await_lock();
-    if (find_daemon_without_rules(state_daemons(m_client.looking()))) return;
     // A replica that follows the latest version has its own copy by design, as a function has, and goes on.
     std::vector<volume_app> apps = list_volume_apps(m_client, m_volume.name);
     std::erase_if(apps, [](const volume_app& app) { return !app.is_sole || !app.version; });

@@ -186,7 +186,6 @@ job_record await_job(observer& looking, const std::string& id, job_phase phase, 
             throw_failure(failure_code::timed_out, "job " + id + " has not reached that state in time", "it goes on, so wait again");
         return false;
     });
-    add_unrecorded_losses(looking, job);
     return job;
 }
 

@@ -8,13 +8,10 @@
 namespace peerd::client {
 
 bool may_write_volumes(const app_definition& app);
-/// Adds to a job's record what daemons up to 0.5 only remember, as far as they answer.
-void add_unrecorded_losses(observer& looking, job_record& job);
 
 struct commit_outcome {
-    std::map<std::string, std::uint64_t> versions;  ///< as in volume_answer; daemons up to 0.5 tell none
+    std::map<std::string, std::uint64_t> versions;  ///< as in volume_answer
     data_losses losses;
-    bool has_stale_replica = false;  ///< a local one, which a daemon up to 0.5 cannot restart
 };
 
 /// Acts on the processes that run when it is made.
@@ -35,17 +32,11 @@ private:
     volume_answer ask(const covey::member& daemon, volume_action action);
     void order_all(volume_action action);
     bool has_requests();
-    /// For daemons up to 0.5. @{
-    volume_answer await_periodic_commit(const covey::member& daemon);
-    volume_answer stop_replicas(const covey::member& daemon);
-    /// @}
 
     observer& m_looking;
     volume_order m_order;
     std::chrono::milliseconds m_began;
-    setting m_commit_every_s;
     std::map<daemon_id, std::string> m_hosts;  // with their names
-    std::vector<job_record> m_replicas;        // the scheduled ones
     commit_outcome m_outcome;
 };
 

@@ -17,7 +17,6 @@ volumes::volume_store read_volume(observer& looking, const storage_site& site, c
     const covey::net::certificate_files& files = looking.options().certificates;
     const std::string by = files.empty() ? own_name() : covey::net::certificate::load(files)->name().name;
     volumes::volume_store volume(covey::storage::store(reach_storage(looking, site)).sub(volume_folder(name)), {.by = by});
-    volume.prefer_first_format(find_daemon_of_first_format(looking.view().members).has_value());
     looking.self().run(volume.refresh());
     return volume;
 }
@@ -103,7 +102,7 @@ void warn_of_several_writers(const std::string& app, const job_settings& setting
 }
 
 std::vector<volume_state> read_volume_states(observer& looking, const covey::member& daemon) try {
-    if (daemon.state() != covey::member_state::alive || daemon.label(volume_format_label).value_or("3") == "3") return {};
+    if (daemon.state() != covey::member_state::alive) return {};
     return looking.call(covey::on(daemon.id(), {.deadline = std::chrono::seconds(5)}), tell_volume_states);
 } catch (const std::exception&) {
     return {};

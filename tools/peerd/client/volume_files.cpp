@@ -26,7 +26,7 @@ std::function<void(const std::string&)> progress_printer(const char* verb) {
 
 /// Follows a link.
 volumes::local_change change_for(const std::string& source) {
-    struct stat status{};
+    struct stat status {};
     if (stat(source.c_str(), &status) != 0) volumes::throw_file_error("read", source);
     if (!S_ISREG(status.st_mode) && !S_ISDIR(status.st_mode))
         throw_failure(failure_code::bad_argument, "cannot store " + printable(source) + ": it is not a file, a folder or a link");
@@ -242,8 +242,7 @@ file_count put_files(storage_client& client, const storage_options& options) {
     // Some programs refuse a folder that others may enter.
     const bool is_first = volume.version() == 0;
     const std::vector<std::string> leftovers = is_folder ? find_leftovers(volume.files(), path, changes) : std::vector<std::string>();
-    if (is_first && is_folder && path.empty() && (single.entry.value().mode & 055) != 055 && !volume.keeps_first_format())
-        changes[""] = single;
+    if (is_first && is_folder && path.empty() && (single.entry.value().mode & 055) != 055) changes[""] = single;
     const volumes::file_set seen = volume.files();
     volumes::transfer_progress progress(progress_printer("stored"));
     const auto stored = [&volume](const std::string& name) { return volumes::find_file(volume.files(), name); };

@@ -29,7 +29,7 @@ void warn_of_only_copies(observer& looking, const covey::member& daemon) try {
                      printable(site.name).c_str(), list.c_str());
     }
 } catch (const std::exception&) {
-    // The cluster has no records, or is too old for volumes.
+    // The cluster has no records.
 }
 
 void warn_of_lost_inputs(observer& looking, const std::string& app, const job_settings& settings) try {

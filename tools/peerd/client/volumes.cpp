@@ -49,13 +49,11 @@ void delete_whole_volume(storage_client& client, const covey::storage::store& st
 }
 
 volume_retention retention_for_prune(storage_client& client, const std::string& name) {
-    if (find_daemon_without_rules(state_daemons(client.looking()))) return {};
     return client.ask(retain_volume, name, std::optional<volume_retention>(), false).value_or(volume_retention());
 }
 
 /// Only a rollback would start such a build.
 void warn_of_earlier_builds(storage_client& client, const std::string& name) {
-    if (find_daemon_of_first_format(state_daemons(client.looking()))) return;
     for (const volumes::volume_pin& each : client.ask(find_volume_pins, name)) {
         if (!each.owner.starts_with("app ")) continue;
         std::fprintf(
@@ -107,7 +105,7 @@ file_count remove_files(storage_client& client, const storage_options& options) 
         return {options.name};
     }
     const std::vector<std::string> users = client.self().run(store.sub(volumes::user_prefix).list());
-    with_fallback([&] { client.ask(require_no_job_on_volume, options.name, users); }, [&] { check_unused(client, store, options.name); });
+    client.ask(require_no_job_on_volume, options.name, users);
     named_volume found{options.name, std::nullopt, site, read_volume(client.looking(), site, options.name)};
     if (!found.exists()) throw_no_volume(options.name);
     volumes::volume_store& volume = found.store.value();
@@ -136,9 +134,6 @@ file_count restore_files(storage_client& client, const storage_options& options)
     if (!found.version)
         throw_failure(failure_code::bad_argument, "no version is named",
                       "write " + printable(found.name) + "@VERSION, as `peerd volume history` lists them");
-    if (const std::optional<std::string> old = find_daemon_without_rules(state_daemons(client.looking())))
-        throw_failure(failure_code::too_old, "daemon " + printable(*old) + " would let its jobs and apps undo a restore",
-                      "upgrade its peerd");
     volumes::volume_store& volume = found.store.value();
     client.self().run(volume.files_at(*found.version));
     // A replica whose daemon misses the order to stop still cannot commit over a restore, and ends at its next commit.
@@ -153,8 +148,6 @@ pruned_volume prune_versions(storage_client& client, const storage_options& opti
     if (found.version)
         throw_failure(failure_code::bad_argument, "a whole volume is pruned",
                       "write " + printable(found.name) + ", and choose with --keep");
-    if (const std::optional<std::string> old = find_daemon_of_first_format(state_daemons(client.looking())))
-        throw_failure(failure_code::too_old, "daemon " + printable(*old) + " could not read a pruned volume", "upgrade its peerd");
     const std::function<std::vector<volumes::volume_pin>()> find_pins = [&] { return client.ask(find_volume_pins, found.name); };
     const volume_retention rule = options.count != 0 ? volume_retention{options.count} : retention_for_prune(client, found.name);
     const auto age_ms = static_cast<std::int64_t>(std::min<std::uint64_t>(rule.age_s, UINT32_MAX) * 1000);

@@ -29,7 +29,6 @@
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/storage_identity.hpp>
-#include <peerd/storage/volume_mounts.hpp>
 
 #include <covey/call/detail/certificate_rules.hpp>
 #include <covey/call/detail/node_types.hpp>
@@ -348,7 +347,6 @@ int run_up(const up_options& options) {
     const bool has_state = !options.state.directory.empty();
     if (has_state) make_state_directory(options.state.directory);
     if (options.state.recovers) prepare_restore(options.state.directory, !config.key_file.empty(), !config.certificate_files().empty());
-    if (has_state) config.add_label(std::string(volume_format_label) + "=5");
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     if (host) create_gpu_device_files();
     if (host && covey::detail::has_rdma_card()) covey::detail::raise_locked_memory_limit();  // for NCCL in jobs

@@ -65,9 +65,7 @@ volumes::volume_store job_volumes::open_volume(const storage_site& site, const s
     record_store& records = m_jobs.records();
     const covey::storage::store storage(
         site.daemon == records.id() ? m_storage.backend() : std::make_shared<remote_storage>(records.self(), site.daemon, site.name));
-    volumes::volume_store store(storage.sub(volume_folder(name)), std::move(writer));
-    store.prefer_first_format(find_daemon_of_first_format(records.daemons()).has_value());
-    return store;
+    return volumes::volume_store(storage.sub(volume_folder(name)), std::move(writer));
 }
 
 job_volumes::share::share(job_volumes& owner, covey::scope& tasks, const job_spec& spec, const job_order& order, std::uint64_t token)
@@ -208,9 +206,9 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
     const bool is_own = site.daemon == records.id();
     const std::string source = "the volume " + how.name + (is_own ? "" : " from daemon " + site.name);
     set_waiting(source);
-    const bool is_replica = is_replica_id(spec.id), has_old_daemon = find_daemon_of_first_format(records.daemons()).has_value();
+    const bool is_replica = is_replica_id(spec.id);
     // The next build may keep a version although this one does not, and must find the app's writes all the same.
-    const bool has_own_writes = how.version || (is_replica && !has_old_daemon);
+    const bool has_own_writes = how.version || is_replica;
     const std::string job_name = ("job " + array_of_batch(spec.id)).append(how.is_exclusive ? volumes::exclusive_suffix : "");
     volumes::volume_store store =
         m_owner.open_volume(site, how.name,
@@ -231,7 +229,7 @@ covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, 
     around.warn_of_link = [this](const std::string& line) { warn_of_link(line); };
     if (const std::string user = owner_in(spec.id); user != owner_in(how.name)) around.guest = user.empty() ? cluster_owner : user;
     if (m_replica.is_sole) around.alert = [this](const std::string& line) { warn(line); };
-    if (!has_old_daemon) around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
+    around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
     mounted_volume& added = to.emplace_back(how, std::move(store), std::move(around));
     if (m_replica.is_sole)
         added.set_veto([this, &added](const std::vector<std::string>& conflicts) { return find_objection(added, conflicts); });

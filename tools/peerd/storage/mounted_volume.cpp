@@ -56,7 +56,6 @@ covey::task<void> mounted_volume::open(bool fences) {
         throw_failure(failure_code::not_found, "there is no volume " + m_how.name, "`peerd volume list` lists them");
     if (is_new && !m_around.creator.empty()) {
         volumes::volume_store plain(m_store.storage(), {.by = m_around.creator});
-        plain.prefer_first_format(m_store.keeps_first_format());
         co_await plain.commit(&none, true);
         co_await m_store.refresh();
     }
@@ -260,8 +259,7 @@ bool mounted_volume::is_storage_short() const {
 
 /// It also removes what a failed commit has stored. Returns false if there was nothing to remove, or that has failed.
 covey::task<bool> mounted_volume::drop_earlier_commits() {
-    if (m_store.keeps_first_format() || !m_around.find_pins || (!m_has_new_versions && m_storing.stored() == m_stored_at_drop))
-        co_return false;
+    if (!m_around.find_pins || (!m_has_new_versions && m_storing.stored() == m_stored_at_drop)) co_return false;
     try {
         co_await volumes::prune_volume(&m_store, 0, &m_around.find_pins, &m_intermediate);
     } catch (const std::exception&) {
@@ -277,7 +275,6 @@ covey::task<bool> mounted_volume::drop_earlier_commits() {
 
 void mounted_volume::prepare(staged_changes& next) {
     next.found = next.is_last ? m_tracker.value().final_changes() : m_tracker.value().copied_changes();
-    if (m_store.keeps_first_format()) next.found.local.erase("");
     volumes::local_changes changes;
     for (auto& [path, change] : next.found.local) {
         if (change.entry && change.entry->kind == volumes::entry_kind::link) make_link_relative(*change.entry, path, m_temporary_paths);
@@ -291,7 +288,8 @@ void mounted_volume::prepare(staged_changes& next) {
     }
     for (const auto& [path, why] : next.found.notes) note(path, why);
     leave_out_read_databases(changes, next.left_out);
-    next.upload.emplace(m_store, std::move(changes), [this](const std::string& path) { return base_for_change(path); }, m_storing);
+    next.upload.emplace(
+        m_store, std::move(changes), [this](const std::string& path) { return base_for_change(path); }, m_storing);
 }
 
 /// An app that has stored its volume's path would look there in vain at its next start.

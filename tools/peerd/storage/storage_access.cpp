@@ -55,7 +55,7 @@ remote_storage::reply apply_to_storage(covey::storage::backend& storage, remote_
             if (std::optional<covey::storage::bytes> found = storage.read(key)) result = {true, std::move(*found), {}};
             return result;
     }
-    throw_failure(failure_code::too_old, "this operation on storage needs a newer daemon");
+    throw_failure(failure_code::bad_argument, "there is no such operation on storage");
 }
 
 covey::task<remote_storage::reply> use_storage(covey::context& ctx, remote_storage::operation what, std::string key,

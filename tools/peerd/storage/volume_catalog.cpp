@@ -79,9 +79,6 @@ namespace {
 covey::task<void> ask_for_site(covey::peer_id peer, std::string volume, storage_site& site) {
     try {
         site = co_await covey::remote(covey::on(peer, {.deadline = std::chrono::seconds(10)}), describe_storage, volume);
-    } catch (const covey::error& e) {
-        site.is_old = e.code() == covey::errc::unknown_function;
-        site.failure = site.is_old ? "it needs a newer peerd" : e.what();
     } catch (const std::exception& e) {
         site.failure = words_of(e);
     }
@@ -119,7 +116,7 @@ storage_site choose_site(const std::vector<storage_site>& sites, const std::stri
     }
     if (chosen.has_volume) return chosen;
     for (const storage_site& each : sites) {
-        if (each.has_storage && !each.failure.empty() && !each.is_old && chosen.location.empty())
+        if (each.has_storage && !each.failure.empty() && chosen.location.empty())
             throw covey::error(covey::errc::unreachable,
                                "cannot tell whether daemon " + each.name + " has the volume " + name + ": " + each.failure);
     }

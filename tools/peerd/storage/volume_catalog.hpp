@@ -21,7 +21,6 @@ struct storage_site {
     std::string name;
     std::string location;  ///< its --storage; empty: the default
     std::string failure;   ///< why the rest is unknown
-    bool is_old = false;   ///< its version knows no volumes
     bool has_storage = false;
     bool has_volume = false;
     std::vector<std::string> users;  ///< the jobs that have the volume there through --volume

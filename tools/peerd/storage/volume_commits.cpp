@@ -155,8 +155,6 @@ covey::task<std::string> job_volumes::share::look_and_commit(mounted_volume::ste
         if (!is_last && which != mounted_volume::steps::publish) failure = co_await take_all();
         if (failure.empty()) failure = co_await check_still_assigned(is_last);
         if (!failure.empty()) co_return failure;
-        const bool has_old_daemon = find_daemon_of_first_format(m_owner.m_jobs.records().daemons()).has_value();
-        for (mounted_volume& each : m_volumes) each.store().prefer_first_format(has_old_daemon);
         failure = co_await commit_together(which, is_last);
         bool needs_look = false;
         for (mounted_volume& each : m_volumes) needs_look = each.take_need_for_look() || needs_look;
@@ -258,7 +256,8 @@ covey::task<std::string> job_volumes::share::take_all() {
         const time began = steady_ms();
         std::chrono::microseconds pause{};
         try {
-            take_moment(all, [this] { return roots(); }, m_owner.m_host.programs().workspaces(), pause);
+            take_moment(
+                all, [this] { return roots(); }, m_owner.m_host.programs().workspaces(), pause);
         } catch (const job_in_transition& e) {
             failure = std::string("cannot commit the volumes: ") + e.what();
             pause = {};
@@ -444,8 +443,8 @@ covey::task<void> job_volumes::share::finish_other_shares() {
         std::optional<std::string> failure;
         try {
             if (peer) failure = co_await covey::remote(covey::on(peer, {.deadline = 24h}), finish_volumes, m_result->job, m_result->token);
-        } catch (const covey::error& e) {
-            if (e.code() == covey::errc::unknown_function) failure = "its peerd is too old for --volume";
+        } catch (const covey::error&) {
+            // Its host is lost or cut off.
         }
         if (!failure) {
             const std::string cause = "daemon " + other.name + " is lost, with what the workers there wrote since their last commit";

@@ -145,7 +145,7 @@ covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order ord
     bool is_guest = order.is_app && order.action == volume_action::reload && !who.owns(who.stored(order.name));
     if (is_guest) is_guest = co_await shares_volume_with(who.name, who.stored(order.name));
     order.name = is_guest ? who.stored(order.name) : who.own(order.name);
-    if (order.action > volume_action::update) throw_failure(failure_code::too_old, "the daemon lacks this operation", "upgrade its peerd");
+    if (order.action > volume_action::update) throw_failure(failure_code::bad_argument, "only daemons give that order");
     if (order.action > volume_action::commit && order.action != volume_action::update && !order.is_app)
         throw_failure(failure_code::bad_argument, "a job gets its volumes when it starts", "stop it, and use `peerd rerun`");
     if (order.action == volume_action::reload) {  // also those without volumes

@@ -10,7 +10,6 @@
 
 namespace peerd {
 
-/// Values are part of the wire format: never renumber.
 enum class volume_action : std::uint8_t {
     inspect,
     commit,    ///< while the processes go on

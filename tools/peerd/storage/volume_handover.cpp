@@ -124,11 +124,6 @@ covey::task<std::optional<release_answer>> job_volumes::share::ask_predecessors(
         release_answer one{!may_write, may_write, {}};
         try {
             if (peer) one = co_await covey::remote(there, release_app_volumes, request);
-        } catch (const covey::error& e) {
-            if (e.code() == covey::errc::unknown_function) {
-                one = {};
-                if (has_record && m_replica.is_sole) one.failure = "its daemon is too old to stop it first; upgrade its peerd";
-            }
         } catch (const std::exception&) {
             // It is starting or closing.
         }

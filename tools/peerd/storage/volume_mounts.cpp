@@ -1,7 +1,6 @@
 #include <peerd/storage/volume_mounts.hpp>
 
 #include <peerd/common/failure.hpp>
-#include <peerd/records/record_store.hpp>
 #include <peerd/storage/journals.hpp>
 
 #include <covey/durable/detail/location.hpp>
@@ -74,21 +73,6 @@ void add_output_path(job_settings& settings, const std::string& text) {
     if (path != "." && !covey::durable::detail::is_contained(path))
         throw_failure(failure_code::bad_argument, "write a path within the job's working directory", "for another, use --volume");
     settings.outputs[path] = 1;
-}
-
-std::optional<std::string> find_daemon_of_first_format(const std::vector<covey::member>& members) {
-    for (const covey::member& each : members) {
-        if (each.is_live() && daemon_id_of(each) != 0 && !each.label(volume_format_label)) return each.name();
-    }
-    return std::nullopt;
-}
-
-std::optional<std::string> find_daemon_without_rules(const std::vector<covey::member>& members) {
-    for (const covey::member& each : members) {
-        const std::string format(each.label(volume_format_label).value_or("3"));
-        if (each.is_live() && daemon_id_of(each) != 0 && (format == "3" || format == "4")) return each.name();
-    }
-    return std::nullopt;
 }
 
 std::string owner_of_volumes(const job_spec& spec) {

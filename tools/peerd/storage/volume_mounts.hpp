@@ -3,8 +3,6 @@
 
 #include <peerd/jobs/job_record.hpp>
 
-#include <covey/mesh/member.hpp>
-
 namespace peerd {
 
 struct volume_mount {
@@ -19,14 +17,6 @@ struct volume_mount {
 
     bool is_in_home() const { return (path + "/").starts_with("~/"); }
 };
-
-/// In a daemon's labels: it reads volumes with times, links and packs. Unless the value is 3, it also mounts their folders, and in a
-/// job's home. From 5 on, it follows covey/durable/detail/volume_rules.hpp.
-inline constexpr const char* volume_format_label = "volume-format";
-/// Returns the name of a daemon that lacks that label, or nothing.
-std::optional<std::string> find_daemon_of_first_format(const std::vector<covey::member>& members);
-/// Returns the name of a daemon that does not follow those rules, or nothing.
-std::optional<std::string> find_daemon_without_rules(const std::vector<covey::member>& members);
 
 /// Returns whose writes a kept version shows: those of a replica's app, or else those of the job.
 std::string owner_of_volumes(const job_spec& spec);

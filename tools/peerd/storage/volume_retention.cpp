@@ -42,7 +42,7 @@ covey::task<std::optional<volume_retention>> read_retention(std::string name) {
 covey::task<void> job_volumes::apply_retention(std::string name, volume_retention rule) {
     record_store& records = m_jobs.records();
     const storage_site site = co_await locate_volume(name, false);
-    if (site.daemon == 0 || find_daemon_of_first_format(records.daemons())) co_return;
+    if (site.daemon == 0) co_return;
     volumes::volume_store volume = open_volume(site, name, {.by = "retention"});
     co_await volume.refresh();
     const auto age_ms = static_cast<std::int64_t>(std::min<std::uint64_t>(rule.age_s, UINT32_MAX) * 1000);

@@ -121,7 +121,7 @@ covey::task<void> job_volumes::share::release_locks(std::list<volume_lock_guard>
 covey::task<void> job_volumes::share::prepare_apps(mounted_volume* volume) {
     const record_store& records = m_owner.m_jobs.records();
     const bool is_exclusive = volume->how().is_exclusive;
-    if (!is_exclusive && (!records.status().leader || find_daemon_without_rules(records.daemons()))) co_return;
+    if (!is_exclusive && !records.status().leader) co_return;
     std::vector<volume_app> apps;
     try {
         apps = co_await read_volume_apps(volume->how().name, owner_in(m_result->job));
@@ -167,7 +167,7 @@ void job_volumes::share::warn_of_missing_writes(const volume_app& app, const std
 covey::task<void> job_volumes::share::borrow_state(mounted_volume* volume, std::set<std::string> holders) {
     constexpr time max_wait = 15s;  // a request of the app may be waiting for this job
     const record_store& records = m_owner.m_jobs.records();
-    if (!m_borrowed.insert(volume).second || !records.status().leader || find_daemon_without_rules(records.daemons())) co_return;
+    if (!m_borrowed.insert(volume).second || !records.status().leader) co_return;
     std::vector<volume_app> apps = co_await read_volume_apps(volume->how().name, owner_in(m_result->job));
     std::erase_if(apps, [&holders](const volume_app& app) { return !app.version || !holders.contains(owner_for_app(app.name)); });
     if (apps.empty()) co_return;

@@ -46,7 +46,6 @@ class JobState(NamedTuple):
 class Commit(NamedTuple):
     versions: dict[str, int]
     losses: list[Loss]
-    has_stale_replica: bool  # a local one, which a daemon up to 0.5 cannot restart
 
 
 class Event(NamedTuple):
@@ -159,7 +158,7 @@ class Client:
     ) -> Commit:
         """Returns when its volumes have what it has written. `max_age`: an app's losses of so many earlier seconds are included."""
         done = self._ask(op, name=name, max_age=max_age)
-        return Commit(done["versions"], _losses_in(done["losses"]), done["has_stale_replica"])
+        return Commit(done["versions"], _losses_in(done["losses"]))
 
     def deploy(
         self, apps: Sequence[Program], *, interpreter: str | None = None, dry_run: bool = False, temporary: bool = False

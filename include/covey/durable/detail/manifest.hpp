@@ -129,7 +129,6 @@ struct manifest {
     std::map<std::string, std::map<std::string, own_write>> own_writes;
     std::uint64_t epoch = 0;
     version_note note;
-    bool has_first_format = true;  ///< earlier releases can read it
 
     /// Returns the mode of the volume's own folder, if a commit has set one.
     std::optional<std::uint32_t> top_mode() const;
@@ -146,8 +145,6 @@ struct manifest {
     void add_chunks_to(std::set<chunk_name>& used) const;
 
     byte_buffer encode() const;
-    /// Drops times, modes and folders, and makes links copies. Returns nothing, and changes nothing, if files would be lost.
-    std::optional<byte_buffer> convert_to_first_format();
     static byte_buffer encode_delta(const file_changes& changes, const volume_writer& writer, const version_note& note);
     /// Returns what stands in place of a pruned version, so that its number stays taken.
     static byte_buffer encode_pruned();

@@ -51,9 +51,6 @@ public:
     const file_set& files() const noexcept { return m_latest.files; }
     /// @}
 
-    /// For a cluster with daemons of earlier releases: a volume that they can read stays so, unless files would be lost.
-    void prefer_first_format(bool prefers) noexcept { m_prefers_first_format = prefers; }
-    bool keeps_first_format() const noexcept { return m_prefers_first_format && m_latest.has_first_format; }
     /// The commits of the later start with this token do not fence this writer off, which then uses that token too.
     void overlap_with(std::uint64_t token) noexcept { m_overlapping_token = token; }
 
@@ -98,7 +95,6 @@ private:
     storage::store m_store;
     volume_writer m_writer;
     std::uint64_t m_overlapping_token = 0;
-    bool m_prefers_first_format = false;
     manifest m_latest;
     std::uint64_t m_version = 0;
     std::uint64_t m_whole_bytes = 0;  // of the last whole manifest

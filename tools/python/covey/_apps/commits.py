@@ -6,17 +6,17 @@ from collections.abc import Iterable
 from typing import Literal
 
 from .._control import Client, Loss, warn
-from .._control_errors import NotFoundError, UpgradeRequiredError, error_for
+from .._control_errors import NotFoundError, error_for
 from .._exceptions import CodeMismatchError
-from .routes import Route, route_to, token_in
+from .routes import Route, route_to
 from .values import dump_json, sign
 
 _EARLIER_S = 3600  # for the calls that another script has spawned
 
 
-def order(route: Route, verb: str, token: str) -> None:
-    """Sends "expire" or "retire" to one replica."""
-    route.request("PUT", f"/{verb}", token, dump_json({"signature": sign(route.key() or "", verb, route.name)}))
+def expire(route: Route, token: str) -> None:
+    """Makes one replica give way to a new one at its next call."""
+    route.request("PUT", "/expire", token, dump_json({"signature": sign(route.key() or "", "expire", route.name)}))
 
 
 def report_losses(losses: Iterable[tuple[Route, Loss]], may_raise: bool = True) -> None:
@@ -42,32 +42,23 @@ def report_lost_replica(route: Route) -> None:
         warn(f"app {route.name} has lost a replica, so its volumes may lack the files of calls that had returned; spawn commits each call")
 
 
-def commit_after_map(route: Route, token: str) -> None:
-    """Several replicas may have written, so a map succeeds only with its files. Without the login, each call has committed."""
-    if not route.has_cluster():
-        return
-    try:
-        commit(route.cluster("commit"), route, "app.commit", token)
-    except UpgradeRequiredError as error:
-        warn(f"app {route.name}: the files of a map are committed only later: {error}")
+def commit_after_map(route: Route) -> None:
+    """A map succeeds only with its files. Without the login, each call has committed."""
+    if route.has_cluster():
+        commit(route.cluster("commit"), route, "app.commit")
 
 
 def commit_called(app: str) -> None:
-    """An app that has ended has committed, and one on a daemon of 0.5 does so within seconds."""
+    """An app that has ended has committed."""
     if (route := route_to(app)).has_cluster():
-        with contextlib.suppress(CodeMismatchError, UpgradeRequiredError):
-            commit(route.cluster("commit"), route, "app.commit", token_in())
+        with contextlib.suppress(CodeMismatchError):
+            commit(route.cluster("commit"), route, "app.commit")
 
 
-def commit(client: Client, route: Route, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"], token: str) -> None:
+def commit(client: Client, route: Route, op: Literal["app.commit", "app.refresh", "app.reload", "app.update"]) -> None:
     report_lost_replica(route)
     try:
         done = client.commit(op, route.name, time.monotonic() - route.began + _EARLIER_S)
     except NotFoundError as error:  # as a call does
         raise error_for("unknown_function", error.cause, error.remedy, kind=CodeMismatchError) from None
-    if done.has_stale_replica:
-        try:
-            order(route, "retire", token)
-        except CodeMismatchError:
-            raise error_for("too_old", f"app {route.name}: its daemon cannot restart an ASGI app", "upgrade its peerd") from None
     report_losses((route, each) for each in done.losses)

@@ -19,7 +19,7 @@ from .._exceptions import DeploymentError, Error
 from .._peerd import find_peerd
 from .app_state import running_apps
 from .cluster import Cluster
-from .commits import order, report_losses, report_lost_replica
+from .commits import expire, report_losses, report_lost_replica
 from .notices import show_notes, warn_once
 from .options import STOP_GRACE_S, TOKEN_SECRET
 from .own_daemon import count_gpus
@@ -130,7 +130,7 @@ class _Plan:
         if not self.definition.needs.latest_volumes() or serving.asgi or (serving.min_replicas and not self._is_run):
             return
         try:
-            order(route, "expire", token)
+            expire(route, token)
         except Error as error:
             cause = f"its token is not in {TOKEN_SECRET}" if error.code == "auth_failed" else error
             warn(f"{self.definition.place}: the first call of {self.definition.name} may get its volumes as they are now: {cause}")

@@ -190,7 +190,7 @@ class Function(Generic[P, R]):
     def _finish_map(self) -> None:
         if (route := self._target.route()).writes_volumes:
             forget_calls(route.name)
-            commit_after_map(route, self._target.token())
+            commit_after_map(route)
         commit_calls()  # those that its calls have made
 
     @overload
@@ -326,7 +326,7 @@ class Function(Generic[P, R]):
             commit_calls()  # such as those that its calls have made
             for route in own:
                 began = time.time()
-                commit(route.cluster(f"{verb} the volumes of {self._name}"), route, op, self._target.token())
+                commit(route.cluster(f"{verb} the volumes of {self._name}"), route, op)
                 if verb == "reload":
                     note_reload(route.name, began)
         elif self._target.route().name in (os.environ["COVEY_APP"], host.this.function):

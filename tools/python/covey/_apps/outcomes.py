@@ -6,7 +6,6 @@ import time
 from concurrent.futures import CancelledError
 from typing import Any, Generic, TypeVar
 
-from .._control_errors import error_for
 from .._exceptions import CppError, Error, TimedOutError, WorkerLostError
 from .._running import unpickle_exception
 from . import stored_calls
@@ -16,7 +15,6 @@ from .notices import warn_once
 from .routes import Route, print_output, route_to, token_in
 from .uncommitted import note_call
 from .values import is_same_secret, load_pickle, sign
-from .work import Overrides
 
 R = TypeVar("R")
 
@@ -49,10 +47,7 @@ def value_of(route: Route, outcome: Any, token: str) -> Any:
             except (ImportError, AttributeError) as error:
                 advice = "install the package of its class here, or return plain values such as lists and dicts"
                 raise Error(f"app {route.name} has returned a result that cannot be loaded here: {error}; {advice}") from error
-        failure = unpickle_exception(lambda: load_pickle(outcome["pickle"]), outcome["traceback"], f"app {route.name}")
-        if isinstance(failure, ModuleNotFoundError) and failure.name == Overrides.__module__:
-            raise error_for("too_old", f"app {route.name} was deployed by a covey without options() and bind()", "deploy it again")
-        raise failure
+        raise unpickle_exception(lambda: load_pickle(outcome["pickle"]), outcome["traceback"], f"app {route.name}")
     if status == 200:
         return value
     if status == CANCELLED:
@@ -72,7 +67,7 @@ class SpawnedCall(Generic[R]):
         token: The app's token, if it has one. The default is COVEY_HTTP_TOKEN.
     """
 
-    __module__ = "covey._apps.function"  # as in the pickles of all releases
+    __module__ = "covey._apps.function"  # stored pickles name it
 
     def __init__(self, id: str, *, token: str | None = None) -> None:
         if not isinstance(id, str) or not re.fullmatch(NAME + "/[0-9a-f]{40}", id):

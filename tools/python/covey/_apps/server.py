@@ -150,12 +150,10 @@ class _Request(http.server.BaseHTTPRequestHandler):
                 if not text or not is_same_secret(body.get("signature"), sign(service.key, "state", service.app, text)):
                     raise Refusal(403, "only the owner may use the app's queues and dictionaries")
                 self._send(200, app_state.answer_script(service.key, json.loads(text)))
-            case "PUT", [("expire" | "retire") as verb]:
-                if not isinstance(body, dict) or not is_same_secret(body.get("signature"), sign(service.key, verb, service.app)):
+            case "PUT", ["expire"]:
+                if not isinstance(body, dict) or not is_same_secret(body.get("signature"), sign(service.key, "expire", service.app)):
                     raise Refusal(403, "only the owner may end a replica")
                 self.server.is_expired = True
-                if verb == "retire":
-                    self.server.retire()
                 self._send(200, None)
             case "GET", ["about"]:
                 self._send(200, {"capacity": service.capacity, "paths": service.paths})

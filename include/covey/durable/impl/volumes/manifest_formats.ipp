@@ -197,38 +197,6 @@ byte_buffer manifest::encode() const {
     return std::move(to.stored);
 }
 
-std::optional<byte_buffer> manifest::convert_to_first_format() {
-    file_set plain;
-    for (const auto& [path, entry] : files) {
-        if (entry.kind == entry_kind::folder) continue;
-        const file_entry* const file = find_file(files, resolve_links(files, path).value_or(""));
-        if (file == nullptr || file->kind != entry_kind::file) return std::nullopt;
-        for (const file_piece& each : file->pieces) {
-            if (each.chunk != chunk_name{each.contents, 0} || (each.size != chunk_bytes && &each != &file->pieces.back()))
-                return std::nullopt;
-        }
-        plain.emplace(path, file_entry{entry_kind::file, (file->mode & 0100) != 0 ? 0777U : 0666U, std::nullopt, file->pieces});
-    }
-    if (!own_writes.empty()) return std::nullopt;
-    files = std::move(plain);
-    byte_buffer stored;
-    byte_writer out(stored);
-    write_header(out, manifest_magic);
-    out.varint(writers.size());
-    for (const auto& [job, token] : writers) {
-        out.text(job);
-        out.number(token);
-    }
-    out.varint(files.size());
-    for (const auto& [path, entry] : files) {
-        out.text(path);
-        out.number(entry.mode == 0777);
-        out.varint(entry.pieces.size());
-        for (const file_piece& each : entry.pieces) out.raw(each.contents);
-    }
-    return stored;
-}
-
 byte_buffer manifest::encode_delta(const file_changes& changes, const volume_writer& writer, const version_note& note) {
     version_writer to(version_kind::delta, note);
     to.out.text(writer.job);
@@ -264,7 +232,6 @@ manifest manifest::decode(bytes_view stored, const std::string& name) try {
         from.read_first_format_files(result.files);
         return result;
     }
-    result.has_first_format = false;
     result.note = from.note(version_kind::whole);
     result.epoch = from.in.varint();
     from.read_writers(result);
@@ -312,7 +279,6 @@ void manifest::apply_delta(bytes_view stored, const std::string& name, std::uint
         for (std::uint64_t count = from.in.varint(); count > 0; --count) files.erase(from.path());
         return from.read_first_format_files(files);
     }
-    has_first_format = false;
     version_delta delta = decode_delta(stored, name);
     apply(delta.changes, delta.writer, std::move(delta.note), number);
 } catch (const error& e) {

@@ -170,13 +170,11 @@ task<bool> volume_store::publish(const file_changes* changes, const std::functio
     std::optional<manifest> whole;
     const std::function<void()> encode = [&] {
         encoded = manifest::encode_delta(*changes, m_writer, note);
-        const bool may_be_delta = edit == nullptr && !m_latest.has_first_format && !changes->contains("");
+        const bool may_be_delta = edit == nullptr && !changes->contains("");
         if (may_be_delta && m_delta_cost + cost_of_delta(encoded) < m_whole_bytes) return;
         whole.emplace(m_latest).apply(*changes, m_writer, note, m_version + 1);
         if (edit != nullptr) (*edit)(*whole);
-        std::optional<byte_buffer> plain = keeps_first_format() && edit == nullptr ? whole->convert_to_first_format() : std::nullopt;
-        whole->has_first_format = plain.has_value();
-        encoded = plain ? std::move(*plain) : whole->encode();
+        encoded = whole->encode();
     };
     co_await blocking(encode);
     const bool is_created = co_await m_store.create(numbered_key(version_prefix, m_version + 1), encoded.view());

@@ -24,13 +24,14 @@ public:
     /// Gives the entry the first pieces of `match_earlier_pieces`.
     task<void> match_file(const std::string* path, const local_change* change, file_entry* entry) const {
         const file_entry* const earlier = find_file(m_volume.files(), *path);
-        const edited_file file{
-            change->size,
-            [path, change](std::uint64_t position, std::span<std::byte> to) { read_range({path, change, position, nullptr}, to); },
-            [change](std::uint64_t position, std::uint32_t size) {
-                const util::descriptor opened(::open(change->source.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-                return opened && position + size < change->size && find_data(opened.get(), position) >= position + size;
-            }};
+        const edited_file file{change->size,
+                               [path, change](std::uint64_t position, std::span<std::byte> to) {
+                                   read_range({path, change, position, nullptr}, to);
+                               },
+                               [change](std::uint64_t position, std::uint32_t size) {
+                                   const util::descriptor opened(::open(change->source.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+                                   return opened && position + size < change->size && find_data(opened.get(), position) >= position + size;
+                               }};
         entry->pieces = co_await match_earlier_pieces(&m_volume, earlier, &file);
     }
 
@@ -113,8 +114,7 @@ private:
         const std::uint64_t rest = change.size - matched.size().value();
         sizes.insert(sizes.end(), rest / chunk_bytes, chunk_bytes);
         auto left = static_cast<std::uint32_t>(rest % chunk_bytes);
-        const bool keeps_pieces =
-            (change.state == local_change::source_state::copied || !matched.pieces.empty()) && !m_volume.keeps_first_format();
+        const bool keeps_pieces = change.state == local_change::source_state::copied || !matched.pieces.empty();
         const file_entry* const earlier = keeps_pieces ? find_file(m_volume.files(), path) : nullptr;
         std::uint64_t position = 0;
         for (std::size_t i = 0; earlier != nullptr && i < earlier->pieces.size(); position += earlier->pieces[i++].size) {
@@ -128,7 +128,7 @@ private:
     }
 
     void add_range(const range& added) {
-        if (added.piece->size > max_packed_bytes || m_volume.keeps_first_format()) return m_chunks.push_back({added});
+        if (added.piece->size > max_packed_bytes) return m_chunks.push_back({added});
         m_pack.push_back(added);
         m_pack_bytes += added.piece->size;
         if (m_pack_bytes < pack_bytes && m_pack.size() < max_pack_pieces) return;
@@ -140,7 +140,7 @@ private:
         const local_change& change = *from.change;
         const util::descriptor file(::open(change.source.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
         const std::int64_t count = file ? util::read_all(file.get(), to, static_cast<std::int64_t>(from.position)) : -1;
-        struct stat status{};
+        struct stat status {};
         if (count < 0 || ::fstat(file.get(), &status) != 0) throw_file_error("read", *from.path);
         const local_file now = describe_file(status);
         const bool has_changed = now.size() != change.size || now.entry.modified != change.entry.value().modified;
@@ -233,8 +233,7 @@ task<void> volume_upload::stage() {
     const std::function<void()> find_edits = [&] {
         for (const auto& [path, change] : m_local) {
             std::optional<file_entry>& entry = m_staged.emplace_hint(m_staged.end(), path, change.entry)->second;
-            if (entry && entry->kind == entry_kind::file && change.size >= edit_bytes && !m_volume.keeps_first_format() &&
-                m_volume.files().contains(path))
+            if (entry && entry->kind == entry_kind::file && change.size >= edit_bytes && m_volume.files().contains(path))
                 edits.push_back({&path, &change, &*entry});
         }
     };
