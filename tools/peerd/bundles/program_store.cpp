@@ -57,7 +57,7 @@ program_store::program_store(std::string directory, std::uint64_t bytes_max)
     if (type != S_IFDIR)
         throw_failure(failure_code::failed, m_directory + " is not a directory", "choose a program cache with --programs DIRECTORY");
     throw_failure(failure_code::failed, "others may use " + m_directory + ", so programs cannot be kept there",
-                  "make it your own, with chmod 700, or " + "name another with --programs DIRECTORY");
+                  "make it your own, with chmod 700, or name another with --programs DIRECTORY");
 }
 
 std::optional<std::string> program_store::find(const std::string& hash) {

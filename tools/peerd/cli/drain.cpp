@@ -29,9 +29,12 @@ covey::member find_daemon_to_drain(const covey::mesh::view& view, const std::str
     for (const covey::member& m : view.members) {
         if (m.name() == node || to_string(m.id()) == node || to_string(m.address()) == node) found.push_back(m);
     }
-    if (found.empty()) throw_failure(failure_code::not_found, "no member has the name, id or address \"" + printable(node) + "\, "see peerd members");
-    if (found.size() > 1) throw_failure(failure_code::bad_argument, "several members are named \"" + printable(node) + "\, "give an id from peerd members");
-    if (!found.front().label(deploy_label)) throw_failure(failure_code::conflict, printable(node) + " runs no jobs", "stop it with SIGTERM");
+    if (found.empty())
+        throw_failure(failure_code::not_found, "no member has the name, id or address \"" + printable(node) + "\"", "see peerd members");
+    if (found.size() > 1)
+        throw_failure(failure_code::bad_argument, "several members are named \"" + printable(node) + "\"", "give an id from peerd members");
+    if (!found.front().label(deploy_label))
+        throw_failure(failure_code::conflict, printable(node) + " runs no jobs", "stop it with SIGTERM");
     return found.front();
 }
 

@@ -304,8 +304,8 @@ record_store::record_store(const state_options& options, covey::peer_config& con
                       "to restore a cluster from it, start this daemon once with --recover");
     if (s.may_create && header.store == 0 && !options.creates_store && has_had_store(options.directory))
         throw_failure(failure_code::failed, options.directory + " has lost its cluster's records",
-                      "start it once with --state-dir and --join ADDRESS of " +
-                          "another machine, or restore a backup; --create-store starts without any jobs, accounts or removals");
+                      "start it once with --state-dir and --join ADDRESS of "
+                      "another machine, or restore a backup; --create-store starts without any jobs, accounts or removals");
     if (is_copied_state(options.directory)) {
         if (!options.recovers && !s.replica.can_catch_up())
             throw_failure(failure_code::failed, options.directory + " is a copy from one of two voters, which cannot tell what it lacks",
