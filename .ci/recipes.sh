@@ -41,7 +41,6 @@ toolchain_clang() {
 toolchain_libcxx() {
     need libc++-19-dev,libc++abi-19-dev "the standard library of this suite" test -d /usr/lib/llvm-19/include/c++/v1
     toolchain_clang
-    conda_install httplib --no-deps cpp-httplib # Debian's is compiled for libstdc++
     export CXXFLAGS=-stdlib=libc++
 }
 
@@ -64,7 +63,7 @@ demo_on_aarch64() {
     cmake -S . -B build/aarch64 -G Ninja --log-level=WARNING -DCMAKE_BUILD_TYPE=Release -DCOVEY_WERROR=ON -DCMAKE_SYSTEM_NAME=Linux \
         -DCMAKE_SYSTEM_PROCESSOR=aarch64 -DCMAKE_CXX_COMPILER_TARGET=aarch64-linux-gnu -DOPENSSL_ROOT_DIR="$openssl" \
         -Dcereal_DIR="$(sed -n 's/^cereal_DIR:[A-Z]*=//p' build/release/CMakeCache.txt)" -DFETCHCONTENT_FULLY_DISCONNECTED=ON \
-        -DCOVEY_{BUILD_TESTS,BUILD_BENCH,CUDA,FABRIC,DATA,LIBTORCH}=OFF || return
+        -DCOVEY_{BUILD_TESTS,BUILD_BENCH,BUILD_TOOLS,CUDA,FABRIC,DATA,LIBTORCH}=OFF || return
     cmake --build build/aarch64 -j "$(parallel_jobs)" --target "${programs[@]}" || return
     tests/cluster/emulated.sh "$top/build/release/bin" "$top/build/aarch64/bin" qemu-aarch64 -L /usr/aarch64-linux-gnu
 }

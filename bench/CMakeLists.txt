@@ -155,10 +155,7 @@ if(TARGET peerd AND TARGET serve_echo)
   if(COVEY_BUILD_TESTS)
     add_dependencies(jobs_bench hosts_lossy_switch)
   endif()
-  get_target_property(has_toml covey_deps::toml INTERFACE_COMPILE_DEFINITIONS)
-  if(has_toml)
-    add_custom_target(autoscale_bench ALL
-      COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/autoscale.py $<TARGET_FILE_DIR:peerd>/bench_autoscale)
-    add_dependencies(autoscale_bench peerd primes)
-  endif()
+  add_custom_target(autoscale_bench ALL
+    COMMAND ${CMAKE_COMMAND} -E create_symlink ${CMAKE_CURRENT_SOURCE_DIR}/autoscale.py $<TARGET_FILE_DIR:peerd>/bench_autoscale)
+  add_dependencies(autoscale_bench peerd primes)
 endif()

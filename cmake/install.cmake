@@ -10,8 +10,8 @@ install(DIRECTORY include/covey DESTINATION ${CMAKE_INSTALL_INCLUDEDIR} COMPONEN
 
 configure_package_config_file(cmake/covey-config.cmake.in ${PROJECT_BINARY_DIR}/covey-config.cmake
   INSTALL_DESTINATION ${covey_cmake_dir} PATH_VARS CMAKE_INSTALL_BINDIR CMAKE_INSTALL_INCLUDEDIR NO_SET_AND_CHECK_MACRO)
-# Every release keeps the programs of earlier ones working.
-write_basic_package_version_file(${PROJECT_BINARY_DIR}/covey-config-version.cmake COMPATIBILITY AnyNewerVersion)
+# Before 1.0, a minor version may change behaviour.
+write_basic_package_version_file(${PROJECT_BINARY_DIR}/covey-config-version.cmake COMPATIBILITY SameMinorVersion)
 list(TRANSFORM covey_component_modules REPLACE "(.+)" "cmake/\\1.cmake" OUTPUT_VARIABLE covey_component_files)
 install(FILES ${PROJECT_BINARY_DIR}/covey-config.cmake ${PROJECT_BINARY_DIR}/covey-config-version.cmake cmake/Findcovey_asio.cmake
     cmake/compiler_warning.cmake cmake/modules.cmake cmake/library.cmake ${covey_component_files}

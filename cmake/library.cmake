@@ -13,6 +13,19 @@ function(covey_check_linker_flag flags variable)
   check_linker_flag(CXX "${flags}" ${variable})
 endfunction()
 
+# covey_find_library(NAME HEADER): defines covey_deps::NAME if libNAME and that header of it are installed.
+function(covey_find_library name header)
+  string(TOUPPER COVEY_${name} prefix)
+  find_path(${prefix}_INCLUDE_DIR ${header})
+  find_library(${prefix}_LIBRARY ${name})
+  mark_as_advanced(${prefix}_INCLUDE_DIR ${prefix}_LIBRARY)
+  if(${prefix}_INCLUDE_DIR AND ${prefix}_LIBRARY AND NOT TARGET covey_deps::${name})
+    add_library(covey_deps::${name} INTERFACE IMPORTED GLOBAL)
+    target_include_directories(covey_deps::${name} INTERFACE ${${prefix}_INCLUDE_DIR})
+    target_link_libraries(covey_deps::${name} INTERFACE ${${prefix}_LIBRARY})
+  endif()
+endfunction()
+
 # covey_folder_sources(VARIABLE FOLDER...): writes one source file for the *.ipp files of each folder below covey/, so that folders compile
 # concurrently and a change recompiles only one.
 function(covey_folder_sources variable)

@@ -1,4 +1,4 @@
-# Defines covey::libtorch if libtorch is found. Also part of the installed package.
+# Defines covey::libtorch if libtorch and nlohmann::json are found. Also part of the installed package.
 if(NOT COVEY_LIBTORCH)
   return()
 endif()
@@ -35,7 +35,14 @@ if(NOT TARGET covey_deps::torch)
   covey_leave_out(COVEY_LIBTORCH covey::libtorch "libtorch 2; run `tools/deps torch` or set COVEY_TORCH_ROOT")
   return()
 endif()
+if(NOT TARGET nlohmann_json::nlohmann_json)
+  find_package(nlohmann_json 3.10 QUIET CONFIG)
+endif()
+if(NOT TARGET nlohmann_json::nlohmann_json)
+  covey_leave_out(COVEY_LIBTORCH covey::libtorch "nlohmann::json 3.10 or later (Debian: nlohmann-json3-dev)")
+  return()
+endif()
 covey_add_library(libtorch libtorch/impl)
-target_link_libraries(covey_libtorch PUBLIC covey::train covey_deps::torch)
+target_link_libraries(covey_libtorch PUBLIC covey::train covey_deps::torch PRIVATE nlohmann_json::nlohmann_json)
 # At -O2, GCC 12 does not vectorize the sums of all_reduce.
 target_compile_options(covey_libtorch PRIVATE $<$<CXX_COMPILER_ID:GNU>:-fvect-cost-model=dynamic>)

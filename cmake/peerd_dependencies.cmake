@@ -1,5 +1,5 @@
-# The libraries that only peerd needs. With COVEY_BUILD_TOOLS, missing ones are downloaded. Without it nothing is downloaded, and
-# `covey_peerd_missing` lists their Debian packages.
+# The libraries that peerd needs. `covey_peerd_missing` lists the Debian packages of those that are not installed. With COVEY_BUILD_TOOLS,
+# the small header-only ones are downloaded instead, and the lack of any other is an error.
 set(covey_peerd_missing)
 macro(covey_peerd_needs name repository tag target include_dir debian)
   if(NOT TARGET ${target})
@@ -40,16 +40,30 @@ if(NOT TARGET httplib::httplib AND COVEY_USES_LIBSTDCXX)
 endif()
 covey_peerd_needs(httplib https://github.com/yhirose/cpp-httplib.git v0.53.1 httplib::httplib . "libcpp-httplib-dev pkg-config")
 
-# Boost is too large to download, so the relay of apps also builds without its HTTP parser.
-if(NOT TARGET covey_deps::beast)
-  find_path(COVEY_BOOST_INCLUDE_DIR boost/beast/http/basic_parser.hpp HINTS ${Boost_INCLUDE_DIRS} ${Boost_ROOT} ENV BOOST_ROOT
-    PATH_SUFFIXES include)
-  mark_as_advanced(COVEY_BOOST_INCLUDE_DIR)
+find_path(COVEY_BOOST_INCLUDE_DIR boost/beast/http/basic_parser.hpp HINTS ${Boost_INCLUDE_DIRS} ${Boost_ROOT} ENV BOOST_ROOT
+  PATH_SUFFIXES include)
+mark_as_advanced(COVEY_BOOST_INCLUDE_DIR)
+if(NOT TARGET covey_deps::beast AND EXISTS ${COVEY_BOOST_INCLUDE_DIR}/boost/url.hpp)  # new in 1.81
   add_library(covey_deps::beast INTERFACE IMPORTED GLOBAL)
-  if(EXISTS ${COVEY_BOOST_INCLUDE_DIR}/boost/url.hpp)  # new in 1.81
-    target_include_directories(covey_deps::beast INTERFACE ${COVEY_BOOST_INCLUDE_DIR})
-  else()
-    target_compile_definitions(covey_deps::beast INTERFACE COVEY_NO_BEAST)
-    message(STATUS "covey: peerd routes only whole connections to apps, because requests need Boost 1.81 (Debian 12: libboost1.81-dev)")
+  target_include_directories(covey_deps::beast INTERFACE ${COVEY_BOOST_INCLUDE_DIR})
+endif()
+covey_find_library(cctz cctz/time_zone.h)
+covey_find_library(elf gelf.h)
+covey_find_library(nghttp2 nghttp2/nghttp2.h)
+covey_find_library(seccomp seccomp.h)
+find_package(SQLite3 QUIET)
+find_package(tomlplusplus 3.2 QUIET CONFIG)
+
+set(covey_peerd_targets covey_deps::beast covey_deps::cctz covey_deps::elf covey_deps::nghttp2 covey_deps::seccomp SQLite::SQLite3
+  tomlplusplus::tomlplusplus)
+set(covey_peerd_packages libboost1.81-dev libcctz-dev libelf-dev libnghttp2-dev libseccomp-dev libsqlite3-dev libtomlplusplus-dev)
+foreach(target package IN ZIP_LISTS covey_peerd_targets covey_peerd_packages)
+  if(NOT TARGET ${target})
+    list(APPEND covey_peerd_missing ${package})
   endif()
+endforeach()
+list(JOIN covey_peerd_missing " " covey_peerd_missing)
+if(covey_peerd_missing AND COVEY_BUILD_TOOLS)
+  message(FATAL_ERROR "peerd needs the Debian packages ${covey_peerd_missing}. Install them, or configure with -DCOVEY_BUILD_TOOLS=OFF "
+    "to build only the library and peerd-run.")
 endif()

@@ -2,8 +2,7 @@
 #   cmake --build DIR --target peerd-run
 include(peerd_dependencies)
 if(covey_peerd_missing)
-  list(JOIN covey_peerd_missing " " packages)
-  set(remedy "peerd needs the Debian packages ${packages}. Install them, or configure with -DCOVEY_BUILD_TOOLS=ON to download them.")
+  set(remedy "peerd needs the Debian packages ${covey_peerd_missing}. Install them, and configure again.")
   message(STATUS "covey: ${remedy}")
   add_custom_target(peerd COMMAND ${CMAKE_COMMAND} -E echo "${remedy}" COMMAND ${CMAKE_COMMAND} -E false VERBATIM)
   add_subdirectory(tools/peerd/launch EXCLUDE_FROM_ALL)

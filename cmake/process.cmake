@@ -49,6 +49,15 @@ set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/covey_process.cpp ${CMAK
   ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_launching.cpp
   PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release,RelWithDebInfo>:-Os>)
 
+# Only sandboxes need libseccomp.
+covey_find_library(seccomp seccomp.h)
+if(TARGET covey_deps::seccomp)
+  target_link_libraries(covey_process PRIVATE covey_deps::seccomp)
+else()
+  set_property(SOURCE ${CMAKE_CURRENT_BINARY_DIR}/covey_process_impl_sandboxes.cpp APPEND PROPERTY COMPILE_DEFINITIONS COVEY_NO_SECCOMP)
+  message(STATUS "covey: covey::sandbox is left out, because it needs libseccomp (Debian: libseccomp-dev)")
+endif()
+
 # Without nlohmann::json, the base of an image can only be a root file system.
 if(NOT TARGET nlohmann_json::nlohmann_json)
   find_package(nlohmann_json 3.10 QUIET CONFIG)

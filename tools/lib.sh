@@ -112,6 +112,9 @@ need_to_build() {
     need 'libboost1.81-dev|libboost-dev' "the parser of covey::http and of peerd (Boost 1.81 or later)" have_header boost/url.hpp # new in 1.81
     need libnghttp2-dev "HTTP/2 and gRPC at the ports of apps" have_header nghttp2/nghttp2.h
     need libtomlplusplus-dev "the configuration of peerd autoscale" have_header toml++/toml.h
+    need libelf-dev "finds the libraries that peerd sends with a program" have_header gelf.h
+    need libseccomp-dev "the system-call filter of sandboxes" have_header seccomp.h
+    need zlib1g-dev "compressed requests in covey::http" have_header zlib.h
     need catch2 "the tests, which are configured with the rest" have_catch2
 }
 
@@ -129,7 +132,6 @@ need_to_test() {
     need libjpeg-dev "covey::data_images" have_header jerror.h
     need libpng-dev "covey::data_images" have_header png.h
     need libzimg-dev "covey::data_images" have_header zimg.h
-    need zlib1g-dev "the training examples read compressed files" have_header zlib.h
     need curl "an independent client of covey::http" have curl
     need openssl "makes certificates for the tests of apps" have openssl
     need mold "a fast linker" have mold

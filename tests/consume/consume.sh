@@ -81,13 +81,14 @@ case $way in
         check_app
         run_programs header_only compiled lean gpu fabric http app_call data process durable train
         ;;
-    no_peerd) # without peerd's dependencies the project configures, the target says what to install, and peerd-run builds
+    no_peerd) # without peerd's dependencies the project configures, the target says what to install, and peerd-run and the library build
         configure_project -DCONSUME=fetch_content -DCOVEY_URL=unused -DFETCHCONTENT_SOURCE_DIR_COVEY="$source_dir" \
-            -DCMAKE_DISABLE_FIND_PACKAGE_CLI11=ON
+            -DCMAKE_DISABLE_FIND_PACKAGE_{CLI11,SQLite3,tomlplusplus,ZLIB}=ON -DCOVEY_{CCTZ,ELF,NGHTTP2,SECCOMP}_LIBRARY=OFF
         if build peerd > "$work_dir/peerd.log"; then exit 1; fi
-        grep '^peerd needs .*libcli11-dev' "$work_dir/peerd.log"
+        grep '^peerd needs .*libcli11-dev .*libelf-dev .*libsqlite3-dev' "$work_dir/peerd.log"
         build peerd-run
         "$work_dir/build/bin/peerd-run" printenv COVEY_ROLE | grep -x main
+        run_programs process
         ;;
     debian)
         if ! command -v dpkg-shlibdeps > /dev/null || ! command -v file > /dev/null; then

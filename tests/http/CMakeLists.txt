@@ -1,5 +1,5 @@
 if(NOT COVEY_HAVE_HTTP)
-  add_test(NAME test_http COMMAND sh -c "echo 'SKIPPED: Boost 1.81 or nlohmann::json is not installed (or COVEY_HTTP is OFF)'; exit 77")
+  add_test(NAME test_http COMMAND sh -c "echo 'SKIPPED: Boost 1.81, nlohmann::json or zlib is not installed (or COVEY_HTTP is OFF)'; exit 77")
   set_tests_properties(test_http PROPERTIES LABELS unit SKIP_RETURN_CODE 77)
   return()
 endif()

@@ -97,6 +97,11 @@ TEST_CASE("a key file may have comments, a byte order mark, any line ends and mo
         here.write(text);
         CHECK(cluster_key::load(here.path) == key);
     }
+    const std::string comment("\xFF\xFE#\0\xE4\0\x3D\xD8\x42\xDE\n\0", 12);  // an umlaut and a surrogate pair
+    here.write(comment + little + "\n");
+    CHECK(cluster_key::load(here.path) == key);
+    here.write(comment.substr(0, 8) + little);
+    CHECK_THAT(failure(here.path), Catch::Contains("save it as UTF-8"));
     here.write("# prod\r\n\r\nkey=" + hex);
     CHECK_THAT(failure(here.path), Catch::Contains("line 3") && !Catch::Contains(hex));
     here.write(hex, 0440);

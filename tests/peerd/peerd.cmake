@@ -3,8 +3,6 @@
 if(NOT TARGET peerd)
   return()
 endif()
-get_target_property(has_sqlite covey_deps::sqlite INTERFACE_COMPILE_DEFINITIONS)
-get_target_property(has_toml covey_deps::toml INTERFACE_COMPILE_DEFINITIONS)
 find_package(Python3 3.10 QUIET COMPONENTS Interpreter)
 set(here ${CMAKE_CURRENT_LIST_DIR})
 
@@ -62,20 +60,16 @@ endif()
 
 # ---- Submitted jobs. test_records and test_scheduler simulate; the others run real daemons.
 
-if(has_sqlite)
-  covey_add_peerd_test(test_records sim SOURCES records/*.cpp FOLDERS records)
-  covey_add_peerd_test(test_scheduler sim SOURCES jobs/controller.cpp jobs/formats.cpp jobs/logs.cpp jobs/queue.cpp jobs/rank_spread.cpp
-    jobs/scheduler.cpp jobs/sharing.cpp jobs/simulation.cpp attach/item_window.cpp FOLDERS ${job_folders})
-  covey_add_peerd_test(test_jobs cluster SOURCES jobs/commands.cpp jobs/scaling.cpp)
-  covey_add_peerd_program(scaling_job jobs/programs/scaling.cpp test_jobs)
-  if(TARGET nightly)
-    covey_add_peerd_test(test_job_hosts hosts SOURCES jobs/hosts.cpp)
-    target_sources(test_job_hosts PRIVATE hosts/network.cpp)
-    add_dependencies(test_job_hosts nightly)
-    set_source_files_properties(hosts/network.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)  # it has its own operator+
-  endif()
-else()
-  covey_skip_peerd_test(test_jobs SQLite)
+covey_add_peerd_test(test_records sim SOURCES records/*.cpp FOLDERS records)
+covey_add_peerd_test(test_scheduler sim SOURCES jobs/controller.cpp jobs/formats.cpp jobs/logs.cpp jobs/queue.cpp jobs/rank_spread.cpp
+  jobs/scheduler.cpp jobs/sharing.cpp jobs/simulation.cpp attach/item_window.cpp FOLDERS ${job_folders})
+covey_add_peerd_test(test_jobs cluster SOURCES jobs/commands.cpp jobs/scaling.cpp)
+covey_add_peerd_program(scaling_job jobs/programs/scaling.cpp test_jobs)
+if(TARGET nightly)
+  covey_add_peerd_test(test_job_hosts hosts SOURCES jobs/hosts.cpp)
+  target_sources(test_job_hosts PRIVATE hosts/network.cpp)
+  add_dependencies(test_job_hosts nightly)
+  set_source_files_properties(hosts/network.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)  # it has its own operator+
 endif()
 
 if(NOT Python3_FOUND)
@@ -84,7 +78,7 @@ if(NOT Python3_FOUND)
   endforeach()
   return()
 endif()
-set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd> COVEY_TEST_HAS_SQLITE=$<BOOL:${has_sqlite}>)
+set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd> COVEY_TEST_HAS_SQLITE=1)
 
 # The quarters of a core that a script takes. Its daemons mostly wait, but under a sanitizer they and each command need most of a core.
 set(script_quarters 1)
@@ -149,7 +143,7 @@ endif()
 set(program $<TARGET_FILE_DIR:observe_job>/test_observe)
 file(GENERATE OUTPUT ${program} CONTENT "#!/bin/sh
 export COVEY_TEST_PEERD='$<TARGET_FILE:peerd>' COVEY_TEST_JOB='$<TARGET_FILE:observe_job>' COVEY_TEST_SERVICE='${service}'
-export PYTHONPATH='${here}' COVEY_TEST_HAS_SQLITE=$<BOOL:${has_sqlite}>
+export PYTHONPATH='${here}' COVEY_TEST_HAS_SQLITE=1
 export COVEY_TEST_IS_RELEASE=$<AND:$<CONFIG:Release>,$<STREQUAL:${COVEY_SANITIZE},none>>
 exec '${Python3_EXECUTABLE}' -B '${here}/observe/main.py' \"$@\"\n"
   FILE_PERMISSIONS OWNER_READ OWNER_WRITE OWNER_EXECUTE)
@@ -164,10 +158,6 @@ set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES ${script}${config}.cma
 
 # ---- test_autoscale simulates the scheduler and the scaling policy. The tests autoscale.* run real daemons and nodes.
 
-if(NOT has_toml OR NOT has_sqlite)
-  covey_skip_peerd_test(test_autoscale "toml++ and SQLite")
-  return()
-endif()
 covey_add_peerd_test(test_autoscale sim SOURCES autoscale/*.cpp FOLDERS ${job_folders} relay apps autoscale)
 covey_add_peerd_program(autoscale_burst autoscale/programs/burst.cpp test_autoscale)
 set(cases local app queued daemons drained launcher kubernetes misuse)

@@ -348,7 +348,7 @@ TEST_CASE("the system-call filter refuses by number and by argument") {
         long number, first, second, third;
         int error;
     };
-    const std::vector<call> calls{{SYS_getpid, 0, 0, 0, 0},
+    std::vector<call> calls{{SYS_getpid, 0, 0, 0, 0},
                                   {SYS_unshare, -1, 0, 0, EPERM},
                                   {SYS_setns, -1, 0, 0, EPERM},
                                   {SYS_keyctl, -1, 0, 0, EPERM},
@@ -364,6 +364,16 @@ TEST_CASE("the system-call filter refuses by number and by argument") {
                                   {SYS_socket, AF_NETLINK, -1, 0, EINVAL},
                                   {SYS_ioctl, -1, TIOCSTI | (1L << 32), 0, EPERM},
                                   {SYS_ioctl, -1, FIONREAD, 0, EBADF}};
+    for (const long number : {SYS_socket, SYS_socketpair}) {
+        for (long family = 0; family < 64; ++family) {
+            if (family == AF_UNIX || family == AF_INET || family == AF_INET6 || family == AF_NETLINK) continue;
+            calls.push_back({number, family, -1, 0, EAFNOSUPPORT});
+            calls.push_back({number, family | (1L << 32), -1, 0, EAFNOSUPPORT});
+        }
+    }
+    for (const long flag : {CLONE_NEWNS, CLONE_NEWNET, CLONE_NEWPID, CLONE_NEWIPC, CLONE_NEWUTS, CLONE_NEWCGROUP})
+        calls.push_back({SYS_clone, flag | CLONE_THREAD, 0, 0, EPERM});
+    for (const long number : {SYS_fsopen, SYS_open_tree, SYS_pidfd_getfd, SYS_mount_setattr}) calls.push_back({number, -1, 0, 0, ENOSYS});
     const pid_t child = ::fork();
     if (child == 0) {
         const sock_fprog filter{static_cast<unsigned short>(rules.size() / sizeof(sock_filter)),
@@ -371,8 +381,8 @@ TEST_CASE("the system-call filter refuses by number and by argument") {
         if (::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || ::prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) != 0) ::_exit(100);
         for (std::size_t i = 0; i < calls.size(); ++i) {
             const call& each = calls[i];
-            if ((::syscall(each.number, each.first, each.second, each.third) < 0 ? errno : 0) != each.error)
-                ::_exit(static_cast<int>(i) + 1);
+            if ((::syscall(each.number, each.first, each.second, each.third, 0L) < 0 ? errno : 0) != each.error)
+                ::_exit(static_cast<int>(i % 99) + 1);
         }
         ::_exit(0);
     }

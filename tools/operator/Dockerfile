@@ -10,7 +10,7 @@ FROM ${AWS_CLI_IMAGE} AS aws-cli
 FROM debian:12-slim AS sources
 RUN apt-get update && apt-get install -y --no-install-recommends g++ cmake ninja-build pkg-config libasio-dev libcereal-dev \
     libssl-dev libcli11-dev nlohmann-json3-dev libcpp-httplib-dev libsqlite3-dev libcctz-dev libnghttp2-dev libtomlplusplus-dev \
-    libboost1.81-dev libcurl4-openssl-dev libexpat1-dev
+    libboost1.81-dev libelf-dev libseccomp-dev zlib1g-dev libcurl4-openssl-dev libexpat1-dev
 COPY . /src
 RUN cmake -S /src -B /build -G Ninja -DCMAKE_BUILD_TYPE=Release -DCOVEY_BUILD_TESTS=OFF -DCOVEY_BUILD_BENCH=OFF -DCOVEY_S3=ON
 
@@ -22,7 +22,7 @@ RUN cmake --build /build --target peerd primes
 
 FROM debian:12-slim AS runtime
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libcpp-httplib0.11 libsqlite3-0 libcctz2 libnghttp2-14 \
-    libtomlplusplus3 libcurl4 libexpat1 tzdata && rm -rf /var/lib/apt/lists/*
+    libtomlplusplus3 libelf1 libseccomp2 zlib1g libcurl4 libexpat1 tzdata && rm -rf /var/lib/apt/lists/*
 # Only for S3 with a role instead of keys. Debian 12's AWS CLI predates EKS Pod Identity. It keeps a cache below HOME.
 COPY --from=aws-cli /usr/local/aws-cli /usr/local/aws-cli
 ENV PATH=$PATH:/usr/local/aws-cli/v2/current/bin HOME=/tmp

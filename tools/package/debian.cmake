@@ -10,6 +10,7 @@ set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_COVEY_PACKAGE_NAME covey-dev)
 set(CPACK_DEBIAN_COVEY_PACKAGE_SECTION libdevel)
 set(CPACK_DEBIAN_COVEY_PACKAGE_DEPENDS "libasio-dev (>= 1:1.22), libcereal-dev (>= 1.3.2), libssl-dev (>= 3)")
+set(CPACK_DEBIAN_COVEY_PACKAGE_RECOMMENDS "libboost1.81-dev | libboost-dev (>= 1.81), libseccomp-dev, nlohmann-json3-dev, zlib1g-dev")  # for components
 set(CPACK_COMPONENT_COVEY_DESCRIPTION "Headers, static library, and what CMake and pkg-config need.")
 set(CPACK_DEBIAN_PEERD_PACKAGE_NAME peerd)
 set(CPACK_DEBIAN_PEERD_PACKAGE_SECTION net)

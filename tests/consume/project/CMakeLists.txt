@@ -7,7 +7,7 @@ if(CONSUME STREQUAL "fetch_content")
   FetchContent_Declare(covey GIT_REPOSITORY ${COVEY_URL} GIT_TAG main)
   FetchContent_MakeAvailable(covey)
 else()
-  find_package(covey 0.1 REQUIRED OPTIONAL_COMPONENTS gpu fabric http app data process durable train tune libtorch rl)
+  find_package(covey REQUIRED OPTIONAL_COMPONENTS gpu fabric http app data process durable train tune libtorch rl)
 endif()
 
 add_executable(app app/main.cpp app/square.cpp app/print.cpp)

@@ -14,11 +14,7 @@
 namespace covey_fuzz {
 
 inline void check_cron(std::string_view text) {
-#ifdef COVEY_HAVE_CCTZ
     static const peerd::time_zone zone("Australia/Lord_Howe");
-#else
-    static const peerd::time_zone zone("UTC");
-#endif
     const peerd::cron_expression cron(text);
     const auto time = static_cast<std::int64_t>(1'700'000'000 + std::hash<std::string_view>()(text) % 100'000'000);
     const std::int64_t next = cron.next_after(time, zone);

@@ -40,7 +40,9 @@ inline void settings(bytes_view bytes) {
         require(!address.empty() && with_default_port(address) == address, "an address gets two ports");
     }
     require(intended_variable(intended_variable(text)).empty(), "a suggestion is itself misspelt");
-    for (const covey::net::detail::key_line& line : covey::net::detail::key_lines(text))
+    std::string converted;
+    const std::string_view utf8 = covey::net::detail::as_utf8(text, converted).value_or("");
+    for (const covey::net::detail::key_line& line : covey::net::detail::key_lines(utf8))
         require(!line.text.empty() && line.text.find_first_of("#\r\n") == std::string_view::npos, "a key line has a comment or a line end");
 }
 

@@ -1,5 +1,5 @@
 # Shared clusters: invitations, owners, arrays and the table of rights.
-if(NOT TARGET test_jobs OR NOT TARGET durable_job OR NOT TARGET hello)
+if(NOT TARGET durable_job OR NOT TARGET hello)
   return()
 endif()
 add_executable(rights_probe ${here}/access/programs/rights_probe.cpp)

@@ -25,10 +25,8 @@ std::int64_t next_firing(const char* cron, const char* after, const char* zone =
 }
 
 bool has_zones() {
-#ifdef COVEY_HAVE_CCTZ
     if (fs::exists("/usr/share/zoneinfo/Europe/Berlin")) return true;
-#endif
-    covey_test::skip("time zones need libcctz-dev and tzdata");
+    covey_test::skip("time zones need tzdata");
     return false;
 }
 

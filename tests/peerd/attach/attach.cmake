@@ -1,5 +1,5 @@
 # Attached jobs, `peerd exec` and `peerd forward`.
-if(NOT TARGET test_jobs OR NOT TARGET hello)
+if(NOT TARGET hello)
   return()
 endif()
 add_custom_target(test_attach)

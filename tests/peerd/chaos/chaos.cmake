@@ -1,5 +1,5 @@
 # The test of the whole cluster under faults. The suite `chaos` runs more seeds.
-if(NOT TARGET test_jobs OR NOT TARGET hello)
+if(NOT TARGET hello)
   return()
 endif()
 add_custom_target(test_chaos)

@@ -10,7 +10,7 @@ import sys
 import time
 from pathlib import Path
 
-from harness import NO_ANSWER, PEERD, run_case, skip, until
+from harness import NO_ANSWER, PEERD, run_case, until
 from shared_cluster import Cluster, Person, write
 
 
@@ -197,8 +197,6 @@ def early_commands():
     daemon = admin.start("up", "--state-dir", "one", "--autoscale", "scaling.toml")
 
     def open_pipe():
-        if daemon.child.poll() is not None and "toml++" in daemon.output():
-            skip("peerd was built without toml++")
         assert daemon.child.poll() is None
         with contextlib.suppress(OSError):  # it has no reader yet
             return os.open("scaling.toml", os.O_WRONLY | os.O_NONBLOCK)

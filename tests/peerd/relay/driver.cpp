@@ -27,10 +27,6 @@ public:
     void run(const std::string& command, std::istream& words) {
         if (command == "address") {
             std::cout << std::quoted(m_port->address());
-        } else if (command == "reads_http") {
-            std::cout << peerd::relay_reads_http();
-        } else if (command == "reads_http2") {
-            std::cout << peerd::relay_reads_http2();
         } else if (command == "hop") {
             const peerd::hop_address hop = m_relay.hop("127.0.0.1", "127.0.0.1");
             std::cout << std::quoted(hop.address + "," + hop.secret.substr(0, hop.secret.find('\n')));

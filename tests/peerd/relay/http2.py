@@ -16,8 +16,8 @@ def paths():
     """Yields a relay, and the replica behind it."""
     for is_chained, has_hop in ((False, False), (True, False), (True, True)):
         relay, replica = Relay(), Replica("a")
-        if not relay("reads_http2") or not shutil.which("curl"):
-            skip("it needs curl, and a relay that was built with nghttp2")
+        if not shutil.which("curl"):
+            skip("it needs curl")
         relay.route(replica)
         first = curl(relay)
         server = take(replica)
@@ -100,8 +100,8 @@ def interruptions():
 def early_answers():
     """A client that is still sending gets the gateway's refusal."""
     relay = Relay()
-    if not relay("reads_http2") or not shutil.which("curl"):
-        skip("it needs curl, and a relay that was built with nghttp2")
+    if not shutil.which("curl"):
+        skip("it needs curl")
     relay("app", "web", "token=unknown")
     Path("sent").write_bytes(b"x" * 600000)
     statuses = [(curl(relay, "--data-binary", "@sent").wait(), Path("head").read_bytes()[:10]) for _ in range(10)]
@@ -126,8 +126,8 @@ def choices():
     settings, refused, status_204 = frame(4), struct.pack(">I", 7), b"\x89"
     for is_known, host in ((False, None), (True, None), (True, Relay())):
         relay, replica = Relay(), Replica("a")
-        if not relay("reads_http2") or not shutil.which("curl"):
-            skip("it needs curl, and a relay that was built with nghttp2")
+        if not shutil.which("curl"):
+            skip("it needs curl")
         (host or relay)("offer", "a", replica.port, "token", 2 * is_known)
         relay("replicas", f"a,{host('hop')}" if host else "a")
         client, server = connect(relay.port, request("POST", body=b"x")), take(replica)

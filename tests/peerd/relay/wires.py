@@ -9,7 +9,7 @@ import struct
 import subprocess
 import threading
 
-from harness import cleanup, skip, until
+from harness import cleanup, until
 
 TIMEOUT = 120
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -141,8 +141,6 @@ class Relay:
     def __init__(self):
         self.child = subprocess.Popen([os.environ["COVEY_TEST_RELAY"]], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         cleanup.push(self.close)
-        if not self("reads_http"):
-            skip("the relay was built without Boost")
         self.port = int(self("address").rpartition(":")[2])
 
     def __call__(self, *words):

@@ -9,8 +9,6 @@
 #include <random>
 
 #include <fcntl.h>
-
-#if COVEY_HAVE_SQLITE
 #include <sqlite3.h>
 
 namespace covey_test_database_pages {
@@ -78,4 +76,3 @@ TEST_CASE("a SQLite database has the same pages after a reader, and others after
 }
 
 }  // namespace covey_test_database_pages
-#endif

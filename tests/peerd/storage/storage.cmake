@@ -7,7 +7,7 @@ target_link_libraries(durable_job PRIVATE covey::durable)
 covey_add_test(test_volume_rules sim ${here}/storage/volume_model.cpp ${here}/storage/file_edits.cpp
   ${here}/storage/database_pages.cpp ${PROJECT_SOURCE_DIR}/tools/peerd/storage/database_files.cpp)
 target_include_directories(test_volume_rules PRIVATE ${PROJECT_SOURCE_DIR}/tools)
-target_link_libraries(test_volume_rules PRIVATE covey::durable covey_test_process covey_deps::sqlite)
+target_link_libraries(test_volume_rules PRIVATE covey::durable covey_test_process SQLite::SQLite3)
 
 set(cases files jobs apps absolute snapshots default_storage records lost_host s3 roles journals schedules dashboard large)
 covey_add_peerd_script(manage storage/manage.py test_manage ${cases})

@@ -61,7 +61,6 @@ void app_gateway::update_port(const app_entry& entry, bool is_closing, time now)
     const std::string earlier = std::exchange(m_failure, {});
     if (wanted == nullptr) return close(now + (entry.current ? moved_port_drain_limit : removed_app_drain_limit));
     try {
-        check_route_key(entry.definitions()[0]->versions[0].options.route_by);  // this daemon may be built without keys
         check_gateway_settings(decode_settings(entry.definitions()[0]->versions[0].options.extras).gateway);
         open(wanted->listen, now);
     } catch (const std::runtime_error& e) {

@@ -37,9 +37,6 @@ std::string read_pem_file(const std::string& path) {
 }  // namespace
 
 void check_gateway_settings(const gateway_settings& settings) {
-    if (!relay_reads_http() && settings != gateway_settings())
-        throw_failure(failure_code::bad_argument,
-                      "this peerd was built without Boost, which these options need (Debian 12: libboost1.81-dev)");
     for (const std::string& each : settings.trusted_proxies) parse_ip_network(each);
 }
 

@@ -136,7 +136,6 @@ replica_health::verdict replica_health::judge(health_result found) {
 }
 
 replica_facts replica_health::facts() const {
-    if (!relay_reads_http()) return {m_check.token, program_protocol::other};
     // gRPC's check tries nothing else, so the program may speak HTTP/1.1 too.
     return {m_check.token, m_check.path.starts_with(grpc_health_path) ? program_protocol::unknown : m_answered};
 }

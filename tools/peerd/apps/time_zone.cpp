@@ -2,15 +2,9 @@
 
 #include <peerd/common/failure.hpp>
 
-#include <stdexcept>
-
-#ifdef COVEY_HAVE_CCTZ
 #include <cctz/time_zone.h>
-#endif
 
 namespace peerd {
-
-#ifdef COVEY_HAVE_CCTZ
 
 struct time_zone::rules {
     cctz::time_zone zone;
@@ -37,16 +31,5 @@ time_zone::occurrences time_zone::to_utc(std::int64_t local) const {
     if (found.kind == cctz::time_zone::civil_lookup::SKIPPED) return {change, change, true};
     return {found.pre.time_since_epoch().count(), found.post.time_since_epoch().count(), false};
 }
-
-#else
-
-time_zone::time_zone(const std::string& name) {
-    if (name != "UTC")
-        throw_failure(failure_code::bad_argument, "this peerd knows only the time zone UTC", "install libcctz-dev and build it again");
-}
-std::int64_t time_zone::to_local(std::int64_t utc) const { return utc; }
-time_zone::occurrences time_zone::to_utc(std::int64_t local) const { return {local, local, false}; }
-
-#endif
 
 }  // namespace peerd

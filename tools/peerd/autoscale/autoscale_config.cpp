@@ -1,10 +1,5 @@
 #include <peerd/autoscale/autoscale_config.hpp>
 
-#include <cerrno>
-#include <cstring>
-#include <fstream>
-
-#ifdef COVEY_HAVE_TOML
 #include <peerd/autoscale/autoscale_names.hpp>
 
 #include <covey/core/detail/setting_numbers.hpp>
@@ -12,12 +7,12 @@
 #include <toml++/toml.h>
 
 #include <algorithm>
+#include <cerrno>
+#include <cstring>
 #include <filesystem>
-#endif
+#include <fstream>
 
 namespace peerd {
-
-#ifdef COVEY_HAVE_TOML
 
 namespace {
 
@@ -314,14 +309,6 @@ autoscale_config parse_autoscale_config(std::string_view text, const std::string
     read_node_rules(root, config);
     return config;
 }
-
-#else
-
-autoscale_config parse_autoscale_config(std::string_view, const std::string&) {
-    throw std::runtime_error("this peerd cannot autoscale, because it was built without toml++ (Debian: libtomlplusplus-dev)");
-}
-
-#endif
 
 autoscale_config read_autoscale_config(const std::string& path) {
     std::string text((std::size_t{256} << 10) + 1, '\0');

@@ -5,35 +5,19 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <cstring>
 #include <filesystem>
+#include <limits>
 #include <memory>
-#include <optional>
 #include <sstream>
 #include <stdexcept>
 #include <system_error>
 
-#include <elf.h>
 #include <fcntl.h>
-#include <sys/mman.h>
+#include <gelf.h>
 
 namespace peerd {
 
 namespace {
-
-template <class T>
-std::optional<T> elf_field(std::string_view bytes, std::uint64_t offset) {
-    if (offset > bytes.size() || bytes.size() - offset < sizeof(T)) return std::nullopt;
-    T value;
-    std::memcpy(&value, bytes.data() + offset, sizeof value);
-    return value;
-}
-
-std::string elf_text(std::string_view bytes, std::uint64_t offset) {
-    if (offset >= bytes.size()) return {};
-    const std::string_view rest = bytes.substr(offset, 4096);
-    return std::string(rest.substr(0, rest.find('\0')));
-}
 
 bool leaves_origin(const std::string& run_path) {
     std::istringstream all(run_path);
@@ -43,61 +27,99 @@ bool leaves_origin(const std::string& run_path) {
     return false;
 }
 
-constexpr std::size_t max_elf_versions = 1024;
+/// Reads an ELF file by its segments, as the loader does, because a program may have no section headers.
+class elf_reader {
+public:
+    /// Takes over `file`, which may be null.
+    explicit elf_reader(Elf* file) noexcept : m_file(file, elf_end) {}
 
-void read_defined_versions(std::string_view bytes, std::uint64_t at, std::uint64_t strings, elf_summary& summary) {
-    while (summary.versions.size() < max_elf_versions) {
-        const auto entry = elf_field<Elf64_Verdef>(bytes, at);
-        const auto name = entry ? elf_field<Elf64_Verdaux>(bytes, at + entry->vd_aux) : std::nullopt;
-        if (!name) return;
-        summary.versions.push_back(elf_text(bytes, strings + name->vda_name));
-        if (entry->vd_next == 0) return;
-        at += entry->vd_next;
+    elf_summary read() && {
+        GElf_Ehdr header;
+        if (gelf_getehdr(m_file.get(), &header) == nullptr || header.e_ident[EI_CLASS] != ELFCLASS64 ||
+            header.e_ident[EI_DATA] != ELFDATA2LSB)
+            return {};
+        for (GElf_Phdr each; m_segments.size() < max_entries && gelf_getphdr(m_file.get(), static_cast<int>(m_segments.size()), &each);)
+            m_segments.push_back(each);
+        if (const auto at = std::ranges::find(m_segments, Elf64_Word{PT_INTERP}, &GElf_Phdr::p_type); at != m_segments.end())
+            m_summary.interpreter = text(contents(*at, 0, ELF_T_BYTE), 0);
+        if (const auto at = std::ranges::find(m_segments, Elf64_Word{PT_DYNAMIC}, &GElf_Phdr::p_type); at != m_segments.end())
+            read_dynamic(*at);
+        return std::move(m_summary);
     }
-}
 
-void read_needed_versions(std::string_view bytes, std::uint64_t at, std::uint64_t strings, elf_summary& summary) {
-    while (const auto file = elf_field<Elf64_Verneed>(bytes, at)) {
-        std::uint64_t next = at + file->vn_aux;
-        for (unsigned i = 0; i < file->vn_cnt; ++i) {
-            const auto entry = elf_field<Elf64_Vernaux>(bytes, next);
-            if (!entry || summary.needed_versions.size() == max_elf_versions) return;
-            summary.needed_versions.emplace_back(elf_text(bytes, strings + file->vn_file), elf_text(bytes, strings + entry->vna_name));
-            next += entry->vna_next;
+private:
+    static constexpr std::size_t max_entries = 4096;  // of each list, and bytes of each text
+
+    static std::string text(const Elf_Data* strings, std::uint64_t offset) {
+        if (strings == nullptr || offset >= strings->d_size) return {};
+        const std::string_view rest = std::string_view(static_cast<const char*>(strings->d_buf), strings->d_size).substr(offset, max_entries);
+        return std::string(rest.substr(0, rest.find('\0')));
+    }
+    /// Both return the rest of a segment, or null if the file does not have it. libelf's functions accept null. @{
+    Elf_Data* contents(const GElf_Phdr& segment, std::uint64_t start, Elf_Type type) const {
+        return elf_getdata_rawchunk(m_file.get(), static_cast<std::int64_t>(segment.p_offset + start), segment.p_filesz - start, type);
+    }
+    Elf_Data* contents_at(std::uint64_t address, Elf_Type type) const {
+        for (const GElf_Phdr& each : m_segments) {
+            if (each.p_type == PT_LOAD && address - each.p_vaddr < each.p_filesz) return contents(each, address - each.p_vaddr, type);
         }
-        if (file->vn_cnt == 0 || file->vn_next == 0) return;
-        at += file->vn_next;
+        return nullptr;
     }
-}
+    /// @}
 
-/// Returns 0 if the file does not have that address.
-std::uint64_t offset_in_elf(const std::vector<Elf64_Phdr>& segments, std::uint64_t address) {
-    for (const Elf64_Phdr& each : segments) {
-        const std::uint64_t inside = address - each.p_vaddr;
-        if (each.p_type == PT_LOAD && inside < each.p_filesz) return each.p_offset + inside;
+    void read_dynamic(const GElf_Phdr& segment) {
+        Elf_Data* const table = contents(segment, 0, ELF_T_DYN);
+        std::vector<GElf_Dyn> entries;
+        for (GElf_Dyn each; entries.size() < max_entries && gelf_getdyn(table, static_cast<int>(entries.size()), &each);) {
+            if (each.d_tag == DT_NULL) break;
+            if (each.d_tag == DT_STRTAB && m_strings == nullptr) m_strings = contents_at(each.d_un.d_ptr, ELF_T_BYTE);
+            entries.push_back(each);
+        }
+        std::uint64_t defined = 0, needed = 0;
+        for (std::size_t i = 0; m_strings != nullptr && i < entries.size(); ++i) {
+            const std::int64_t tag = entries[i].d_tag;
+            const std::uint64_t value = entries[i].d_un.d_val;
+            if (tag == DT_NEEDED) m_summary.needed.push_back(text(m_strings, value));
+            if (tag == DT_SONAME) m_summary.soname = text(m_strings, value);
+            if (tag == DT_RPATH && leaves_origin(text(m_strings, value))) m_summary.absolute_rpath_tag = segment.p_offset + i * sizeof(GElf_Dyn);
+            if (tag == DT_VERDEF) defined = value;
+            if (tag == DT_VERNEED) needed = value;
+        }
+        if (defined != 0) read_defined_versions(contents_at(defined, ELF_T_VDEF));
+        if (needed != 0) read_needed_versions(contents_at(needed, ELF_T_VNEED));
     }
-    return 0;
-}
 
-void read_dynamic_section(std::string_view bytes, const std::vector<Elf64_Phdr>& segments, std::uint64_t start, elf_summary& summary) {
-    constexpr std::size_t max_entries = 4096;
-    std::vector<Elf64_Dyn> entries;
-    std::uint64_t strings = 0;
-    while (entries.size() < max_entries) {
-        const auto entry = elf_field<Elf64_Dyn>(bytes, start + entries.size() * sizeof(Elf64_Dyn));
-        if (!entry || entry->d_tag == DT_NULL) break;
-        entries.push_back(*entry);
-        if (entry->d_tag == DT_STRTAB) strings = offset_in_elf(segments, entry->d_un.d_ptr);
+    /// Returns -1, which libelf refuses, for an offset that its functions cannot take or would read misaligned.
+    static int advanced(int offset, std::uint32_t step) noexcept {
+        const std::int64_t sum = std::int64_t{offset} + step;
+        return step == 0 || step % 4 != 0 || sum > std::numeric_limits<int>::max() ? -1 : static_cast<int>(sum);
     }
-    for (std::size_t i = 0; strings != 0 && i < entries.size(); ++i) {
-        const auto text = [&] { return elf_text(bytes, strings + entries[i].d_un.d_val); };
-        if (entries[i].d_tag == DT_NEEDED) summary.needed.push_back(text());
-        if (entries[i].d_tag == DT_VERDEF) read_defined_versions(bytes, offset_in_elf(segments, entries[i].d_un.d_ptr), strings, summary);
-        if (entries[i].d_tag == DT_VERNEED) read_needed_versions(bytes, offset_in_elf(segments, entries[i].d_un.d_ptr), strings, summary);
-        if (entries[i].d_tag == DT_SONAME) summary.soname = text();
-        if (entries[i].d_tag == DT_RPATH && leaves_origin(text())) summary.absolute_rpath_tag = start + i * sizeof(Elf64_Dyn);
+    void read_defined_versions(Elf_Data* list) {
+        GElf_Verdef entry;
+        GElf_Verdaux name;
+        for (int at = 0; m_summary.versions.size() < max_entries && gelf_getverdef(list, at, &entry); at = advanced(at, entry.vd_next)) {
+            if (gelf_getverdaux(list, advanced(at, entry.vd_aux), &name) == nullptr) return;
+            m_summary.versions.push_back(text(m_strings, name.vda_name));
+        }
     }
-}
+    void read_needed_versions(Elf_Data* list) {
+        GElf_Verneed library;
+        GElf_Vernaux name;
+        for (int at = 0; gelf_getverneed(list, at, &library); at = advanced(at, library.vn_next)) {
+            for (int next = advanced(at, library.vn_aux); gelf_getvernaux(list, next, &name); next = advanced(next, name.vna_next)) {
+                if (m_summary.needed_versions.size() == max_entries) return;
+                m_summary.needed_versions.emplace_back(text(m_strings, library.vn_file), text(m_strings, name.vna_name));
+            }
+        }
+    }
+
+    std::unique_ptr<Elf, int (*)(Elf*)> m_file;
+    std::vector<GElf_Phdr> m_segments;
+    const Elf_Data* m_strings = nullptr;
+    elf_summary m_summary;
+};
+
+void start_libelf() { [[maybe_unused]] static const unsigned version = elf_version(EV_CURRENT); }
 
 /// Adds the loader's lines "\tNAME => PATH (ADDRESS)".
 void add_loader_list(const std::string& loader, const std::string& file, std::map<std::string, std::string>& found) {
@@ -154,31 +176,17 @@ void add_library_parts(const std::string& file, std::map<std::string, std::strin
 }  // namespace
 
 elf_summary parse_elf(std::string_view bytes) {
-    elf_summary summary;
-    const auto header = elf_field<Elf64_Ehdr>(bytes, 0);
-    if (!header || !bytes.starts_with(ELFMAG) || header->e_ident[EI_CLASS] != ELFCLASS64 || header->e_ident[EI_DATA] != ELFDATA2LSB)
-        return summary;
-    std::vector<Elf64_Phdr> segments;
-    for (std::size_t i = 0; i < std::min<std::size_t>(header->e_phnum, 256); ++i) {
-        if (const auto each = elf_field<Elf64_Phdr>(bytes, header->e_phoff + i * sizeof(Elf64_Phdr))) segments.push_back(*each);
-    }
-    const auto find = [&](Elf64_Word type) {
-        return std::find_if(segments.begin(), segments.end(), [type](const Elf64_Phdr& each) { return each.p_type == type; });
-    };
-    if (const auto at = find(PT_INTERP); at != segments.end()) summary.interpreter = elf_text(bytes, at->p_offset);
-    if (const auto at = find(PT_DYNAMIC); at != segments.end()) read_dynamic_section(bytes, segments, at->p_offset, summary);
-    return summary;
+    start_libelf();
+    std::string copy(bytes);  // libelf may write to it
+    return elf_reader(elf_memory(copy.data(), copy.size())).read();
 }
 
 elf_summary read_elf(const std::string& path) {
-    const std::size_t size = std::filesystem::file_size(path);
-    if (size == 0) return {};
+    if (std::filesystem::file_size(path) == 0) return {};
     const covey::util::descriptor file(open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    void* const start = file ? mmap(nullptr, size, PROT_READ, MAP_PRIVATE, file.get(), 0) : MAP_FAILED;
-    if (start == MAP_FAILED) throw std::system_error(errno, std::generic_category(), path);
-    const auto unmap = [size](void* at) { munmap(at, size); };
-    const std::unique_ptr<void, decltype(unmap)> mapping(start, unmap);
-    return parse_elf({static_cast<const char*>(start), size});
+    if (!file) throw std::system_error(errno, std::generic_category(), path);
+    start_libelf();
+    return elf_reader(elf_begin(file.get(), ELF_C_READ_MMAP, nullptr)).read();
 }
 
 library_source source_of_library(std::string_view name) {

@@ -28,8 +28,6 @@ void warn_of_build(const app_view& now) {
     const app_status& status = survey.details.status;
     if (!status.failure.empty()) std::fprintf(stderr, "peerd: warning: %s\n", printable(status.failure).c_str());
     print_app_warnings(name, survey);
-    if (!relay_reads_http())
-        std::fputs("peerd: warning: this peerd was built without Boost, so it routes whole connections and retries no request\n", stderr);
     if (app.versions.size() > 1 && app.versions[1].has_token() && !app.versions[0].has_token())
         std::fputs(
             "peerd: warning: the previous build had --secret COVEY_HTTP_TOKEN or --token-secret, and this one has no token; "

@@ -1,10 +1,8 @@
 #include <peerd/records/record_database.hpp>
 
-#include <stdexcept>
-
-#ifdef COVEY_HAVE_SQLITE
-
 #include <covey/util/sqlite.hpp>
+
+#include <stdexcept>
 
 namespace peerd {
 
@@ -130,20 +128,3 @@ bool record_database::save_seeds(const std::vector<std::string>& seeds) {
 }
 
 }  // namespace peerd
-
-#else  // Without SQLite no record_database can be constructed.
-
-namespace peerd {
-
-record_database::record_database(const std::string&, daemon_id, const char*, std::uint64_t) {
-    throw std::runtime_error("--state-dir needs SQLite; install it (Debian: libsqlite3-dev) and build peerd again");
-}
-replica_header record_database::load_header() { return {}; }
-record_map record_database::load_records() { return {}; }
-std::vector<std::string> record_database::load_seeds() { return {}; }
-bool record_database::save(const replica_header&, const std::vector<record_change>&, bool) { return false; }
-bool record_database::save_seeds(const std::vector<std::string>&) { return false; }
-
-}  // namespace peerd
-
-#endif

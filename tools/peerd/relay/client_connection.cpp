@@ -81,7 +81,7 @@ bool client_connection::detect_protocol() {
         return true;
     }
     if (m_phase == phase::silent) enter(phase::detecting);
-    const protocol found = relay_reads_http() ? protocol_of(input) : protocol::other;
+    const protocol found = protocol_of(input);
     if (!m_client->has_ended()) {
         if (found == protocol::likely_http) return false;
         if (found == protocol::likely_other && loop().now() < m_last_progress + detection_timeout) {
@@ -90,7 +90,7 @@ bool client_connection::detect_protocol() {
         }
     }
     enter(phase::serving);
-    if (found == protocol::http2 && relay_reads_http2()) {
+    if (found == protocol::http2) {
         start_http2();
     } else if (found != protocol::http) {
         admission result = m_port.admit_tunnel(m_origin);

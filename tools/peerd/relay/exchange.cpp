@@ -180,7 +180,7 @@ bool exchange::reach_replica() {
 
 /// HTTP/1.1 is preferred, because more programs speak it, and speak it well.
 bool exchange::needs_stream(const upstream& replica) const noexcept {
-    if (!m_request || !relay_reads_http2()) return false;
+    if (!m_request) return false;
     if (m_facts.is_grpc) return true;
     const bool may_be_duplex = m_is_http2 && m_facts.has_body && !m_facts.has_length;
     // A client that uses HTTP/2 in clear has been told that the program speaks it.
@@ -288,7 +288,7 @@ bool exchange::forward_response() {
 
 bool exchange::read_response_head() {
     const std::string_view input = m_connection->input();
-    if (!m_is_stream && is_http2_greeting(input) && !m_ticket.replica()->speaks_http1() && relay_reads_http2()) {
+    if (!m_is_stream && is_http2_greeting(input) && !m_ticket.replica()->speaks_http1()) {
         m_ticket.replica()->set_speaks_http2(true);
         on_replica_failure(true);
         return true;

@@ -91,8 +91,7 @@ void health_probe::read_response() {
         report(request_name() + " found a program that speaks TLS", is_tls_record(input) ? m_tried : program_protocol::unknown);
         finish();
     } else if (m_tried == program_protocol::http1 && (is_tls_record(input) || input[0] == 0)) {
-        const bool is_tunnelled = input[0] == 0 && !relay_reads_http2();
-        report(request_name() + " got a response that is not HTTP/1.1", is_tunnelled ? program_protocol::other : program_protocol::unknown);
+        report(request_name() + " got a response that is not HTTP/1.1", program_protocol::unknown);
         finish();
     } else {
         m_is_grpc ? read_grpc_response() : read_status();

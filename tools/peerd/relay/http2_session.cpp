@@ -1,7 +1,5 @@
 #include <peerd/relay/http2_session.hpp>
 
-#ifndef COVEY_NO_NGHTTP2
-
 #include <peerd/relay/http2_stream.hpp>
 
 #include <array>
@@ -201,14 +199,3 @@ std::unique_ptr<http2_session> http2_session::dial(activity& owner, channel& tra
 }
 
 }  // namespace peerd::relaying
-
-#else
-
-namespace peerd::relaying {
-
-std::unique_ptr<http2_session> http2_session::accept(activity&, channel&, request_handler) { return nullptr; }
-std::unique_ptr<http2_session> http2_session::dial(activity&, channel&) { return nullptr; }
-
-}  // namespace peerd::relaying
-
-#endif

@@ -14,7 +14,7 @@ class http2_session {
 public:
     using request_handler = std::function<void(std::unique_ptr<channel>)>;
 
-    /// `owner` is woken when `advance` may make progress. The transport must outlive the session. Both need `relay_reads_http2`. @{
+    /// `owner` is woken when `advance` may make progress. The transport must outlive the session. @{
     static std::unique_ptr<http2_session> accept(activity& owner, channel& transport, request_handler on_request);
     static std::unique_ptr<http2_session> dial(activity& owner, channel& transport);
     /// @}

@@ -1,7 +1,5 @@
 #include <peerd/relay/http2_stream.hpp>
 
-#ifndef COVEY_NO_NGHTTP2
-
 #include <peerd/relay/own_responses.hpp>
 
 #include <algorithm>
@@ -267,5 +265,3 @@ std::size_t http2_stream::backlog() const noexcept {
 }
 
 }  // namespace peerd::relaying
-
-#endif

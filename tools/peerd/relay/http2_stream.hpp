@@ -1,8 +1,6 @@
 // One stream of an http2_session. It translates frames to the text of HTTP/1.1, and that text to frames.
 #pragma once
 
-#ifndef COVEY_NO_NGHTTP2
-
 #include <peerd/relay/channel.hpp>
 #include <peerd/relay/message_reader.hpp>
 
@@ -100,5 +98,3 @@ private:
 };
 
 }  // namespace peerd::relaying
-
-#endif

@@ -1,7 +1,5 @@
 #include <peerd/relay/message_reader.hpp>
 
-#ifndef COVEY_NO_BEAST
-
 #include <peerd/relay/http_head.hpp>
 
 #include <boost/beast/http/basic_parser.hpp>
@@ -193,14 +191,3 @@ std::unique_ptr<message_reader> message_reader::for_response(bool answers_head) 
 }
 
 }  // namespace peerd::relaying
-
-#else
-
-namespace peerd::relaying {
-
-std::unique_ptr<message_reader> message_reader::for_request() { return nullptr; }
-std::unique_ptr<message_reader> message_reader::for_response(bool) { return nullptr; }
-
-}  // namespace peerd::relaying
-
-#endif

@@ -27,22 +27,6 @@ struct relaying::engine {
 
 using relay_lock = relaying::reactor::lock;
 
-bool relay_reads_http() noexcept {
-#ifdef COVEY_NO_BEAST
-    return false;
-#else
-    return true;
-#endif
-}
-
-bool relay_reads_http2() noexcept {
-#ifdef COVEY_NO_NGHTTP2
-    return false;
-#else
-    return relay_reads_http();
-#endif
-}
-
 void remove_app_metrics(const std::string& app) {
     relaying::forget_prefix_warnings(app);
     relaying::forget_response_warnings(app);
@@ -50,11 +34,7 @@ void remove_app_metrics(const std::string& app) {
     relaying::request_metrics::remove(app);
 }
 
-void check_route_key(const std::string& key) {
-    static_cast<void>(relaying::route_key(key));
-    if (!relay_reads_http() && !key.empty() && key != "client")
-        throw std::runtime_error("cannot route by " + key + ": this peerd was built without Boost (Debian 12: libboost1.81-dev)");
-}
+void check_route_key(const std::string& key) { static_cast<void>(relaying::route_key(key)); }
 
 bool route_key_has_sessions(const std::string& key) { return relaying::route_key(key).has_sessions(); }
 
@@ -157,7 +137,6 @@ covey::task<health_result> app_relay::probe(health_check check) {
     std::optional<health_result> first;
     for (const program_protocol tried : {program_protocol::http1, program_protocol::http2, program_protocol::tls}) {
         if (check.protocol != program_protocol::unknown && check.protocol != tried) continue;
-        if (tried == program_protocol::http2 && !relay_reads_http2()) continue;
         const auto result = std::make_shared<relaying::probe_result>();
         {
             const relay_lock lock(m_engine->loop);

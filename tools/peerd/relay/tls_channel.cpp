@@ -15,7 +15,7 @@ namespace {
 constexpr std::size_t max_backlog = std::size_t{16} << 20;
 
 int choose_protocol(SSL*, const unsigned char** chosen, unsigned char* size, const unsigned char* offered, unsigned offered_size, void*) {
-    const std::string_view own = std::string_view("\x02h2\x08http/1.1").substr(relay_reads_http2() ? 0 : 3);
+    constexpr std::string_view own = "\x02h2\x08http/1.1";
     unsigned char* found = nullptr;
     if (SSL_select_next_proto(&found, size, reinterpret_cast<const unsigned char*>(own.data()), static_cast<unsigned>(own.size()), offered,
                               offered_size) != OPENSSL_NPN_NEGOTIATED)

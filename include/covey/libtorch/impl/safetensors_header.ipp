@@ -3,184 +3,124 @@
 #include <covey/core/config.hpp>
 #include <covey/core/error.hpp>
 #include <covey/libtorch/detail/safetensors_header.hpp>
-#include <covey/util/text.hpp>
+
+#include <nlohmann/json.hpp>
 
 #include <algorithm>
-#include <array>
-#include <charconv>
+#include <limits>
 #include <set>
 
 namespace covey::libtorch::detail {
 
 inline constexpr std::string_view metadata_key = "__metadata__";
 
-inline bool is_utf8(std::string_view text) noexcept {
-    char32_t code = 0;
-    while (const std::size_t length = util::decode_utf8(text, code)) text.remove_prefix(length);
-    return text.empty();
-}
-
-class header_parser {
+/// Builds the header from the parser's events. A document would hide repeated names, and take many times the memory of the text.
+class header_builder final : public nlohmann::json::json_sax_t {
 public:
-    explicit header_parser(std::string_view text) noexcept : m_text(text) {}
+    safetensors_header take() noexcept { return std::move(m_header); }
 
-    safetensors_header parse() {
-        if (!is_utf8(m_text)) throw error(errc::bad_message, "its header is not UTF-8");
-        safetensors_header header;
-        members([&](const std::string& name) {
-            if (name != metadata_key) return header.entries.push_back(entry(name));
-            if (!take("null")) members([&](const std::string& key) { header.metadata[key] = string(); });
-        });
-        skip_space();
-        if (m_next != m_text.size()) fail("the end");
-        return header;
+    bool null() override { return accept(value_kind::null); }
+    bool boolean(bool /*value*/) override { return accept(value_kind::other); }
+    bool binary(binary_t& /*value*/) override { return accept(value_kind::other); }
+    bool number_integer(number_integer_t /*value*/) override { return accept(value_kind::other); }
+    bool number_float(number_float_t /*value*/, const string_t& /*text*/) override { return accept(value_kind::other); }
+    bool number_unsigned(number_unsigned_t value) override {
+        accept(value <= std::numeric_limits<std::int64_t>::max() ? value_kind::size : value_kind::other);
+        if (is_in_field("shape")) m_header.entries.back().shape.push_back(static_cast<std::int64_t>(value));
+        if (is_in_field("data_offsets")) m_offsets.push_back(static_cast<std::int64_t>(value));
+        return true;
+    }
+    bool string(string_t& value) override {
+        accept(value_kind::text);
+        if (is_in_field("dtype")) m_header.entries.back().type = value;
+        if (is_in_metadata()) m_header.metadata[m_levels[1].key] = value;
+        return true;
+    }
+    bool key(string_t& name) override {
+        if (!m_levels.back().keys.insert(name).second) fail("its header has \"" + name + "\" twice");
+        m_levels.back().key = name;
+        return true;
+    }
+    bool start_array(std::size_t /*size*/) override { return enter(value_kind::array); }
+    bool start_object(std::size_t /*size*/) override {
+        enter(value_kind::object);
+        if (m_levels.size() == 2 && !is_in_metadata()) m_header.entries.push_back({m_levels[0].key});
+        return true;
+    }
+    bool end_array() override {
+        m_levels.pop_back();
+        return true;
+    }
+    bool end_object() override {
+        if (m_levels.size() == 2 && !is_in_metadata()) finish_entry(m_header.entries.back());
+        m_levels.pop_back();
+        return true;
+    }
+    bool parse_error(std::size_t /*position*/, const std::string& /*token*/, const nlohmann::json::exception& cause) override {
+        const std::string_view text = cause.what();  // its end quotes the input, at any length
+        fail("its header is not valid JSON: " + std::string(text.substr(0, std::min<std::size_t>(text.find("; last read"), 300))));
     }
 
 private:
-    [[noreturn]] void fail(std::string_view expected) const {
-        throw error(errc::bad_message, "its header should have " + std::string(expected) + " at byte " + std::to_string(m_next));
-    }
-    void skip_space() noexcept { m_next = std::min(m_text.size(), m_text.find_first_not_of(" \t\r\n", m_next)); }
-    bool is_next(std::string_view token) noexcept {
-        skip_space();
-        return m_text.substr(m_next).starts_with(token);
-    }
-    bool take(std::string_view token) noexcept {
-        const bool is_found = is_next(token);
-        if (is_found) m_next += token.size();
-        return is_found;
-    }
-    void expect(std::string_view token) {
-        if (!take(token)) fail(token);
-    }
+    enum class value_kind : std::uint8_t { null, size, text, array, object, other };
+    struct level {
+        std::string key;  ///< of the member that is being read
+        std::set<std::string> keys;
+    };
 
-    template <class Read>
-    void sequence(std::string_view open, std::string_view close, const Read& read) {
-        expect(open);
-        if (take(close)) return;
-        for (read(); take(",");) read();
-        expect(close);
-    }
-    template <class Read>
-    void members(const Read& read) {
-        std::set<std::string> seen;
-        sequence("{", "}", [&] {
-            const auto added = seen.insert(string());
-            if (!added.second) throw error(errc::bad_message, "its header has \"" + *added.first + "\" twice");
-            expect(":");
-            read(*added.first);
-        });
-    }
+    [[noreturn]] static void fail(const std::string& why) { throw error(errc::bad_message, why); }
+    bool is_in_metadata() const noexcept { return !m_levels.empty() && m_levels[0].key == metadata_key; }
+    bool is_in_field(std::string_view name) const noexcept { return m_levels.size() >= 2 && !is_in_metadata() && m_levels[1].key == name; }
 
-    template <class Number>
-    Number number(std::string_view digits, int base, const char* expected) {
-        Number value = 0;
-        const std::from_chars_result read = std::from_chars(digits.data(), digits.data() + digits.size(), value, base);
-        if (read.ec != std::errc() || digits.starts_with('-')) fail(expected);
-        m_next += static_cast<std::size_t>(read.ptr - digits.data());
-        return value;
-    }
-    std::vector<std::int64_t> sizes() {
-        std::vector<std::int64_t> all;
-        sequence("[", "]", [&] {
-            skip_space();
-            all.push_back(number<std::int64_t>(m_text.substr(m_next), 10, "a whole number from 0 to 2^63 - 1"));
-        });
-        return all;
-    }
-
-    std::uint32_t code_unit() {
-        const std::size_t end = m_next + 4;
-        const auto unit = number<std::uint32_t>(m_text.substr(m_next, 4), 16, "four hexadecimal digits");
-        if (m_next != end) fail("four hexadecimal digits");
-        return unit;
-    }
-    void append_code_point(std::string& to) {
-        std::uint32_t code = code_unit();
-        if (code >= 0xd800 && code < 0xe000) {
-            if (code >= 0xdc00 || m_text.substr(m_next, 2) != "\\u") fail("a complete surrogate pair");
-            m_next += 2;
-            const std::uint32_t low = code_unit();
-            if (low < 0xdc00 || low >= 0xe000) fail("a complete surrogate pair");
-            code = 0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00);
+    /// Throws unless the format allows such a value here. A field that a later version of the format may add can hold anything.
+    bool accept(value_kind kind) const {
+        const std::size_t depth = m_levels.size();
+        const auto require = [&](bool holds, const char* expected) {
+            if (!holds) fail((depth == 0 ? "its header" : "\"" + m_levels[0].key + "\"") + " should have " + expected);
+        };
+        if (depth < 2) {
+            require(kind == value_kind::object || (kind == value_kind::null && is_in_metadata()), "named members");
+        } else if (is_in_metadata() || is_in_field("dtype")) {
+            require(kind == value_kind::text, is_in_metadata() ? "only strings" : "a string as its dtype");
+        } else if (is_in_field("shape") || is_in_field("data_offsets")) {
+            require(kind == (depth == 2 ? value_kind::array : value_kind::size),
+                    "lists of whole numbers from 0 to 2^63 - 1 as its shape and data_offsets");
         }
-        const int more = (code >= 0x80 ? 1 : 0) + (code >= 0x800 ? 1 : 0) + (code >= 0x10000 ? 1 : 0);
-        to += static_cast<char>((more == 0 ? 0 : 0xff80U >> more) | (code >> (6 * more)));
-        for (int i = more - 1; i >= 0; --i) to += static_cast<char>(0x80 | ((code >> (6 * i)) & 0x3f));
+        return true;
     }
-    char character() {
-        if (m_next == m_text.size() || static_cast<unsigned char>(m_text[m_next]) < ' ') fail("a closing quote");
-        return m_text[m_next++];
+    bool enter(value_kind kind) {
+        accept(kind);
+        if (m_levels.size() == 34) fail("its header should have less nesting");
+        m_levels.emplace_back();
+        return true;
     }
-    std::string string() {
-        constexpr std::string_view escapes = "\"\\/bfnrtu", meanings = "\"\\/\b\f\n\r\t";
-        expect("\"");
-        std::string text;
-        for (char next = character(); next != '"'; next = character()) {
-            if (next != '\\') {
-                text += next;
-                continue;
-            }
-            const std::size_t escape = escapes.find(character());
-            if (escape == std::string_view::npos) fail("a valid escape");
-            if (escape < meanings.size()) text += meanings[escape];
-            if (escape == meanings.size()) append_code_point(text);
-        }
-        return text;
+    void finish_entry(safetensors_header::entry& entry) {
+        if (entry.type.empty() || !m_levels.back().keys.contains("shape") || m_offsets.size() != 2 || m_offsets[0] > m_offsets[1])
+            fail("\"" + entry.name + "\" needs a dtype, a shape and two increasing data_offsets");
+        entry.begin = m_offsets[0];
+        entry.end = m_offsets[1];
+        m_offsets.clear();
     }
 
-    /// Skips a field that a later version of the format may have added.
-    void skip_value(int depth) {
-        if (depth == 32) fail("less nesting");
-        if (is_next("{")) return members([&](const std::string& /*name*/) { skip_value(depth + 1); });
-        if (is_next("[")) return sequence("[", "]", [&] { skip_value(depth + 1); });
-        if (is_next("\"")) return static_cast<void>(string());
-        if (take("null") || take("true") || take("false")) return;
-        const std::size_t end = std::min(m_text.size(), m_text.find_first_not_of("0123456789+-.eE", m_next));
-        if (end == m_next) fail("a value");
-        m_next = end;
-    }
-
-    safetensors_header::entry entry(const std::string& name) {
-        safetensors_header::entry found{name};
-        std::vector<std::int64_t> offsets;
-        bool has_shape = false;
-        members([&](const std::string& field) {
-            if (field == "dtype") {
-                found.type = string();
-            } else if (field == "shape") {
-                found.shape = sizes();
-                has_shape = true;
-            } else if (field == "data_offsets") {
-                offsets = sizes();
-            } else {
-                skip_value(0);
-            }
-        });
-        if (found.type.empty() || !has_shape || offsets.size() != 2 || offsets[0] > offsets[1])
-            throw error(errc::bad_message, "\"" + name + "\" needs a dtype, a shape and two increasing data_offsets");
-        found.begin = offsets[0];
-        found.end = offsets[1];
-        return found;
-    }
-
-    std::string_view m_text;
-    std::size_t m_next = 0;
+    safetensors_header m_header;
+    std::vector<level> m_levels;
+    std::vector<std::int64_t> m_offsets;
 };
 
-COVEY_INLINE safetensors_header parse_header(std::string_view text) { return header_parser(text).parse(); }
+COVEY_INLINE safetensors_header parse_header(std::string_view text) {
+    // The parser would take it for the end.
+    if (text.find('\0') != std::string_view::npos) throw error(errc::bad_message, "its header has a null byte");
+    header_builder builder;
+    nlohmann::json::sax_parse(text, &builder);
+    return builder.take();
+}
 
 inline std::string json_string(std::string_view text) {
-    if (!is_utf8(text)) throw error(errc::bad_argument, "safetensors: names and metadata must be UTF-8");
-    std::string quoted = "\"";
-    for (const char each : text) {
-        if (static_cast<unsigned char>(each) < ' ') {
-            quoted.append(each < 16 ? "\\u000" : "\\u001").push_back("0123456789abcdef"[each & 15]);
-        } else {
-            quoted.append(each == '"' || each == '\\' ? "\\" : "").push_back(each);
-        }
+    try {
+        return nlohmann::json(text).dump();
+    } catch (const nlohmann::json::type_error&) {
+        throw error(errc::bad_argument, "safetensors: names and metadata must be UTF-8");
     }
-    return quoted + '"';
 }
 
 COVEY_INLINE std::string format_header(const safetensors_header& header) {

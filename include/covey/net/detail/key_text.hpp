@@ -3,6 +3,12 @@
 
 #include <covey/core/detail/setting_text.hpp>
 
+#include <iconv.h>
+
+#include <cerrno>
+#include <cstdint>
+#include <optional>
+
 namespace covey::net::detail {
 
 struct key_line {
@@ -10,20 +16,24 @@ struct key_line {
     std::string_view text;
 };
 
-/// Narrows UTF-16 with a byte order mark in place, so that no second copy of the secret exists. Returns the text.
-inline std::string_view narrow_utf16(std::span<char> bytes) noexcept {
-    const std::string_view text(bytes.data(), bytes.size());
-    const std::size_t low = text.starts_with("\xFE\xFF") ? 1 : 0;
-    if (low == 0 && !text.starts_with("\xFF\xFE")) return text;
-    std::size_t length = 0;
-    for (std::size_t i = 2; i + 1 < bytes.size(); i += 2) bytes[length++] = bytes[i + 1 - low] == 0 ? bytes[i + low] : '?';
-    return text.substr(0, length);
+/// Returns `bytes`, or converts them into `converted` if they begin with UTF-16's byte order mark. Returns nothing if that fails.
+inline std::optional<std::string_view> as_utf8(std::string& bytes, std::string& converted) {
+    if (!bytes.starts_with("\xFF\xFE") && !bytes.starts_with("\xFE\xFF")) return bytes;
+    converted.assign(bytes.size() / 2 * 3, '\0');
+    iconv_t converter = iconv_open("UTF-8", "UTF-16");
+    if (reinterpret_cast<std::intptr_t>(converter) == -1) return std::nullopt;
+    char *from = bytes.data(), *to = converted.data();
+    std::size_t unread = bytes.size(), unused = converted.size();
+    // EINVAL: half a character at the end, such as the newline that a shell has appended.
+    const bool is_valid = iconv(converter, &from, &unread, &to, &unused) != static_cast<std::size_t>(-1) || errno == EINVAL;
+    iconv_close(converter);
+    if (!is_valid) return std::nullopt;
+    return std::string_view(converted.data(), converted.size() - unused);
 }
 
-/// Returns the lines that are not empty without byte order marks, # comments and white space. They point into `bytes`.
-inline std::vector<key_line> key_lines(std::span<char> bytes) {
+/// Returns the lines that are not empty without byte order marks, # comments and white space. They point into `rest`.
+inline std::vector<key_line> key_lines(std::string_view rest) {
     std::vector<key_line> lines;
-    std::string_view rest = narrow_utf16(bytes);
     for (std::size_t number = 1; !rest.empty(); ++number) {
         std::string_view line = rest.substr(0, rest.find_first_of("\r\n"));
         rest.remove_prefix(line.size());

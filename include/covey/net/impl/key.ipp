@@ -65,7 +65,11 @@ COVEY_INLINE std::vector<cluster_key> cluster_key::load_all(const std::string& p
     const detail::wiper wipe_text{text};
     std::vector<cluster_key> keys;
     if (text.size() > max_bytes) throw fail("larger than 64 KiB, but a cluster key is 64 hex digits");
-    for (const detail::key_line& line : detail::key_lines(text)) {
+    std::string converted;
+    const detail::wiper wipe_converted{converted};
+    const std::optional<std::string_view> utf8 = detail::as_utf8(text, converted);
+    if (!utf8) throw fail("cannot convert it from UTF-16; save it as UTF-8");
+    for (const detail::key_line& line : detail::key_lines(*utf8)) {
         if (keys.size() == keys_max) throw fail(covey::detail::concat({"more than ", keys_max, " keys"}));
         try {
             keys.push_back(parse(line.text));

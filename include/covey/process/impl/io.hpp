@@ -30,6 +30,8 @@ struct descriptor_pair {
 descriptor_pair socket_pair(int type);
 /// Returns a sealed file in memory.
 descriptor memory_file(std::string_view contents, bool is_executable = false);
+/// The same without seals, so that it can be written.
+descriptor empty_memory_file(bool is_executable = false);
 /// Returns a new descriptor, with a number above 3, of the agent's executable.
 descriptor agent_file();
 /// Where a runtime finds that.

@@ -66,12 +66,17 @@ descriptor_pair socket_pair(int type) {
     return {descriptor(ends[0]), descriptor(ends[1])};
 }
 
-descriptor memory_file(std::string_view contents, bool is_executable) {
+descriptor empty_memory_file(bool is_executable) {
     constexpr unsigned flags = MFD_CLOEXEC | MFD_ALLOW_SEALING;
     constexpr unsigned no_exec_seal = 8, exec = 16;  // of Linux 6.3, where some systems insist on one of them
     descriptor file(::memfd_create("covey-agent", flags | (is_executable ? exec : no_exec_seal)));
     if (!file && errno == EINVAL) file = descriptor(::memfd_create("covey-agent", flags));
     if (!file) throw_system_failure(errno == EACCES ? "memfd_create, which needs vm.memfd_noexec below 2" : "memfd_create");
+    return file;
+}
+
+descriptor memory_file(std::string_view contents, bool is_executable) {
+    descriptor file = empty_memory_file(is_executable);
     if (!util::write_all(file.get(), std::as_bytes(std::span(contents)), 0) ||
         ::fcntl(file.get(), F_ADD_SEALS, F_SEAL_WRITE | F_SEAL_GROW | F_SEAL_SHRINK | F_SEAL_SEAL) != 0)
         throw_system_failure("write");

@@ -82,7 +82,7 @@ def _send(pipe: IO[bytes], data: bytes) -> None:
 
 def _call(words: list[str], blocks: Sequence[bytes] = ()) -> Any:
     if not os.access(_PROGRAM, os.X_OK):
-        raise StudyError(f"{_PROGRAM} is missing, because this package was built without SQLite (Debian: libsqlite3-dev)")
+        raise StudyError(f"{_PROGRAM} is missing, because this package was built with COVEY_TUNE=OFF")
     code, output = _exchange([_PROGRAM, "--dialog", "--json", *words], blocks)
     documents = [line for line in output.splitlines() if line.startswith(b"{")]
     document = json.loads(documents[-1]) if documents else {"error": f"covey-tune has ended with the code {code}, and has printed why"}

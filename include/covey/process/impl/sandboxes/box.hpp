@@ -20,7 +20,7 @@ void check_for_sandbox(const command_spec& spec);
 /// Creates a cgroup with the bounds, and returns its folder. Returns an empty text if there is none and the settings accept that, and
 /// otherwise throws sandbox_error. Blocks.
 std::string create_sandbox_cgroup(const box_settings& settings);
-/// Returns the seccomp program. Throws sandbox_error on an architecture that has none.
+/// Returns the seccomp program. Throws sandbox_error in a build without libseccomp.
 std::string system_call_filter();
 /// Returns what all commands of a sandbox have in common. `user` applies under root. Blocks.
 launching::launch_request sandbox_request(const prepared_image& prepared, const box_settings& settings, std::uint32_t user);

@@ -1,130 +1,108 @@
 // The system-call filter of a sandbox. It refuses what would widen the kernel's attack surface or reach beyond the namespaces.
 #include <covey/process/impl/sandboxes/box.hpp>
 
-#include <linux/audit.h>
-#include <linux/filter.h>
-#include <linux/netlink.h>
-#include <linux/seccomp.h>
-#include <sched.h>
-#include <sys/ioctl.h>
-#include <sys/syscall.h>
+#ifndef COVEY_NO_SECCOMP
 
-#include <cstddef>
+#include <linux/netlink.h>
+#include <sched.h>
+#include <seccomp.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <memory>
 
 namespace covey::detail::processes {
 
-#if defined(__x86_64__) || defined(__AARCH64EL__)
-
 namespace {
 
-#ifdef __x86_64__
-constexpr std::uint32_t own_architecture = AUDIT_ARCH_X86_64;
-#else
-constexpr std::uint32_t own_architecture = AUDIT_ARCH_AARCH64;
-#endif
-
 // clang-format off
-constexpr std::uint32_t refused_calls[] = {
-    SYS_mount, SYS_umount2, SYS_pivot_root, SYS_chroot, SYS_unshare, SYS_setns, SYS_open_by_handle_at, SYS_name_to_handle_at,
-    SYS_ptrace, SYS_process_vm_readv, SYS_process_vm_writev, SYS_kcmp, SYS_move_pages, SYS_migrate_pages,
-    SYS_bpf, SYS_perf_event_open, SYS_userfaultfd, SYS_fanotify_init, SYS_vmsplice, SYS_syslog, SYS_lookup_dcookie,
-    SYS_add_key, SYS_request_key, SYS_keyctl,
-    SYS_init_module, SYS_finit_module, SYS_delete_module, SYS_kexec_load, SYS_kexec_file_load, SYS_reboot,
-    SYS_swapon, SYS_swapoff, SYS_acct, SYS_quotactl, SYS_settimeofday, SYS_clock_settime, SYS_vhangup,
-#ifdef __x86_64__
-    SYS_iopl, SYS_ioperm, SYS_modify_ldt, SYS_uselib,
-#endif
+constexpr int refused_calls[] = {
+    SCMP_SYS(mount), SCMP_SYS(umount2), SCMP_SYS(pivot_root), SCMP_SYS(chroot), SCMP_SYS(unshare), SCMP_SYS(setns),
+    SCMP_SYS(open_by_handle_at), SCMP_SYS(name_to_handle_at),
+    SCMP_SYS(ptrace), SCMP_SYS(process_vm_readv), SCMP_SYS(process_vm_writev), SCMP_SYS(kcmp), SCMP_SYS(move_pages), SCMP_SYS(migrate_pages),
+    SCMP_SYS(bpf), SCMP_SYS(perf_event_open), SCMP_SYS(userfaultfd), SCMP_SYS(fanotify_init), SCMP_SYS(vmsplice), SCMP_SYS(syslog),
+    SCMP_SYS(lookup_dcookie), SCMP_SYS(add_key), SCMP_SYS(request_key), SCMP_SYS(keyctl),
+    SCMP_SYS(init_module), SCMP_SYS(finit_module), SCMP_SYS(delete_module), SCMP_SYS(kexec_load), SCMP_SYS(kexec_file_load), SCMP_SYS(reboot),
+    SCMP_SYS(swapon), SCMP_SYS(swapoff), SCMP_SYS(acct), SCMP_SYS(quotactl), SCMP_SYS(settimeofday), SCMP_SYS(clock_settime),
+    SCMP_SYS(vhangup), SCMP_SYS(iopl), SCMP_SYS(ioperm), SCMP_SYS(modify_ldt), SCMP_SYS(uselib),
 };
-// From this number on, which all architectures share, calls are missing unless listed. That covers io_uring, clone3, the new mount
-// interface, x32 and whatever a later kernel adds.
-constexpr std::uint32_t first_recent_call = 424;
-constexpr std::uint32_t allowed_recent_calls[] = {
+// All architectures share these numbers, and the calls are missing unless listed. That covers io_uring, clone3, the new mount
+// interface and what later kernels add, at about five numbers a year. libseccomp has no rule for a range.
+constexpr int first_recent_call = 424, last_recent_call = 767;
+constexpr int allowed_recent_calls[] = {
     424 /* pidfd_send_signal */, 434 /* pidfd_open */, 436 /* close_range */, 437 /* openat2 */, 439 /* faccessat2 */,
     441 /* epoll_pwait2 */, 444, 445, 446 /* landlock */, 449 /* futex_waitv */, 452 /* fchmodat2 */,
 };
 // clang-format on
 
-class filter_builder {
-public:
-    static constexpr std::uint32_t allow = SECCOMP_RET_ALLOW;
-    static constexpr std::uint32_t fail(std::uint32_t code) noexcept { return SECCOMP_RET_ERRNO | code; }
+void check_seccomp(int result) {
+    if (result < 0) throw std::system_error(-result, std::generic_category(), "cannot make the system-call filter");
+}
 
-    void load(std::size_t offset) { add(BPF_LD | BPF_W | BPF_ABS, static_cast<std::uint32_t>(offset)); }
-    /// Loads its low half.
-    void load_argument(std::size_t index) { load(offsetof(seccomp_data, args) + 8 * index); }
-    void decide(std::uint32_t verdict) { add(BPF_RET | BPF_K, verdict); }
-    void decide_if(unsigned test, std::uint32_t value, std::uint32_t verdict) {
-        add(BPF_JMP | test | BPF_K, value, 1);
-        decide(verdict);
-    }
-    /// `rules` must end with a decision.
-    template <class Rules>
-    void if_equal(std::uint32_t value, Rules rules) {
-        const std::size_t jump = m_program.size();
-        add(BPF_JMP | BPF_JEQ | BPF_K, value);
-        rules();
-        m_program[jump].jf = static_cast<std::uint8_t>(m_program.size() - jump - 1);
-    }
-    std::string bytes() const { return {reinterpret_cast<const char*>(m_program.data()), m_program.size() * sizeof(sock_filter)}; }
+/// Makes a call fail with `code` if all conditions hold.
+void refuse_call(scmp_filter_ctx rules, int call, std::uint32_t code, std::initializer_list<scmp_arg_cmp> conditions = {}) {
+    check_seccomp(seccomp_rule_add_array(rules, SCMP_ACT_ERRNO(code), call, static_cast<unsigned>(conditions.size()), conditions.begin()));
+}
 
-private:
-    void add(unsigned code, std::uint32_t value, std::uint8_t skip_if_false = 0) {
-        m_program.push_back({static_cast<std::uint16_t>(code), 0, skip_if_false, value});
+/// Other families load kernel modules, and AF_VSOCK ignores network namespaces. A family with bits in its upper half counts as large.
+void refuse_socket_families(scmp_filter_ctx rules, int call) {
+    for (scmp_datum_t family = 0; family < AF_NETLINK; ++family) {
+        if (family != AF_UNIX && family != AF_INET && family != AF_INET6) refuse_call(rules, call, EAFNOSUPPORT, {{0, SCMP_CMP_EQ, family, 0}});
     }
+    refuse_call(rules, call, EAFNOSUPPORT, {{0, SCMP_CMP_GT, AF_NETLINK, 0}});
+    refuse_call(rules, call, EPROTONOSUPPORT, {{0, SCMP_CMP_EQ, AF_NETLINK, 0}, {2, SCMP_CMP_NE, NETLINK_ROUTE, 0}});
+}
 
-    std::vector<sock_filter> m_program;
-};
-
-void add_call_rules(filter_builder& rules) {
-    constexpr std::uint32_t allow = filter_builder::allow, refuse = filter_builder::fail(EPERM);
-    rules.load(offsetof(seccomp_data, nr));
-    for (const std::uint32_t each : allowed_recent_calls) rules.decide_if(BPF_JEQ, each, allow);
-    rules.decide_if(BPF_JGE, first_recent_call, filter_builder::fail(ENOSYS));
-    for (const std::uint32_t each : refused_calls) rules.decide_if(BPF_JEQ, each, refuse);
-    rules.if_equal(SYS_clone, [&] {
-        rules.load_argument(0);
-        rules.decide_if(BPF_JSET, CLONE_NEWUSER | CLONE_NEWNS | CLONE_NEWNET | CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS | CLONE_NEWCGROUP,
-                        refuse);
-        rules.decide(allow);
-    });
-    // Other families load kernel modules, and AF_VSOCK ignores network namespaces.
-    for (const int call : {SYS_socket, SYS_socketpair}) {
-        rules.if_equal(static_cast<std::uint32_t>(call), [&] {
-            rules.load_argument(0);
-            for (const int family : {AF_UNIX, AF_INET, AF_INET6}) rules.decide_if(BPF_JEQ, static_cast<std::uint32_t>(family), allow);
-            rules.if_equal(AF_NETLINK, [&] {
-                rules.load_argument(2);
-                rules.decide_if(BPF_JEQ, NETLINK_ROUTE, allow);
-                rules.decide(filter_builder::fail(EPROTONOSUPPORT));
-            });
-            rules.decide(filter_builder::fail(EAFNOSUPPORT));
-        });
+void add_call_rules(scmp_filter_ctx rules) {
+    for (const int call : refused_calls) refuse_call(rules, call, EPERM);
+    for (int call = first_recent_call; call <= last_recent_call; ++call) {
+        if (std::ranges::count(allowed_recent_calls, call) == 0) refuse_call(rules, call, ENOSYS);
     }
-    rules.if_equal(SYS_ioctl, [&] {
-        rules.load_argument(1);
-        rules.decide_if(BPF_JEQ, TIOCSTI, refuse);
-        rules.decide_if(BPF_JEQ, TIOCLINUX, refuse);
-        rules.decide(allow);
-    });
-    rules.decide(allow);
+    for (const int each : {CLONE_NEWUSER, CLONE_NEWNS, CLONE_NEWNET, CLONE_NEWPID, CLONE_NEWIPC, CLONE_NEWUTS, CLONE_NEWCGROUP}) {
+        const auto flag = static_cast<scmp_datum_t>(each);
+        refuse_call(rules, SCMP_SYS(clone), EPERM, {{0, SCMP_CMP_MASKED_EQ, flag, flag}});
+    }
+    refuse_socket_families(rules, SCMP_SYS(socket));
+    refuse_socket_families(rules, SCMP_SYS(socketpair));
+    constexpr scmp_datum_t lower_half = 0xffff'ffff;  // the kernel ignores the rest
+    for (const scmp_datum_t request : {scmp_datum_t{TIOCSTI}, scmp_datum_t{TIOCLINUX}})
+        refuse_call(rules, SCMP_SYS(ioctl), EPERM, {{1, SCMP_CMP_MASKED_EQ, lower_half, request}});
+}
+
+std::string compile_filter() {
+    constexpr std::uint32_t binary_search = 2;
+    const std::unique_ptr<void, void (*)(scmp_filter_ctx)> rules(seccomp_init(SCMP_ACT_ALLOW), seccomp_release);
+    check_seccomp(rules ? 0 : -ENOMEM);
+    check_seccomp(seccomp_attr_set(rules.get(), SCMP_FLTATR_ACT_BADARCH, SCMP_ACT_KILL_PROCESS));  // 32-bit calls have other numbers
+    check_seccomp(seccomp_attr_set(rules.get(), SCMP_FLTATR_CTL_OPTIMIZE, binary_search));
+    add_call_rules(rules.get());
+
+    const descriptor file = empty_memory_file();
+    check_seccomp(seccomp_export_bpf(rules.get(), file.get()));
+    std::string program(static_cast<std::size_t>(::lseek(file.get(), 0, SEEK_END)), '\0');
+    if (::pread(file.get(), program.data(), program.size(), 0) != std::ssize(program)) throw_system_failure("read");
+    return program;
 }
 
 }  // namespace
 
 std::string system_call_filter() {
-    filter_builder rules;
-    rules.load(offsetof(seccomp_data, arch));
-    rules.if_equal(own_architecture, [&] { add_call_rules(rules); });
-    rules.decide(SECCOMP_RET_KILL_PROCESS);  // 32-bit calls have other numbers
-    return rules.bytes();
+    static const std::string program = compile_filter();
+    return program;
 }
+
+}  // namespace covey::detail::processes
 
 #else
 
+namespace covey::detail::processes {
+
 std::string system_call_filter() {
-    throw sandbox_error("cannot create a sandbox: its system-call filter needs x86-64 or AArch64; set another runtime");
+    throw sandbox_error("cannot create a sandbox: covey was built without libseccomp; install it (Debian: libseccomp-dev) and rebuild");
 }
 
-#endif
-
 }  // namespace covey::detail::processes
+
+#endif
