@@ -390,7 +390,8 @@ TEST_CASE("a learner restores the frozen state of a network with buffers") {
     CHECK(learner.steps() == 32);
     CHECK(std::get<0>(weights.at("order").sort()).equal(at::arange(32)));
     CHECK((weights.at("norm.num_batches_tracked").item<int>() == 1 && weights.at("norm.running_mean").any().item<bool>()));
-    CHECK((covey::as_text(learner.save()) == sample_file("learner-1-buffers.bin")));
+    const rl::detail::learner_state stored = rl::detail::decode_state(covey::as_bytes_view(sample_file("learner-1-buffers.bin")));
+    CHECK((learner.save() == rl::detail::encode_state(stored)));
 }
 
 constexpr rl::input_options normalizing{.normalize_observations = true, .normalize_rewards = true};

@@ -107,6 +107,13 @@ TEST_CASE("a learner saved in format 1 can be read, and a damaged or newer one c
     CHECK(state.shapes == std::vector<std::int64_t>{2, 4, 2, 1, 2});
     CHECK(state.replay.rewards == std::vector<float>{1, 2});
 
+    const std::string saved(covey::as_text(rl::detail::encode_state(state)));
+    CHECK(saved[4] == 2);
+    CHECK(decode(saved).parameters == state.parameters);
+    CHECK(decode(saved).replay.rewards == state.replay.rewards);
+    const std::string with_inputs = sample_file("learner-2.bin");
+    CHECK((covey::as_text(rl::detail::encode_state(decode(with_inputs))) == with_inputs));
+
     for (std::size_t i = 0; i < frozen.size(); ++i) {
         std::string damaged = frozen;
         damaged[i] = static_cast<char>(damaged[i] ^ 0x10);

@@ -20,11 +20,10 @@ struct learner_state {
     std::vector<float> second_moments{};
     std::vector<float> target_parameters{};  ///< for SAC, also the rest of what it learns
     transitions replay{};
-    std::optional<normalizer> inputs{};  ///< only in format 2
+    std::optional<normalizer> inputs{};
 };
 
-/// Returns "CVRL", a 32-bit format version, the 64-bit FNV-1a hash of the rest, and the state in the wire format. Uses format 1
-/// unless the state has `inputs`.
+/// Returns "CVRL", a 32-bit format version, the 64-bit FNV-1a hash of the rest, and the state in the wire format.
 std::vector<std::byte> encode_state(const learner_state& state);
 /// Throws errc::bad_message.
 learner_state decode_state(std::span<const std::byte> bytes);

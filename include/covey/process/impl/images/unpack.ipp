@@ -15,11 +15,9 @@ namespace {
 
 std::string root_path(const build_context& context, const words& hashes, std::size_t count) {
     hasher name;
+    name.add("layout 2");  // roots of another layout are never found, and are evicted as unused
     for (std::size_t i = 0; i < count; ++i) name.add(hashes[i]);
-    const std::string path = context.cache() + "/images-v1/" + name.finish();
-    // Earlier versions applied the umask, after which a sandbox's user may not be able to read the root.
-    struct stat info{};
-    return stat(path.c_str(), &info) == 0 && (info.st_mode & S_IROTH) == 0 ? path + "-readable" : path;
+    return context.cache() + "/images-v1/" + name.finish();
 }
 
 void make_readable_folder(const std::string& path) {
