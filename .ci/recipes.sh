@@ -92,27 +92,19 @@ long_simulations() {
     tools/test --only sim,simulate,place
 }
 
-# build_release COMMIT: sets `old` to the peerd of that commit, or to COVEY_OLD_PEERD.
-build_release() {
-    local copy=$top/build/releases/$1
-    old=${COVEY_OLD_PEERD:-$copy/build/release/bin/peerd}
-    [[ ! -x $old ]] || return 0
-    mkdir -p "$copy" && git archive "$1" | tar -x -C "$copy" || return
-    (cd "$copy" && cmake --preset release && cmake --build build/release -j "$(parallel_jobs)" --target peerd)
-}
-
-mixed_releases() {
-    local release old
-    need_to_build
-    need_to_test
-    need git "has the sources of earlier releases" have git
-    install_missing
-    configure release && build release peerd || return
-    for release in b5e6f32 ecad3f18 22a8d5b8 172c136c; do
-        build_release "$release" || return
-        PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/release/bin/peerd python3 -B tests/peerd/daemon/upgrade.py "$old" || return
-        [[ -z ${COVEY_OLD_PEERD:-} ]] || break
-    done
+upgrade_from_last_release() {
+    local commit old python=(_native covey-sidecar)
+    commit=$(< tests/previous/commit)
+    old=${COVEY_OLD_BUILD:-$top/build/releases/$commit/build/release}
+    need git "has the sources of the last release" have git
+    tools/deps python && build_targets peerd "${python[@]}" || return
+    if [[ ! ${COVEY_OLD_BUILD:-} ]]; then
+        local copy=${old%/build/release}
+        mkdir -p "$copy/build" && git archive "$commit" | tar -x -C "$copy" && ln -sfn "$top/build/tools" "$copy/build/tools" || return
+        (cd "$copy" && COVEY_WERROR=OFF configure release && build release peerd hello nightly serve_echo "${python[@]}") || return
+    fi
+    PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/release/bin/peerd COVEY_TEST_HAS_SQLITE=1 \
+        build/release/bin/isolate_test python3 -B tests/peerd/daemon/upgrade.py "$old"
 }
 
 # chaos_seeds PRESET FIRST-LAST
@@ -121,11 +113,7 @@ chaos_seeds() {
         python3 -B tests/peerd/chaos/main.py "$2"
 }
 
-chaos_with_upgrades() {
-    local old
-    need git "has the sources of an earlier release" have git
-    build_targets peerd hello && build_release 22a8d5b8 && COVEY_OLD_PEERD=$old chaos_seeds release 1-100
-}
+release_chaos() { build_targets peerd hello && chaos_seeds release 1-100; }
 
 # sanitized_chaos PRESET
 sanitized_chaos() {

@@ -36,7 +36,7 @@ run_suite() {
 # update_record SUITE DIGEST HAS_FAILED
 update_record() {
     local overrides
-    overrides=$(compgen -e | grep -E '^COVEY_(SIM_.*|.*_SEEDS?|.*_SECONDS|TEST_(TIME_FACTOR|TRIES|WAY|BYTES|DATA_ROWS|DOCUMENTS)|OLD_PEERD)$' | xargs)
+    overrides=$(compgen -e | grep -E '^COVEY_(SIM_.*|.*_SEEDS?|.*_SECONDS|TEST_(TIME_FACTOR|TRIES|WAY|BYTES|DATA_ROWS|DOCUMENTS)|OLD_BUILD)$' | xargs)
     if (($3)); then
         suites forget "$1" "$2" || exit
     elif [[ $overrides ]]; then

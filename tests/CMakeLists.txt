@@ -135,7 +135,7 @@ covey_test_code(covey_test_process PRECOMPILED none)
 
 file(GLOB covey_rooms CONFIGURE_DEPENDS LIST_DIRECTORIES ON RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} *)
 # The tests of components depend on what is installed, and have CMake files of their own.
-set(covey_test_folders ${covey_component_modules} operator compat transfer)
+set(covey_test_folders ${covey_component_modules} operator transfer)
 list(REMOVE_ITEM covey_test_folders sim)
 list(APPEND covey_test_folders simulate)
 list(REMOVE_ITEM covey_rooms support compile consume previous ${covey_test_folders})
@@ -188,6 +188,7 @@ if(TARGET peerd-run)
     COMMAND ${covey_isolated} bash ${CMAKE_CURRENT_SOURCE_DIR}/cluster/crowd.sh $<TARGET_FILE_DIR:cluster_crowd> 36 1 3)
   set_tests_properties(cluster.crowd PROPERTIES LABELS "cluster;test_cluster" TIMEOUT 400 RUN_SERIAL ON)
 endif()
+include(cluster/quick_examples.cmake)
 # cluster_surroundings links to a library, of which bin/stale has another build.
 add_library(cluster_price SHARED cluster/libraries/price.cpp)
 add_library(cluster_stale_price SHARED cluster/libraries/price.cpp)

@@ -19,7 +19,7 @@ foreach(module core util call object actor peer serve)
 endforeach()
 covey_quick(cluster_lost_host cluster.lost_host$)
 foreach(name hello counter failures)
-  covey_quick(compat_${name} compat.${name}$)
+  covey_quick(${name} example.${name}$)
 endforeach()
 foreach(name tasks calls dataflow pipelines state crashes gpu datasets)
   covey_quick(docs_${name} docs.${name}$)
@@ -36,7 +36,7 @@ covey_quick(test_app app_calls.types$ app_calls.kills$)
 
 # ---- peerd
 
-covey_quick(test_pinned pinned[.])
+covey_quick(test_commands usage.help$ program_calls.names$)
 covey_quick(test_launch launch.runs$ launch.options$)
 covey_quick(test_relay relay.framing$ relay.headers$ relay.balance$ relay.retries$ relay.credentials$ relay.short_token$ relay.public$
   relay.smuggling$ browsers.login$)
@@ -50,7 +50,7 @@ endif()
 # ---- Python
 
 if(TARGET _native)
-  foreach(file tasks actors objects frozen pinned)
+  foreach(file tasks actors objects cpp joblib)
     covey_quick(test_python "test_python: test_${file}.py")
   endforeach()
   if(COVEY_SANITIZE STREQUAL "none")

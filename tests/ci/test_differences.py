@@ -1,48 +1,49 @@
-"""Tests how the suite `previous` judges the results of earlier releases' tests."""
+"""Tests how the suite `previous` judges the results of the last release's programs and commands."""
 
 import sys
 import unittest
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "previous"))
-from differences import TABLE, compare, read_differences
+from differences import TABLE, compare, failed_commands, read_differences
 
 LISTED = read_differences("""
-[wording]
-harmless = programs use the exit code
-tests = 0.3,0.4/test_jobs: a message, with 100%
-[lost rows]
-fault = they are lost
+[one name]
+step = Type remove,
+    with 100%.
 tests =
-    0.4/test_tasks.py::test_rows
+    secrets: peerd secret delete A
+    compile hello
 """)
-EXPECTED = {"0.3/test_jobs: a message, with 100%": "failed", "0.4/test_jobs: a message, with 100%": "passed",
-            "0.4/test_tasks.py::test_rows": "failed", "0.4/other": "passed"}
+EXPECTED = {"secrets: peerd secret delete A": "failed", "compile hello": "failed", "other": "passed"}
 
 
 class Judgement(unittest.TestCase):
-    def problems(self, results, complete=("0.3", "0.4")):
-        return compare(results, LISTED, complete)[0]
-
-    def test_listed_differences_are_reported_and_pass(self):
-        notes = ["KNOWN FAULT: lost rows: 0.4/test_tasks.py::test_rows", "harmless: wording: 0.3/test_jobs: a message, with 100%"]
-        self.assertEqual(compare(EXPECTED, LISTED, ["0.3", "0.4"]), ([], notes))
+    def test_listed_differences_are_reported_with_their_step(self):
+        notes = ["one name: compile hello; secrets: peerd secret delete A\n    Type remove, with 100%."]
+        self.assertEqual(compare(EXPECTED, LISTED, True), ([], notes))
 
     def test_another_difference_fails(self):
-        self.assertEqual(self.problems(EXPECTED | {"0.4/other": "failed"}), ["0.4/other fails with this build"])
-        self.assertEqual(len(self.problems(EXPECTED | {"0.5/test_tasks.py::test_rows": "failed"})), 1)
+        self.assertEqual(compare(EXPECTED | {"other": "failed"}, LISTED, True)[0], ["other differs with this build"])
 
-    def test_a_fixed_fault_must_leave_the_list(self):
-        self.assertRegex("".join(self.problems(EXPECTED | {"0.4/test_tasks.py::test_rows": "passed"})), "test_rows passes now")
+    def test_an_entry_that_does_not_differ_fails_a_complete_run(self):
+        self.assertEqual(len(compare({"compile hello": "passed"}, LISTED, True)[0]), 2)
+        self.assertEqual(compare({}, LISTED, False)[0], [])
 
-    def test_a_listed_test_must_exist_if_its_release_has_run_whole(self):
-        self.assertEqual(len(self.problems({}, complete=["0.4"])), 2)
-        self.assertEqual(self.problems({}, complete=[]), [])
-
-    def test_an_entry_needs_one_reason(self):
-        for row in ("tests = 0.4/a", "tests = 0.4/a\nharmless =", "tests = 0.4/a\nharmless = so\nfault = so"):
+    def test_an_entry_needs_a_step(self):
+        for row in ("tests = a", "tests = a\nstep =", "step = so"):
             self.assertRaises(SystemExit, read_differences, f"[change]\n{row}\n")
         read_differences(TABLE.read_text("utf-8-sig"))
+
+    def test_the_commands_of_a_page_are_judged_one_by_one(self):
+        output = """    exit code 1  $ printed by a command
+==> Commands of page.md
+    ok, 0 s      $ true
+    exit code 137 machine1$ false    # repeat until it answers
+    other output $ echo a \\
+    left out     $ cmake
+"""
+        self.assertEqual(failed_commands(output), ["false", "echo a"])
 
 
 if __name__ == "__main__":

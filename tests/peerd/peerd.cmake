@@ -73,7 +73,7 @@ if(TARGET nightly)
 endif()
 
 if(NOT Python3_FOUND)
-  foreach(name test_launch test_observe test_pinned test_autoscale)
+  foreach(name test_launch test_observe test_commands test_autoscale)
     covey_skip_peerd_test(${name} "Python 3.10")
   endforeach()
   return()
@@ -120,12 +120,12 @@ endif()
 
 covey_add_peerd_script(relay apps/relay.py test_apps disconnects drain timeout)
 
-# ---- test_pinned: the commands, flags, JSON keys and remote functions of earlier releases are still there.
+# ---- test_commands: --help and completion (cli/usage.cmake), and the names by which peerd calls stored programs.
 
-add_custom_target(test_pinned)
-add_dependencies(test_pinned peerd)
-add_dependencies(covey_tests test_pinned)
-covey_add_peerd_script(pinned cli/pinned.py test_pinned commands functions json)
+add_custom_target(test_commands)
+add_dependencies(test_commands peerd)
+add_dependencies(covey_tests test_commands)
+covey_add_peerd_script(program_calls observe/program_calls.py test_commands names)
 
 # ---- test_observe: real jobs as `peerd top`, `why`, `trace`, /metrics and the dashboard in Chromium show them, and peerd's footprint.
 

@@ -1,4 +1,4 @@
-# Compiles the programs of earlier releases with this build's library. main.py lists them in previous/programs.cmake of the build folder.
+# Compiles the programs of the last release with this build's library. main.py lists them in previous/programs.cmake of the build folder.
 function(covey_previous_program name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "SOURCES;INCLUDES;DEFINITIONS;OPTIONS;LIBRARIES")
   if(NOT "covey_test_support" IN_LIST arg_LIBRARIES)

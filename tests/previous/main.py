@@ -1,4 +1,4 @@
-"""Runs the tests of earlier releases, taken from git, against the build in build/release. See README.md."""
+"""Runs the examples and the manual's programs and commands of the last release against the build in build/release. See README.md."""
 
 import argparse
 import os
@@ -8,43 +8,36 @@ import subprocess
 import sys
 from xml.etree import ElementTree
 
-from differences import TABLE, compare, read_differences
-from releases import BUILD, CATCH_PROGRAMS, RELEASES, TOP, WORK, Release, configure, read_targets
+from differences import TABLE, compare, failed_commands, read_differences
+from release import BUILD, TOP, WORK, Release, configure, read_targets
 
 PRODUCTS = ["peerd", "peerd-run", "peerd-sandbox", "peerd-gpudirect", "covey-sidecar", "covey-tune", "isolate_test"]
-WITHOUT_WHEEL = "not needs_wheel and not test_pip_sends_covey_to_the_hosts"  # 0.4 has no mark for it
+# The plans that need no downloaded software.
+PLANS = ["secrets", "schedules", "stuck-jobs", "interactive", "elastic-jobs", "sandboxes", "observability", "deployment", "shared-cluster",
+         "autoscaling", "gpu-host", "cluster-upgrade", "cluster-recovery", "app-calls", "http", "python", "python-durable", "durable",
+         "processes", "tune", "tune-scripts"]
+PYTHON_PROGRAMS = ["docs/code/python_guide.py", "examples/python/map.py", "examples/python/tune_function.py"]
 CORES = len(os.sched_getaffinity(0))
 RESULTS = WORK / "results"
-PYTHON = WORK / "python/bin/python"
 
 
 def quoted(*words):
     return " ".join(f"[==[{word}]==]" for word in words)
 
 
-def write_if_changed(path, text):
+def plan_programs(release, current):
+    """Writes programs.cmake. Returns this build's target for each file in the release's bin/."""
+    names = {release.targets[name]["nameOnDisk"]: name for name in release.programs()}
+    targets = {file: name for file, name in names.items() if name in current and release.is_unchanged(name)}
+    programs = {file: release.program(name, current) for file, name in names.items() if file not in targets}
+    programs["test_examples"] = release.example_cases()
+    text = "".join(f"covey_previous_program(previous_{file} SOURCES {quoted(*each.sources)} INCLUDES {quoted(*each.includes)} "
+                   f"DEFINITIONS {quoted(*each.definitions)} OPTIONS {quoted(*each.options)} LIBRARIES {quoted(*each.libraries)})\n"
+                   for file, each in programs.items())
+    path = WORK / "programs.cmake"
     if not path.exists() or path.read_text() != text:
         path.write_text(text)
-
-
-def plan_programs(releases, current):
-    """Writes programs.cmake. Returns this build's target for each (release, file in bin/)."""
-    targets = {}
-    lines: dict[str, str] = {}
-    for release in releases:
-        for name in release.wanted_programs():
-            program = release.program(name, current)
-            file = release.targets[name]["nameOnDisk"]
-            is_unchanged = program and name not in CATCH_PROGRAMS and release.fingerprint(program) == release.fingerprint(program, TOP)
-            if name in current and (program is None or is_unchanged):
-                targets[release, file] = name
-            elif program:
-                own = targets[release, file] = f"previous_{name}_{release.fingerprint(program)[:8]}"
-                lines.setdefault(own, f"covey_previous_program({own} SOURCES {quoted(*program.sources)} INCLUDES {quoted(*program.includes)} "
-                                      f"DEFINITIONS {quoted(*program.definitions)} OPTIONS {quoted(*program.options)} "
-                                      f"LIBRARIES {quoted(*program.libraries)})\n")
-    write_if_changed(WORK / "programs.cmake", "".join(lines.values()))
-    return targets
+    return targets | {file: f"previous_{file}" for file in programs}
 
 
 def build(*targets, is_quiet=False):
@@ -52,62 +45,51 @@ def build(*targets, is_quiet=False):
     return subprocess.run(command, capture_output=is_quiet, check=False).returncode == 0
 
 
-def install_programs(releases):
-    """Fills each release's bin/ with this build's tools and its own programs. Returns whether each of those compiles, as a test."""
+def install_programs(release):
+    """Gives the release this build's tools and Python package, and its own programs. Returns whether each of those compiles, as a test."""
     configure(TOP, BUILD)
-    targets = plan_programs(releases, read_targets(BUILD))
+    programs = plan_programs(release, read_targets(BUILD))
     configure(TOP, BUILD)
     current = read_targets(BUILD)
-    products = [name for name in PRODUCTS if name in current]
-    if not build(*products, "test_python"):
+    products = {name: name for name in PRODUCTS if name in current}
+    if "_native" not in current:
+        sys.exit("error: this build has no Python package; run tools/deps python")
+    if not build(*products, "_native"):
         sys.exit("error: this build has failed")
-    broken = set() if build(*targets.values()) else {each for each in set(targets.values()) if not build(each, is_quiet=True)}
-    results = {}
-    for (release, file), target in [*targets.items(), *(((each, name), name) for each in releases for name in products)]:
-        is_built = target not in broken
+    broken = set() if build(*programs.values()) else {each for each in programs.values() if not build(each, is_quiet=True)}
+    for file, target in (programs | products).items():
         (release.bin / file).unlink(missing_ok=True)
-        if is_built:
+        if target not in broken:
             os.link(BUILD / current[target]["artifacts"][0]["path"], release.bin / file)  # confined jobs could not follow a symbolic link
-        if target not in products:
-            results[f"{release.version}/compile {file}"] = "passed" if is_built else "failed"
-    for release in releases:
-        for folder in filter(os.path.isdir, (BUILD / "bin").iterdir()):  # the libraries of this build's helper programs
-            shutil.copytree(folder, release.bin / folder.name, dirs_exist_ok=True)
-    return results
+    (release.build / "python").unlink(missing_ok=True)
+    (release.build / "python").symlink_to(BUILD / "python")
+    return {f"compile {file}": "failed" if target in broken else "passed" for file, target in programs.items()}
 
 
-def make_python():
-    """Makes a virtual environment with this build's package, and with PyTorch and the other libraries that the tests import."""
-    base = TOP / "build/tools/python_libraries/bin/python"
-    if not base.exists():
-        sys.exit("error: the tests of the Python package need its libraries; run tools/deps python_libraries")
-    subprocess.run([base, "-m", "venv", "--clear", "--system-site-packages", "--without-pip", PYTHON.parents[1]], check=True)
-    (package,) = (BUILD / "python").glob("lib/*/site-packages/covey")
-    copy = PYTHON.parents[1] / package.relative_to(BUILD / "python")  # a confined job could not follow links into the sources
-    shutil.copytree(package, copy, ignore=shutil.ignore_patterns("bin", "__pycache__"))
-    (copy / "bin").mkdir()
-    for name in PRODUCTS:
-        if (BUILD / "bin" / name).exists():
-            os.link(BUILD / "bin" / name, copy / "bin" / name)
+def page_commands(release):
+    """Returns the command that runs each page, in the release's folder."""
+    pages = {plan: ["tools/how-to-check", plan] for plan in PLANS}
+    pages["tutorials"] = ["tools/readme-check", "--scratch", *(f"docs/tutorials/{name}.md" for name in ("install", "jobs", "apps", "volumes"))]
+    pages["examples"] = ["tools/readme-check", "--without", "cmake", "examples/README.md"]
+    return pages
 
 
 def register_tests(release):
     """Yields the lines of a CTestTestfile.cmake."""
     isolated = release.bin / "isolate_test"
-    for name in sorted(CATCH_PROGRAMS & release.targets.keys()):
-        yield f'covey_register_cases({release.version}/{name} {quoted(release.bin / name)} cluster 2 1 "")'
-    for name, command, properties in release.script_tests():
-        name = f"{release.version}/{name}"
+    yield f"include({quoted(TOP / 'tests/support/register_cases.cmake')})"
+    yield f'covey_register_cases(test_examples {quoted(release.bin / "test_examples")} cluster 2 3 "")'
+    tests = list(release.program_tests())
+    tests += [(file, [isolated, BUILD / "python/bin/python", "-B", release.top / file], {"TIMEOUT": 600}) for file in PYTHON_PROGRAMS]
+    for page, command in page_commands(release).items():
+        logged = [isolated, "sh", "-c", 'exec "$@" > "$0" 2>&1', RESULTS / f"{page}.log", *command]
+        tests.append((page, logged, {"TIMEOUT": 3600, "COST": 100, "WORKING_DIRECTORY": release.top}))
+    for name, command, properties in tests:
         properties.pop("_BACKTRACE_TRIPLES", None)
+        properties["PROCESSORS"] = 2
         values = (";".join(each) if isinstance(each, list) else each for each in properties.values())
-        yield f"add_test({quoted(name, isolated, *command)})"
+        yield f"add_test({quoted(name, *command)})"
         yield f"set_tests_properties({quoted(name)} PROPERTIES {' '.join(map(quoted, properties, values))})"
-    for file in release.python_tests():
-        name = f"{release.version}/{file.name}"
-        pytest = [PYTHON, "-m", "pytest", "-q", "-s", "--tb=short", "-p", "no:cacheprovider", "-k", WITHOUT_WHEEL]
-        own_folder = ["sh", "-c", 'exec "$@" --basetemp="$XDG_RUNTIME_DIR/pytest"', "sh"]
-        yield f"add_test({quoted(name, isolated, *own_folder, *pytest, f'--junitxml={RESULTS / name}.xml', file)})"
-        yield f"set_tests_properties({quoted(name)} PROPERTIES TIMEOUT 3600 PROCESSORS 2 COST 100 ENVIRONMENT {quoted(f'COVEY_TEST_BIN={release.bin}')})"
 
 
 def outcome(case):
@@ -120,55 +102,43 @@ def outcome(case):
     return "failed" if case.get("status") == "notrun" and not skip.get("message", "").startswith("SKIP_") else "skipped"
 
 
-def run_tests(releases, pattern):
-    """Returns the outcome of each test. A function of pytest is one test with all its parameters."""
+def run_tests(release, pattern):
+    """Returns the outcome of each test. The commands of a page that differ stand for that page."""
     shutil.rmtree(RESULTS, ignore_errors=True)
     RESULTS.mkdir()
-    lines = [f"include({quoted(TOP / 'tests/support/register_cases.cmake')})", *(line for each in releases for line in register_tests(each))]
-    (WORK / "CTestTestfile.cmake").write_text("\n".join(lines) + "\n")
-    variables = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")} | {"COVEY_TEST_QUARTER_CORES": "1"}
+    (WORK / "CTestTestfile.cmake").write_text("\n".join(register_tests(release)) + "\n")
+    variables = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
+    variables |= {"COVEY_TEST_QUARTER_CORES": "1", "PATH": f"{release.bin}:{os.environ['PATH']}"}
     command = ["ctest", "-j", str(4 * CORES), "--output-junit", RESULTS / "all.xml", "--no-tests=error", "--max-width", "100", "-R", pattern]
     with subprocess.Popen(command, cwd=WORK, env=variables, stdout=subprocess.PIPE, text=True) as ctest:
         for line in ctest.stdout or ():
-            if re.match(r" *\d+/\d+ Test ", line) and (" Passed " not in line or re.match(r" *\d*[05]0/", line)):
+            if re.match(r" *\d+/\d+ Test ", line):
                 print(line, end="", flush=True)
     if not (RESULTS / "all.xml").exists():
         sys.exit("error: CTest has run no test")
-    results: dict[str, str] = {}
+    results = {}
     for test in ElementTree.parse(RESULTS / "all.xml").iter("testcase"):
         name = test.attrib["name"]
-        functions: dict[str, set[str]] = {}
-        if (RESULTS / f"{name}.xml").exists():
-            for case in ElementTree.parse(RESULTS / f"{name}.xml").iter("testcase"):
-                functions.setdefault(f"{name}::{case.get('name', '').partition('[')[0]}", set()).add(outcome(case))
-        results |= {each: next(kind for kind in ("failed", "passed", "skipped") if kind in kinds) for each, kinds in functions.items()}
-        if not functions or (outcome(test) == "failed" and all("failed" not in kinds for kinds in functions.values())):
-            results[name] = outcome(test)
+        commands = failed_commands((RESULTS / f"{name}.log").read_text(errors="replace")) if name in page_commands(release) else []
+        results |= {f"{name}: {each}": "failed" for each in commands} or {name: outcome(test)}
     return results
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("versions", nargs="*", metavar="VERSION", help=f"of {', '.join(RELEASES)}; all by default")
-    parser.add_argument("-R", dest="pattern", default=".", help="only the tests or Python files whose name matches")
+    parser.add_argument("-R", dest="pattern", default=".", help="only the tests or pages whose name matches")
     options = parser.parse_args()
-    if unknown := set(options.versions) - RELEASES.keys():
-        parser.error(f"{min(unknown)} is no release; choose from {', '.join(RELEASES)}")
     listed = read_differences(TABLE.read_text("utf-8-sig"))
-    releases = [Release(version) for version in RELEASES if version in (options.versions or RELEASES)]
-    for release in releases:
-        print(f"preparing {release.version}, commit {RELEASES[release.version]}", flush=True)
-        release.prepare()
-    results = install_programs(releases)
-    make_python()
-    results |= run_tests(releases, options.pattern)
-    problems, notes = compare(results, listed, [each.version for each in releases if options.pattern == "."])
+    release = Release()
+    results = install_programs(release)
+    results |= run_tests(release, options.pattern)
+    problems, notes = compare(results, listed, is_complete=options.pattern == ".")
     print(*notes, sep="\n")
-    for release in releases:
-        own = [result for name, result in results.items() if name.startswith(f"{release.version}/")]
-        print(f"{release.version}: {own.count('passed')} passed, {own.count('failed')} differ, {own.count('skipped')} skipped")
+    outcomes = list(results.values())
+    print(f"{outcomes.count('passed')} passed, {outcomes.count('failed')} differ, {outcomes.count('skipped')} skipped")
     if problems:
-        sys.exit("\n".join(f"FAILED: {each}" for each in problems) + f"\nThe tests' output is in {WORK / 'Testing/Temporary/LastTest.log'}")
+        logs = f"The output is in {RESULTS} for pages, and otherwise in {WORK / 'Testing/Temporary/LastTest.log'}"
+        sys.exit("".join(f"FAILED: {each}\n" for each in problems) + logs)
 
 
 if __name__ == "__main__":

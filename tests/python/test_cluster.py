@@ -128,8 +128,28 @@ def test_an_address_without_a_daemon_is_refused():
     assert "covey.Error: cannot start the workers" in done.stderr and "127.0.0.1:1" in done.stderr
 
 
-def test_the_frozen_program_with_cluster_options(address):
-    assert run(sys.executable, TOP / "tests/compat/python_cluster.py", address, os.environ["COVEY_KEY_FILE"]).stdout == "ok\n"
+def test_the_options_for_workers_on_a_cluster(address):
+    write("files/note", "sent")
+    text = f"""
+        import os, pathlib, covey
+
+        def read_note():
+            return pathlib.Path("note").read_text(), os.environ["GREETING"]
+
+        options = dict(address={address!r}, key_file=os.environ.pop("COVEY_KEY_FILE"), working_dir="files", env=dict(GREETING="hello"))
+        with covey.Executor(1, **options) as executor:
+            print(*executor.submit(read_note).result())
+        covey.init(1, **options, resources=dict(licence=1), labels=dict(zone="a"))
+        print(*covey.remote(resources=dict(licence=1), where="zone=a")(read_note).remote().result())
+    """
+    assert script(text).stdout == "sent hello\n" * 2
+
+
+@pytest.mark.parametrize("option", ["pip", "conda", "image"])
+def test_an_environment_needs_an_address(option):
+    for start in (covey.init, covey.Executor):
+        with pytest.raises(ValueError, match="address"):
+            start(**{option: "files"})
 
 
 @pytest.mark.needs_wheel

@@ -154,10 +154,3 @@ class Faults:
         for each in others:
             self.join_anew(each)
         return first.daemons[-1].output()
-
-    def upgrade(self, peerd):
-        self.cluster.peerd = peerd
-        for host in self.random.sample(self.cluster.hosts, 3):
-            with self.during(f"upgrade {host.name}"):
-                host.daemons[-1].stop()
-                host.start()

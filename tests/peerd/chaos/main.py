@@ -27,7 +27,6 @@ from chaos.witness import Witness
 from chaos.workload import Workload
 from harness import PEERD, cleanup, need_state_directories, run_case, skip
 
-OLD_PEERD = os.environ.get("COVEY_OLD_PEERD") and os.path.abspath(os.environ["COVEY_OLD_PEERD"])
 HELLO = os.environ.get("COVEY_TEST_HELLO", str(Path(PEERD).with_name("hello")))
 PROGRAM = Path(__file__).resolve().with_name("program.py")
 MAX_SEED_S = 1200
@@ -42,12 +41,11 @@ class Run:
         self.seed, self.history = seed, history
         self.random = random.Random(seed)
         self.restores = self.random.random() < 0.2
-        self.is_current = not (self.random.random() < 0.2 and OLD_PEERD)
         self.pairs: set[str] = set()
         make_files()
         Path("program").mkdir()
         self.program, self.hello = shutil.copy(PROGRAM, "./program/program"), shutil.copy(HELLO, "./hello")
-        self.cluster = Cluster(history, PEERD if self.is_current else OLD_PEERD)
+        self.cluster = Cluster(history, PEERD)
         if limits := self.cluster.admin.insist("state", "--json").json()[0]["limits"]:
             skip(limits[0])
         self.tables = read_tables(self.cluster.peerd)
@@ -100,9 +98,6 @@ class Run:
     def play(self):
         guest = self.cluster.invite("carol")
         self.work_during(lambda: time.sleep(5))
-        if not self.is_current:
-            self.work_during(lambda: self.faults.upgrade(PEERD))
-            self.is_current, self.tables = True, read_tables(PEERD)
         self.work_during(self.faults.cause_one)
         if self.restores:
             self.restore(guest)

@@ -59,11 +59,10 @@ class Table:
     def is_allowed(self, names):
         return not any(self.excludes[each] & names for each in names)
 
-    def draw(self, random, among=None):
+    def draw(self, random):
         """Returns the options of a few pairs that go together."""
-        pairs = [pair for pair in self.pairs if among is None or self.completed(pair) <= among]
         names: set[str] = set()
-        for pair in random.choices(pairs, k=random.randint(1, 5)):
+        for pair in random.choices(self.pairs, k=random.randint(1, 5)):
             if self.is_allowed(more := self.completed(names | set(pair))):
                 names = more
         return names

@@ -29,7 +29,7 @@ PLACEMENT = {
     "--stop-grace": lambda r, p: r.choice([0, 2]),
     "--env": lambda r, p: f"WORDS={p.key} $x 'y'",
     "--secret": lambda r, p: "SECRET",
-    "--volume": lambda r, p: f"{p.volume}={r.choice(['data', 'data', 'deep/data'] + ['~/data'] * p.is_current)}",
+    "--volume": lambda r, p: f"{p.volume}={r.choice(['data', 'data', 'deep/data', '~/data'])}",
     "--commit-every": lambda r, p: r.choice(["0", "1s"]),
     "--files": lambda r, p: "sent.txt",
     "--working-dir": lambda r, p: "project",
@@ -84,10 +84,8 @@ LINES = {"1": "first line", "3": "third 'line'"}
 
 
 class Plan:
-    """`is_current` is false before an upgrade, when only what the older release does right is asked for."""
-
-    def __init__(self, owner, name, names, is_current):
-        self.owner, self.name, self.names, self.is_current = owner, name, names, is_current
+    def __init__(self, owner, name, names):
+        self.owner, self.name, self.names = owner, name, names
         self.key = f"{owner}-{name}"
         self.volume = f"v-{name}"
         self.values = {}
@@ -111,8 +109,8 @@ class Plan:
 class Job(Plan):
     """Also the jobs of a schedule, which share their plan."""
 
-    def __init__(self, owner, name, names, is_current, command, random, earlier):
-        super().__init__(owner, name, names, is_current)
+    def __init__(self, owner, name, names, command, random, earlier):
+        super().__init__(owner, name, names)
         self.command, self.earlier = command, earlier
         self.draw_values(JOB, random)
         self.seconds = random.choice([0, 0.5, 2, 6])
@@ -153,11 +151,11 @@ class Job(Plan):
 
 
 class Build(Plan):
-    def __init__(self, owner, name, names, is_current, random, app):
-        super().__init__(owner, name, names, is_current)
+    def __init__(self, owner, name, names, may_fail, random, app):
+        super().__init__(owner, name, names)
         self.volume = f"v-{app}"
         self.draw_values(APP, random)
-        self.fault = random.choice([None, None, None, "exits", "crashes"]) if is_current else None
+        self.fault = random.choice([None, None, None, "exits", "crashes"]) if may_fail else None
 
     def orders(self, run):
         return super().orders(run) | {"fault": self.fault, "reads_input": False}

@@ -13,9 +13,6 @@ from chaos.history import Register, now
 from chaos.hosts import CPUS, NAMES, eventually
 from chaos.plans import Build, Job
 
-# What is asked of the older release before an upgrade.
-PLAIN = {"--cpus", "--gpus", "--env", "--secret", "--max-restarts", "--priority", "--ranks", "--array", "--files", "--min", "--prefix"}
-
 
 class Workload:
     def __init__(self, run, person, random, port):
@@ -39,8 +36,8 @@ class Workload:
     def step(self):
         operations = [self.submit] * 6 + [self.look] * 2 + [self.stop, self.rerun, self.set_secret, self.put_files, self.get_files]
         operations += [self.deploy, self.deploy, self.request, self.request, self.schedule, self.pry]
-        newer = [self.attach, self.attach, self.inspect_volume, self.submit_parent, self.start_client, self.start_client]
-        self.random.choice(operations + newer * self.run.is_current)()
+        operations += [self.attach, self.attach, self.inspect_volume, self.submit_parent, self.start_client, self.start_client]
+        self.random.choice(operations)()
         time.sleep(self.random.random())
 
     def address(self):
@@ -48,7 +45,7 @@ class Workload:
 
     def draw(self, command):
         table = self.run.tables[command]
-        names = table.draw(self.random, None if self.run.is_current else PLAIN)
+        names = table.draw(self.random)
         if not any(each.is_acknowledged for each in self.jobs):
             names -= {"--after", "--after-any"}
         self.run.pairs |= table.pairs_in(names)
@@ -61,7 +58,7 @@ class Workload:
     def plan_job(self, command):
         name, names = self.draw(command)
         earlier = self.random.choice([each for each in self.jobs if each.is_acknowledged] or [None])
-        job = self.run.witness.plans[f"{self.owner}-{name}"] = Job(self.owner, name, names, self.run.is_current, command, self.random, earlier)
+        job = self.run.witness.plans[f"{self.owner}-{name}"] = Job(self.owner, name, names, command, self.random, earlier)
         return job
 
     def program(self, plan):
@@ -77,7 +74,7 @@ class Workload:
             job.may_be_stopped = True  # its command may be killed before all input has arrived
             self.peerd(*words, *self.program(job), stdin=job.input, limit=10)
             return
-        piped = "ignored input" if self.run.is_current and self.random.random() < 0.1 else None
+        piped = "ignored input" if self.random.random() < 0.1 else None
         for _ in range(self.random.choice([1, 1, 2])):  # the second finds the job
             result = self.peerd(*words, "-d", *self.program(job), stdin=piped)
             job.is_acknowledged |= result.code == 0
@@ -224,7 +221,7 @@ class Workload:
 
     def deploy(self, is_last=False):
         name, names = self.draw("deploy")
-        build = Build(self.owner, name, set() if is_last else names, self.run.is_current and not is_last, self.random, "web")
+        build = Build(self.owner, name, set() if is_last else names, not is_last, self.random, "web")
         self.builds[build.key] = self.run.witness.plans[build.key] = build
         words = ["--name", "web", "--listen", f"0.0.0.0:{self.port}", "--on", ",".join(host.name for host in self.gateways), *build.words()]
         words += ["--allow-unauthenticated"] * ("--secret" not in build.names)
@@ -262,7 +259,7 @@ class Workload:
         if not self.history.had_fault(min(each["begin"] for each in self.app.writes[-2:])):
             self.history.expect(build.key in self.app.possible(begin), "old build", f"{build.key} still answers")
         possible = [self.builds[key] for key in self.app.possible(begin) if key]
-        if build.is_current and all(each.folder() and "--max" not in each.names for each in [build, *possible]):
+        if all(each.folder() and "--max" not in each.names for each in [build, *possible]):
             lost = [each for each, at in self.rows if each not in answer["rows"] and not self.history.had_fault(at)]
             self.history.expect(not lost, "lost rows", f"{build.key} lacks {lost}")
             self.rows = [*((each, at) for each, at in self.rows if each not in lost), (row, begin)]
