@@ -1,4 +1,4 @@
-"""A state directory with journals, as a killed daemon of a release left it, opens whole.
+"""A state directory with journals and volumes, as a killed daemon of a release left it, opens whole.
 
 Usage: released_state.py RELEASE
 With --write after it, it makes that sample. COVEY_TEST_PEERD must then be the release's peerd, with its `nightly` in the same folder.
@@ -45,7 +45,7 @@ def write():
     peerd("keygen", "sample/secrets.key")
     daemon = start_daemon()
     peerd("secret", "set", "TOKEN", stdin="sesame")
-    peerd("submit", "--id", "succeeded", "./job", "seq 100")
+    peerd("submit", "--id", "succeeded", "--volume", "numbers=out", "./job", "seq 100 | tee out/list; ln -s list out/link")
     peerd("submit", "--id", "failed", "--max-restarts", "1", "./job", "echo trying; exit 7", code=7)
     peerd("submit", "--id", "suspended", "./job", '"$NIGHTLY"; exit 75', code=75)
     peerd("submit", "--id", "stopped", "-d", "./job", "echo waiting; sleep 600")
@@ -57,8 +57,10 @@ def write():
     peerd("submit", "--id", "queued", "-d", "--cpus", "1", "--secret", "TOKEN", "--env", "WORD=open", "./job", "echo $WORD $TOKEN")
     peerd("schedule", "add", "--name", "leap", "--cron", "0 0 29 2 *", "./job", "true")
     peerd("deploy", "--name", "web", "--listen", APP, "./job", 'cd "$GATE"; exec "$PYTHON" -m http.server --bind 127.0.0.1 $PORT')
-    Path("sample/expected.json").write_text(json.dumps(describe()))
+    Path("sample/expected.json").write_text(json.dumps(describe() | {"volumes": ["numbers"]}))
     daemon.kill()
+    for each in Path("sample").rglob("spare"):  # zeros, which a daemon writes again
+        each.unlink()
     shutil.make_archive(str(SAMPLE), "gztar", ".", "sample")
 
 
@@ -83,6 +85,9 @@ def read():
     assert (log.count("ran "), log.count("total 31996000")) == (10, 2), log
     peerd("wait", "queued")
     assert peerd("logs", "queued") == "open sesame\n"
+    peerd("schedule", "run", "--force", "leap")
+    for name in expected.get("volumes", []):
+        assert peerd("submit", "--volume", f"{name}=in", "./job", "cat in/link; echo more >> in/list") == expected["logs"]["succeeded"]
 
     def fetch():
         try:

@@ -1,7 +1,7 @@
 covey_add_peerd_script(sick_hosts jobs/sick_hosts.py test_jobs no_jobs copies lost_node replaced)
 covey_add_peerd_script(log_lines jobs/log_lines.py test_jobs submitted launched)
 if(TARGET nightly AND TARGET test_job_hosts)
-  covey_add_peerd_script(released_state jobs/released_state.py test_job_hosts b5e6f32)
+  covey_add_peerd_script(released_state jobs/released_state.py test_job_hosts b5e6f32 3a45aff6)
 endif()
 
 if(COVEY_SANITIZE STREQUAL "none")
