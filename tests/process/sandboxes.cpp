@@ -349,21 +349,21 @@ TEST_CASE("the system-call filter refuses by number and by argument") {
         int error;
     };
     std::vector<call> calls{{SYS_getpid, 0, 0, 0, 0},
-                                  {SYS_unshare, -1, 0, 0, EPERM},
-                                  {SYS_setns, -1, 0, 0, EPERM},
-                                  {SYS_keyctl, -1, 0, 0, EPERM},
-                                  {SYS_bpf, -1, 0, 0, EPERM},
-                                  {SYS_clone, CLONE_NEWUSER | CLONE_FS, 0, 0, EPERM},
-                                  {SYS_clone, CLONE_THREAD, 0, 0, EINVAL},
-                                  {SYS_clone3, 0, 0, 0, ENOSYS},
-                                  {SYS_io_uring_setup, 0, 0, 0, ENOSYS},
-                                  {SYS_pidfd_open, -1, 0, 0, EINVAL},
-                                  {SYS_socket, AF_VSOCK, -1, 0, EAFNOSUPPORT},
-                                  {SYS_socket, AF_INET, -1, 0, EINVAL},
-                                  {SYS_socket, AF_NETLINK, -1, 12, EPROTONOSUPPORT},
-                                  {SYS_socket, AF_NETLINK, -1, 0, EINVAL},
-                                  {SYS_ioctl, -1, TIOCSTI | (1L << 32), 0, EPERM},
-                                  {SYS_ioctl, -1, FIONREAD, 0, EBADF}};
+                            {SYS_unshare, -1, 0, 0, EPERM},
+                            {SYS_setns, -1, 0, 0, EPERM},
+                            {SYS_keyctl, -1, 0, 0, EPERM},
+                            {SYS_bpf, -1, 0, 0, EPERM},
+                            {SYS_clone, CLONE_NEWUSER | CLONE_FS, 0, 0, EPERM},
+                            {SYS_clone, CLONE_THREAD, 0, 0, EINVAL},
+                            {SYS_clone3, 0, 0, 0, ENOSYS},
+                            {SYS_io_uring_setup, 0, 0, 0, ENOSYS},
+                            {SYS_pidfd_open, -1, 0, 0, EINVAL},
+                            {SYS_socket, AF_VSOCK, -1, 0, EAFNOSUPPORT},
+                            {SYS_socket, AF_INET, -1, 0, EINVAL},
+                            {SYS_socket, AF_NETLINK, -1, 12, EPROTONOSUPPORT},
+                            {SYS_socket, AF_NETLINK, -1, 0, EINVAL},
+                            {SYS_ioctl, -1, TIOCSTI | (1L << 32), 0, EPERM},
+                            {SYS_ioctl, -1, FIONREAD, 0, EBADF}};
     for (const long number : {SYS_socket, SYS_socketpair}) {
         for (long family = 0; family < 64; ++family) {
             if (family == AF_UNIX || family == AF_INET || family == AF_INET6 || family == AF_NETLINK) continue;

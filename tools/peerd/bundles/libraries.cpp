@@ -52,7 +52,8 @@ private:
 
     static std::string text(const Elf_Data* strings, std::uint64_t offset) {
         if (strings == nullptr || offset >= strings->d_size) return {};
-        const std::string_view rest = std::string_view(static_cast<const char*>(strings->d_buf), strings->d_size).substr(offset, max_entries);
+        const std::string_view rest =
+            std::string_view(static_cast<const char*>(strings->d_buf), strings->d_size).substr(offset, max_entries);
         return std::string(rest.substr(0, rest.find('\0')));
     }
     /// Both return the rest of a segment, or null if the file does not have it. libelf's functions accept null. @{
@@ -81,7 +82,8 @@ private:
             const std::uint64_t value = entries[i].d_un.d_val;
             if (tag == DT_NEEDED) m_summary.needed.push_back(text(m_strings, value));
             if (tag == DT_SONAME) m_summary.soname = text(m_strings, value);
-            if (tag == DT_RPATH && leaves_origin(text(m_strings, value))) m_summary.absolute_rpath_tag = segment.p_offset + i * sizeof(GElf_Dyn);
+            if (tag == DT_RPATH && leaves_origin(text(m_strings, value)))
+                m_summary.absolute_rpath_tag = segment.p_offset + i * sizeof(GElf_Dyn);
             if (tag == DT_VERDEF) defined = value;
             if (tag == DT_VERNEED) needed = value;
         }

@@ -49,7 +49,8 @@ void refuse_call(scmp_filter_ctx rules, int call, std::uint32_t code, std::initi
 /// Other families load kernel modules, and AF_VSOCK ignores network namespaces. A family with bits in its upper half counts as large.
 void refuse_socket_families(scmp_filter_ctx rules, int call) {
     for (scmp_datum_t family = 0; family < AF_NETLINK; ++family) {
-        if (family != AF_UNIX && family != AF_INET && family != AF_INET6) refuse_call(rules, call, EAFNOSUPPORT, {{0, SCMP_CMP_EQ, family, 0}});
+        if (family != AF_UNIX && family != AF_INET && family != AF_INET6)
+            refuse_call(rules, call, EAFNOSUPPORT, {{0, SCMP_CMP_EQ, family, 0}});
     }
     refuse_call(rules, call, EAFNOSUPPORT, {{0, SCMP_CMP_GT, AF_NETLINK, 0}});
     refuse_call(rules, call, EPROTONOSUPPORT, {{0, SCMP_CMP_EQ, AF_NETLINK, 0}, {2, SCMP_CMP_NE, NETLINK_ROUTE, 0}});
