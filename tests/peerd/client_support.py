@@ -1,4 +1,4 @@
-"""Requests for the tests of the client, which also run against daemons of earlier releases."""
+"""Requests for the tests of the client."""
 
 import contextlib
 import os
