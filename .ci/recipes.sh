@@ -103,13 +103,13 @@ upgrade_from_last_release() {
         mkdir -p "$copy/build" && git archive "$commit" | tar -x -C "$copy" && ln -sfn "$top/build/tools" "$copy/build/tools" || return
         (cd "$copy" && COVEY_WERROR=OFF configure release && build release peerd hello nightly serve_echo "${python[@]}") || return
     fi
-    PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/release/bin/peerd COVEY_TEST_HAS_SQLITE=1 \
+    PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/release/bin/peerd \
         build/release/bin/isolate_test python3 -B tests/peerd/daemon/upgrade.py "$old"
 }
 
 # chaos_seeds PRESET FIRST-LAST
 chaos_seeds() {
-    PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/$1/bin/peerd COVEY_TEST_HELLO=$top/build/release/bin/hello COVEY_TEST_HAS_SQLITE=1 \
+    PYTHONPATH=tests/peerd COVEY_TEST_PEERD=$top/build/$1/bin/peerd COVEY_TEST_HELLO=$top/build/release/bin/hello \
         python3 -B tests/peerd/chaos/main.py "$2"
 }
 

@@ -13,7 +13,7 @@ import urllib.request
 from pathlib import Path
 
 import gateways
-from harness import PEERD, Process, cleanup, need_state_directories, peerd, run_case, skip, until
+from harness import PEERD, Process, cleanup, peerd, run_case, skip, until
 
 PROGRAM, EXAMPLE = (str(Path(PEERD).with_name(name)) for name in ("app_program", "app_calls"))
 SAMPLE = Path(__file__).resolve().parent / "samples/v1"
@@ -296,7 +296,6 @@ def stored():
 
 
 def start_daemon(port):
-    need_state_directories()
     if not Path("key").exists():
         peerd("keygen", "key")
     daemon = Process(PEERD, "up", "--json", "--key-file", "key", "--state-dir", "state", "--storage", "shared", "--bind", f"127.0.0.1:{port}")

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import PEERD, Process, cleanup, need_state_directories, skip
+from harness import PEERD, Process, cleanup, skip
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPT = os.path.abspath(sys.argv[0])
@@ -16,7 +16,6 @@ TIMEOUT = 1500
 
 
 def need_guest(*programs):
-    need_state_directories()
     os.environ["PATH"] += ":/usr/sbin"
     if platform.machine() != "x86_64":
         skip("the guest needs an x86-64 host")

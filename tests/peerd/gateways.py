@@ -6,14 +6,13 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, skip, until
+from harness import PEERD, Process, peerd, skip, until
 
 TOKEN = "a-token-of-this-test"
 GUARDED = ["--secret", "COVEY_HTTP_TOKEN"]
 
 
 def start_daemon(*wrapper):
-    need_state_directories()
     for name in ("key", "secrets.key"):
         if not Path(name).exists():
             peerd("keygen", name)

@@ -29,11 +29,6 @@ def skip(reason):
     sys.exit(77)
 
 
-def need_state_directories():
-    if os.environ["COVEY_TEST_HAS_SQLITE"] != "1":
-        skip("peerd has no --state-dir without SQLite")
-
-
 def printed_bytes():
     return sum(path.stat().st_size for path in outputs if path.exists())
 

@@ -78,7 +78,7 @@ if(NOT Python3_FOUND)
   endforeach()
   return()
 endif()
-set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd> COVEY_TEST_HAS_SQLITE=1)
+set(python_environment PYTHONPATH=${here} COVEY_TEST_PEERD=$<TARGET_FILE:peerd>)
 
 # The quarters of a core that a script takes. Its daemons mostly wait, but under a sanitizer they and each command need most of a core.
 set(script_quarters 1)
@@ -143,7 +143,7 @@ endif()
 set(program $<TARGET_FILE_DIR:observe_job>/test_observe)
 file(GENERATE OUTPUT ${program} CONTENT "#!/bin/sh
 export COVEY_TEST_PEERD='$<TARGET_FILE:peerd>' COVEY_TEST_JOB='$<TARGET_FILE:observe_job>' COVEY_TEST_SERVICE='${service}'
-export PYTHONPATH='${here}' COVEY_TEST_HAS_SQLITE=1
+export PYTHONPATH='${here}'
 export COVEY_TEST_IS_RELEASE=$<AND:$<CONFIG:Release>,$<STREQUAL:${COVEY_SANITIZE},none>>
 exec '${Python3_EXECUTABLE}' -B '${here}/observe/main.py' \"$@\"\n"
   FILE_PERMISSIONS OWNER_READ OWNER_WRITE OWNER_EXECUTE)

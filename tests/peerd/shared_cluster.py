@@ -6,7 +6,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, skip, until, until_answered
+from harness import PEERD, Process, skip, until, until_answered
 
 DURABLE_JOB = str(Path(PEERD).with_name("durable_job"))
 
@@ -66,7 +66,6 @@ class Cluster:
     """Daemons on loopback with one storage. `wrapper` starts them, with other variables."""
 
     def __init__(self, *options, machines=1, wrapper=(), isolates=True, admin=None, storage="storage"):
-        need_state_directories()
         self.admin = admin or Person("admin")
         self.options = ["--json", "--bind", "127.0.0.1:0", "--cpus", "2", *share_own_libraries(), *options]
         self.wrapper = wrapper

@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from apps.hosts import enter_network_namespace, ip
-from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, peerd, run_case, until
 from shared_cluster import Cluster, Person
 
 MANUAL = Path(__file__).parents[3] / "docs/how-to/shared-cluster.md"
@@ -160,7 +160,6 @@ def removal():
 
 def restart():
     """The daemon's state is in its usual place."""
-    need_state_directories()
     admin = Person("admin")
     first = admin.start("init", "--bind", "127.0.0.1:0", "--machines", "0")
     address = first.expect(r"up at (\S+),")

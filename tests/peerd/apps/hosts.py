@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 from app_clients import Load, app, deploy, get, settled
-from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
+from harness import PEERD, Process, peerd, run_case, skip, until
 
 LEASE_S = 6
 PUBLIC = "--on all --listen 0.0.0.0:8000 --allow-unauthenticated "
@@ -146,7 +146,6 @@ def enter_network_namespace():
     """Runs this script again in a new one, unless it is there already."""
     if sys.argv[2:] == ["inside"]:
         return
-    need_state_directories()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     for unshare in (["unshare", "-n"], ["unshare", "-Urn"]) if all(map(shutil.which, ("ip", "unshare", "nsenter"))) else ():
         trial = [*unshare, "sh", "-c", "ip link add switch type bridge && ip link add type veth"]

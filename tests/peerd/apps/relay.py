@@ -8,12 +8,11 @@ import sys
 import time
 from pathlib import Path
 
-from harness import PEERD, Process, cleanup, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, cleanup, peerd, run_case, until
 
 
 def deploy():
     """Returns the daemon and the app's port."""
-    need_state_directories()
     peerd("keygen", "key")
     os.environ["COVEY_KEY_FILE"] = os.path.abspath("key")
     os.environ["XDG_CACHE_HOME"] = os.path.abspath("cache")

@@ -10,11 +10,10 @@ import time
 from pathlib import Path
 
 from app_clients import Load, addresses, app, deploy, deploy_arguments, get, settled
-from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
+from harness import PEERD, Process, peerd, run_case, skip, until
 
 
 def start(names, *options):
-    need_state_directories()
     peerd("keygen", "key")
     os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd())
     daemons: dict[str, Process] = {}

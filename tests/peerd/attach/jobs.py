@@ -15,7 +15,7 @@ from pathlib import Path
 from access.setup import make_host
 from apps.hosts import enter_network_namespace, ip
 from attach.clients import BIN, BUSY_JOB, HELLO, Terminal, processes_with, wait_for_state
-from harness import PEERD, Process, cleanup, need_state_directories, peerd, run_case, skip, until
+from harness import PEERD, Process, cleanup, peerd, run_case, skip, until
 from shared_cluster import Cluster, Person, write
 
 
@@ -224,7 +224,6 @@ def logins():
 
 
 def key_logins():
-    need_state_directories()
     peerd("keygen", "key")
     daemon = Process(PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--key-file", "key", "--state-dir", "state", "--cluster", "lab")
     mesh = ["--address", daemon.wait_for("up")["address"], "--key-file", "key", "--cluster", "lab"]

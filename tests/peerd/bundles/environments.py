@@ -18,7 +18,7 @@ import urllib.request
 import zipfile
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
+from harness import PEERD, Process, peerd, run_case, skip, until
 
 ARCHITECTURE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
 
@@ -70,7 +70,6 @@ def path_without(*names):
 
 def start(*variables):
     """Starts a daemon with its own cache, and without Python or any tool that builds images."""
-    need_state_directories()
     if subprocess.run("bwrap --ro-bind / / true", shell=True, capture_output=True, check=False).returncode != 0:
         skip("it needs bubblewrap and user namespaces")
     here = os.getcwd()

@@ -13,7 +13,7 @@ import uuid
 from pathlib import Path
 
 from bundles.environments import make_python_root, make_wheel, need, write
-from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
+from harness import PEERD, Process, peerd, run_case, skip, until
 
 PYTHON = "/usr/bin/python3"
 PROBE = ["python3", "probe.py", "a b", ""]
@@ -122,7 +122,6 @@ def prepare(kind):
 
 
 def check_all(kind):
-    need_state_directories()
     if not Path("/usr/lib/python3/dist-packages/pip").is_dir():
         skip("it needs Debian's python3 and python3-pip")
     here = os.getcwd()

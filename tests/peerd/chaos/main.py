@@ -25,7 +25,7 @@ from chaos.options import COMMANDS, Table
 from chaos.plans import APP, JOB, make_files
 from chaos.witness import Witness
 from chaos.workload import Workload
-from harness import PEERD, cleanup, need_state_directories, run_case, skip
+from harness import PEERD, cleanup, run_case, skip
 
 HELLO = os.environ.get("COVEY_TEST_HELLO", str(Path(PEERD).with_name("hello")))
 PROGRAM = Path(__file__).resolve().with_name("program.py")
@@ -198,7 +198,6 @@ def check_options():
 
 
 def enter_namespaces():
-    need_state_directories()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     trial = ["unshare", "-nm", "sh", "-c", "ip link add switch type bridge && ip link add type veth && mount -t tmpfs none /tmp"]
     if not os.access("/usr/bin/python3", os.X_OK):

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case
+from harness import PEERD, Process, peerd, run_case
 
 GROUPS_WITH_REMOVE = ("app", "schedule", "secret", "keys", "volume", "journal", "queue")
 
@@ -54,7 +54,6 @@ def completion() -> None:
 
 
 def start_daemon() -> None:
-    need_state_directories()
     peerd("keygen", "key")
     os.environ.update(COVEY_KEY_FILE=str(Path("key").resolve()), XDG_CACHE_HOME=str(Path.cwd()))
     daemon = Process(PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--state-dir", "state", "--secrets-key", "key", "--job-lease", "300")

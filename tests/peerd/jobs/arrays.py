@@ -9,12 +9,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, peerd, run_case, until
 from shared_cluster import Cluster
 
 
 def start_daemon():
-    need_state_directories()
     peerd("keygen", "key")
     os.environ.update(COVEY_KEY_FILE=os.path.abspath("key"), XDG_CACHE_HOME=os.getcwd(), HERE=os.getcwd())
     daemon = Process(PEERD, "up", "--json", "--bind", "127.0.0.1:0", "--state-dir", "state", "--cpus", "2", "--job-lease", "300")

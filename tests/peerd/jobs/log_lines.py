@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from autoscale.cluster import Cluster
-from harness import PEERD, need_state_directories, peerd, run_case
+from harness import PEERD, peerd, run_case
 
 LINES = [*("x" * length for length in (0, 3999, 4000, 4001, 8000, 65536, 1 << 20)), "€" * 3000, "x" + "😀" * 100000, "end"]
 
@@ -24,7 +24,6 @@ def run(*arguments):
 
 
 def submitted():
-    need_state_directories()
     Cluster().start_daemon("head")
     command, text = printing(LINES)
     assert run("submit", "--id", "long", *command).stdout == text == run("logs", "long").stdout

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from autoscale.cluster import Cluster
-from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, peerd, run_case, until
 
 RANK = [sys.executable, str(Path(__file__).parent / "programs/rank.py")]
 
@@ -97,7 +97,6 @@ def local():
 
 
 def start_daemons(names, *options):
-    need_state_directories()
     cluster = Cluster()
     os.environ["XDG_CACHE_HOME"] = os.getcwd()
     daemons: dict[str, Process] = {}

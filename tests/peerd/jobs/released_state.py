@@ -11,7 +11,7 @@ import sys
 import urllib.request
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, peerd, run_case, until
 
 SAMPLE = Path(__file__).resolve().parent / "samples" / f"state-{sys.argv[1]}"
 APP = "127.83.21.7:27491"
@@ -98,5 +98,4 @@ def read():
     until(fetch, lambda answer: answer == b"served")
 
 
-need_state_directories()
 run_case(write if "--write" in sys.argv else read)

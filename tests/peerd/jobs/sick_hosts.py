@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from autoscale.cluster import Cluster, adopt_orphans
-from harness import need_state_directories, peerd, run_case, until
+from harness import peerd, run_case, until
 
 
 def wait_for_voters(count):
@@ -76,5 +76,4 @@ def copies():
     peerd("submit", "true")
 
 
-need_state_directories()
 run_case({"no_jobs": no_jobs, "lost_node": lost_node, "replaced": replaced, "copies": copies}[sys.argv[1]])

@@ -10,7 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
+from harness import PEERD, Process, peerd, run_case, skip, until
 
 FAMILY = str(Path(__file__).resolve().parent / "family.sh")
 PEERD_RUN, HELLO = sys.argv[2:]
@@ -61,7 +61,6 @@ class Family:
 
 
 def start_daemon(name, *in_front):
-    need_state_directories()
     if not Path("key").exists():
         peerd("keygen", "key")
     os.environ["COVEY_KEY_FILE"] = os.path.abspath("key")

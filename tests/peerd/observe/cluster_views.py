@@ -16,7 +16,7 @@ import urllib.request
 from pathlib import Path
 
 from chromium import Browser
-from harness import PEERD, Process, cleanup, need_state_directories, peerd, skip, until
+from harness import PEERD, Process, cleanup, peerd, skip, until
 from views import MARKUP, PROGRAM, Dashboard, start_daemons
 
 SCREENSHOTS = os.environ.get("COVEY_TEST_SCREENSHOTS") and Path(os.environ["COVEY_TEST_SCREENSHOTS"]).resolve()
@@ -50,7 +50,6 @@ def act_as(person):
 
 def start_cluster(*people):
     """Returns the daemon's address. Commands then act as the administrator."""
-    need_state_directories()
     act_as("admin")
     daemon = Process(PEERD, "init", "--bind", "127.0.0.1:0", "--name", "node-a", "--state-dir", "state", "--cpus", "8")
     address = daemon.expect(r"up at (\S+),")
@@ -72,7 +71,6 @@ def series(dashboard, name, job):
 
 def plain():
     """Programs that do not use covey have measurements, and no complaint."""
-    need_state_directories()
     _, address = start_daemons(has_state=True)
     os.environ.update(COVEY_ADDRESS=address, COVEY_KEY_FILE="key")
     submit("train", "echo epoch $RANK; exec sleep 3600", "--ranks", "2")
@@ -97,7 +95,6 @@ def plain():
 
 def array():
     """Batches that live for a second count as their array."""
-    need_state_directories()
     _, address = start_daemons(has_state=True)
     os.environ.update(COVEY_ADDRESS=address, COVEY_KEY_FILE="key")
     submit("sweep", "echo task $COVEY_TASK; timeout 0.1 sh -c 'while :; do :; done'; sleep 0.2; [ $COVEY_TASK != 2 ]", "--array", "1-5000",
@@ -120,7 +117,6 @@ def array():
 
 def steps():
     """A step's failure is shown although the journal does not record it."""
-    need_state_directories()
     _, address = start_daemons(has_state=True)
     os.environ.update(COVEY_ADDRESS=address, COVEY_KEY_FILE="key")
     peerd("submit", "--id", "step", program("observe_steps"), code=1)
@@ -335,7 +331,6 @@ def find_chromium():
 
 def faults():
     """One daemon lacks the key of a secret, and loses its folder of programs."""
-    need_state_directories()
     chromium = find_chromium()
     peerd("keygen", "key")
     peerd("keygen", "secrets.key")

@@ -5,7 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, skip, until
+from harness import PEERD, Process, peerd, skip, until
 
 MAX_STRIPPED_BYTES = 12_000_000
 MAX_STRIPPED_LAUNCHER_BYTES = 400_000
@@ -36,7 +36,6 @@ def launcher_size():
 
 def memory():
     need_release_build()
-    need_state_directories()
     peerd("keygen", "key")
     daemon = Process(PEERD, "up", "--bind", "127.0.0.1:0", "--key-file", "key", "--state-dir", "state")
     mesh = ["--address", daemon.expect(r"up at (\S+),"), "--key-file", "key"]

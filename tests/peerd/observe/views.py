@@ -16,7 +16,7 @@ import urllib.request
 from pathlib import Path
 
 from chromium import Browser
-from harness import PEERD, Process, cleanup, hide_local_jobs, need_state_directories, peerd, skip, until
+from harness import PEERD, Process, cleanup, hide_local_jobs, peerd, skip, until
 
 PROGRAM = os.environ["COVEY_TEST_JOB"]
 SCRIPT = os.path.abspath(sys.argv[0])
@@ -169,7 +169,6 @@ def hosted():
 
 
 def submitted():
-    need_state_directories()
     _, address = start_daemons(has_state=True)
     mesh = ["--address", address, "--key-file", "key"]
     dashboard = Dashboard(*mesh)
@@ -186,7 +185,6 @@ def submitted():
 
 
 def app():
-    need_state_directories()
     if not os.environ["COVEY_TEST_SERVICE"]:
         skip("the example serve_echo is not built")
     _, address = start_daemons(has_state=True)
@@ -277,7 +275,6 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Engine).
 
 def tokens():
     """A stand-in for an engine gets the app's token under its own variable, and its streams are measured."""
-    need_state_directories()
     peerd("keygen", "secrets.key")
     _, address = start_daemons("--secrets-key", "secrets.key", has_state=True)
     mesh = ["--address", address, "--key-file", "key"]

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import PEERD, client, need_state_directories, peerd, run_case, until
+from harness import PEERD, client, peerd, run_case, until
 from storage.disk import PYTHON
 from storage.handover import OPENER, url_of_app
 from storage.manage import fetch, gate, listing, put, shell, start
@@ -178,5 +178,4 @@ def upkeep():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     run_case(globals()[sys.argv[1]])

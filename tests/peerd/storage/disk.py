@@ -16,7 +16,7 @@ import sys
 import time
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, peerd, run_case, until
 from storage.manage import listing, shell, start, use_s3
 from storage.programs import operations
 
@@ -169,5 +169,4 @@ def compare():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     run_case(compare)

@@ -8,7 +8,7 @@ import threading
 import urllib.request
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, peerd, run_case, until
 from storage.disk import PYTHON
 from storage.manage import fetch, listing, put, start
 
@@ -187,5 +187,4 @@ def cut_off_at_first():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     run_case(globals()[sys.argv[1]])

@@ -22,7 +22,7 @@ import sys
 import urllib.parse
 from pathlib import Path
 
-from harness import PEERD, Process, client, control, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, client, control, peerd, run_case, until
 from storage.disk import PYTHON
 from storage.manage import HERE, listing, start, write_tree
 from storage.programs.state_writer import MAGIC
@@ -316,5 +316,4 @@ def seeds():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     run_case(globals()[sys.argv[1]])

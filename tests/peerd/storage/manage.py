@@ -14,7 +14,7 @@ import sys
 from pathlib import Path
 
 from chromium import Browser
-from harness import NO_ANSWER, PEERD, Process, cleanup, need_state_directories, peerd, run_case, skip, until
+from harness import NO_ANSWER, PEERD, Process, cleanup, peerd, run_case, skip, until
 from views import SCREENSHOT, Dashboard
 from views import fetch as http_get
 
@@ -486,5 +486,4 @@ def dashboard():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     run_case(globals()[sys.argv[1]])

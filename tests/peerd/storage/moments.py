@@ -17,7 +17,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
+from harness import PEERD, Process, peerd, run_case, skip, until
 from shared_cluster import Cluster
 from storage.disk import PYTHON, start_unprivileged
 from storage.manage import HERE, fetch, gate, listing, log_of, put, shell, start
@@ -284,5 +284,4 @@ def failures():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     run_case(globals()[sys.argv[1]])

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import client, control, need_state_directories, peerd, run_case, until, wait_for_job
+from harness import client, control, peerd, run_case, until, wait_for_job
 from storage.disk import start_unprivileged
 from storage.manage import fetch, gate, listing, put, shell, start
 
@@ -49,6 +49,5 @@ def open_file():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     os.umask(0o022)
     run_case(globals()[sys.argv[1]])

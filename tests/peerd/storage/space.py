@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import cleanup, need_state_directories, peerd, run_case, skip, until
+from harness import cleanup, peerd, run_case, skip, until
 from storage.manage import fetch, gate, listing, log_of, put, shell, start, write_tree
 
 
@@ -148,7 +148,6 @@ def full_storage():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     if sys.argv[2:] != ["inside"]:
         namespace = ["unshare", "--map-root-user", "--mount"]
         if subprocess.run([*namespace, "mount", "-t", "tmpfs", "none", "/tmp"], check=False).returncode != 0:

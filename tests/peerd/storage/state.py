@@ -14,7 +14,7 @@ import sys
 import urllib.parse
 from pathlib import Path
 
-from harness import PEERD, Process, need_state_directories, peerd, run_case, skip, until
+from harness import PEERD, Process, peerd, run_case, skip, until
 from storage.disk import PYTHON
 from storage.handover import OPENER, url_of_app
 from storage.manage import HERE, fetch, gate, listing, log_of, put, shell, start, write_tree
@@ -318,5 +318,4 @@ def samples():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     run_case(globals()[sys.argv[1]])

@@ -6,7 +6,7 @@ import sys
 import threading
 from pathlib import Path
 
-from harness import PEERD, Process, client, need_state_directories, peerd, run_case, until
+from harness import PEERD, Process, client, peerd, run_case, until
 from shared_cluster import Cluster
 from storage.disk import PYTHON
 from storage.handover import OPENER
@@ -259,5 +259,4 @@ def outage():
 
 
 if __name__ == "__main__":
-    need_state_directories()
     run_case(globals()[sys.argv[1]])

@@ -10,7 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import need_state_directories, peerd, run_case, skip, until
+from harness import peerd, run_case, skip, until
 from storage.disk import describe, start_unprivileged, stored
 from storage.manage import HERE, fetch, gate, listing, log_of, put, shell, start, write_tree
 from views import fetch as http_get
@@ -314,5 +314,4 @@ def samples():
     assert describe("fetched")["folder/file"][:2] == ("0o100640", 1_700_000_000_123_456_789)
 
 
-need_state_directories()
 run_case(globals()[sys.argv[1]])
