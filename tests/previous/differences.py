@@ -40,6 +40,6 @@ def compare(results, listed, is_complete):
     if is_complete:
         problems += [f"{name} does not differ; remove it from {TABLE.name}" for name in listed if results.get(name, "passed") == "passed"]
     found: dict[Difference, list[str]] = {}
-    for name in filter(listed.__contains__, failed):
+    for name in sorted(listed.keys() & failed):
         found.setdefault(listed[name], []).append(name)
     return problems, [f"{each.title}: {'; '.join(names)}\n    {each.step}" for each, names in found.items()]

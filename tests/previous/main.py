@@ -116,7 +116,7 @@ def run_tests(release, pattern):
                 print(line, end="", flush=True)
     if not (RESULTS / "all.xml").exists():
         sys.exit("error: CTest has run no test")
-    results = {}
+    results: dict[str, str] = {}
     for test in ElementTree.parse(RESULTS / "all.xml").iter("testcase"):
         name = test.attrib["name"]
         commands = failed_commands((RESULTS / f"{name}.log").read_text(errors="replace")) if name in page_commands(release) else []
