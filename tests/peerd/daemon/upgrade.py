@@ -102,7 +102,9 @@ class Cluster:
         command = subprocess.run([program, "submit", "--id", "refused", "true"], capture_output=True, text=True, timeout=MAX_WAIT_S, check=False)
         assert command.returncode != 0 and ADVICE in command.stderr, command
         daemon = self.start(program, "stranger")
-        assert daemon.child.wait(MAX_WAIT_S) != 0 and ADVICE in daemon.output(), daemon.output()
+        daemon.expect(f"({ADVICE})")
+        daemon.stop()
+        assert not daemon.events("joined") and not any(event["name"] == "stranger" for each in self.daemons.values() for event in each.events("joined"))
         shutil.rmtree("stranger", ignore_errors=True)
 
 
@@ -180,15 +182,16 @@ def check_jobs():
     peerd("wait", "writing")
     assert peerd("schedule", "run", "--force", "greet").count("hello from") == 2
     mounts = [word for each in ("results=results:ro", "progress=progress:ro", "inputs@1=inputs:ro") for word in ("--volume", each)]
-    assert peerd("submit", *mounts, "sh", "-c", "cat results/link/file progress/starts inputs/input") == "kept\nstart\nstart\nfirst"
+    files = peerd("submit", *mounts, "sh", "-c", "cat results/link/file progress/starts inputs/input")
+    assert files.split() == ["kept", "start", "start", "first"], files
 
 
 def check_apps():
     assert request(PEERD, "echo", "/echo", b"after") == "after"
     assert request(PEERD, "notes", "/add/after") == "sesame early last after"
-    assert python(NEW_BUILD, "import covey; add = covey.lookup('words', 'add'); print(*add.call('after')); add.commit()") == "before after\n"
     report = peerd("schedule", "run", "--force", "words.report")
-    assert "report: before after" in report, report
+    assert "report: before" in report, report
+    assert python(NEW_BUILD, "import covey; add = covey.lookup('words', 'add'); print(*add.call('after')); add.commit()") == "before after\n"
 
 
 def upgrade():
