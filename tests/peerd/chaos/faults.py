@@ -154,3 +154,10 @@ class Faults:
         for each in others:
             self.join_anew(each)
         return first.daemons[-1].output()
+
+    def restart_in_turn(self):
+        """As in an upgrade to a build with the same protocol number."""
+        for host in self.random.sample(self.cluster.hosts, 3):
+            with self.during(f"upgrade {host.name}"):
+                host.daemons[-1].stop()
+                host.start()

@@ -41,6 +41,7 @@ class Run:
         self.seed, self.history = seed, history
         self.random = random.Random(seed)
         self.restores = self.random.random() < 0.2
+        self.restarts_in_turn = self.random.random() < 0.2
         self.pairs: set[str] = set()
         make_files()
         Path("program").mkdir()
@@ -98,6 +99,8 @@ class Run:
     def play(self):
         guest = self.cluster.invite("carol")
         self.work_during(lambda: time.sleep(5))
+        if self.restarts_in_turn:
+            self.work_during(self.faults.restart_in_turn)
         self.work_during(self.faults.cause_one)
         if self.restores:
             self.restore(guest)
