@@ -93,7 +93,7 @@ long_simulations() {
 }
 
 upgrade_from_last_release() {
-    local commit old python=(_native covey-sidecar)
+    local commit old python=(_native covey-sidecar peerd-run)
     commit=$(< tests/previous/commit)
     old=${COVEY_OLD_BUILD:-$top/build/releases/$commit/build/release}
     need git "has the sources of the last release" have git

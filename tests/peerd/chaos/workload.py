@@ -81,7 +81,7 @@ class Workload:
             self.history.expect(not piped or result.code != 0 or "input" in result.err, "input", f"{job.key} drops its input in silence")
 
     def plan_plain_job(self, values):
-        job = Job(self.owner, self.next_name(), set(), True, "submit", self.random, None)
+        job = Job(self.owner, self.next_name(), set(), "submit", self.random, None)
         job.names, job.values, job.is_endless, job.failures = set(values), values, False, 0
         self.run.witness.plans[job.key] = job
         self.jobs.append(job)
