@@ -67,10 +67,6 @@ void remove_app_metrics(const std::string& app);
 void check_route_key(const std::string& key);
 /// Returns true if a value of that valid key stays with the replica that has it.
 bool route_key_has_sessions(const std::string& key);
-/// Returns false if peerd was built without Boost. It then relays each connection as one long request.
-bool relay_reads_http() noexcept;
-/// Returns false if it was built without Boost or nghttp2. It then does that with HTTP/2.
-bool relay_reads_http2() noexcept;
 
 struct replica_load {
     std::string id;

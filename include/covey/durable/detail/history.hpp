@@ -44,7 +44,7 @@ struct history {
     byte_buffer make_snapshot();
 };
 
-/// Makes a batch announce a tail. Earlier releases refuse such a batch, because they would miss the tail.
+/// Makes a batch announce a tail, by its format version.
 void announce_tail(byte_buffer& batch) noexcept;
 
 }  // namespace covey::durable::detail
