@@ -31,7 +31,7 @@ const char* usual_remedy(failure_code code) {
         case failure_code::not_found: return "check the name, or create it first";
         case failure_code::conflict: return "look at its present state before you try again";
         case failure_code::auth_failed: return "check the login or key, or ask an administrator";
-        case failure_code::too_old: return "install the same peerd on every host";
+        case failure_code::too_old: return "stop all daemons, install the same peerd on every host, and start them again";
         case failure_code::unreachable: return "check that a daemon runs at the address, and try again";
         case failure_code::timed_out:
         case failure_code::overloaded: return "try again later";
