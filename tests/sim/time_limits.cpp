@@ -229,8 +229,8 @@ TEST_CASE("every kind of call obeys huge and negative deadlines", "[sim][time]")
     };
     for (const time_span ample : {time_span(1.5s), time_span(std::chrono::seconds::max()), time_span(24h * 365 * 290), time_span()})
         check_all(ample, {});
-    for (const duration overflowed_max : {duration(-1s), duration(-1h)}) check_all(overflowed_max, {});
-    for (const time_span spent : {time_span(-1ms), time_span(-2s), time_span(std::chrono::hours::min())}) check_all(spent, errc::timed_out);
+    check_all(call_options{.deadline = std::chrono::seconds::max()}.deadline, {});
+    for (const time_span spent : {time_span(-1ms), time_span(-1s), time_span(std::chrono::hours::min())}) check_all(spent, errc::timed_out);
 }
 
 task<void> wait_in_every_way() {

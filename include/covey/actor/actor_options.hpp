@@ -40,7 +40,7 @@ struct actor_options {
     /// Replicas imply at least 3 `restarts`, and need a serializable class or `S snapshot() const` and `static T restore(S)`.
     std::uint32_t replicas = 0;
     /// The idle time after which `on_stop` runs, and only the state is kept until the next call. Zero: never. Not allowed with resources.
-    duration rests_after{};
+    time_span rests_after{};
     /// Also restarts the actor from its last saved state when a method throws, for classes that an exception can leave broken. The caller
     /// still gets the exception, and calls that have no reply yet run again.
     bool fails_on_exception = false;

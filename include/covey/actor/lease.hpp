@@ -23,7 +23,7 @@ struct resumable_lease;
 /// How long a lease is, and how long to wait for it.
 struct lease_options {
     /// For getting it; zero: waits as long as it takes.
-    duration deadline{};
+    time_span deadline{};
     /// It is renewed after a third of that. If its holder dies the next one gets it after about that time. From 100 ms to a minute; it should be long beside
     /// what a call to a voter takes at the worst.
     duration length = std::chrono::seconds(5);

@@ -40,7 +40,7 @@ struct map_options {
     error_set retry_on = call_options().retry_on;            ///< the errors after which an input is retried; see call_options
     bool (*retry_if)(const remote_error& thrown) = nullptr;  ///< selects the exceptions to retry; see call_options
     /// The time limit of each input, including its retries and its wait for a thread. Zero: none.
-    duration deadline{};
+    time_span deadline{};
     /// Called with the number of finished inputs whenever one finishes. It may run on any thread, and on several at once.
     progress_callback progress{};
     /// The peers that may run the calls; empty: all. A named list must outlive the map.

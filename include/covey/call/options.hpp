@@ -27,7 +27,7 @@ inline constexpr error_set has_not_run{errc::unreachable,      errc::unknown_pee
 struct call_options {
     /// The time limit of the whole call, including its retries. Zero: it has none of its own. Negative: it has expired, so the call is not
     /// made. A deadline of the calling coroutine also applies.
-    duration deadline{};
+    time_span deadline{};
     /// How often the call is retried after an error in `retry_on`, on another peer unless it has a target. The pause starts at 10 ms and
     /// doubles up to 1 s. After peer_lost or link_lost the function may have run already, and it runs again unless `at_most_once` is set. A
     /// negative value means 3 retries if the library chooses the peer, and none for a call with a target, a one-way call, a streaming call

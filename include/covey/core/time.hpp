@@ -55,9 +55,6 @@ struct any_time_point : time_point {
     template <class Duration>
     constexpr any_time_point(std::chrono::time_point<environment_clock, Duration> t) noexcept
         : time_point(after(time_point(), t.time_since_epoch())) {}
-    template <class T>
-        requires(!requires { typename T::clock; } && duration_wrapper<T, time_point>)
-    constexpr any_time_point(const T& holder) : any_time_point(static_cast<time_point>(holder)) {}
 };
 
 /// `factor * d` without overflow, for a factor of at least 1.

@@ -8,7 +8,6 @@
 #include <chrono>
 #endif
 
-#include <concepts>
 #include <ratio>
 #include <type_traits>
 #include <utility>
@@ -39,22 +38,10 @@ constexpr To saturating_cast(std::chrono::duration<Rep, Period> from) noexcept {
     }
 }
 
-struct unrelated_type {};
-
-template <class Rep, class Period>
-void accept_duration(const std::chrono::duration<Rep, Period>&);
-/// A duration, or a class derived from one.
-template <class T>
-concept chrono_duration = requires(const T& value) { detail::accept_duration(value); };
-
-/// Such as std::atomic<To>. A type that converts to everything would make the conversion ambiguous.
-template <class T, class To>
-concept duration_wrapper = !chrono_duration<T> && std::is_convertible_v<const T&, To> && !std::is_convertible_v<const T&, unrelated_type>;
-
 }  // namespace detail
 
 /// A `covey::duration` to which every `std::chrono::duration` converts, including `1.5s`. A value that is too large or too small becomes
-/// `max()` or `min()`, and NaN becomes `min()`: a time that has already passed. It also sets an option: `.deadline = time_span(1.5s)`.
+/// `max()` or `min()`, and NaN becomes `min()`: a time that has already passed.
 class time_span : public std::chrono::nanoseconds {
     using base = std::chrono::nanoseconds;
 
@@ -66,9 +53,6 @@ public:
     /// Converts any duration.
     template <class Rep, class Period>
     constexpr time_span(const std::chrono::duration<Rep, Period>& length) noexcept : base(detail::saturating_cast<base>(length)) {}
-    /// Converts what holds a `covey::duration`.
-    template <detail::duration_wrapper<base> T>
-    constexpr time_span(const T& holder) : base(static_cast<base>(holder)) {}
 };
 
 }  // namespace covey

@@ -66,9 +66,9 @@ struct port_options {
 /// When a read gives up. Neither limit ends a slow read that makes progress.
 struct read_limits {
     /// Without a connection for this long, it throws errc::link_lost. Zero: 3 s, or 8 s on verbs, which repeats a lost request after 6 s.
-    duration connect_timeout{};
+    time_span connect_timeout{};
     /// If the other port completes no transfer of up to 1 MiB for this long, it throws errc::timed_out. Zero: no limit.
-    duration stall_timeout{};
+    time_span stall_timeout{};
 };
 
 /// Where this process takes part in a fabric: one for all peers that it talks to, with a thread of its own that sleeps while nothing is under

@@ -21,7 +21,7 @@ namespace covey {
 struct gang_options {
     gang_layout layout = gang_layout::pack;  ///< on how many machines the places are
     /// How long to wait until all places are free at once; zero: as long as the caller does.
-    duration deadline{};
+    time_span deadline{};
     /// See call_options. @{
     double gpus = 0;
     double cores = 0;

@@ -5,7 +5,6 @@
 #include <covey/actor/detail/method_stream.hpp>
 #include <covey/actor/detail/named_call.hpp>
 #include <covey/call/remote.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/task/stream.hpp>
 #include <covey/task/timeout.hpp>
 
@@ -19,7 +18,7 @@ namespace covey::detail {
 template <class T>
 stream<T> with_time_limit(stream<T> items, duration limit) {
     const scheduler* const clock = calls_of(co_await get_context()).root_context().scheduler;
-    const time_point end = after(clock->now(), limit_option(limit));
+    const time_point end = after(clock->now(), limit);
     for (;;) {
         const duration left = end - clock->now();
         if (left <= duration::zero()) throw error(errc::timed_out, "an actor's stream did not end within its deadline");

@@ -9,7 +9,6 @@
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/hash.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
@@ -407,7 +406,7 @@ COVEY_INLINE task<lease> lease_claim::hold(std::string name, std::vector<peer_id
         co_await take(claim);
     } else {
         try {
-            co_await timeout(take(claim), limit_option(options.deadline));
+            co_await timeout(take(claim), options.deadline);
         } catch (const error& e) {
             if (e.code() != errc::timed_out) throw;
             throw error(errc::timed_out, concat({"cannot acquire the lease \"", name, "\" within the deadline: ", claim->hindrance()}),

@@ -7,7 +7,6 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/mesh/view.hpp>
 #include <covey/object/detail/objects.hpp>
 #include <covey/task/schedule.hpp>
@@ -155,7 +154,6 @@ COVEY_INLINE void named_call::is_answered() noexcept {
 COVEY_INLINE task<call_options> named_call::next() {
     const task_context& context = co_await get_context();
     call_service& calls = calls_of(context);
-    m_options.deadline = limit_option(m_options.deadline);
     if (m_options.deadline < duration::zero()) throw_spent_deadline();
     if (m_is == state::fresh) begin();
     if (m_deadline == never) {

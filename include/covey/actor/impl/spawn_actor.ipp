@@ -9,7 +9,6 @@
 #include <covey/call/detail/request_ptr.hpp>
 #include <covey/call/keep_until_ended.hpp>
 #include <covey/core/detail/concat.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/when_any.hpp>
 
@@ -39,7 +38,7 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
     plan.replicas = options.replicas;
     plan.restarts = options.replicas != 0 ? std::max(options.restarts, restarts_of_replicated) : options.restarts;
     plan.restarts_left = plan.restarts;
-    plan.rests_after = limit_option(options.rests_after);
+    plan.rests_after = options.rests_after;
     plan.quorum = options.quorum;
     plan.on_split = options.quorum != 0 && options.on_split == split_policy::keep_running ? split_policy::pause : options.on_split;
     plan.voters.assign(options.voters.begin(), options.voters.end());

@@ -6,7 +6,6 @@
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
 #include <covey/core/detail/concat.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/util/backoff.hpp>
 
@@ -20,9 +19,8 @@ COVEY_INLINE call_service& calls_of(const task_context& context) {
 COVEY_INLINE call_start::call_start(const task_context& context, const attempt_options& options)
     : service(calls_of(context)), terms{.deadline = context.deadline, .priority = options.priority} {
     if (options.deadline == duration::zero()) return;
-    const duration limit = limit_option(options.deadline);
-    if (limit < duration::zero()) throw_spent_deadline();
-    terms.own_deadline = after(service.env().now(), limit);
+    if (options.deadline < duration::zero()) throw_spent_deadline();
+    terms.own_deadline = after(service.env().now(), options.deadline);
     terms.deadline = std::min(terms.deadline, terms.own_deadline);
 }
 

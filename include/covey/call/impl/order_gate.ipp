@@ -1,7 +1,6 @@
 #pragma once
 
 #include <covey/call/detail/order_gate.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/task/timeout.hpp>
 
 #include <algorithm>
@@ -16,7 +15,6 @@ inline task<void> wait_for_ticket(order_ticket* ticket, duration* limit) {
 }
 
 COVEY_INLINE task<void> order_gate::wait_within(duration* limit) {
-    *limit = limit_option(*limit);
     return *limit != duration::zero() ? wait_for_ticket(&m_ticket, limit) : m_ticket.wait();
 }
 

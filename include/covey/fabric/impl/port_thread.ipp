@@ -4,7 +4,6 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/descriptor.hpp>
 #include <covey/core/error.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/fabric/detail/libfabric.hpp>
 #include <covey/fabric/impl/port_state.hpp>
 
@@ -117,8 +116,6 @@ COVEY_INLINE bool port::state::look_at_orders() {
 COVEY_INLINE void port::state::begin(transfer& t) {
     if (t.remote.address.size() != own_address.size()) return fail(t, errc::bad_argument, "invalid fabric address");
     if (given_up.contains(t.remote.address)) return fail(t, errc::peer_lost, "the other process was given up");
-    t.limits.connect_timeout = limit_option(t.limits.connect_timeout);
-    t.limits.stall_timeout = limit_option(t.limits.stall_timeout);
     if (t.limits.connect_timeout == duration::zero()) t.limits.connect_timeout = std::chrono::seconds(is_verbs() ? 8 : 3);
     t.since = transfer::clock::now();
     for (transfer::piece& p : t.pieces) {

@@ -4,7 +4,6 @@
 #include <covey/actor/load_balancer.hpp>
 #include <covey/call/crash.hpp>
 #include <covey/call/service.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/core/metrics.hpp>
 #include <covey/serve/detail/request.hpp>
 #include <covey/serve/detail/wait.hpp>
@@ -302,7 +301,7 @@ COVEY_INLINE request::request(const task_context& caller, const shared_ref& to, 
     : m_router(router::of(caller, to)),
       m_key(key),
       m_begin(m_router->now()),
-      m_deadline(options.deadline != duration::zero() ? std::min(caller.deadline, after(m_begin, limit_option(options.deadline)))
+      m_deadline(options.deadline != duration::zero() ? std::min(caller.deadline, after(m_begin, options.deadline))
                                                       : caller.deadline),
       m_retry_on(options.retry_on),
       m_priority(options.priority),

@@ -1,6 +1,5 @@
 #pragma once
 
-#include <covey/core/limit_option.hpp>
 #include <covey/task/detail/race.hpp>
 #include <covey/task/timeout.hpp>
 
@@ -9,13 +8,10 @@
 namespace covey::detail {
 
 COVEY_INLINE void throw_spent_deadline() {
-    throw error(errc::timed_out,
-                "the call was not made, because its deadline is negative or not a number; zero means no deadline. A huge "
-                "value such as milliseconds::max() overflows to a negative one unless it is wrapped in covey::time_span");
+    throw error(errc::timed_out, "the call was not made, because its deadline is negative or not a number; zero means no deadline");
 }
 
 COVEY_INLINE task<void> run_with_timeout(untyped_task inner, duration limit, bool is_deadline) {
-    if (is_deadline) limit = limit_option(limit);
     if (is_deadline && limit < duration::zero()) throw_spent_deadline();
     const task_context& outer = co_await get_context();
     if (outer.scheduler == nullptr)

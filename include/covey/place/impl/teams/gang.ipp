@@ -5,7 +5,6 @@
 #include <covey/call/on_every.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/place/detail/reservations.hpp>
 #include <covey/place/gang.hpp>
 
@@ -91,7 +90,7 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
     }
     const detail::quantities one = place::needs_from(needs);
     const std::string name = detail::concat({"a gang of ", n});
-    const time_point deadline = limit != duration::zero() ? after(service.env().now(), limit_option(limit)) : never;
+    const time_point deadline = limit != duration::zero() ? after(service.env().now(), limit) : never;
     call_service::waiting_note note(service, name);
     const demand slot = detail::demand_for(asked, name);
     detail::demand_board::note wanted(service.records().demand, service.env().now());
