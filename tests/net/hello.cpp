@@ -29,14 +29,13 @@ hello sample() {
 
 }  // namespace
 
-TEST_CASE("a hello without the flag for wide credit, as version 0.4 sends it, asks for narrow credit", "[net][hello]") {
-    hello narrow = sample();
-    narrow.takes_wide_credit = false;
+TEST_CASE("a flag of a hello that means nothing is ignored", "[net][hello]") {
     byte_buffer out;
-    encode(narrow, out);
+    encode(sample(), out);
     const std::size_t flags_at = out.size() - 1 - 4 - 4 - 8;
     CHECK(out.data()[flags_at] == std::byte{7});
-    CHECK(net::decode_hello(out) == narrow);
+    out.data()[flags_at] |= std::byte{8};
+    CHECK(net::decode_hello(out) == sample());
 }
 
 TEST_CASE("a hello survives the wire, and may grow at its end", "[net][hello]") {

@@ -84,7 +84,7 @@ TEST_CASE("what was read counts only if it was kept all the time", "[object][car
     const std::shared_ptr<detail::objects> all = detail::objects::of(service_of<call_service>(peers[0]));
     const auto bytes = std::make_shared<const detail::content>(detail::object_memory::take(100));
     const auto lets_read = std::make_shared<int>(0);
-    const std::uint64_t number = all->lend(bytes, bytes->memory.bytes, lets_read);
+    const std::uint64_t number = all->lend(bytes, lets_read);
     CHECK(lets_read.use_count() == 2);
     CHECK(all->end_loan(number));
     CHECK(lets_read.use_count() == 1);

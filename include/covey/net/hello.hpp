@@ -38,7 +38,6 @@ struct hello {
     std::uint32_t call_credit = 1024;  ///< calls that the other side may have in flight towards it
     std::uint32_t body_bytes_max = 64u * 1024u * 1024u;  ///< the largest body of a frame that it takes; at least 4 KiB
     std::uint64_t message_bytes_max = 0;                 ///< see link_config::message_bytes_max
-    bool takes_wide_credit = true;                       ///< its streams accept more credit than 1,024 items and 4 MiB
 
     /// Returns the max size of a call, a reply or a stream item.
     std::uint64_t message_limit() const noexcept { return message_bytes_max != 0 ? message_bytes_max : body_bytes_max; }

@@ -18,9 +18,6 @@ struct stream_credit {
     /// Nobody may hold more than this.
     static constexpr std::uint32_t items_max = 1024 * items_usual;
     static constexpr std::uint64_t bytes_max = 256 * bytes_usual;
-    /// The same for a writer without hello::takes_wide_credit.
-    static constexpr std::uint32_t items_max_narrow = 16 * items_usual;
-    static constexpr std::uint64_t bytes_max_narrow = 16 * bytes_usual;
 
     friend bool operator==(const stream_credit&, const stream_credit&) = default;
 };

@@ -29,11 +29,8 @@ inline stream_credit read_credit(byte_reader& in) {
 
 inline stream_path path_of(const net::link& link) noexcept {
     if (link.round_trip() == duration::zero()) return {};
-    const stream_credit accepted = link.remote().takes_wide_credit
-                                       ? stream_credit{stream_credit::items_max, stream_credit::bytes_max}
-                                       : stream_credit{stream_credit::items_max_narrow, stream_credit::bytes_max_narrow};
-    return {
-        &link.control(), link.round_trip(), {accepted.items, path_window(link.round_trip(), stream_credit::bytes_usual, accepted.bytes)}};
+    const std::uint64_t bytes = path_window(link.round_trip(), stream_credit::bytes_usual, stream_credit::bytes_max);
+    return {&link.control(), link.round_trip(), {stream_credit::items_max, bytes}};
 }
 
 }  // namespace detail

@@ -15,7 +15,7 @@ inline constexpr std::uint64_t hello_magic = 0x0102ff7965766f63ull;
 inline constexpr std::uint8_t hello_observer = 1;
 inline constexpr std::uint8_t hello_for_membership = 2;
 inline constexpr std::uint8_t hello_has_message_limit = 4;
-inline constexpr std::uint8_t hello_takes_wide_credit = 8;
+// Stored programs may set 8, which means nothing.
 
 inline bool is_control(char c) noexcept { return static_cast<unsigned char>(c) < 0x20 || c == 0x7f; }
 inline bool is_hex(char c) noexcept { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f') || (c >= 'A' && c <= 'F'); }
@@ -52,7 +52,7 @@ COVEY_INLINE void encode(const hello& h, byte_buffer& out) {
     writer.number(h.table_digest);
     writer.number(static_cast<std::uint8_t>(
         (h.observer ? detail::hello_observer : 0) | (h.for_membership ? detail::hello_for_membership : 0) |
-        (h.message_bytes_max != 0 ? detail::hello_has_message_limit : 0) | (h.takes_wide_credit ? detail::hello_takes_wide_credit : 0)));
+        (h.message_bytes_max != 0 ? detail::hello_has_message_limit : 0)));
     writer.number(h.call_credit);
     writer.number(h.body_bytes_max);
     if (h.message_bytes_max != 0) writer.number(h.message_bytes_max);
@@ -76,7 +76,6 @@ COVEY_INLINE hello decode_hello(bytes_view body) {
     const auto flags = reader.number<std::uint8_t>();
     h.observer = (flags & detail::hello_observer) != 0;
     h.for_membership = (flags & detail::hello_for_membership) != 0;
-    h.takes_wide_credit = (flags & detail::hello_takes_wide_credit) != 0;
     h.call_credit = reader.number<std::uint32_t>();
     h.body_bytes_max = reader.number<std::uint32_t>();
     if ((flags & detail::hello_has_message_limit) != 0) h.message_bytes_max = reader.number<std::uint64_t>();

@@ -82,8 +82,8 @@ public:
     detail::successors& heirs() noexcept { return m_heirs; }
     /// That peer's process is about to map what this one has stored. False: it must not, for nobody would learn of its end.
     bool let_map(peer_id reader, std::int32_t process);
-    /// Others read so many bytes where they lie, until the time is over or `end_loan` gives them back; see carrier. `keeper`: lets them.
-    std::uint64_t lend(std::shared_ptr<const void> all, std::size_t bytes, std::shared_ptr<const void> keeper);
+    /// Others read the bytes where they lie, until the time is over or `end_loan` gives them back; see carrier. `keeper`: lets them.
+    std::uint64_t lend(std::shared_ptr<const void> all, std::shared_ptr<const void> keeper);
     /// False: it was over, and what was read in the end may have been something else.
     bool end_loan(std::uint64_t number);
     /// It was allowed to, and has not ended.

@@ -57,7 +57,7 @@ inline task<void> lend(objects& from, const std::shared_ptr<const content>& what
         } else {
             shared = co_await blocking(pin);
         }
-        a.loan = from.lend(what, what->memory.bytes, std::move(shared.keeper));
+        a.loan = from.lend(what, std::move(shared.keeper));
         a.bytes = std::move(shared.where);
         a.is = object_answer::how::carried;
     } catch (const error& e) {
@@ -71,7 +71,7 @@ inline task<void> lend_distant(objects& from, const object_state& what, const st
         if (!each->is_whole()) continue;
         try {
             carrier::shared shared = co_await each->share(by);
-            a.loan = from.lend(each, static_cast<std::size_t>(what.bytes()), std::move(shared.keeper));
+            a.loan = from.lend(each, std::move(shared.keeper));
             a.bytes = std::move(shared.where);
             a.is = object_answer::how::carried;
             co_return;

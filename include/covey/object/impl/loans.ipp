@@ -74,7 +74,7 @@ public:
             co_await schedule_after(period);
             try {
                 co_await remote(on(m_holder, {.deadline = period}), control_fn<renew_loan>(), m_number);
-            } catch (const error&) {  // NOLINT(bugprone-empty-catch): `end` tells whether it lasted. Older holders refuse renewals
+            } catch (const error&) {  // NOLINT(bugprone-empty-catch): `end` tells whether it lasted
             }
         }
     }

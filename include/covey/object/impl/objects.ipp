@@ -464,13 +464,11 @@ COVEY_INLINE bool objects::let_map(peer_id reader, std::int32_t process) {
     return true;
 }
 
-COVEY_INLINE std::uint64_t objects::lend(std::shared_ptr<const void> all, std::size_t bytes, std::shared_ptr<const void> keeper) {
+COVEY_INLINE std::uint64_t objects::lend(std::shared_ptr<const void> all, std::shared_ptr<const void> keeper) {
     const std::lock_guard lock(m_mutex);
     if (m_calls == nullptr) throw error(errc::shut_down, "this peer has left the mesh");
-    // Older readers do not renew a loan. They get the time that 10 MB/s would take.
-    const duration enough = loan_term + std::chrono::nanoseconds(100 * bytes);
     const std::uint64_t number = m_calls->env().random();
-    m_lent[number] = {std::move(all), std::move(keeper), after(m_calls->env().now(), enough)};
+    m_lent[number] = {std::move(all), std::move(keeper), after(m_calls->env().now(), loan_term)};
     has_news();
     return number;
 }
