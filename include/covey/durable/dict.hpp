@@ -49,7 +49,7 @@ public:
     /// Returns all entries, in no particular order. They are read in pages of 1 MiB, between which other operations may run.
     task<std::vector<std::pair<Key, Value>>> items() const { return read_all(m_items); }
 
-    /// The operations above, with a warning of a temporary that GCC 12 may destroy twice. @{
+    /// These refuse a temporary that GCC 12 may destroy twice. @{
     template <std::convertible_to<const Key&> K = Key>
         requires any_unsafe_argument<K>
     task<std::optional<Value>> get(K&& key) const {

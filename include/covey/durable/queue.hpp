@@ -43,7 +43,7 @@ public:
 
     /// Appends an item. Throws errc::overloaded if the queue has reached its capacity.
     task<void> push(const T& value) const { return detail::push_to(m_items, detail::encode<T>(value), m_capacity); }
-    /// The same, with a warning of a temporary that GCC 12 may destroy twice.
+    /// Refuses a temporary that GCC 12 may destroy twice.
     template <any_unsafe_argument U = T>
         requires std::is_convertible_v<U, const T&>
     task<void> push(U&& value) const {

@@ -67,7 +67,7 @@ public:
         for (const auto& input : inputs) request.inputs.push_back(function::encode_arguments(input));
         return run_map<Fn>(m_steps, std::move(request));
     }
-    /// The same, with a warning of a temporary that GCC 12 may destroy twice.
+    /// Refuses a temporary that GCC 12 may destroy twice.
     template <any_unsafe_argument Range, named_function Fn>
     task<map_result<Fn>> map(std::string_view name, Range&& inputs,  // NOLINT(*-missing-std-forward)
                              Fn function, const step_options& options = {}) const {

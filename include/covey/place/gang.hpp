@@ -96,7 +96,7 @@ auto on_every(const gang& g, const F& f, const Args&... args) {
         calls.push_back(detail::result_of<value>(remote(g.at(i), f, static_cast<const argument_value<Args>&>(args)...)));
     return when_all(std::move(calls));
 }
-/// The same, with a warning of a temporary that GCC 12 may destroy twice.
+/// Refuses a temporary that GCC 12 may destroy twice.
 template <class F, class... Args>
     requires any_unsafe_argument<Args...>
 auto on_every(const gang& g, const F& f, Args&&... args) {

@@ -1,8 +1,6 @@
 // What GCC 12 may be given in the expression of a co_await or co_yield, and moved(), which it may.
 #pragma once
 
-#include <covey/task/detail/argument_warnings.hpp>
-
 #include <type_traits>
 #include <utility>
 
@@ -27,17 +25,19 @@ template <class T>
 inline constexpr bool value_survives = true;
 #endif
 
-/// Warns of arguments that GCC 12 may destroy twice, and returns true. `Args` are as forwarding references have them.
+/// Refuses arguments that GCC 12 may destroy twice, and returns true. `Args` are as forwarding references have them.
 template <class... Args>
 constexpr bool are_not_braced() noexcept {
-    if constexpr (!(value_survives<Args> && ...)) warn_of_temporary_struct<Args...>();
+    static_assert((value_survives<Args> && ...),
+                  "covey: name this struct first: GCC 12 destroys a braced one twice. If it is named and large, "
+                  "write moved(x) for std::move(x)");
     return true;
 }
 
-/// Warns of the function object `F` unless it survives, and returns true.
+/// Refuses the function object `F` unless it survives, and returns true.
 template <class F, bool Survives>
 constexpr bool is_not_temporary_closure() noexcept {
-    if constexpr (!Survives) warn_of_temporary_closure<F>();
+    static_assert(Survives, "covey: name this closure first: GCC 12 destroys a temporary one twice inside co_await");
     return true;
 }
 
@@ -62,7 +62,7 @@ struct unmoved<moved_value<T>> {
     using type = T;
 };
 
-/// A `const T&` parameter that warns of temporaries. The name shows in the compiler's message for a braced list.
+/// A `const T&` parameter that refuses temporaries. The name shows in the compiler's message for a braced list.
 template <class T>
 class name_this_struct_first {
 public:
@@ -85,20 +85,17 @@ constexpr detail::moved_value<T> moved(T& value) noexcept {
     return detail::moved_value<T>(value);
 }
 
-/// For a function whose result is awaited and that takes `Args&&...`: `static_assert(check_arguments<Args...>())` warns of the
+/// For a function whose result is awaited and that takes `Args&&...`: `static_assert(check_arguments<Args...>())` refuses the
 /// temporaries that GCC 12 may destroy twice, with a message that names `moved`.
 template <class... Args>
 constexpr bool check_arguments() noexcept {
     return detail::are_not_braced<Args...>();
 }
 
-/// As `check_arguments`, with an error instead of the warning. Adding it to a released function breaks correct programs.
+/// The same as `check_arguments`.
 template <class... Args>
 constexpr bool require_safe_arguments() noexcept {
-    static_assert((detail::value_survives<Args> && ...),
-                  "covey: name this struct first: GCC 12 destroys a braced one twice. If it is named and large, "
-                  "write moved(x) for std::move(x)");
-    return true;
+    return detail::are_not_braced<Args...>();
 }
 
 /// As `check_arguments`, for a function object that is taken as `F&&`.
@@ -115,7 +112,7 @@ using checked_argument = std::conditional_t<detail::value_survives<T>, const T&,
 template <class Arg>
 using argument_value = typename detail::unmoved<std::remove_cvref_t<Arg>>::type;
 
-/// Holds if `check_arguments` would warn. It constrains an overload that takes `Args&&...` only to warn, so that the overload with
+/// Holds if `check_arguments` would fail. It constrains an overload that takes `Args&&...` only to fail, so that the overload with
 /// `const T&` parameters still gets everything else, such as bit-fields and conversions.
 template <class... Args>
 concept any_unsafe_argument = !(detail::value_survives<Args> && ...);

@@ -166,7 +166,7 @@ private:
                 layout<T>::save(self(), value);
                 --m_layouts;
             } else if constexpr (has_cereal<T>) {
-                if constexpr (loses_members<T>) warn_of_inherited_serialize<T>();
+                require_own_serialize<T>();
                 if constexpr (starts_as_zero<T>) {
                     // The constructor of an enclosing class creates its members.
                     if (!is_within_class()) check_zeroed_members<output_archive, input_archive>(value);

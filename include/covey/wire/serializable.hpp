@@ -161,8 +161,8 @@ constexpr void require_serializable() {
     if constexpr (!serializable<T>) {
         if (!std::is_constant_evaluated()) detail::cannot_send<detail::culprit<T>>();
     } else if constexpr (!has_layout<T> && detail::way_of<T> == detail::way::cereal) {
-        // The archive warns as well, but the compiler cannot trace that to the caller's line.
-        if constexpr (detail::has_cereal<T> && detail::loses_members<T>) detail::warn_of_inherited_serialize<T>();
+        // The archive checks this as well, but the compiler cannot trace that to the caller's line.
+        if constexpr (detail::has_cereal<T>) detail::require_own_serialize<T>();
     }
 }
 

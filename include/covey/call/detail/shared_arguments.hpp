@@ -364,10 +364,8 @@ auto map_callee(const F& f) {
 /// `Element` is the type of the map's inputs, and `Input` that of the function's first parameter.
 template <class Element, class Target, class F, class Input, class... Parameters, class... Args>
 auto share_arguments(std::type_identity<std::tuple<Input, Parameters...>>, const F& f, Args&&... args) {
-    constexpr bool converts = (std::is_convertible_v<Args, wire::kept_t<std::decay_t<Parameters>>> && ...);
-    static_assert(converts || (std::is_constructible_v<wire::kept_t<std::decay_t<Parameters>>, Args> && ...),
+    static_assert((std::is_convertible_v<Args, wire::kept_t<std::decay_t<Parameters>>> && ...),
                   "covey: a shared argument of a map does not convert to the parameter type of the function");
-    if constexpr (!converts) wire::detail::warn_of_explicit_conversion<Args...>();
     using signature = typename Target::signature;
     if constexpr (signature::may_slice) signature::template refuse_sliced<is_generic_lambda<F>>(nullptr, args...);
     using portable = decltype(portable_function<Target>(f));

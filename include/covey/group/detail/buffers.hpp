@@ -3,7 +3,6 @@
 
 #include <covey/wire/detail/addresses.hpp>
 #include <covey/wire/detail/cannot_send.hpp>
-#include <covey/wire/detail/warnings.hpp>
 
 #include <array>
 #include <concepts>
@@ -84,10 +83,12 @@ inline constexpr bool is_address<std::array<T, N>> = is_address<T>;
 template <class T>
 inline constexpr bool is_address<std::optional<T>> = is_address<T>;
 
-/// Warns if elements that this rank sends hold addresses.
+/// Refuses elements that hold addresses.
 template <class T, std::size_t Extent>
 void check_sent_elements(std::span<T, Extent> sent) {
-    if constexpr (is_address<std::remove_const_t<T>>) wire::detail::warn_of_address_elements<std::remove_const_t<T>>();
+    static_assert(!is_address<std::remove_const_t<T>>,
+                  "covey: these elements are pointers, views or iterators, whose addresses are invalid on another peer: send the values "
+                  "that they refer to, for example a std::vector<std::string> with broadcast_value()");
     wire::detail::check_addresses<std::remove_const_t<T>>(sent.data(), sent.size(), "by a collective");
 }
 

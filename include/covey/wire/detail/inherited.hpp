@@ -135,6 +135,13 @@ concept loses_members = !cereal::traits::is_specialized<T, input_archive>::value
                         (inherits_member_serialize<T> || inherits_member_load<T> || inherits_member_load_minimal<T> ||
                          free_functions::inherited<T> || free_functions::inherited<T, std::uint32_t>);
 
+template <class T>
+constexpr void require_own_serialize() noexcept {
+    static_assert(!loses_members<T>,
+                  "covey: this class adds members but inherits its serialize() or load(), so they would not be sent. Give it its own, "
+                  "which may leave out a cache: template <class Archive> void serialize(Archive& ar) { base::serialize(ar); ar(own); }");
+}
+
 }  // namespace detail
 
 }  // namespace covey::wire

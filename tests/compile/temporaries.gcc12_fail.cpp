@@ -1,5 +1,5 @@
 // expect: covey: name this struct first
-// Each type whose name starts with to_ must cause a warning.
+// Each type whose name starts with to_ must cause an error.
 #include <covey/covey.hpp>
 #include <covey/durable.hpp>
 #include <covey/train.hpp>

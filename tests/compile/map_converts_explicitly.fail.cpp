@@ -1,4 +1,4 @@
-// expect: covey: a shared argument of a map converts to its parameter only explicitly
+// expect: covey: a shared argument of a map does not convert
 #include <covey/covey.hpp>
 
 int at(std::size_t index, const std::vector<int>& table) { return table[index]; }

@@ -1,5 +1,4 @@
 // expect: covey: name this struct first
-// The warning is shown also from a system header, is no error with -Werror, and can be silenced.
 #include <covey/task/channel.hpp>
 
 #include <string>

@@ -1,5 +1,4 @@
 // expect: covey: this class adds members but inherits its serialize
-// The warning is shown also from a system header, is no error with -Werror, and can be silenced.
 #include <covey/wire/codec.hpp>
 
 class account {
