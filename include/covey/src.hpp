@@ -254,11 +254,9 @@
 #include <covey/util/impl/tool.ipp>
 #include <covey/wire/impl/addresses.ipp>
 #include <covey/wire/impl/apart.ipp>
-#include <covey/wire/impl/borrowed.ipp>
 #include <covey/wire/impl/codec.ipp>
 #include <covey/wire/impl/demangle.ipp>
 #include <covey/wire/impl/derived_table.ipp>
 #include <covey/wire/impl/nesting.ipp>
 #include <covey/wire/impl/shared_table.ipp>
 #include <covey/wire/impl/slicing.ipp>
-#include <covey/wire/impl/warnings.ipp>

@@ -26,7 +26,6 @@ public:
         only_call,     ///< the cause is unknown, and the caller had no other call there
         bystander,     ///< another call was on the thread that crashed
         culprit,       ///< it was on the thread that crashed
-        sent_pointer,  ///< it was, and it used a captured pointer that is valid only in the caller's process
     };
 
     /// For the library.

@@ -78,10 +78,10 @@ View& given(wire::held_view<View>& kept) noexcept {
 template <class R>
 concept sliceable_result = std::is_reference_v<R> && wire::detail::sliceable<std::remove_cvref_t<R>>;
 
-/// Returns its argument, and warns if copying that slices it.
+/// Returns its argument, or throws errc::bad_argument if copying that would slice it.
 template <class R>
 R&& whole_result(R&& result) {
-    if (typeid(result) != typeid(R)) wire::detail::warn_of_slicing(typeid(result), typeid(R));
+    if (typeid(result) != typeid(R)) wire::detail::throw_sliced(typeid(result), typeid(R));
     return std::forward<R>(result);
 }
 
@@ -179,7 +179,7 @@ struct basic_signature {
     }
     /// Whether an argument may be an object of a class that derives from its parameter's.
     static constexpr bool may_slice = (wire::detail::sliceable<std::decay_t<Ps>> || ...);
-    /// Warns if a reference parameter would see only the base of its argument. A parameter by value slices in a direct
+    /// Throws if a reference parameter would see only the base of its argument. A parameter by value slices in a direct
     /// call too. `IsGeneric`: the types were taken from the arguments, and may stand for references.
     template <bool IsGeneric = false, class... Args>
     static void refuse_sliced([[maybe_unused]] const Args&... args) {
@@ -321,7 +321,7 @@ struct control_registration {
 template <class L>
 inline constexpr decltype(function_entry::finds_address) address_finder = nullptr;
 template <wire::detail::may_hold_address L>
-inline constexpr decltype(function_entry::finds_address) address_finder<L> = &wire::detail::finds_first_address<L>;
+inline constexpr decltype(function_entry::finds_address) address_finder<L> = &wire::detail::holds_address<L>;
 
 /// A lambda with the argument types it is called with. Captures travel as their bytes.
 template <class L, class... Args>

@@ -44,8 +44,8 @@ struct function_entry {
     mutable std::atomic<bool> is_control{false};
     /// Calls a lambda, given its captures and arguments; null for functions.
     void (*thunk)() = nullptr;
-    /// Returns true, at most once, if `count` closures hold an address of this process; null if they cannot.
-    bool (*finds_address)(const void* captures, std::size_t count) noexcept = nullptr;
+    /// Returns true if `count` closures hold an address of this process; null if they cannot.
+    bool (*finds_address)(const void* captures, std::size_t count) = nullptr;
 
     /// For messages: "count_words(std::string)".
     std::string readable_name() const;

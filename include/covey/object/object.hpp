@@ -10,8 +10,8 @@
 #include <covey/object/view.hpp>
 #include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
+#include <covey/wire/borrowed.hpp>
 #include <covey/wire/detail/addresses.hpp>
-#include <covey/wire/detail/borrowed.hpp>
 
 #include <cstddef>
 #include <exception>
@@ -109,56 +109,54 @@ inline constexpr bool is_stored_input<object<T>> = true;
 
 /// `Kept`: the value, or a reference to it.
 template <class T, class Kept>
-task<object<T>> put_in_place(Kept kept, wire::detail::borrowed_sample sample, put_options options) {
-    sample.check(object_form<T>::bytes(kept));
+task<object<T>> put_in_place(Kept kept, put_options options) {
     std::shared_ptr<object_state> made = co_await put_bytes(object_form<T>::bytes(kept));
     if (options.replicas != 0) co_await replicate(made, options.replicas, options.warns_of_few_hosts);
     co_return object<T>(std::move(made));
 }
 
 template <class T>
-task<object<T>> put_copy(encoded_value copy, std::exception_ptr failure, put_options options) {
-    const encoded_value all = std::move(copy);
+task<object<T>> finish_put(task<std::shared_ptr<object_state>> storing, std::exception_ptr failure, put_options options) {
     if (failure != nullptr) std::rethrow_exception(failure);
-    std::shared_ptr<object_state> made = co_await put_bytes(all.bytes.view(), all.inner);
+    std::shared_ptr<object_state> made = co_await std::move(storing);
     if (options.replicas != 0) co_await replicate(made, options.replicas, options.warns_of_few_hosts);
     co_return object<T>(std::move(made));
 }
 
-/// Reads the value now, unless it is moved here or is large and needs no encoding. `Kept` is as above.
-template <class T, class Kept>
+/// Reads the value now, unless it needs no encoding and is moved here or borrowed. `Kept` is as above.
+template <class T, class Kept, bool IsBorrowed = false>
 task<object<T>> put_value(Kept kept, put_options options) {
-    encoded_value copy;
-    std::exception_ptr failure;
-    if constexpr (object_form<T>::is_encoded) {
+    using form = object_form<T>;
+    if constexpr (!form::is_encoded && !wire::detail::all_native<T>) {
+        if constexpr (form::is_range) {
+            wire::detail::check_addresses(kept.data(), kept.size(), "by put()");
+        } else {
+            wire::detail::check_addresses(std::addressof(kept), 1, "by put()");
+        }
+    }
+    if constexpr (!form::is_encoded && (IsBorrowed || !std::is_reference_v<Kept>)) {
+        return put_in_place<T, Kept>(static_cast<Kept&&>(kept), options);
+    } else {
+        task<std::shared_ptr<object_state>> storing;
+        std::exception_ptr failure;
         try {
-            copy = object_form<T>::encode(kept);
+            if constexpr (form::is_encoded) {
+                storing = put_encoded(form::encode(kept));
+            } else {
+                storing = put_copy_of(form::bytes(kept));
+            }
         } catch (...) {
             failure = std::current_exception();
         }
-    } else {
-        const bytes_view bytes = object_form<T>::bytes(kept);
-        constexpr bool is_opaque = !wire::detail::all_native<T>;
-        if constexpr (is_opaque && object_form<T>::is_range) {
-            wire::detail::check_addresses(kept.data(), kept.size(), "by put()");
-        } else if constexpr (is_opaque) {
-            wire::detail::check_addresses(std::addressof(kept), 1, "by put()");
-        }
-        if constexpr (!std::is_reference_v<Kept>) {
-            return put_in_place<T, Kept>(std::move(kept), {}, options);
-        } else if (bytes.size() >= wire::detail::min_borrowed_bytes) {
-            return put_in_place<T, Kept>(kept, wire::detail::borrowed_sample(bytes), options);
-        }
-        copy.bytes.append(bytes.data(), bytes.size());
+        return finish_put<T>(std::move(storing), std::move(failure), options);
     }
-    return put_copy<T>(std::move(copy), std::move(failure), options);
 }
 
 }  // namespace detail
 
 /// `object<std::vector<float>> weights = co_await put(v)`: this peer keeps the value from now on, in a copy that never changes. Elements of vectors and
 /// strings, of numbers and plain structs, are copied as they are; other values as they would travel to another peer, so they must be able to. It stores
-/// the value as it is at the call; a named one of 64 KiB or more that is copied as it is must stay unchanged until this has been awaited. Throws errc::out_of_memory, errc::no_peer outside a coroutine of a peer, and
+/// the value as it is at the call. Throws errc::out_of_memory, errc::no_peer outside a coroutine of a peer, and
 /// errc::unreachable when fewer other peers than `replicas` can keep a copy.
 template <class Value>
 task<object<std::remove_cvref_t<Value>>> put(Value&& value, put_options options = {}) {
@@ -175,6 +173,13 @@ task<object<T>> put(detail::moved_value<T> value, put_options options = {}) {
     wire::require_serializable<T>();
     wire::detail::refuse_sliced<T>(value);
     return detail::put_value<T, T>(std::move(value), options);
+}
+/// The same of `borrowed(value)`, which is read while this is awaited. The worker then runs other coroutines between parts of the copy.
+template <class T>
+task<object<T>> put(detail::borrowed_value<T> value, put_options options = {}) {
+    wire::require_serializable<T>();
+    wire::detail::refuse_sliced<T>(value.get());
+    return detail::put_value<T, const T&, true>(value.get(), options);
 }
 /// The same without a copy: `buffer<float> b = allocate<float>(n); ... co_await put(std::move(b))`.
 template <class T>

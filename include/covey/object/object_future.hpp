@@ -67,7 +67,7 @@ private:
         const detail::flow_value result = co_await std::move(waiting);
         if (result.is == detail::flow_value::kind::object) co_return object<T>(result.objects.at(0).state);
         const T value = detail::flow_reader(std::vector(1, result)).read(std::type_identity<T>());
-        co_return co_await put(value);
+        co_return co_await put(covey::borrowed(value));
     }
 
     detail::flow_output m_output;

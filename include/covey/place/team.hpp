@@ -171,12 +171,12 @@ private:
         put_options copies = co_await detail::copies_for(m_epoch, m_call.caller());
         for (; copies.replicas > 1; --copies.replicas) {
             try {
-                co_return co_await put(state, copies);
+                co_return co_await put(covey::borrowed(state), copies);
             } catch (const error& e) {
                 if (e.code() != errc::unreachable) throw;
             }
         }
-        co_return co_await put(state, copies);
+        co_return co_await put(covey::borrowed(state), copies);
     }
 
     context& m_call;

@@ -9,7 +9,6 @@
 #include <covey/wire/detail/inherited.hpp>
 #include <covey/wire/detail/shared_table.hpp>
 #include <covey/wire/detail/slicing.hpp>
-#include <covey/wire/detail/warnings.hpp>
 #include <covey/wire/detail/zeroed_members.hpp>
 #include <covey/wire/expected.hpp>
 #include <covey/wire/layout.hpp>
@@ -26,6 +25,7 @@
 #include <string_view>
 #include <type_traits>
 #include <utility>
+#include <variant>
 
 namespace covey::wire {
 
@@ -75,7 +75,7 @@ public:
         return (*this)(value);
     }
 
-    /// Writes only the T within an object of a derived class, without the usual warning.
+    /// Writes only the T within an object of a derived class, which is otherwise refused.
     template <class T>
     void base_only(const T& value) {
         m_whole = dynamic_cast<const void*>(std::addressof(value));
@@ -84,6 +84,9 @@ public:
 
     /// Whether a copy of what was written could share a mutable object with the original.
     bool has_shared_mutable() const noexcept { return m_has_shared_mutable; }
+
+    /// Whether an optional or a variant was written, some of whose bytes may mean nothing.
+    bool has_alternatives() const noexcept { return m_has_alternatives; }
 
     /// Bytes written so far.
     std::size_t written() const noexcept { return m_out.buffer().size() - m_start; }
@@ -162,6 +165,7 @@ private:
             if constexpr (std::is_polymorphic_v<T>) outer = enter_polymorphic(value);
             if constexpr (has_layout<T>) {
                 if constexpr (points_to_mutable<T>) m_has_shared_mutable = true;
+                if constexpr (is_a<T, std::optional> || is_a<T, std::variant>) m_has_alternatives = true;
                 ++m_layouts;
                 layout<T>::save(self(), value);
                 --m_layouts;
@@ -197,7 +201,7 @@ private:
         }
     }
 
-    /// Warns of a part of an object, unless that object is being written and passes its base. Returns the previous `m_whole`.
+    /// Refuses a part of an object, unless that object is being written and passes its base. Returns the previous `m_whole`.
     template <class T>
     const void* enter_polymorphic(const T& value) {
         const void* const whole = dynamic_cast<const void*>(std::addressof(value));
@@ -236,6 +240,7 @@ private:
     unsigned m_layouts = 0;      // of these levels, those that are no plain structs
     unsigned m_class_depth = 0;  // of the innermost class with cereal functions
     bool m_has_shared_mutable = false;
+    bool m_has_alternatives = false;
     const void* m_whole = nullptr;  // the innermost polymorphic object that is being written
 };
 

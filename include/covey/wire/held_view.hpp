@@ -1,7 +1,7 @@
 // What stands for a std::span<const T> or a std::string_view on its way: the sender's elements, or the receiver's own.
 #pragma once
 
-#include <covey/wire/detail/borrowed.hpp>
+#include <covey/wire/borrowed.hpp>
 #include <covey/wire/standard.hpp>
 
 #include <concepts>
@@ -42,7 +42,8 @@ public:
     held_view() = default;
     /// See above: refers to the elements of `from`, or takes them if it is a container that is moved here.
     template <class From>
-        requires(!std::same_as<std::remove_cvref_t<From>, held_view> && std::is_convertible_v<From, View>)
+        requires(!std::same_as<std::remove_cvref_t<From>, held_view> && !covey::detail::is_borrowed<std::remove_cvref_t<From>> &&
+                 std::is_convertible_v<From, View>)
     held_view(From&& from) {
         if constexpr (std::same_as<From, owner_type>) {
             m_own = std::move(from);
@@ -51,32 +52,27 @@ public:
             if constexpr (std::ranges::range<From> && !std::ranges::borrowed_range<From>) own();
         }
     }
+    /// Refers to elements that their owner has promised to keep as they are.
+    template <class From>
+        requires std::is_convertible_v<const From&, View>
+    held_view(covey::detail::borrowed_value<From> from) noexcept : m_view(from.get()), m_refers(true), m_is_borrowed(true) {}
 
     /// What it shows now.
     View view() const noexcept { return m_refers ? m_view : View(m_own); }
     /// The same, which stays as long as this does and is not changed.
     View& keep_view() noexcept {
-        check_unchanged();
         m_view = view();
         return m_view;
     }
     /// From now on it refers to nobody's elements but its own.
     void own() {
         if (!m_refers) return;
-        check_unchanged();
         m_own.assign(m_view.begin(), m_view.end());
         m_refers = false;
     }
-    /// Copies few elements as `own` does, and takes a sample of many for `check_unchanged`.
-    void own_or_watch() {
-        if (!m_refers) return;
-        if (bytes().size() < detail::min_borrowed_bytes) return own();
-        check_unchanged();
-        m_sample = detail::borrowed_sample(bytes());
-    }
-    /// Warns if the elements differ from their sample.
-    void check_unchanged() const noexcept {
-        if (m_refers) m_sample.check(bytes());
+    /// The same, unless the elements are borrowed.
+    void own_unless_borrowed() {
+        if (!m_is_borrowed) own();
     }
     /// To be read into.
     owner_type& elements() noexcept {
@@ -85,7 +81,6 @@ public:
     }
 
 private:
-    bytes_view bytes() const noexcept { return std::as_bytes(std::span(m_view.data(), m_view.size())); }
     void refer(View view) noexcept {
         m_view = view;
         m_refers = true;
@@ -93,7 +88,7 @@ private:
 
     View m_view{};
     bool m_refers = false;
-    detail::borrowed_sample m_sample;
+    bool m_is_borrowed = false;
     owner_type m_own;
 };
 
@@ -114,7 +109,6 @@ struct layout<held_view<View>> {
 
     template <class Out>
     static void save(Out& out, const held_view<View>& v) {
-        v.check_unchanged();
         const View all = v.view();
         if constexpr (is_numbers<owner>) {
             out.numbers(all.data(), all.size());
@@ -134,10 +128,10 @@ inline constexpr bool is_numbers<held_view<View>> = is_numbers<typename owner_of
 namespace detail {
 
 template <class T>
-void own_or_watch(T&) noexcept {}
+void own_unless_borrowed(T&) noexcept {}
 template <class View>
-void own_or_watch(held_view<View>& v) {
-    v.own_or_watch();
+void own_unless_borrowed(held_view<View>& v) {
+    v.own_unless_borrowed();
 }
 
 template <class T>

@@ -55,10 +55,12 @@ template <class Parameter>
 struct mesh_argument<Parameter> {
     using type = std::span<const typename Parameter::value_type>;
 };
-/// Converts it back to the type that the method takes.
+/// Converts an argument, which outlives the calls, to the type that a method or a peer takes.
 template <class Parameter, class Arg>
 decltype(auto) member_argument(const Arg& arg) {
-    if constexpr (std::is_convertible_v<const Arg&, wire::kept_t<Parameter>>) {
+    if constexpr (wire::element_view<Parameter>) {
+        return covey::borrowed(arg);
+    } else if constexpr (std::is_convertible_v<const Arg&, wire::kept_t<Parameter>>) {
         return static_cast<const Arg&>(arg);
     } else {
         return Parameter(arg.begin(), arg.end());
@@ -130,7 +132,7 @@ private:
 
         task<void> call_peer(const call_options* options, mesh_route* route, std::size_t first, std::size_t count) override {
             const auto start = [&](const Args&... each) {
-                return start_erased<awaited_call>(*options, m_method.peer_server, std::move(*route), each...);
+                return start_erased<awaited_call>(*options, m_method.peer_server, std::move(*route), member_argument<typename mesh_argument<Ps>::type>(each)...);
             };
             task<answers> running = std::apply(start, m_arguments);
             answers received = co_await std::move(running);

@@ -39,13 +39,13 @@ decltype(auto) travelling_of(Values& arguments) noexcept {
     }
 }
 
-void warn_of_captured_address(const function_entry& entry);
+[[noreturn]] void throw_captured_address(const function_entry& entry);
 
 /// What follows a call's header: closure and arguments, but for large ones if `apart` is there to name them.
 template <class F, class Values>
 void encode_call(byte_buffer& out, const function_entry& entry, const F& f, const Values& arguments, wire::apart_output* apart = nullptr) {
     if constexpr (std::is_class_v<F>) {
-        if (entry.finds_address != nullptr && entry.finds_address(f.captures(), 1)) warn_of_captured_address(entry);
+        if (entry.finds_address != nullptr && entry.finds_address(f.captures(), 1)) throw_captured_address(entry);
         out.append(f.captures(), entry.closure_bytes);
     }
     const auto encode = [&out, apart](const auto&... each) { wire::detail::encode(out, apart, each...); };

@@ -48,16 +48,15 @@ bool is_changeable([[maybe_unused]] const T& value) {
 
 enum class copy_method : std::uint8_t { none, constructor, encoding };
 
-/// A value with hidden members is copied unless it is so large that sharing it is the reason to pass it this way; see
-/// change_trial.hpp for those.
+/// A value with hidden members is copied, because any of them may be mutable.
 template <class T>
 copy_method copy_method_of(const T& value) {
     if (detail::is_changeable(value)) return copy_method::encoding;
     if constexpr (has_hidden_members<T>) {
-        constexpr std::size_t max_copied_bytes = 4096;
-        if (detail::encoded_size(value) <= max_copied_bytes) return wire::copyable<T> ? copy_method::constructor : copy_method::encoding;
+        return wire::copyable<T> ? copy_method::constructor : copy_method::encoding;
+    } else {
+        return copy_method::none;
     }
-    return copy_method::none;
 }
 
 }  // namespace covey::detail

@@ -37,7 +37,7 @@ public:
     verdict on_crash(crash_error::role role) noexcept {
         using enum crash_error::role;
         const bool is_proven = m_is_suspect && (role == culprit || role == only_call);
-        if (role == sent_pointer || is_proven || ++m_crashes == max_crashes) return verdict::fail;
+        if (is_proven || ++m_crashes == max_crashes) return verdict::fail;
         m_is_suspect = m_is_suspect || role != bystander;
         // A long call would never finish among inputs that keep crashing.
         escalate(m_is_suspect || m_crashes > 2 ? placement::alone : placement::avoid_main);

@@ -1,7 +1,6 @@
 // The extra arguments of a map. They stay at the map's peer, and another peer asks for them when its first call needs them.
 #pragma once
 
-#include <covey/call/detail/change_trial.hpp>
 #include <covey/call/detail/changeable.hpp>
 #include <covey/call/detail/wrapped_function.hpp>
 #include <covey/call/remote.hpp>
@@ -60,7 +59,11 @@ task<std::shared_ptr<const shared_values>> fetch_shared(shared_key key);
 /// Keeps values that this peer has asked for, and ignores others.
 void install_shared(const task_context& context, shared_key key, std::shared_ptr<const shared_values> values);
 
-void warn_of_changed_shared_argument() noexcept;
+/// What is sent before the values.
+struct shared_header {
+    std::uint64_t id = 0;
+    std::uint64_t borrowed = 0;  ///< a bit for each value that calls share, whatever they could change in it
+};
 
 template <class... Ts>
 class shared_tuple final : public shared_values {
@@ -68,48 +71,12 @@ public:
     /// One call's own copies of the values that it could change.
     using copies = std::tuple<std::optional<std::conditional_t<maybe_changeable<Ts>, Ts, std::monostate>>...>;
 
+    /// See shared_header for `borrowed`.
     template <class... Args>
-    explicit shared_tuple(std::in_place_t, Args&&... args)
-        : m_values(0, std::forward<Args>(args)...),
-          m_methods(std::apply([](std::uint64_t, const Ts&... each) { return methods{detail::copy_method_of(each)...}; }, m_values)) {
-        begin_trials(indices());
-    }
-    shared_tuple(const shared_tuple&) = delete;
-    shared_tuple& operator=(const shared_tuple&) = delete;
-    ~shared_tuple() override { warn_of_changes(indices()); }
+    explicit shared_tuple(std::uint64_t borrowed, Args&&... args)
+        : m_values(shared_header{.borrowed = borrowed}, std::forward<Args>(args)...), m_methods(choose_methods(indices())) {}
 
-    /// Holds the copies of one call, and then records whether it has changed those that are on trial.
-    class call_copies {
-    public:
-        explicit call_copies(const shared_tuple& all) : m_all(&all), m_own(all.copy_each(all.methods_now(), indices())) {
-            for_each_on_trial([this](std::size_t i, const auto& copy) { m_before[i] = detail::fingerprint_of(copy); });
-        }
-        call_copies(const call_copies&) = delete;
-        call_copies& operator=(const call_copies&) = delete;
-        ~call_copies() {
-            for_each_on_trial(
-                [this](std::size_t i, const auto& copy) { m_all->m_trials[i].record(detail::fingerprint_of(copy) != m_before[i]); });
-        }
-
-        const copies& own() const noexcept { return m_own; }
-
-    private:
-        template <class Visit>
-        void for_each_on_trial(const Visit& visit) const noexcept {
-            std::size_t i = 0;
-            const auto one = [&]<class T>(const std::optional<T>& copy) {
-                if constexpr (has_hidden_members<T>) {
-                    if (copy && m_all->m_methods[i] == copy_method::none && !m_all->m_trials[i].has_changed()) visit(i, *copy);
-                }
-                ++i;
-            };
-            std::apply([&](const auto&... each) { (one(each), ...); }, m_own);
-        }
-
-        const shared_tuple* m_all;
-        const copies m_own;
-        std::array<std::uint64_t, sizeof...(Ts)> m_before{};
-    };
+    copies copy_for_call() const { return copy_each(m_methods, indices()); }
 
     template <std::size_t I>
     const auto& get([[maybe_unused]] const copies& own) const noexcept {
@@ -120,12 +87,10 @@ public:
     }
     /// Makes calls on the map's own peer see a copy, as those on others do.
     void unshare() {
-        if (!needs_encoding(m_methods)) return;
-        wire::detail::unshare_each(m_values);
-        begin_trials(indices());
+        if (needs_encoding(m_methods)) wire::detail::unshare_each(m_values);
     }
 
-    void set_id(std::uint64_t id) noexcept override { std::get<0>(m_values) = id; }
+    void set_id(std::uint64_t id) noexcept override { std::get<0>(m_values).id = id; }
     task<void> send_to(peer_id receiver) const override {
         using target = call_target<fn_t<&receive>>;
         const auto f = control_fn<&receive>();
@@ -134,55 +99,23 @@ public:
     }
 
 private:
-    using values = std::tuple<std::uint64_t, Ts...>;
+    using values = std::tuple<shared_header, Ts...>;
     using methods = std::array<copy_method, sizeof...(Ts)>;
     using indices = std::index_sequence_for<Ts...>;
     template <std::size_t I>
     using value_at = std::tuple_element_t<I + 1, values>;
 
     // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): the served call owns them
-    static task<void> receive(context& ctx, std::uint64_t id, Ts&&... each) {
+    static task<void> receive(context& ctx, shared_header header, Ts&&... each) {
         const task_context& here = co_await get_context();
-        install_shared(here, {ctx.caller(), id}, std::make_shared<shared_tuple>(std::in_place, std::move(each)...));
+        install_shared(here, {ctx.caller(), header.id}, std::make_shared<shared_tuple>(header.borrowed, std::move(each)...));
     }
-
-    /// A large value with hidden members is shared once a trial has shown that calls leave it unchanged. A pointer to const promises that.
-    template <std::size_t I>
-    static constexpr bool may_be_tried = has_hidden_members<value_at<I>> && !wire::detail::is_a<value_at<I>, std::shared_ptr>;
 
     template <std::size_t... I>
-    void begin_trials(std::index_sequence<I...>) noexcept {
-        (begin_trial<I>(), ...);
+    methods choose_methods(std::index_sequence<I...>) const {
+        const std::uint64_t borrowed = std::get<0>(m_values).borrowed;
+        return {(((borrowed >> I) & 1U) != 0 ? copy_method::none : detail::copy_method_of(std::get<I + 1>(m_values)))...};
     }
-    template <std::size_t I>
-    void begin_trial() noexcept {
-        if constexpr (may_be_tried<I>) {
-            if (m_methods[I] != copy_method::none) return;
-            m_fingerprints[I] = detail::fingerprint_of(std::get<I + 1>(m_values));
-            if (detail::encoded_size(std::get<I + 1>(m_values)) > change_trial::max_bytes) return;
-            m_trial_methods[I] = wire::copyable<value_at<I>> ? copy_method::constructor : copy_method::encoding;
-        }
-    }
-    template <std::size_t... I>
-    void warn_of_changes(std::index_sequence<I...>) const noexcept {
-        if ((has_changed<I>() || ...)) warn_of_changed_shared_argument();
-    }
-    template <std::size_t I>
-    bool has_changed() const noexcept {
-        if constexpr (may_be_tried<I>) {
-            return m_methods[I] == copy_method::none && detail::fingerprint_of(std::get<I + 1>(m_values)) != m_fingerprints[I];
-        } else {
-            return false;
-        }
-    }
-    methods methods_now() const noexcept {
-        methods now = m_methods;
-        for (std::size_t i = 0; i < now.size(); ++i) {
-            if (now[i] == copy_method::none && m_trials[i].needs_copies()) now[i] = m_trial_methods[i];
-        }
-        return now;
-    }
-
     static bool needs_encoding(const methods& how) noexcept {
         for (const copy_method each : how) {
             if (each == copy_method::encoding) return true;
@@ -226,9 +159,6 @@ private:
 
     values m_values;
     const methods m_methods;
-    methods m_trial_methods{};
-    mutable std::array<change_trial, sizeof...(Ts)> m_trials;
-    std::array<std::uint64_t, sizeof...(Ts)> m_fingerprints{};
 };
 
 /// Converts an argument to the value that owns what the parameter shows.
@@ -238,6 +168,8 @@ wire::owned_t<Parameter> owned_argument(Arg&& argument) {
         wire::held_view<Parameter> view(std::forward<Arg>(argument));
         view.own();
         return std::move(view.elements());
+    } else if constexpr (is_borrowed<std::decay_t<Arg>>) {
+        return argument.get();
     } else {
         return std::get<0>(std::tuple<Parameter>(std::forward<Arg>(argument)));
     }
@@ -274,8 +206,8 @@ public:
         std::shared_ptr<const shared_values> shared = find_shared(co_await get_context(), m_key);
         if (shared == nullptr) shared = co_await fetch_shared(m_key);
         const auto& all = dynamic_cast<const values&>(*shared);
-        const typename values::call_copies copies(all);
-        auto arguments = arguments_of(all, copies.own(), std::index_sequence_for<Parameters...>());
+        const typename values::copies copies = all.copy_for_call();
+        auto arguments = arguments_of(all, copies, std::index_sequence_for<Parameters...>());
         const auto invoke = [&](auto&&... each) -> decltype(auto) {
             if constexpr (Signature::takes_context) {
                 return m_f(*ctx, static_cast<Input>(*input), std::forward<decltype(each)>(each)...);
@@ -371,8 +303,10 @@ auto share_arguments(std::type_identity<std::tuple<Input, Parameters...>>, const
     using portable = decltype(portable_function<Target>(f));
     using call = sharing_call<portable, signature, is_generic_lambda<F>, Input, Parameters...>;
     using runner = sharing_runner<portable, call, Input, signature::takes_context>;
-    auto values =
-        std::make_shared<typename call::values>(std::in_place, owned_argument<std::decay_t<Parameters>>(std::forward<Args>(args))...);
+    std::uint64_t borrowed = 0;
+    unsigned position = 0;
+    ((borrowed |= std::uint64_t{is_borrowed<std::decay_t<Args>>} << position++), ...);
+    auto values = std::make_shared<typename call::values>(borrowed, owned_argument<std::decay_t<Parameters>>(std::forward<Args>(args))...);
     values->unshare();
     const auto make = [f](shared_key key) { return map_callee<Element>(runner(portable_function<Target>(f), key)); };
     return shared_function<decltype(make(shared_key()))>(make, std::move(values));
@@ -383,7 +317,7 @@ auto map_function(const F& f, Shared&&... shared) {
     if constexpr (sizeof...(Shared) == 0) {
         return unshared_function<decltype(map_callee<Input>(f))>{map_callee<Input>(f)};
     } else {
-        using target = call_target<F, Input, typename unmoved<std::decay_t<Shared>>::type...>;
+        using target = call_target<F, Input, typename unborrowed<typename unmoved<std::decay_t<Shared>>::type>::type...>;
         static_assert(are_not_braced<Shared...>());
         static_assert(target::signature::arity == 1 + sizeof...(Shared),
                       "covey: the function of a map takes one input and then the shared arguments, which follow any map_options");

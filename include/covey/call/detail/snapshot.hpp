@@ -45,7 +45,7 @@ void copy_shared_objects(Ts&... values) {
     }
 }
 
-/// Makes the values independent of the caller's: copies the mutable objects behind shared_ptrs, and the elements of small views.
+/// Makes the values independent of the caller's: copies the mutable objects behind shared_ptrs, and the elements of views that are not borrowed.
 template <class... Ts>
 void snapshot([[maybe_unused]] Ts&... values) {
     if constexpr ((wire::detail::may_share<Ts> || ...)) {
@@ -53,7 +53,7 @@ void snapshot([[maybe_unused]] Ts&... values) {
             std::apply([](auto&... each) { detail::copy_shared_objects(each...); }, std::tuple_cat(wire::detail::tie_if_shared(values)...));
         }
     }
-    (wire::detail::own_or_watch(values), ...);
+    (wire::detail::own_unless_borrowed(values), ...);
 }
 
 template <class Values>

@@ -2,7 +2,6 @@
 
 #include <covey/call/detail/crash_report.hpp>
 #include <covey/core/detail/concat.hpp>
-#include <covey/wire/detail/addresses.hpp>
 
 #include <cstring>
 
@@ -19,28 +18,22 @@ COVEY_INLINE std::string describe_crash(const crash_report& report) {
     return text;
 }
 
-inline crash_error::role role_in(const crash_report& report, const function_entry& function, const call_origin& call, bool is_only_call) {
+inline crash_error::role role_in(const crash_report& report, const call_origin& call, bool is_only_call) {
     using role = crash_error::role;
     const call_origin& culprit = report.culprit;
     if (culprit.generation == 0) return is_only_call ? role::only_call : role::unknown;
     if (culprit.caller != call.caller || culprit.slot != call.slot || culprit.generation != call.generation) return role::bystander;
-    // Address spaces are randomized, so an address that is invalid there and valid here has come from here.
-    return function.closure_bytes >= sizeof(void*) && wire::detail::is_mapped_here(report.unmapped_address) ? role::sent_pointer
-                                                                                                            : role::culprit;
+    return role::culprit;
 }
 
 COVEY_INLINE void throw_crash_error(const crash_report& report, errc code, const std::string& where, const function_entry& function,
                                     const call_origin& call, bool is_only_call) {
-    const crash_error::role role = role_in(report, function, call, is_only_call);
+    const crash_error::role role = role_in(report, call, is_only_call);
     const std::string name = function.readable_name();
     crash_report shown = report;
     if (role != crash_error::role::bystander && report.cause == crash_cause::signal && report.function == name) shown.function.clear();
     std::string text = concat({where, ", while it ran ", name, ": the process ended: ", describe_crash(shown)});
-    if (role == crash_error::role::sent_pointer) {
-        text +=
-            "; the lambda used a captured pointer (or `this`, or a view), which is valid only in the caller's process: "
-            "pass the data as an argument or an object";
-    } else if (role == crash_error::role::bystander) {
+    if (role == crash_error::role::bystander) {
         text += ", which was another call";
     } else if (report.cause == crash_cause::out_of_memory) {
         text += "; use less memory, or declare it with .memory_mib so that fewer calls share a peer";

@@ -3,7 +3,6 @@
 #include <covey/call/build.hpp>
 #include <covey/call/remote.hpp>
 #include <covey/core/detail/concat.hpp>
-#include <covey/wire/detail/warnings.hpp>
 
 namespace covey::detail {
 
@@ -15,11 +14,11 @@ COVEY_INLINE void throw_build_mismatch(const function_entry& entry, const net::l
                 link.peer());
 }
 
-COVEY_INLINE void warn_of_captured_address(const function_entry& entry) {
+COVEY_INLINE void throw_captured_address(const function_entry& entry) {
     constexpr const char* cause =
-        ") is sent to another peer, but seems to capture an address of this process (a pointer, `this`, a view or an iterator), which is "
+        ") cannot be sent to another peer, because it captures an address of this process (a pointer, `this`, a view or an iterator), which is "
         "invalid there: pass the data as an argument";
-    wire::detail::warn_once(detail::concat({"a lambda (", entry.readable_name(), cause}));
+    throw error(errc::bad_argument, detail::concat({"a lambda (", entry.readable_name(), cause}));
 }
 
 COVEY_INLINE void throw_not_exposed(const char* mangled_type) {

@@ -6,7 +6,6 @@
 #include <covey/core/detail/concat.hpp>
 #include <covey/task/async_mutex.hpp>
 #include <covey/task/semaphore.hpp>
-#include <covey/wire/detail/warnings.hpp>
 
 #include <map>
 #include <mutex>
@@ -225,12 +224,6 @@ COVEY_INLINE task<std::shared_ptr<const shared_values>> fetch_shared(shared_key 
 
 COVEY_INLINE void install_shared(const task_context& context, shared_key key, std::shared_ptr<const shared_values> values) {
     shared_argument_table::of(context).install(key, std::move(values));
-}
-
-COVEY_INLINE void warn_of_changed_shared_argument() noexcept {
-    wire::detail::warn_once(
-        "a call of a map changed a mutable member of a large shared argument, and other calls may have seen that: take the argument by "
-        "value for a copy in each call, or as a shared_ptr<const T> to share it on purpose");
 }
 
 }  // namespace covey::detail

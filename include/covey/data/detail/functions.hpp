@@ -42,7 +42,7 @@ public:
         static_assert(std::is_empty_v<F> || (std::is_trivially_copyable_v<F> && std::is_standard_layout_v<F>),
                       "covey: this lambda has a capture that cannot be sent as bytes (a reference, a string, a container): pass it as an "
                       "argument after the lambda");
-        wire::detail::check_addresses(std::addressof(f), 1, "with its captures");
+        wire::detail::check_captures(f);
         closure bytes{};
         if constexpr (!std::is_empty_v<F>) std::memcpy(bytes.data(), std::addressof(f), sizeof f);
         return packed::from(state(bytes, std::tuple<Args...>(args...)));

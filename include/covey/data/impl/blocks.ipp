@@ -15,7 +15,7 @@ namespace covey::data::detail {
 
 COVEY_INLINE bool is_transient(const error& e) noexcept {
     if (const auto* const crash = dynamic_cast<const crash_error*>(&e)) {
-        if (crash->call_role() == crash_error::role::culprit || crash->call_role() == crash_error::role::sent_pointer) return false;
+        if (crash->call_role() == crash_error::role::culprit) return false;
     }
     constexpr error_set transient{errc::peer_lost,  errc::link_lost,   errc::unreachable, errc::unknown_peer,
                                   errc::actor_lost, errc::object_lost, errc::shut_down};

@@ -112,7 +112,7 @@ task<void> send_large(const edges<V>* to, std::uint64_t run, V* value) {
     object<V> stored;
     try {
         const auto can_map = [&calls](const auto& edge) { return is_other_process_of_host(calls, edge.where()); };
-        if (std::all_of(to->begin(), to->end(), can_map)) stored = co_await put(*value);
+        if (std::all_of(to->begin(), to->end(), can_map)) stored = co_await put(covey::borrowed(*value));
     } catch (const error& e) {
         if (e.code() != errc::out_of_memory) throw;
     }

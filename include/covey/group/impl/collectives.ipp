@@ -71,7 +71,6 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
     if (context.stop.stop_requested()) throw stopped{};
     group.check_intact();
     if (request.refusal != nullptr) throw error(errc::bad_argument, describe(request.of) + ": " + request.refusal);
-    request.source_sample.check(request.source);
     group_ops::transport& links = group.links();
     spin_wait spin(links);
     const group_ops::shortcut_result shortcut = group_ops::try_shortcut(group, place.number, request);
@@ -108,7 +107,6 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
         }
         now = run.advance();
     }
-    if (request.is_sender) request.source_sample.check(request.source);  // a receive may have used the same buffer
     // The doorbell may have woken this operation on behalf of those that still sleep.
     if (links.box().sleepers() != 0) links.prepare_sleep();
     if (spin.has_held_worker()) co_await schedule();

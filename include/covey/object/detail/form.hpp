@@ -15,7 +15,7 @@
 
 namespace covey::detail {
 
-/// Values whose bytes mean the same in another process. Only a class with cereal functions can hide a pointer, of which put() warns.
+/// Values whose bytes mean the same in another process. Only a class with cereal functions can hide a pointer, which put() refuses.
 template <class T>
 inline constexpr bool is_plain = std::is_trivially_copyable_v<T> && wire::serializable<T> && alignof(T) <= 64;
 

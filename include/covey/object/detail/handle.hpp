@@ -95,6 +95,9 @@ task<std::shared_ptr<object_state>> put_memory(object_memory memory, inner_objec
 task<std::shared_ptr<object_state>> put_memory(std::shared_ptr<const block> memory, std::size_t bytes);
 /// The same with a copy of these bytes.
 task<std::shared_ptr<object_state>> put_bytes(bytes_view bytes, inner_objects inner = {});
+task<std::shared_ptr<object_state>> put_encoded(encoded_value value);
+/// Copies the bytes before it returns. Blocks while other objects are written to disk to make room.
+task<std::shared_ptr<object_state>> put_copy_of(bytes_view bytes);
 task<std::vector<peer_id>> find_readers(std::shared_ptr<object_state> object);
 
 }  // namespace covey::detail

@@ -74,19 +74,41 @@ COVEY_INLINE task<std::shared_ptr<object_state>> put_memory(std::shared_ptr<cons
     return put_memory(object_memory::of(std::move(memory), bytes));
 }
 
+/// Copies the step of `bytes` that starts at `first`.
+inline void copy_step(const object_memory& memory, bytes_view bytes, std::size_t first) {
+    const std::size_t n = std::min(object_memory::step, bytes.size() - first);
+    memory.back(first + n);
+    if (bytes.size() >= past_caches_min) return copy_past_caches(memory.data + first, bytes.data() + first, n);
+    std::memcpy(memory.data + first, bytes.data() + first, n);
+}
+
 COVEY_INLINE task<std::shared_ptr<object_state>> put_bytes(bytes_view bytes, inner_objects inner) {
     object_memory memory = co_await take_memory(bytes.size());
-    const auto copy = [is_large = bytes.size() >= past_caches_min](std::byte* to, const std::byte* from, std::size_t n) {
-        if (is_large) return copy_past_caches(to, from, n);
-        std::memcpy(to, from, n);
-    };
-    for (std::size_t i = 0; i < bytes.size(); i += memory.step) {
+    for (std::size_t i = 0; i < bytes.size(); i += object_memory::step) {
         if (i != 0) co_await schedule();  // others run in between
-        const std::size_t n = std::min(memory.step, bytes.size() - i);
-        memory.back(i + n);
-        copy(memory.data + i, bytes.data() + i, n);
+        copy_step(memory, bytes, i);
     }
     co_return co_await put_memory(std::move(memory), std::move(inner));
+}
+
+COVEY_INLINE task<std::shared_ptr<object_state>> put_encoded(encoded_value value) {
+    const encoded_value all = std::move(value);  // released at the end, even if the task is kept
+    co_return co_await put_bytes(all.bytes.view(), all.inner);
+}
+
+COVEY_INLINE task<std::shared_ptr<object_state>> put_copy_of(bytes_view bytes) {
+    object_memory memory;
+    try {
+        memory = take_memory_blocking(bytes.size());
+    } catch (const error& e) {
+        if (e.code() != errc::out_of_memory || bytes.size() > store::of_process()->count().budget) throw;
+        // There may be room once earlier puts have been awaited, or other processes have released what they have mapped.
+        encoded_value copy;
+        copy.bytes.append(bytes.data(), bytes.size());
+        return put_encoded(std::move(copy));
+    }
+    for (std::size_t i = 0; i < bytes.size(); i += object_memory::step) copy_step(memory, bytes, i);
+    return put_memory(std::move(memory));
 }
 
 /// Who has an object, on the word of its owner.

@@ -85,7 +85,7 @@ task<runner_group::version> runner_group::latest() {
         next.number = m_statistics.version;
     }
     if (!m_stored.weights || m_stored.number != next.number) {
-        next.weights = co_await put(*value);
+        next.weights = co_await put(covey::borrowed(*value));
         m_stored = std::move(next);
     }
     co_return m_stored;

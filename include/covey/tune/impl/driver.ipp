@@ -205,7 +205,7 @@ private:
         } catch (const crash_error& crash) {
             const crash_error::role role = crash.call_role();
             if (crash.signal() != 0) how.error = std::string(signal_prefix) + std::to_string(crash.signal()) + ": " + how.error;
-            if (role == crash_error::role::culprit || role == crash_error::role::sent_pointer) how.kind = outcome::type::failed;
+            if (role == crash_error::role::culprit) how.kind = outcome::type::failed;
             if (role == crash_error::role::bystander && has_begun) how.kind = outcome::type::bystander;
         } catch (const stopped&) {
             how.error = "its peer shut down";

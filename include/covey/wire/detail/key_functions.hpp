@@ -6,7 +6,6 @@
 
 #include <covey/wire/serializable.hpp>
 
-#include <atomic>
 #include <cstdint>
 #include <cstring>
 #include <iterator>
@@ -86,12 +85,9 @@ struct key_functions {
             out.size(marker);
             std::apply([&](const Fs&... each) { (visit_state(out, each), ...); }, own);
         } else {
-            constexpr const char* text =
-                "cannot send the comparator, hasher or equality function of a set or map, so the receiver has its own: use a function "
-                "object without state, or a serializable one with a default constructor";
-            const bool is_null_there = initial != nullptr ? has_null(of(*initial)) : (function_reference<Fs> || ...);
-            if (is_null_there && !c.empty()) covey::detail::throw_error(errc::bad_argument, text);
-            warn(text);
+            refuse(errc::bad_argument,
+                   "cannot send the comparator, hasher or equality function of a set or map, and the receiver's would differ: use a "
+                   "function object without state, or a serializable one with a default constructor");
         }
     }
 
@@ -119,11 +115,11 @@ struct key_functions {
         return in.accept_count(n, memory_each);
     }
 
-    /// Warns unless the latest element became the last one. Under a comparator that a constructor chose, that shows a different sender's.
+    /// Throws unless the latest element became the last one. Under a comparator that a constructor chose, that shows a different sender's.
     static void check_order([[maybe_unused]] const C& c, [[maybe_unused]] typename C::const_iterator latest) {
         if constexpr (is_ordered) {
             if (std::next(latest) == c.end() || are_defaults(of(c))) return;
-            warn(
+            refuse(errc::bad_message,
                 "the elements of a set or map are not in the order of its comparator on this peer: make the "
                 "default constructor of its class choose the same one, or restore it in load()");
         }
@@ -137,10 +133,7 @@ private:
             return functions(c.hash_function(), c.key_eq());
         }
     }
-    static void warn(const char* text) {
-        static constinit std::atomic<const char*> last{nullptr};
-        if (last.exchange(text, std::memory_order_relaxed) != text) warn_once(covey::detail::demangle(typeid(C).name()) + ": " + text);
-    }
+    [[noreturn]] static void refuse(errc code, const char* text) { throw error(code, covey::detail::demangle(typeid(C).name()) + ": " + text); }
     static bool has_null(const functions& all) {
         return std::apply([](const Fs&... each) { return (detail::is_null_function(each) || ...); }, all);
     }

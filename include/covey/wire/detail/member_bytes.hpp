@@ -14,6 +14,8 @@ enum class byte_kind : std::uint8_t { padding = 0, number = 1, maybe_address = 0
 
 #if defined(__clang__) && __clang_major__ >= 15 && !defined(__NVCC__)
 
+inline constexpr bool knows_pointers = true;
+
 /// The "printf" of __builtin_dump_struct, which passes each scalar member, and a pointer to any other.
 class member_marker {
 public:
@@ -64,6 +66,10 @@ private:
     byte_kind* m_kinds;
     bool m_has_reference = false;
 };
+
+#else
+
+inline constexpr bool knows_pointers = false;
 
 #endif
 

@@ -1,4 +1,4 @@
-// Warns of copying only the base class of a polymorphic object.
+// Refuses to copy only the base class of a polymorphic object.
 #pragma once
 
 #include <covey/core/config.hpp>
@@ -13,8 +13,8 @@ namespace covey::wire::detail {
 template <class T>
 concept sliceable = std::is_polymorphic_v<T> && !std::is_final_v<T>;
 
-/// Warns once for each pair of types. It is no error, because the receiver may need only the base.
-void warn_of_slicing(const std::type_info& actual, const std::type_info& copied);
+/// Throws errc::bad_argument.
+[[noreturn]] void throw_sliced(const std::type_info& actual, const std::type_info& copied);
 
 /// True for a wrapper that converts to a reference to a T, such as std::reference_wrapper.
 template <class Wrapper, class T>
@@ -23,13 +23,13 @@ template <template <class> class Wrapper, class U, class T>
     requires std::is_base_of_v<T, U>
 inline constexpr bool refers_to<Wrapper<U>, T> = std::is_convertible_v<const Wrapper<U>&, const U&>;
 
-/// Warns if converting the argument to a T would slice it. Does nothing unless T is polymorphic.
+/// Throws errc::bad_argument if converting the argument to a T would slice it. Does nothing unless T is polymorphic.
 template <class T, class Arg>
 void refuse_sliced([[maybe_unused]] const Arg& argument) {
     if constexpr (sliceable<T>) {
         if constexpr (std::is_base_of_v<T, Arg> || refers_to<Arg, T>) {
             const T& object = argument;
-            if (typeid(object) != typeid(T)) warn_of_slicing(typeid(object), typeid(T));
+            if (typeid(object) != typeid(T)) throw_sliced(typeid(object), typeid(T));
         }
     }
 }

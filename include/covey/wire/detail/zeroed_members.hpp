@@ -2,16 +2,18 @@
 #pragma once
 
 #include <covey/core/bytes.hpp>
+#include <covey/core/error.hpp>
 #include <covey/wire/demangle.hpp>
 #include <covey/wire/detail/member_bytes.hpp>
-#include <covey/wire/detail/warnings.hpp>
 #include <covey/wire/placeholder.hpp>
 
 #include <array>
 #include <atomic>
 #include <bit>
 #include <cstddef>
+#include <cstdint>
 #include <typeinfo>
+#include <utility>
 
 namespace covey::wire::detail {
 
@@ -19,13 +21,20 @@ namespace covey::wire::detail {
 template <class T>
 concept starts_as_zero = zero_placeholder<T> && !std::default_initializable<T> && !custom_placeholder<T> && !has_member_placeholders<T>();
 
-/// Returns true if loading leaves a member untouched that is not zero in `value`. Such a member keeps any bytes that it starts with.
+enum class omission : std::uint8_t {
+    none,     ///< or it cannot be told
+    of_zero,  ///< the members that are left out are zero anyway
+    of_value
+};
+
+/// Finds the members that loading leaves untouched. They keep any bytes that they start with.
 template <class Out, class In, class T>
-bool has_zeroed_member(const T& value) {
+omission find_omission(const T& value) {
     using bytes = std::array<unsigned char, sizeof(T)>;
     byte_buffer encoded;
     Out out(encoded);
     out(value);
+    if (out.has_alternatives()) return omission::none;
     const auto loaded_over = [&](unsigned char fill) {
         bytes initial{};
         initial.fill(fill);
@@ -38,25 +47,33 @@ bool has_zeroed_member(const T& value) {
     const bytes over_zeros = loaded_over(0);
     const bytes over_ones = loaded_over(1);  // also valid for a bool
     const member_bytes<T> members(value);
+    omission found = omission::none;
     for (std::size_t i = 0; i < sizeof(T); ++i) {
-        if (members.kinds[i] != byte_kind::padding && over_zeros[i] == 0 && over_ones[i] == 1 && sent[i] != 0) return true;
+        if (members.kinds[i] == byte_kind::padding || over_zeros[i] != 0 || over_ones[i] != 1) continue;
+        if (sent[i] != 0) return omission::of_value;
+        found = omission::of_zero;
     }
-    return false;
+    return found;
 }
 
-/// Examines the first value of T that is sent, and warns of such a member.
+/// Throws errc::bad_argument if a member that is not zero would arrive as zero. A type that has sent all its members is not examined again.
 template <class Out, class In, class T>
 void check_zeroed_members(const T& value) {
-    static constinit std::atomic<bool> is_checked{false};
-    if (is_checked.load(std::memory_order_relaxed) || is_checked.exchange(true, std::memory_order_relaxed)) return;
+    static constinit std::atomic<bool> is_complete{false};
+    static constinit thread_local bool is_checking = false;
+    if (is_complete.load(std::memory_order_relaxed) || std::exchange(is_checking, true)) return;
+    omission found = omission::of_zero;
     try {
-        if (!has_zeroed_member<Out, In>(value)) return;
+        found = find_omission<Out, In>(value);
     } catch (...) {
-        return;  // sending or receiving it reports the error
+        // Sending or receiving it reports the error.
     }
-    warn_once(covey::detail::demangle(typeid(T).name()) +
-              " has no default constructor, so a member that its serialize() leaves out arrives as zero: list the member, add a default "
-              "constructor, or specialize covey::wire::placeholder");
+    is_checking = false;
+    if (found == omission::none) is_complete.store(true, std::memory_order_relaxed);
+    if (found != omission::of_value) return;
+    throw error(errc::bad_argument, covey::detail::demangle(typeid(T).name()) +
+                                        " has no default constructor, so a member that its serialize() leaves out would arrive as zero: "
+                                        "list the member, add a default constructor, or specialize covey::wire::placeholder");
 }
 
 }  // namespace covey::wire::detail

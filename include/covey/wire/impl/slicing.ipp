@@ -1,21 +1,21 @@
 #pragma once
 
 #include <covey/core/detail/concat.hpp>
+#include <covey/core/error.hpp>
 #include <covey/wire/demangle.hpp>
 #include <covey/wire/detail/slicing.hpp>
-#include <covey/wire/detail/warnings.hpp>
 
 #include <string>
 
 namespace covey::wire::detail {
 
-COVEY_INLINE void warn_of_slicing(const std::type_info& actual, const std::type_info& copied) {
+COVEY_INLINE void throw_sliced(const std::type_info& actual, const std::type_info& copied) {
     const std::string derived = covey::detail::demangle(actual.name());
     const std::string base = covey::detail::demangle(copied.name());
     constexpr const char* remedy =
         ", which slices it: pass a copy of the base if that is meant, or a unique_ptr or shared_ptr to it, which needs one `template "
         "struct covey::expose_derived<";
-    warn_once(covey::detail::concat({"a ", derived, " is sent as a ", base, remedy, derived, ">;`"}));
+    throw error(errc::bad_argument, covey::detail::concat({"a ", derived, " would be sent as a ", base, remedy, derived, ">;`"}));
 }
 
 }  // namespace covey::wire::detail
