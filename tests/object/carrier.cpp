@@ -82,7 +82,7 @@ TEST_CASE("objects come over a carrier, and in parts where that fails", "[object
 TEST_CASE("what was read counts only if it was kept all the time", "[object][carrier]") {
     group peers(1);
     const std::shared_ptr<detail::objects> all = detail::objects::of(service_of<call_service>(peers[0]));
-    const auto bytes = std::make_shared<const detail::content>(detail::object_memory::take(100));
+    const auto bytes = std::make_shared<const detail::content>(detail::take_memory_blocking(100));
     const auto lets_read = std::make_shared<int>(0);
     const std::uint64_t number = all->lend(bytes, lets_read);
     CHECK(lets_read.use_count() == 2);

@@ -67,7 +67,7 @@ TEST_CASE("a long chain of nested handles and lineage is freed without recursion
     constexpr std::size_t length = 20'000;
     group peers(1);
     detail::objects& table = objects_of(peers[0]);
-    const detail::object_memory memory = detail::object_memory::take(1);
+    const detail::object_memory memory = detail::take_memory_blocking(1);
     std::uintptr_t frame_at_end = 0;
     detail::object_memory last = memory;
     last.keeper.reset(&frame_at_end, [](std::uintptr_t* to) { *to = reinterpret_cast<std::uintptr_t>(__builtin_frame_address(0)); });

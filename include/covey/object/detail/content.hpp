@@ -7,22 +7,24 @@
 
 #include <cstddef>
 #include <memory>
+#include <optional>
 #include <utility>
 
 namespace covey::detail {
 
-/// Smaller objects travel with the message that asks for them, and are ordinary memory of the program; others lie in the store.
+/// Smaller objects travel with the message that asks for them.
 inline constexpr std::size_t small_object_max = std::size_t{64} * 1024;
 
-/// Room for the bytes of an object, to be written before anybody else sees it.
+/// Room for the bytes of an object, to be written before anybody else sees it. Not initialised, and aligned for anything.
 struct object_memory {
     std::byte* data = nullptr;
     std::size_t bytes = 0;
     std::shared_ptr<const void> keeper;
     const block* in_store = nullptr;  ///< null: others cannot map it
 
-    /// Not initialised, and aligned for anything; to be written in steps. Throws errc::out_of_memory, std::bad_alloc.
-    static object_memory take(std::size_t bytes);
+    /// Returns ordinary memory for a small object, or nothing if it belongs in the store, where it can be spilled. Small objects get a
+    /// sixteenth of the budget this way, except that those which are smaller than their bookkeeping always do. Throws std::bad_alloc.
+    static std::optional<object_memory> take_from_heap(std::size_t bytes);
     /// New pages take a second for each GiB, so they are asked for in steps: before its first n bytes are written.
     void back(std::size_t n) const {
         if (in_store != nullptr) in_store->back(n);

@@ -51,6 +51,8 @@ private:
 
 /// Room for the bytes of an object, for which others are written to disk if need be. Throws errc::out_of_memory.
 task<object_memory> take_memory(std::size_t bytes);
+/// The same on this thread. It does not ask other processes to release what they have mapped.
+object_memory take_memory_blocking(std::size_t bytes);
 
 }  // namespace covey::detail
 

@@ -162,7 +162,8 @@ public:
         for (int failures = 0;;) {
             const object_answer a = co_await ask(q);
             if (a.is == object_answer::how::bytes) {
-                object_memory memory = object_memory::take(a.bytes.size());
+                object_memory memory = co_await take_memory(a.bytes.size());
+                memory.back(memory.bytes);
                 std::copy(a.bytes.begin(), a.bytes.end(), memory.data);
                 co_return end(std::move(memory));
             }

@@ -269,8 +269,7 @@ COVEY_INLINE std::size_t object_state::withdraw(const std::shared_ptr<object_sta
     }
     if (all == nullptr) {
         const auto bytes = static_cast<std::size_t>(self->m_bytes);
-        object_memory memory =
-            bytes < small_object_max ? object_memory::take(bytes) : object_memory::of(residents::of_process().take(bytes), bytes);
+        object_memory memory = take_memory_blocking(bytes);
         memory.back(bytes);
         from->read_all(memory.data);
         all = std::make_shared<const content>(std::move(memory));

@@ -71,6 +71,14 @@ COVEY_INLINE std::size_t residents::spill(std::size_t bytes) {
             break;
         }
     }
+    // Each later search would pass over those on disk again. A reader that restores one lists it afterwards.
+    const std::lock_guard lock(m_mutex);
+    for (const std::shared_ptr<object_state>& object : some) {
+        place& at = object->place();
+        if (!at.m_is_taken || object->only_on_disk() == nullptr) continue;
+        m_all.erase(at.m_at);
+        at.m_is_taken = false;
+    }
     return freed;
 }
 
@@ -129,8 +137,13 @@ inline task<std::size_t> ask_neighbours() {
     co_return n;
 }
 
+COVEY_INLINE object_memory take_memory_blocking(std::size_t bytes) {
+    if (std::optional<object_memory> small = object_memory::take_from_heap(bytes)) return std::move(*small);
+    return object_memory::of(residents::of_process().take(bytes), bytes);
+}
+
 COVEY_INLINE task<object_memory> take_memory(std::size_t bytes) {
-    if (bytes < small_object_max) co_return object_memory::take(bytes);
+    if (std::optional<object_memory> small = object_memory::take_from_heap(bytes)) co_return std::move(*small);
     std::shared_ptr<const block> found = store::of_process()->find(bytes);
     for (bool has_asked = false; found == nullptr; has_asked = true) {
         std::exception_ptr why;
