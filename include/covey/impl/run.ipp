@@ -123,7 +123,7 @@ private:
 inline constexpr const char* flags_help =
     "  --covey-bind A:P          listen address (default 127.0.0.1:0); non-loopback needs a key\n"
     "  --covey-advertise A[:P]   address that others are told, behind NAT or port mapping (default: the listen address)\n"
-    "  --covey-join A:P[,A:P…]   seed addresses of the mesh to join\n"
+    "  --covey-join A:P[,A:P…]   seed addresses of the mesh to join; may be repeated\n"
     "  --covey-key-file FILE     the cluster key (peerd keygen FILE)\n"
     "  --covey-certificate-file FILE, --covey-private-key-file FILE, --covey-authority-file FILE\n"
     "                            authenticate links with certificates (peerd certs)\n"
@@ -148,6 +148,7 @@ inline constexpr const char* flags_help =
 /// Takes the library's flags out of the arguments.
 inline peer_config parse_program_arguments(int argc, char** argv, peer_config defaults = {}) {
     peer_config config = peer_config::from_environment(std::move(defaults));
+    bool has_seeds = false;
     for (int i = 0; i < argc; ++i) {
         const std::string_view argument = argv[i];
         const std::size_t equals = argument.find('=');
@@ -196,7 +197,7 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
         const std::string value(equals != std::string_view::npos ? argument.substr(equals + 1) : std::string_view(argv[++i]));
         if (flag == "--covey-bind") config.bind = value;
         if (flag == "--covey-advertise") config.advertise = value;
-        if (flag == "--covey-join") config.join = split_list(value);
+        if (flag == "--covey-join" && !std::exchange(has_seeds, true)) config.join.clear();  // flags replace the variable
         if (flag == "--covey-key-file") config.key_file = value;
         if (flag == "--covey-certificate-file") config.certificate_file = value;
         if (flag == "--covey-private-key-file") config.private_key_file = value;
@@ -210,6 +211,7 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
         if (flag == "--covey-memory-mib") config.memory_mib = parse_memory(value);
         if (flag == "--covey-profile") config.profile = value;
         for (const std::string& item : split_list(value)) {
+            if (flag == "--covey-join") config.join.push_back(item);
             if (flag == "--covey-resource") config.add_resource(item);
             if (flag == "--covey-limit") config.set_limit(item);
             if (flag == "--covey-membership") config.settings.push_back(item);
