@@ -94,7 +94,7 @@ public:
     template <class T>
     T run(task<T> t) {
         check_may_block();
-        return sync_wait(root_context(), std::move(t));
+        return sync_wait(context_for_this_thread(), std::move(t));
     }
     /// As covey::remote, for whoever is no coroutine of this peer: `p.run(...)`, or awaited from anywhere.
     template <class... Args>
@@ -184,6 +184,8 @@ public:
 
 private:
     void check_may_block();
+    /// Returns the root context, within the attempt of any call that this thread is running.
+    task_context context_for_this_thread() noexcept;
     template <class T>
     task<T> on_this_peer(task<T> t) {
         const task_context& outer = co_await get_context();

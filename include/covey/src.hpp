@@ -66,6 +66,8 @@
 #include <covey/call/impl/counters.ipp>
 #include <covey/call/impl/crash_report.ipp>
 #include <covey/call/impl/demand_board.ipp>
+#include <covey/call/impl/effect_table.ipp>
+#include <covey/call/impl/effects.ipp>
 #include <covey/call/impl/exception_table.ipp>
 #include <covey/call/impl/failed_input.ipp>
 #include <covey/call/impl/function_table.ipp>

@@ -35,8 +35,9 @@ struct map_options {
     /// flight while inputs or results are large. On more than 32 peers, small inputs are handed out in ranges.
     std::size_t in_flight = 0;
     /// How often an input is retried after the loss of a peer or link, or after another error in `retry_on`. The function may therefore run
-    /// more than once for an input. With 0, such a loss ends the map.
-    int retries = 3;
+    /// more than once for an input. With 0, such a loss ends the map. A negative value means 3 retries, unless the function may have
+    /// changed an actor or a queue.
+    int retries = -1;
     error_set retry_on = call_options().retry_on;            ///< the errors after which an input is retried; see call_options
     bool (*retry_if)(const remote_error& thrown) = nullptr;  ///< selects the exceptions to retry; see call_options
     /// The time limit of each input, including its retries and its wait for a thread. Zero: none.
@@ -57,6 +58,8 @@ struct map_options {
     bool show_progress = false;
     /// The label of that bar.
     option_text progress_label{};
+    /// Declares that the function can safely run more than once for an input; see call_options.
+    bool idempotent = false;
 
     /// Of the call for one input.
     call_options for_each() const noexcept {
@@ -65,6 +68,7 @@ struct map_options {
         call.retries = retries;
         call.retry_on = retry_on;
         call.retry_if = retry_if;
+        call.idempotent = idempotent;
         call.any_of = any_of;
         detail::copy_needs(*this, call);
         call.priority = priority;

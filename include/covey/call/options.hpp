@@ -30,21 +30,21 @@ struct call_options {
     time_span deadline{};
     /// How often the call is retried after an error in `retry_on`, on another peer unless it has a target. The pause starts at 10 ms and
     /// doubles up to 1 s. After peer_lost or link_lost the function may have run already, and it runs again unless `at_most_once` is set. A
-    /// negative value means 3 retries if the library chooses the peer, and none for a call with a target, a one-way call, a streaming call
-    /// or one with `at_most_once`. Whatever the value, a call that has reached no peer is tried on up to 3 others, unless it has a target
-    /// or is a streaming call.
+    /// negative value means 3 retries if the library chooses the peer and the function cannot have changed an actor or a queue, and none
+    /// for a call with a target, a one-way call, a streaming call or one with `at_most_once`. Whatever the value, a call that has reached
+    /// no peer is tried on up to 3 others, unless it has a target or is a streaming call.
     int retries = -1;
     /// The errors after which the call is retried. A call is never retried after timed_out, because the deadline covers all attempts.
     error_set retry_on{errc::unreachable, errc::unknown_peer, errc::overloaded, errc::peer_lost, errc::link_lost};
     /// Selects the function's exceptions after which the call is retried: `threw<busy>` (call/threw.hpp), your own function, or a lambda
-    /// without captures. Null: none. It does not apply with `at_most_once`, because the function has run.
+    /// without captures. Null: none. It is an error on a call that is not retried, or has `at_most_once`.
     bool (*retry_if)(const remote_error& thrown) = nullptr;
     /// The peer to run on. By default the library chooses one.
     peer_id target{};
     /// The peers among which the library chooses; empty: all. See `on_any_of`. A named container must live until `remote` returns.
     option_list<peer_id> any_of{};
     /// Declares that the function can safely run more than once. A call that is lost with its link or peer is then retried up to 3 times,
-    /// even with a target and without `retries`. The first attempt may still be running.
+    /// even with a target or after it has changed an actor. The first attempt may still be running.
     bool idempotent = false;
     /// The function runs at most once, however often the call is retried. An attempt that may have run is repeated only on the same peer,
     /// which returns the first result, and only within 5 minutes of the first attempt. This overrides `idempotent`. Streaming calls can

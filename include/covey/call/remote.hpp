@@ -5,6 +5,7 @@
 #include <covey/call/detail/boxed.hpp>
 #include <covey/call/detail/call_start.hpp>
 #include <covey/call/detail/call_target.hpp>
+#include <covey/call/detail/effects.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/order_gate.hpp>
 #include <covey/call/detail/pending_arguments.hpp>
@@ -238,5 +239,6 @@ auto remote_stream(F&& f, Args&&... args) {
 
 #ifndef COVEY_COMPILED
 #include <covey/call/impl/background_reader.ipp>
+#include <covey/call/impl/effects.ipp>
 #include <covey/call/impl/remote.ipp>
 #endif

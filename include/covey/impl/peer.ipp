@@ -81,6 +81,12 @@ COVEY_INLINE void peer::check_may_block() {
         env().log(log_level::warning, "peer::run() blocks one of the peer's workers, and hangs if all do so: co_await the task instead");
 }
 
+COVEY_INLINE task_context peer::context_for_this_thread() noexcept {
+    task_context context = root_context();
+    if (const std::uint64_t call = detail::this_thread_state().call) context.ancestry.attempt = calls().records().running.attempt_of(call);
+    return context;
+}
+
 COVEY_INLINE const task_context& peer::root_context() const noexcept { return m_state->root; }
 COVEY_INLINE call_service& peer::calls() noexcept { return *m_state->calls; }
 template <>

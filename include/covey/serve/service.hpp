@@ -33,6 +33,12 @@ constexpr auto default_method() noexcept {
     }
 }
 
+/// False for a const method and for a function.
+template <class Method>
+inline constexpr bool changes_instance = false;
+template <class T, class R, class... Ps, bool IsNoexcept>
+inline constexpr bool changes_instance<R (T::*)(Ps...) noexcept(IsNoexcept)> = true;
+
 }  // namespace detail
 
 /// Refers to a deployment of T. It can be copied and sent to any peer, where its requests go directly to the instances. The deployment
@@ -116,6 +122,12 @@ private:
         return m_ref;
     }
 
+    /// Returns true if the request may change an instance, and the call that makes it could be retried.
+    template <auto M>
+    static bool needs_permit(const task_context& caller, const detail::shared_ref& to, const call_options& how) noexcept {
+        return detail::changes_instance<decltype(M)> && !how.idempotent && !to->is_idempotent && covey::detail::is_guarded(caller);
+    }
+
     template <auto M>
     static auto send(const detail::request& request, const arguments<M>& values) {
         return remote(request.attempt(), fn<&detail::serve_method<T, M>::handle>, request.header(), values);
@@ -124,6 +136,7 @@ private:
     template <auto M>
     static task<typename detail::method<T, M>::value> run(detail::shared_ref to, std::uint64_t key, call_options how, arguments<M> values) {
         const task_context& caller = co_await get_context();
+        if (needs_permit<M>(caller, to, how)) co_await covey::detail::permit_effect(how.deadline);
         detail::request request(caller, to, key, how);
         for (;;) {
             if (request.must_wait()) co_await request.wait();
@@ -151,6 +164,7 @@ private:
     static stream<typename detail::method<T, M>::value> run_stream(detail::shared_ref to, std::uint64_t key, call_options how,
                                                                    arguments<M> values) {
         const task_context& caller = co_await get_context();
+        if (needs_permit<M>(caller, to, how)) co_await covey::detail::permit_effect(how.deadline);
         detail::request request(caller, to, key, how);
         for (bool has_items = false;;) {
             if (request.must_wait()) co_await request.wait();

@@ -17,6 +17,14 @@ struct trace_context;
 
 namespace detail {
 
+/// Names one attempt of a call that is retried only while it has had no effect; see call/detail/effects.hpp.
+struct attempt_id {
+    std::uint64_t caller = 0;  ///< the peer that would retry it
+    std::uint64_t number = 0;  ///< 0: none
+
+    explicit operator bool() const noexcept { return number != 0; }
+};
+
 /// Links a coroutine to the remote calls that it is part of. These are ids, not pointers, so a copy may outlive the calls. 0: none.
 struct call_ancestry {
     static constexpr std::uint64_t max_holder = (std::uint64_t{1} << 40) - 1;
@@ -24,6 +32,7 @@ struct call_ancestry {
 
     std::uint64_t bits = 0;
     std::uint64_t call = 0;  ///< the innermost running call on this peer; see call/detail/running_calls.hpp
+    attempt_id attempt{};  ///< the innermost such attempt, on whichever peer
 
     /// The resources of the nearest enclosing call that holds any, on whichever peer.
     std::uint64_t holder() const noexcept { return bits & max_holder; }

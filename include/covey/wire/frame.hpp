@@ -50,6 +50,8 @@ inline constexpr std::uint8_t call_was_offered = 1;
 inline constexpr std::uint8_t call_of_job = 2;
 /// The same: an enclosing call holds resources, whose id follows the job (8 bytes). Sent only between peers of the same program.
 inline constexpr std::uint8_t call_nested = 4;
+/// A bit of that id, which may otherwise be zero: the caller and the number of an attempt follow it (8 bytes each).
+inline constexpr std::uint64_t nested_in_attempt = std::uint64_t{1} << 63;
 /// The same: the time left does not fit into `deadline_us` (71 minutes), and follows that id in nanoseconds (8 bytes).
 inline constexpr std::uint8_t call_long_deadline = 8;
 /// The same: it is answered, but outlives its link as a one-way call does. Sent only between peers of the same program.

@@ -45,16 +45,18 @@ public:
 
     template <class... Args>
     static task<result> call(const actor_handle& to, const method& what, server there, const call_options& options, Args&&... args) {
+        const bool has_effect = !what.traits.is_const && !options.idempotent;
         if (to.local != nullptr) {
             order_ticket* ticket = nullptr;
             task<result> running =
-                call_local(order_ticket(to.local.get(), &ticket), to.local, &what, values_at_call<values>(std::forward<Args>(args)...));
+                call_local(order_ticket(to.local.get(), &ticket), to.local, &what, has_effect, values_at_call<values>(std::forward<Args>(args)...));
             if (options.deadline != duration::zero()) return as_ordered(with_deadline(std::move(running), options.deadline), ticket);
             return as_ordered(std::move(running), ticket);
         }
         if (to.remote == nullptr) {
-            task<std::shared_ptr<attempt_result>> calling =
-                call_named(to, options, request::make(there, values_at_call<values>(std::forward<Args>(args)...)));
+            std::unique_ptr<named_request> made = request::make(there, values_at_call<values>(std::forward<Args>(args)...));
+            made->gate().has_effect = has_effect;
+            task<std::shared_ptr<attempt_result>> calling = call_named(to, options, std::move(made));
             order_ticket* const ticket = ticket_of(calling);
             return as_ordered(typed_attempt_result<result>::read(std::move(calling)), ticket);
         }
@@ -62,6 +64,7 @@ public:
         const object_id id = id_of(*to.remote);
         actor_call sent(numbered_actor{id.number, caller != nullptr ? caller->turn : nullptr});
         order_ticket* const ticket = sent.order_by(to.remote.get());
+        sent.gate()->has_effect = has_effect;
         return as_ordered(start_erased<awaited_call>(on(id.owner, options), there, std::move(sent), std::forward<Args>(args)...), ticket);
     }
 
@@ -143,9 +146,11 @@ private:
         values m_arguments;
     };
 
-    static task<result> call_local(order_ticket ticket, std::shared_ptr<actor_state> actor, const method* what, values arguments) {
+    static task<result> call_local(order_ticket ticket, std::shared_ptr<actor_state> actor, const method* what, bool has_effect, values arguments) {
         wire::detail::unshare_each(arguments);
         const task_context& caller = co_await get_context();
+        if (has_effect && is_guarded(caller)) [[unlikely]]
+            co_await permit_effect();
         if (!ticket.try_start(caller.turn)) [[unlikely]]
             co_await wait_for_local_turn(&ticket);
         bool has_own_turn = true;
@@ -182,6 +187,8 @@ private:
                                  values arguments) {
         wire::detail::unshare_each(arguments);
         const task_context& caller = co_await get_context();
+        if (is_guarded(caller)) [[unlikely]]
+            co_await permit_effect();
         if (!ticket.try_start(caller.turn)) [[unlikely]]
             co_await wait_for_local_turn(&ticket);
         if (!actor->room().try_acquire()) co_await actor->wait_for_room();

@@ -3,6 +3,7 @@
 
 #include <covey/actor/detail/actor_call.hpp>
 #include <covey/call/detail/crash_policy.hpp>
+#include <covey/call/detail/effects.hpp>
 #include <covey/call/options.hpp>
 #include <covey/core/error.hpp>
 #include <covey/task/detail/awaited_source.hpp>
@@ -40,11 +41,13 @@ struct attempt_here {
     event has_ended;
     outcome<R> ended;
     awaited_source stop;
+    attempt_id within;  ///< the caller's, if that still needs a permit
 
     static task<void> run(std::shared_ptr<attempt_here> self, task<R> attempt) {
         task_context context = co_await get_context();
         const stop_callback forward(context.stop, stop_forwarder<stop_source>{&self->stop});
         context.stop = self->stop.get_token();
+        context.ancestry.attempt = self->within;
         try {
             if constexpr (std::is_void_v<R>) {
                 co_await with_context(attempt, context);
@@ -61,6 +64,7 @@ template <class R>
 task<R> apart(std::shared_ptr<named_handle> to, task<R> attempt) {
     const auto here = std::make_shared<attempt_here<R>>();
     const task_context& caller = co_await get_context();
+    if (is_guarded(caller)) here->within = caller.ancestry.attempt;
     const awaited_source::awaiting awaiting(here->stop, caller);
     run_beside(*to, attempt_here<R>::run(here, std::move(attempt)));
     co_await here->has_ended.wait();

@@ -98,6 +98,8 @@ private:
     static stream<message> produce(pointer shared, task<void> opening) {
         const pointer self = std::move(shared);  // released at the end, even if the reader keeps the stream
         wire::detail::unshare_each(self->m_arguments);
+        const task_context& reader = co_await get_context();
+        if (!method::template is_const<Actor, M> && is_guarded(reader)) co_await permit_effect();
         co_await without_result(std::move(opening));
         do {
             co_yield covey::moved(self->m_item);

@@ -3,6 +3,7 @@
 #include <covey/actor/detail/actor_ends.hpp>
 #include <covey/actor/detail/actor_handle.hpp>
 #include <covey/actor/detail/actors.hpp>
+#include <covey/call/detail/effects.hpp>
 #include <covey/call/detail/exception_table.hpp>
 #include <covey/task/detail/race.hpp>
 #include <covey/task/shield.hpp>
@@ -45,6 +46,7 @@ inline task<std::shared_ptr<attempt_result>> repeat_named_call(named_call call, 
     const task_context& caller = co_await get_context();
     const actor_turn* const turn = caller.turn;
     order_gate& gate = request->gate();
+    if (gate.has_effect && is_guarded(caller)) co_await permit_effect(*call.time_limit());
     if (!gate.try_start()) co_await gate.wait_within(call.time_limit());
     if (caller.stop.stop_requested()) throw stopped{};
     for (;;) {
@@ -80,6 +82,7 @@ inline task<void> queue_named_call(std::shared_ptr<named_handle> to, std::unique
     order_gate& gate = request->gate();
     if (!gate.try_start()) co_await gate.wait();
     const task_context& sender = co_await get_context();
+    if (is_guarded(sender)) co_await permit_effect();
     // A sender that is stopped, or races in a when_any, must not take a permit without asking.
     const bool is_plain = !sender.stop.stop_requested() && wait_source::contender_of(sender.stop) == nullptr;
     if (!is_plain || !room_of(*to).try_acquire()) {

@@ -68,7 +68,7 @@ struct call_start {
 /// Waits for what the call takes of this very peer.
 task<std::shared_ptr<resource_place>> place_here(call_service& service, const function_entry& entry, const call_terms& terms);
 
-/// The beginning of a call with a stream, which is made once: throws errc::bad_argument for `retries` and `at_most_once`.
+/// The beginning of a call with a stream, which is made once: throws errc::bad_argument for the options of retries.
 struct single_start : call_start {
     /// `what`: see call_service::choose. Both must outlive it.
     single_start(const task_context& context, const call_options& options, const resource_request* what, const function_entry& entry,
@@ -89,7 +89,7 @@ private:
 };
 
 /// Throws errc::bad_argument for what cannot be asked where each of several peers is called.
-void check_for_each(const resource_request* what);
+void check_for_each(const call_options& options, const resource_request* what);
 
 /// Pause before the n-th further attempt: 10 ms, doubled each time, at most 1 s, jittered to between half and the whole.
 duration retry_pause(int attempt, std::uint64_t random) noexcept;

@@ -41,6 +41,9 @@ std::string printed_input([[maybe_unused]] const T& input) {
 /// Exceptions that no call throws, such as std::bad_alloc, are returned as they are.
 std::exception_ptr with_failed_input(const std::exception_ptr& failure, std::string_view noun, std::size_t index, std::string_view value);
 
+/// Returns the error with more text in its what(), or unchanged if its type does not allow that.
+std::exception_ptr with_suffix(const std::exception_ptr& failure, std::string_view suffix);
+
 }  // namespace covey::detail
 
 #ifndef COVEY_COMPILED

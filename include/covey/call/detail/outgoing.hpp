@@ -21,6 +21,7 @@ class call_channel;
 class incoming_stream;
 namespace detail {
 class argument_gate;
+class attempt_guard;
 class incoming_parts;
 class resource_place;
 struct quantities;
@@ -37,6 +38,7 @@ struct push_state {
     wire::push_kind kind = wire::push_kind::none;
     bool was_declined = false;  ///< it was returned, refused or withdrawn
     unsigned checks = 0;        ///< how often call_channel::check_pushes found it unconfirmed
+    attempt_guard* guard = nullptr;  ///< if there is one, the call is withdrawn only together with it
 };
 
 /// What an attempt of a call carries besides function and arguments.
@@ -49,6 +51,7 @@ struct call_terms {
     std::shared_ptr<resource_place> taken{};  ///< the same, of this very peer
     push_state* push = nullptr;               ///< null: the attempt is not pushed
     time_point own_deadline = never;          ///< that of its options alone, which is all that a one-way call passes on
+    attempt_id attempt{};  ///< what the function must ask before it has an effect
 };
 
 /// What `thrower` throws; std::bad_alloc where there is no memory for it.
@@ -79,6 +82,7 @@ public:
           m_deadline(terms.deadline),
           m_sent_deadline(when == ends::when_sent ? terms.own_deadline : terms.deadline),
           m_once(terms.once),
+          m_attempt(terms.attempt),
           m_needs(terms.needs),
           m_push(terms.push),
           m_was_offered(terms.was_offered),
@@ -162,6 +166,7 @@ private:
     const time_point m_deadline;
     const time_point m_sent_deadline;  // that of the function
     const detail::once_number m_once;
+    const detail::attempt_id m_attempt;
     const detail::quantities* const m_needs;
     detail::push_state* const m_push;
     const bool m_was_offered;

@@ -4,6 +4,7 @@
 #include <covey/call/detail/counters.hpp>
 #include <covey/call/detail/crash_log.hpp>
 #include <covey/call/detail/demand_board.hpp>
+#include <covey/call/detail/effect_table.hpp>
 #include <covey/call/detail/left_out_peers.hpp>
 #include <covey/call/detail/once_table.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
@@ -45,6 +46,7 @@ struct call_records {
     crash_log crashes;
     left_out_peers left_out;
     running_calls running;
+    effect_table effects;
     std::unique_ptr<span_log> spans;  ///< null: none are kept; set before the first call
     demand_board demand;
     wait_reporters reporters;

@@ -49,6 +49,8 @@ struct attempt_options {
     int retries_of(bool is_awaited) const noexcept {
         return call_options{.retries = retries, .target = target, .at_most_once = at_most_once}.retries_of(is_awaited);
     }
+    /// Returns true if an awaited call has only the default retries, which end with its first effect; see effects.hpp.
+    bool is_guarded() const noexcept { return retries < 0 && !target && !idempotent && !at_most_once; }
 
     duration deadline;
     error_set retry_on;

@@ -34,6 +34,7 @@ public:
         duration started{};  ///< by the coarse monotonic clock of the process
         bool is_stolen = false;
         bool is_on_thread = false;  ///< in a snapshot only
+        attempt_id attempt{};
 
         std::string name() const;
         duration elapsed() const noexcept;
@@ -73,6 +74,8 @@ public:
     snapshot read() const;
     /// For a call that is meant to continue after its deadline.
     void clear_deadline(std::uint64_t id) noexcept;
+    /// Returns the attempt that a running call is part of, if any.
+    attempt_id attempt_of(std::uint64_t id) const noexcept;
 
 private:
     static constexpr std::size_t shard_count = 16;
@@ -83,6 +86,9 @@ private:
         std::uint64_t last_id = 0;
         bool has_finished_any = false;
     };
+    /// Requires the lock of the shard. Returns null if the call has ended.
+    static entry* find(const shard& home, std::uint64_t id) noexcept;
+
     std::array<shard, shard_count> m_shards;
 };
 

@@ -22,6 +22,8 @@ public:
     bool outlives_link = false;
     /// The gate's owner repeats the call after errc::link_lost, so it may be pushed although it has no retries.
     bool is_retried = false;
+    /// The call changes something that others can see; see effects.hpp.
+    bool has_effect = false;
 
 protected:
     ~start_gate() = default;

@@ -57,8 +57,10 @@ protected:
 /// Chooses a peer, and another one after a failure, until the call has ended or there is no other attempt. All must outlive it. `what`: see
 /// request_of.
 task<void> make_attempts(const attempt_options& options, const resource_request* what, const function_entry& entry, typed_call& call);
-/// The same for a call without constraints whose first attempt was made elsewhere, and ended with `failure`.
-task<void> continue_attempts(const attempt_options& options, const function_entry& entry, typed_call& call, std::exception_ptr failure);
+/// The same for a call without constraints whose first attempt was made elsewhere, and ended with `failure`. `first`: the guard of
+/// that attempt, if it had one.
+task<void> continue_attempts(const attempt_options& options, const function_entry& entry, typed_call& call, std::exception_ptr failure,
+                             attempt_guard* first);
 /// Makes it once, there. `gate`: of the stream among its arguments.
 task<void> make_call(std::shared_ptr<call_channel> channel, const function_entry& entry, typed_call& call, const call_terms& terms,
                      argument_gate* gate);

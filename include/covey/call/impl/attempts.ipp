@@ -4,6 +4,8 @@
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/call_start.hpp>
 #include <covey/call/detail/crash_policy.hpp>
+#include <covey/call/detail/effects.hpp>
+#include <covey/call/detail/failed_input.hpp>
 #include <covey/call/detail/function_run.hpp>
 #include <covey/call/detail/local_call.hpp>
 #include <covey/call/detail/once_numbers.hpp>
@@ -48,21 +50,33 @@ inline task<void> run_told_here(call_service& service, const function_entry& ent
     }
 }
 
+/// Returns true if a call must await `permit_effect` before it is made. Nobody follows what a one-way call does, so it counts as an effect.
+inline bool needs_permit(const task_context& caller, const function_entry& entry, const typed_call& call) noexcept {
+    if (!caller.ancestry.attempt) [[likely]]
+        return false;
+    const bool has_effect = call.is_awaited ? call.gate != nullptr && call.gate->has_effect : !entry.is_control.load(std::memory_order_relaxed);
+    return has_effect && is_guarded(caller);
+}
+
 /// The state of one call across its attempts. Everything between the caller and the function runs as control work, so a call is sent,
 /// returned and retried while user code holds every worker of this peer.
 class attempts : call_start {
 public:
-    /// All arguments must outlive the task. `request` may be null. `failure`: that of an earlier attempt, if there was one.
+    /// All arguments must outlive the task. `request` may be null. `failure` and `first`: see continue_attempts.
     static task<void> run(const attempt_options& options, const resource_request* request, const function_entry& entry, typed_call& call,
-                          std::exception_ptr failure = nullptr);
+                          std::exception_ptr failure = nullptr, attempt_guard* first = nullptr);
 
 private:
     /// Retries that do not count against `retries`: no peer was reached, or the call is idempotent.
     static constexpr int max_free_retries = 3;
+    static constexpr std::string_view why_not_retried =
+        "; it is not retried, because it may have changed an actor or a queue, or used tell(). Give the call `idempotent` or `retries` if "
+        "it can safely run again";
 
     /// What most calls never need.
     struct history {
         int failures = 0;
+        bool has_had_effect = false;
         peer_id pinned{};  // where it may have run already, if it must not run twice
         placement_hints hints;
         std::optional<once_numbers::ticket> once;
@@ -93,6 +107,8 @@ private:
     void prepare_queueing();
     /// Sets the target and terms from the scheduler's decision, if there is one.
     void choose_target();
+    /// Gives the attempt an id if it might be retried by default, once its target is known.
+    void guard_attempt() noexcept;
     task<void> reserve();
     task<void> send();
     task<void> take_local_resources() { terms.taken = co_await place_here(service, m_entry, terms); }
@@ -120,6 +136,9 @@ private:
     bool m_is_on_control = false;  // the coroutine must move to a worker before it runs user code
     bool m_was_returned = false;
     peer_id m_target{};
+    const attempt_id m_enclosing = terms.attempt;
+    attempt_guard m_guard;
+    attempt_guard* m_latest = nullptr;  // the guard of the latest attempt, if it has one
     std::unique_ptr<history> m_past;
     std::optional<pending_call> m_pending;
 };
@@ -136,6 +155,13 @@ inline attempts::attempts(const task_context& caller, const attempt_options& opt
       m_loan(service, caller, entry),
       m_retries(options.retries_of(call.is_awaited)),
       m_free_retries(options.target && !options.idempotent ? 0 : max_free_retries) {
+    if (options.retry_if != nullptr && (!call.is_awaited || options.at_most_once || (m_retries == 0 && !options.idempotent))) {
+        throw error(errc::bad_argument,
+                    "`retry_if` has no effect on a call that is not retried after an exception: remove it, or give the call `retries` "
+                    "and make it without tell() and `at_most_once`");
+    }
+    if (options.target && request != nullptr && !request->among.empty())
+        throw error(errc::bad_argument, "`any_of` has no effect on a call with a target: remove one of them");
     m_control.scheduler = service.services().control_context().scheduler;
     if (caller.scheduler == m_control.scheduler && !entry.is_control.load(std::memory_order_relaxed))
         m_local.scheduler = service.root_context().scheduler;
@@ -183,6 +209,21 @@ inline void attempts::choose_target() {
     std::optional<once_numbers::ticket>& once = past().once;
     if (!once || once->target() != m_target) once.emplace(service.numbers(), m_target, service.env().real_now());
     terms.once = once->number();
+}
+
+inline void attempts::guard_attempt() noexcept {
+    // A function on this peer cannot be lost, so only its exceptions lead to a retry.
+    const bool may_be_repeated = m_target != service.self() || m_options.retry_if != nullptr;
+    m_latest = nullptr;
+    terms.attempt = m_enclosing;
+    if (may_be_repeated && m_call.is_awaited && m_options.is_guarded()) {
+        effect_table& table = service.records().effects;
+        terms.attempt = {service.self().value, table.take_numbers(1)};
+        m_guard.begin(table, terms.attempt.number, m_enclosing);
+        m_latest = &m_guard;
+    }
+    if (terms.push != nullptr) terms.push->guard = m_latest;
+    m_local.ancestry.attempt = terms.attempt;
 }
 
 inline task<void> attempts::reserve() {
@@ -265,6 +306,8 @@ inline std::optional<duration> attempts::plan_retry(const std::exception& failur
     } else {
         return std::nullopt;
     }
+    all.has_had_effect = m_latest != nullptr && !m_latest->try_revoke();
+    if (all.has_had_effect) return std::nullopt;
     if (all.once && (code == errc{} || !has_not_run.contains(code))) {
         all.pinned = m_target;
         m_free_retries = 0;
@@ -288,6 +331,7 @@ inline task<void> attempts::back_off(std::exception_ptr failure) {
             const bool runs_user_code = m_options.retry_if != nullptr && as_remote_error(e) != nullptr;
             if (is_on_worker || !runs_user_code) {
                 pause = plan_retry(e);
+                if (m_past->has_had_effect) std::rethrow_exception(with_suffix(failure, why_not_retried));
                 if (!pause) throw;
                 break;
             }
@@ -301,9 +345,11 @@ inline task<void> attempts::back_off(std::exception_ptr failure) {
 }
 
 inline task<void> attempts::run(const attempt_options& options, const resource_request* request, const function_entry& entry,
-                                typed_call& call, std::exception_ptr failure) {
+                                typed_call& call, std::exception_ptr failure, attempt_guard* first) {
     const task_context& caller = co_await get_context();
+    if (needs_permit(caller, entry, call)) co_await permit_effect(options.deadline);
     attempts self(caller, options, request, entry, call);
+    self.m_latest = first;
     call_terms& terms = self.terms;
     task<void> step;
     for (bool may_retry = true; may_retry;) {
@@ -337,6 +383,7 @@ inline task<void> attempts::run(const attempt_options& options, const resource_r
                 co_await self.as_control(step);
             }
             self.choose_target();
+            self.guard_attempt();
 
             may_retry = true;
             if (self.m_target != self.service.self()) {
@@ -378,6 +425,7 @@ inline task<void> attempts::run(const attempt_options& options, const resource_r
     }
     terms.taken.reset();
     self.m_pending.reset();
+    self.m_guard.end(failure == nullptr);
     if (self.m_past != nullptr) self.m_past->worker.reset();
     if (self.m_is_on_control && caller.scheduler != self.m_control.scheduler) co_await move_to{caller.scheduler};
     caller.enter();
@@ -387,6 +435,7 @@ inline task<void> attempts::run(const attempt_options& options, const resource_r
 /// A single attempt on a named peer. Over an existing link it needs neither the scheduler nor control work.
 inline task<void> call_once(const attempt_options& options, const function_entry& entry, typed_call& call) {
     const task_context& caller = co_await get_context();
+    if (needs_permit(caller, entry, call)) co_await permit_effect(options.deadline);
     const call_start start(caller, options);
     std::shared_ptr<call_channel> channel = options.target != start.service.self() ? start.service.find(options.target, entry) : nullptr;
     if (channel == nullptr) {
@@ -399,13 +448,13 @@ inline task<void> call_once(const attempt_options& options, const function_entry
 
 COVEY_INLINE task<void> make_attempts(const attempt_options& options, const resource_request* what, const function_entry& entry,
                                       typed_call& call) {
-    const bool is_simple = options.target && what == nullptr && options.retries <= 0 && !options.idempotent && !options.at_most_once;
+    const bool is_simple = options.target && what == nullptr && options.retries <= 0 && !options.idempotent && !options.at_most_once && options.retry_if == nullptr;
     return is_simple ? call_once(options, entry, call) : attempts::run(options, what, entry, call);
 }
 
 COVEY_INLINE task<void> continue_attempts(const attempt_options& options, const function_entry& entry, typed_call& call,
-                                          std::exception_ptr failure) {
-    return attempts::run(options, nullptr, entry, call, std::move(failure));
+                                          std::exception_ptr failure, attempt_guard* first) {
+    return attempts::run(options, nullptr, entry, call, std::move(failure), first);
 }
 
 COVEY_INLINE task<void> make_call(std::shared_ptr<call_channel> channel, const function_entry& entry, typed_call& call,

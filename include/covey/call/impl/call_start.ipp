@@ -2,6 +2,7 @@
 
 #include <covey/call/detail/call_scheduler.hpp>
 #include <covey/call/detail/call_start.hpp>
+#include <covey/call/detail/effects.hpp>
 #include <covey/call/detail/local_call.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
@@ -18,6 +19,7 @@ COVEY_INLINE call_service& calls_of(const task_context& context) {
 
 COVEY_INLINE call_start::call_start(const task_context& context, const attempt_options& options)
     : service(calls_of(context)), terms{.deadline = context.deadline, .priority = options.priority} {
+    if (!options.idempotent && is_guarded(context)) terms.attempt = context.ancestry.attempt;
     if (options.deadline == duration::zero()) return;
     if (options.deadline < duration::zero()) throw_spent_deadline();
     terms.own_deadline = after(service.env().now(), options.deadline);
@@ -34,8 +36,8 @@ COVEY_INLINE single_start::single_start(const task_context& context, const call_
     const bool must_wait = m_chosen_by != nullptr && service.should_wait_for(*m_chosen_by);  // take_place() finds a peer
     if (!target && !must_wait) target = service.choose_for(&entry, {}, what, near);
     if (what != nullptr && !what->needs.empty()) terms.needs = &what->needs;
-    if (options.retries <= 0 && !options.at_most_once) return;
-    throw error(errc::bad_argument, "streaming calls cannot be retried: remove `retries` and `at_most_once` from call_options");
+    if (options.retries <= 0 && !options.at_most_once && options.retry_if == nullptr) return;
+    throw error(errc::bad_argument, "streaming calls cannot be retried: remove `retries`, `retry_if` and `at_most_once` from call_options");
 }
 
 // NOLINTBEGIN(cppcoreguidelines-avoid-reference-coroutine-parameters): the awaiting frame owns these arguments
@@ -140,9 +142,9 @@ COVEY_INLINE task<void> wait_in_queue(call_service& service, pending_call& call,
     return deadline == never ? wait_for_outcome(call) : wait_for_outcome_until(service, call, deadline);
 }
 
-COVEY_INLINE void check_for_each(const resource_request* what) {
-    if (what != nullptr && !what->among.empty())
-        throw error(errc::bad_argument, "on_every() and broadcast() call every peer: remove on_any_of()");
+COVEY_INLINE void check_for_each(const call_options& options, const resource_request* what) {
+    if (options.target || (what != nullptr && !what->among.empty()))
+        throw error(errc::bad_argument, "on_every() and broadcast() call every peer: remove on() or on_any_of()");
 }
 
 COVEY_INLINE duration retry_pause(int attempt, std::uint64_t random) noexcept {

@@ -253,7 +253,8 @@ COVEY_INLINE bool call_channel::send(outgoing_call& call, std::uint32_t index, s
     if (call.m_outlives_link && m_same_table) h.further |= wire::call_outlives_link;
     const std::uint64_t job = call.m_context->job;
     if (m_same_table && job != m_self.value && job != 0) h.further |= wire::call_of_job;
-    const std::uint64_t holder = m_same_table && !call.m_is_told ? call.m_context->ancestry.holder() : 0;
+    const std::uint64_t ancestry = call.m_context->ancestry.holder() | (call.m_attempt ? wire::nested_in_attempt : 0);
+    const std::uint64_t holder = m_same_table && !call.m_is_told ? ancestry : 0;
     if (holder != 0) h.further |= wire::call_nested;
     if (call.rank() == priority::high) h.flags |= wire::urgent;
     if (call.rank() == priority::low) h.flags |= wire::call_patient;
@@ -264,6 +265,10 @@ COVEY_INLINE bool call_channel::send(outgoing_call& call, std::uint32_t index, s
             if (call.m_trace) detail::append(out, call.m_trace);
             if ((h.further & wire::call_of_job) != 0) byte_writer(out).number(job);
             if (holder != 0) byte_writer(out).number(holder);
+            if ((holder & wire::nested_in_attempt) != 0) {
+                byte_writer(out).number(call.m_attempt.caller);
+                byte_writer(out).number(call.m_attempt.number);
+            }
             if ((h.further & wire::call_long_deadline) != 0)
                 byte_writer(out).number<std::int64_t>((call.m_sent_deadline - m_env.now()).count());
             if (call.m_once) call.m_once.append_to(out);

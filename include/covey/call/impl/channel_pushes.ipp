@@ -42,12 +42,16 @@ COVEY_INLINE bool call_channel::check_pushes(unsigned max_prompt, unsigned max_o
     for (std::uint32_t index = 0;; ++index) {
         std::unique_lock lock(m_mutex);
         while (m_unconfirmed != 0 && index < m_slots.size() && !(m_slots[index].is_unconfirmed && m_slots[index].call != nullptr)) ++index;
-        if (m_unconfirmed == 0 || index == m_slots.size()) return is_waiting;
+        if (m_unconfirmed == 0 || index >= m_slots.size()) return is_waiting;
         outgoing_call& call = *m_slots[index].call;
         const bool is_sent = call.m_phase.load(std::memory_order_acquire) == outgoing_call::phase::sent;
         const unsigned limit = call.m_push->kind == wire::push_kind::prompt ? max_prompt : max_others;
         if (!is_sent || (++call.m_push->checks <= limit + call.m_bytes_out / bytes_per_check && !m_is_silent)) {
             is_waiting = true;
+            continue;
+        }
+        if (call.m_push->guard != nullptr && !call.m_push->guard->try_revoke()) {
+            end_unconfirmed(index);  // it has asked for a permit, so it has arrived
             continue;
         }
         call.m_phase.store(outgoing_call::phase::done, std::memory_order_relaxed);

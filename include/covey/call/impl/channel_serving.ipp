@@ -45,9 +45,14 @@ COVEY_INLINE void call_channel::on_call(const wire::frame_header& h, bytes_view 
         if (m_link.remote_role() == net::link_role::peer) context.job = job;
     }
     if ((h.further & wire::call_nested) != 0) {
-        const std::uint64_t holder = byte_reader(body).number<std::uint64_t>();
-        body = body.subspan(sizeof holder);
-        if (m_link.remote_role() == net::link_role::peer) context.ancestry.set_holder(holder);
+        byte_reader in(body);
+        const auto holder = in.number<std::uint64_t>();
+        detail::attempt_id attempt;
+        if ((holder & wire::nested_in_attempt) != 0) attempt = {in.number<std::uint64_t>(), in.number<std::uint64_t>()};
+        body = body.last(in.left());
+        const bool is_peer = m_link.remote_role() == net::link_role::peer;
+        if (is_peer) context.ancestry.set_holder(holder);
+        if (is_peer || attempt.caller == m_link.peer().value) context.ancestry.attempt = attempt;
     }
     duration time_left = std::chrono::microseconds(h.deadline_us);
     if ((h.further & wire::call_long_deadline) != 0) {

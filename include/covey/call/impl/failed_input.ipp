@@ -44,7 +44,10 @@ inline std::exception_ptr exposed_with_suffix(const remote_error& origin, std::s
 
 COVEY_INLINE std::exception_ptr with_failed_input(const std::exception_ptr& failure, std::string_view noun, std::size_t index,
                                                   std::string_view value) {
-    const std::string suffix = concat({" (", noun, " at index ", index, value.empty() ? "" : ": ", value, ")"});
+    return with_suffix(failure, concat({" (", noun, " at index ", index, value.empty() ? "" : ": ", value, ")"}));
+}
+
+COVEY_INLINE std::exception_ptr with_suffix(const std::exception_ptr& failure, std::string_view suffix) {
     try {
         std::rethrow_exception(failure);
     } catch (const received_exception& e) {

@@ -49,6 +49,7 @@ private:
         std::size_t group = 0;
         std::vector<std::size_t> indices;
         std::vector<std::string> calls;
+        std::vector<attempt_guard> guards;  // one for each call, or none
     };
 
     /// A scope ignores `stopped`, which would leave inputs without a result.
@@ -127,23 +128,36 @@ private:
                           m_options.priority};
         order.peers = std::move(peers);
         order.calls = sent->calls;
+        const task_context& here = co_await get_context();
+        if (m_options.is_guarded()) order.first_attempt = guard(*sent, here);
         stream<std::vector<range_outcome>> reports = send_range(std::move(order));
         for (;;) {
             std::optional<std::vector<range_outcome>> report = co_await reports.next();
             if (!report) co_return;
             std::size_t finished = 0;
             for (range_outcome& each : *report) {
-                std::string call = std::move(sent->calls[each.position]);
                 if (each.failure) {
                     avoid_if_lost(*each.failure);
-                    m_tasks.spawn(unless_stopped(retry(sent->group, sent->indices[each.position], std::move(call), *each.failure)));
+                    m_tasks.spawn(unless_stopped(retry(sent, each.position, *each.failure)));
                     continue;
                 }
+                sent->calls[each.position] = std::string();
+                if (!sent->guards.empty()) sent->guards[each.position].end(true);
                 co_await m_source.finish(sent->indices[each.position], as_bytes_view(each.value), nullptr);
                 ++finished;
             }
             on_finished(sent->group, finished);
         }
+    }
+
+    /// Gives each call of a range a guard, and returns the id of the first.
+    attempt_id guard(range& sent, const task_context& here) {
+        effect_table& table = m_calls.records().effects;
+        const attempt_id enclosing = is_guarded(here) ? here.ancestry.attempt : attempt_id{};
+        const std::uint64_t first = table.take_numbers(sent.calls.size());
+        sent.guards = std::vector<attempt_guard>(sent.calls.size());
+        for (std::size_t i = 0; i < sent.guards.size(); ++i) sent.guards[i].begin(table, first + i, enclosing);
+        return {m_calls.self().value, first};
     }
 
     void avoid_if_lost(const captured_error& failure) {
@@ -154,19 +168,21 @@ private:
         if (m_avoided_until.emplace(failure.peer, until).second) m_update_at = {};
     }
 
-    task<void> retry(std::size_t group, std::size_t index, std::string call, captured_error first_failure) {
+    task<void> retry(std::shared_ptr<range> sent, std::size_t position, captured_error first_failure) {
+        const std::string call = std::move(sent->calls[position]);
+        attempt_guard* const first = sent->guards.empty() ? nullptr : &sent->guards[position];
         encoded_call one(m_function, m_decoder, call);
         std::exception_ptr failure = caught([&first_failure] { first_failure.rethrow(); });
         std::string value;
         try {
-            task<void> attempts = continue_attempts(m_options, m_function, one, std::exchange(failure, nullptr));
+            task<void> attempts = continue_attempts(m_options, m_function, one, std::exchange(failure, nullptr), first);
             co_await std::move(attempts);
             value = one.take_result();
         } catch (...) {
             failure = std::current_exception();
             value = call;
         }
-        task<void> finishing = finish(group, index, std::move(value), std::move(failure));
+        task<void> finishing = finish(sent->group, sent->indices[position], std::move(value), std::move(failure));
         co_await std::move(finishing);
     }
 
@@ -208,7 +224,7 @@ public:
           m_options(options),
           m_inputs(inputs),
           m_unsent(m_calls.records().demand, m_calls.env().now()),
-          m_may_use_ranges(options.deadline == duration::zero() && !asks_for_something(options.for_each()) && options.retries > 0 &&
+          m_may_use_ranges(options.deadline == duration::zero() && !asks_for_something(options.for_each()) && options.retries != 0 &&
                            options.retry_on.contains(errc::peer_lost) && options.retry_on.contains(errc::link_lost) &&
                            caller.ancestry.holder() == 0 && caller.turn == nullptr) {}
 
@@ -259,7 +275,8 @@ private:
     task<void> start_more() {
         if (m_support.decoder != nullptr || switches_to_ranges()) {
             range_dealer dealer(m_calls, m_source, m_options, std::exchange(m_support, {}));
-            co_await dealer.run();
+            task<void> dealing = m_options.idempotent ? unguarded(dealer.run()) : dealer.run();
+            co_await std::move(dealing);
             if (m_source.unsent() == 0) co_return m_is_exhausted.set();
         }
         std::vector<task<void>> all;

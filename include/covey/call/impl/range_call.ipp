@@ -85,7 +85,8 @@ private:
         std::vector<task<void>> all;
         all.reserve(order.peers.size() == 1 ? order.calls.size() : order.peers.size());
         if (order.peers.size() == 1) {
-            for (std::uint32_t i = 0; i < order.calls.size(); ++i) all.push_back(call(order.first + i, order.calls[i], order.rank));
+            for (std::uint32_t i = 0; i < order.calls.size(); ++i)
+                all.push_back(call(order.first + i, order.calls[i], order.rank, order.first_attempt));
         } else {
             for (const range_part& part : split_range(order.peers, order.calls.size()))
                 all.push_back(part.first_peer == 0 ? run(take_part(order, part)) : forward(take_part(order, part)));
@@ -98,6 +99,7 @@ private:
         const auto calls = std::span(from.calls).subspan(part.first_input, part.inputs);
         range_order order{from.table, from.function, from.decoder, from.rank};
         order.peers.assign(peers.begin(), peers.end());
+        order.first_attempt = from.first_attempt;
         order.first = from.first + static_cast<std::uint32_t>(part.first_input);
         order.calls.assign(std::make_move_iterator(calls.begin()), std::make_move_iterator(calls.end()));
         return order;
@@ -113,12 +115,15 @@ private:
     }
 
     /// An ordinary call of this peer, which others may steal. The map makes all further attempts.
-    task<void> call(std::uint32_t position, std::string_view encoded, priority rank) {
+    task<void> call(std::uint32_t position, std::string_view encoded, priority rank, attempt_id first_attempt) {
+        task_context context = co_await get_context();
+        if (first_attempt) context.ancestry.attempt = {first_attempt.caller, first_attempt.number + position};
         const attempt_options options = call_options{.retries = 0, .priority = rank};
         encoded_call one(m_function, m_decoder, encoded);
         range_outcome outcome{position};
         try {
-            co_await make_attempts(options, nullptr, m_function, one);
+            task<void> attempt = make_attempts(options, nullptr, m_function, one);
+            co_await with_context(attempt, context);
             outcome.value = one.take_result();
         } catch (const stopped&) {
             co_return;

@@ -32,7 +32,7 @@ COVEY_INLINE running_calls::running_calls() noexcept {
 COVEY_INLINE void running_calls::entry::begin(running_calls& all, const function_entry* function, task_context& context, call_origin origin,
                                               bool is_stolen) noexcept {
     if (function != nullptr && function->is_control.load(std::memory_order_relaxed)) return;
-    m_call = {0, context.ancestry.call, function, origin, context.deadline, coarse_time(), is_stolen, false};
+    m_call = {0, context.ancestry.call, function, origin, context.deadline, coarse_time(), is_stolen, false, context.ancestry.attempt};
     m_shard = &all.m_shards[thread_number() % shard_count];
     const std::lock_guard lock(m_shard->lock);
     context.ancestry.call = m_call.id = m_shard->last_id += shard_count;
@@ -48,12 +48,23 @@ COVEY_INLINE running_calls::entry::~entry() {
     m_shard->has_finished_any = true;
 }
 
+COVEY_INLINE running_calls::entry* running_calls::find(const shard& home, std::uint64_t id) noexcept {
+    entry* at = home.first;
+    while (at != nullptr && at->m_call.id > id) at = at->m_next;  // newest first
+    return at != nullptr && at->m_call.id == id ? at : nullptr;
+}
+
 COVEY_INLINE void running_calls::clear_deadline(std::uint64_t id) noexcept {
     const shard& home = m_shards[id % shard_count];
     const std::lock_guard lock(home.lock);
-    entry* at = home.first;
-    while (at != nullptr && at->m_call.id > id) at = at->m_next;  // newest first
-    if (at != nullptr && at->m_call.id == id) at->m_call.deadline = never;
+    if (entry* const found = find(home, id)) found->m_call.deadline = never;
+}
+
+COVEY_INLINE attempt_id running_calls::attempt_of(std::uint64_t id) const noexcept {
+    const shard& home = m_shards[id % shard_count];
+    const std::lock_guard lock(home.lock);
+    const entry* const found = find(home, id);
+    return found != nullptr ? found->m_call.attempt : attempt_id{};
 }
 
 COVEY_INLINE running_calls::snapshot running_calls::read() const {

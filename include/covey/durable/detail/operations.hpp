@@ -37,6 +37,10 @@ constexpr bool needs_id(operation what) noexcept {
            what == operation::ack;
 }
 
+constexpr bool only_reads(operation what) noexcept {
+    return what == operation::size || what == operation::get || what == operation::scan || what == operation::wait;
+}
+
 /// `now` is in nanoseconds since 1970.
 reply apply(table& contents, const request& asked, std::uint64_t now);
 

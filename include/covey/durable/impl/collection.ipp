@@ -182,7 +182,9 @@ task<reply> collection::send(collection self, std::shared_ptr<request> asked) {
                 host = co_await get_or_spawn<collection_host>(options, self.m_place);
                 self.m_connection->set(here, host);
             }
-            co_return co_await host.call<&collection_host::serve>(*asked);
+            task<reply> calling = host.call<&collection_host::serve>(*asked);
+            if (only_reads(asked->what)) calling = covey::detail::unguarded(std::move(calling));
+            co_return co_await std::move(calling);
         } catch (const error& e) {
             if (e.code() != errc::actor_lost || attempt == host_attempts) throw;
             self.m_connection->set({}, {});
