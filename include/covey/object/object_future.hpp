@@ -42,7 +42,7 @@ public:
     task<object<T>> to_object() const
         requires(!std::is_void_v<T>)
     {
-        return as_object(detail::wait_for_output(m_output));
+        return as_object(detail::take_output(m_output));
     }
 
     /// Returns true if the call has finished, with a result or an error.

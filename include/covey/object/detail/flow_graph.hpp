@@ -6,6 +6,7 @@
 #include <covey/object/detail/flow_value.hpp>
 #include <covey/object/detail/recycled.hpp>
 
+#include <atomic>
 #include <memory>
 #include <vector>
 
@@ -46,6 +47,7 @@ public:
     flow_traits traits;
     recycled_vector<flow_value> arguments;  ///< for the positions without an edge
     recycled_vector<edge> edges;
+    mutable std::atomic<bool> has_had_effect{false};  ///< so it must not run again; see call/detail/effects.hpp
 };
 
 /// Collects the arguments of a call, and starts it.
@@ -78,6 +80,8 @@ bool has_finished(const flow_demand& demand) noexcept;
 void request_stop(flow_demand& demand) noexcept;
 /// Waits for a result, and throws what its call threw.
 task<flow_value> wait_for_output(flow_output output);
+/// The same for a caller that may read it.
+task<flow_value> take_output(flow_output output);
 /// The same, but also fetches the result, and recomputes it if it is lost.
 task<flow_reader> fetch_output(flow_output output);
 

@@ -23,6 +23,7 @@ struct flow_value {
     kind is = kind::encoded;
     std::string bytes{};
     std::vector<any_object> objects{};
+    std::uint64_t digest = 0;  ///< of a result that is an object, to compare it with a recomputed one; 0: it is not compared
 };
 
 inline bool has_objects(const std::vector<flow_value>& values) noexcept {
@@ -126,9 +127,38 @@ private:
 /// A result of at most this size returns to the caller, which saves each reader a round trip.
 inline constexpr std::size_t inline_result_max = 1024;
 
+/// Never returns 0.
+std::uint64_t digest_of(bytes_view bytes) noexcept;
+
+template <class T>
+consteval bool is_unpadded() {
+    if constexpr (wire::bulk<T> || std::has_unique_object_representations_v<T>) {
+        return true;
+    } else if constexpr (wire::plain_aggregate<T> && !wire::detail::mentions_cereal<T>) {
+        return []<class... Members>(wire::type_list<Members...>) {
+            return (std::size_t{0} + ... + sizeof(Members)) == sizeof(T) && (is_unpadded<std::remove_all_extents_t<Members>>() && ...);
+        }(wire::member_types<T>{});
+    } else {
+        return false;
+    }
+}
+
+/// Returns the digest of a value that is stored as it is. Padding may differ between equal values, so it is left out.
+template <class T>
+std::uint64_t digest_of_plain(const T& value) {
+    if constexpr (is_unpadded<std::conditional_t<object_form<T>::is_range, typename object_form<T>::element, T>>()) {
+        return digest_of(object_form<T>::bytes(value));
+    } else {
+        byte_buffer encoded;
+        wire::output_archive archive(encoded);
+        archive(value);
+        return digest_of(encoded);
+    }
+}
+
 /// Turns a large encoded value into an object of this peer.
 task<flow_value> store_if_large(encoded_value value);
-task<flow_value> store_bytes(bytes_view bytes, inner_objects inner = {});
+task<flow_value> store_bytes(bytes_view bytes, inner_objects inner = {}, std::uint64_t digest = 0);
 task<flow_value> keep_inline(flow_value value);
 
 /// `result` must outlive the task.
@@ -138,7 +168,7 @@ task<flow_value> store_result(const T& result) {
         return store_if_large(object_form<T>::encode(result));
     } else {
         const bytes_view bytes = object_form<T>::bytes(result);
-        return bytes.size() > inline_result_max ? store_bytes(bytes) : keep_inline(encode_flow_value(result));
+        return bytes.size() > inline_result_max ? store_bytes(bytes, {}, digest_of_plain(result)) : keep_inline(encode_flow_value(result));
     }
 }
 

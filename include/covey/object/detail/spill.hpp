@@ -32,6 +32,8 @@ struct spill_extent {
     std::uint64_t bytes = 0;
 };
 
+/// No change of a single word leaves the checksum as it is.
+std::uint64_t checksum_of(bytes_view bytes) noexcept;
 /// Returns a checksum for every 512 bytes. They are too many to keep in memory, so they are spilled too.
 std::vector<std::uint32_t> sector_checksums(bytes_view bytes);
 

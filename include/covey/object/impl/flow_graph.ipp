@@ -1,6 +1,7 @@
 // Runs the calls of a dataflow graph when their inputs exist, and recomputes results that are lost.
 #pragma once
 
+#include <covey/call/detail/records.hpp>
 #include <covey/call/spawn.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
@@ -27,7 +28,7 @@ inline void recompute(flow_demand* producer, const flow_run* run, const lost_inp
     if (round == max_recomputations) throw error(errc::object_lost, concat({lost.why, "; gave up after ", round, " recomputations"}));
     // In this order, because another reader's rerun may be what has made the results final.
     if (!producer->lineage->can_rerun() && producer->current().get() == run)
-        throw error(errc::object_lost, lost.why + "; it is not recomputed, because its call allows no retry or exceeded the lineage limit");
+        throw error(errc::object_lost, lost.why + "; it is not recomputed, because its call allows no retry, has changed an actor or a queue without being `idempotent`, or exceeded the lineage limit");
     producer->start_rerun(run, reader);
 }
 
@@ -66,6 +67,21 @@ inline std::shared_ptr<flow_ticket> ticket_for(const flow_call& call, const flow
     return make_recycled<flow_ticket>(caller, call.traits, tickets, gate);
 }
 
+/// Awaits a call as part of one more attempt, which shows whether any of its own has had an effect.
+inline task<flow_reply> watch_effects(task<flow_reply> sending, const flow_call* call) {
+    task_context context = co_await get_context();
+    call_service& calls = calls_of(context);
+    effect_table& table = calls.records().effects;
+    const attempt_id own{calls.self().value, table.take_numbers(1)};
+    attempt_guard guard;
+    guard.begin(table, own.number, is_guarded(context) ? context.ancestry.attempt : attempt_id{});
+    context.ancestry.attempt = own;
+    flow_reply reply = co_await with_context(sending, context);
+    guard.end(true);
+    if (guard.has_permit()) call->has_had_effect.store(true);
+    co_return reply;
+}
+
 /// `ticket` may be null, and must outlive the task. A rerun has none: its readers wait for it, so it is queued at once.
 inline task<std::vector<flow_value>> run_flow_call(std::shared_ptr<const flow_call> call, flow_demands inputs, flow_ticket* ticket,
                                                    bool is_rerun = false) {
@@ -91,8 +107,21 @@ inline task<std::vector<flow_value>> run_flow_call(std::shared_ptr<const flow_ca
             values.push_back((are_final ? *inputs[i]->final_run() : *runs[i]).results.at(call->edges[i].output));
         }
         values.insert(values.end(), argument, call->arguments.end());
-        flow_reply reply = co_await send(values);
+        const auto for_each_input = [&](auto action) {
+            for (std::size_t i = 0; i < inputs.size(); ++i) ((*inputs[i]->lineage).*action)(are_final ? *inputs[i]->final_run() : *runs[i]);
+        };
+        for_each_input(&flow_lineage::check_unchanged);
+        task<flow_reply> sending = send(values);
+        if (call->traits.may_store && attempt_options(call->options).is_guarded()) sending = watch_effects(std::move(sending), call.get());
+        flow_reply reply;
+        try {
+            reply = co_await std::move(sending);
+        } catch (...) {
+            for_each_input(&flow_lineage::note_read);  // the function may have run
+            throw;
+        }
         if (reply.lost.empty()) {
+            for_each_input(&flow_lineage::accept);  // another reader may have read other results meanwhile
             if (ticket != nullptr) ticket->finish(stored_bytes(reply.results));
             co_return std::move(reply.results);
         }
@@ -203,7 +232,7 @@ inline std::shared_ptr<flow_demand> flow_lineage::adopt_first_run(std::shared_pt
 }
 
 inline bool flow_lineage::retain_call() noexcept {
-    if (m_call == nullptr) return false;
+    if (m_call == nullptr || m_call->has_had_effect.load()) return false;
     const call_options& options = m_call->options;
     if (options.at_most_once || (options.retries_of(true) == 0 && !options.idempotent)) return false;
     if (m_retained != 0) return true;
@@ -215,11 +244,37 @@ inline bool flow_lineage::retain_call() noexcept {
     return true;
 }
 
+/// Returns 0 unless all results can be compared.
+inline std::uint64_t digest_of(const std::vector<flow_value>& results) noexcept {
+    std::uint64_t all = 0;
+    for (const flow_value& each : results) {
+        const std::uint64_t digest = each.is == flow_value::kind::object ? each.digest : digest_of(as_bytes_view(each.bytes));
+        if (digest == 0) return 0;
+        all = hash_combine(all, digest) | 1U;
+    }
+    return all;
+}
+
+inline void flow_lineage::check_unchanged(const flow_run& run) const {
+    if (run.digest == 0) return;
+    const std::uint64_t read = m_read_digest.load();
+    if (read == 0 || read == run.digest) return;
+    throw error(errc::object_lost,
+                "a result was lost with its peer, and the recomputed one differs from the one that has been read. Make the function "
+                "deterministic, for example with a seed as its argument, or give its call `idempotent` if any result will do");
+}
+
 inline void flow_lineage::on_success(const std::shared_ptr<flow_run>& run) {
     recycled_vector<std::shared_ptr<flow_lineage>> inputs;  // both are destroyed without the mutex
     std::shared_ptr<const flow_call> call;
     const std::lock_guard lock(m_mutex);
-    if (m_final != nullptr || (has_objects(run->results) && retain_call())) return;
+    if (m_final != nullptr) {
+        run->digest = m_final->digest;
+        return;
+    }
+    const bool is_retained = has_objects(run->results) && retain_call();
+    if (m_retained != 0 && !m_call->options.idempotent) run->digest = digest_of(run->results);
+    if (is_retained) return;
     m_final = run;
     inputs.swap(m_inputs);
     call.swap(m_call);
@@ -333,6 +388,14 @@ COVEY_INLINE task<flow_value> wait_for_output(flow_output output) {
     co_return run->results.at(output.index);
 }
 
+COVEY_INLINE task<flow_value> take_output(flow_output output) {
+    const std::shared_ptr<flow_run> run = demand_of(output)->current();
+    run->want();
+    co_await run->wait();
+    output.demand->lineage->accept(*run);
+    co_return run->results.at(output.index);
+}
+
 COVEY_INLINE task<flow_reader> fetch_output(flow_output output) {
     const task_context& here = co_await get_context();
     for (int round = 0;; ++round) {
@@ -341,7 +404,10 @@ COVEY_INLINE task<flow_reader> fetch_output(flow_output output) {
         co_await run->wait();
         flow_reader reader(std::vector<flow_value>(1, run->results.at(output.index)));
         const std::vector<lost_input> lost = co_await reader.fetch();
-        if (lost.empty()) co_return reader;
+        if (lost.empty()) {
+            output.demand->lineage->accept(*run);
+            co_return reader;
+        }
         recompute(output.demand.get(), run.get(), lost.front(), round, here);
     }
 }
@@ -396,7 +462,10 @@ COVEY_INLINE task<std::vector<flow_value>> flow_inputs::wait() {
     if (!waits.empty()) co_await when_all(std::move(waits));
     std::vector<flow_value> values;
     values.reserve(m_runs.size());
-    for (std::size_t i = 0; i < m_runs.size(); ++i) values.push_back(m_runs[i]->results.at(m_indices[i]));
+    for (std::size_t i = 0; i < m_runs.size(); ++i) {
+        m_demands[i]->lineage->check_unchanged(*m_runs[i]);
+        values.push_back(m_runs[i]->results.at(m_indices[i]));
+    }
     co_return values;
 }
 

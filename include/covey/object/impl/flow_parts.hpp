@@ -37,7 +37,8 @@ struct flow_run {
     static void finish(std::shared_ptr<flow_run> run) noexcept;
 
     event finished;
-    std::vector<flow_value> results;  // both are constant once `finished` is set
+    std::vector<flow_value> results;  // these three are constant once `finished` is set
+    std::uint64_t digest = 0;         // of all results; 0: they are not compared with those of other runs
     std::exception_ptr failure;
     std::shared_ptr<flow_ticket> ticket;  // constant; only the first run of a call may have one
     /// Constant. The peer that exists until this run has finished; null if a language binding ends it.
@@ -101,6 +102,19 @@ public:
     /// Precondition: a run has succeeded.
     task<std::vector<flow_value>> rerun();
 
+    /// Throws errc::object_lost if the results of a run differ from those that have been read.
+    void check_unchanged(const flow_run& run) const;
+    /// Records that the results of a run have been read, unless others were before.
+    void note_read(const flow_run& run) noexcept {
+        std::uint64_t none = 0;
+        if (run.digest != 0) m_read_digest.compare_exchange_strong(none, run.digest);
+    }
+    /// Both, for a reader that has the results.
+    void accept(const flow_run& run) {
+        note_read(run);
+        check_unchanged(run);
+    }
+
 private:
     static inline std::atomic<std::size_t> retained_by_process{0};
 
@@ -108,6 +122,7 @@ private:
     std::shared_ptr<flow_demand> demand(const task_context& reader);
     bool retain_call() noexcept;
 
+    std::atomic<std::uint64_t> m_read_digest{0};
     mutable std::mutex m_mutex;
     std::shared_ptr<const flow_call> m_call;
     recycled_vector<std::shared_ptr<flow_lineage>> m_inputs;

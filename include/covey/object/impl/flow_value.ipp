@@ -1,6 +1,7 @@
 #pragma once
 
 #include <covey/object/detail/flow_value.hpp>
+#include <covey/object/detail/spill.hpp>
 #include <covey/object/wait.hpp>
 #include <covey/task/when_all.hpp>
 
@@ -72,15 +73,19 @@ inline void raise_malloc_thresholds() noexcept {
     std::free(untouched);
 }
 
-COVEY_INLINE task<flow_value> store_bytes(bytes_view bytes, inner_objects inner) {
+COVEY_INLINE std::uint64_t digest_of(bytes_view bytes) noexcept { return checksum_of(bytes) | 1U; }
+
+COVEY_INLINE task<flow_value> store_bytes(bytes_view bytes, inner_objects inner, std::uint64_t digest) {
     static std::once_flag raised;
     std::call_once(raised, raise_malloc_thresholds);
     std::shared_ptr<object_state> stored = co_await put_bytes(bytes, std::move(inner));
-    co_return flow_value_of(std::move(stored));
+    flow_value result = flow_value_of(std::move(stored));
+    result.digest = digest;
+    co_return result;
 }
 
 COVEY_INLINE task<flow_value> store_if_large(encoded_value value) {
-    if (value.bytes.size() > inline_result_max) co_return co_await store_bytes(value.bytes, std::move(value.inner));
+    if (value.bytes.size() > inline_result_max) co_return co_await store_bytes(value.bytes, std::move(value.inner), digest_of(value.bytes));
     flow_value small{.bytes = std::string(as_text(value.bytes))};
     for (std::shared_ptr<object_state>& each : value.inner) small.objects.push_back({std::move(each)});
     co_return small;

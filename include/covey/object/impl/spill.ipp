@@ -24,8 +24,8 @@
 
 namespace covey::detail {
 
-/// No change of a single word leaves it as it is. Four lanes, for a multiplication takes some cycles.
-inline std::uint64_t checksum_of(bytes_view bytes) noexcept {
+/// Four lanes, for a multiplication takes some cycles.
+COVEY_INLINE std::uint64_t checksum_of(bytes_view bytes) noexcept {
     std::array<std::uint64_t, 4> lanes{1, 2, 3, 4}, words{};
     for (std::size_t i = 0; i < bytes.size(); i += sizeof words) {
         if (bytes.size() - i >= sizeof words) {
