@@ -10,6 +10,7 @@
 
 #include <atomic>
 #include <concepts>
+#include <cstdint>
 #include <exception>
 #include <optional>
 #include <utility>
@@ -47,9 +48,15 @@ std::vector<peer_id> ids_of(const Range& peers) {
     return ids;
 }
 
+/// Which errors a fan-out returns as outcomes. Any other stops the remaining calls, and is thrown.
+enum class tolerance : std::uint8_t { none, lost_peers, all };
+
+/// Returns true if the exception being handled is one of them.
+bool is_tolerated(tolerance how) noexcept;
+
 /// One of the coroutines that share the peers: takes the next one until there is none.
 template <class Way, class F, class Values>
-task<void> fan_out_worker(call_options options, const resource_request* what, const function_entry& entry, const boxed<F>& f,
+task<void> fan_out_worker(tolerance errors, call_options options, const resource_request* what, const function_entry& entry, const boxed<F>& f,
                           const Values& arguments, std::vector<peer_result<typename Way::result>>& results,
                           std::atomic<std::size_t>& next) {
     const task_context& here = co_await get_context();
@@ -67,6 +74,7 @@ task<void> fan_out_worker(call_options options, const resource_request* what, co
                 ended = co_await remote_call<Way, F, const Values&>(options, copy_of(what), entry, f, arguments);
             }
         } catch (...) {
+            if (!is_tolerated(errors)) throw;
             ended = std::current_exception();
         }
         static_cast<result<typename Way::result>&>(out) = std::move(ended);
@@ -77,12 +85,12 @@ task<void> fan_out_worker(call_options options, const resource_request* what, co
 
 /// `peers`: none given means all members of this program.
 template <class Way, class F, class Values>
-task<std::vector<peer_result<typename Way::result>>> fan_out(call_options options, request_ptr what,
+task<std::vector<peer_result<typename Way::result>>> fan_out(tolerance errors, call_options options, request_ptr what,
                                                              std::optional<std::vector<peer_id>> peers, const function_entry& entry,
                                                              boxed<F> f, Values arguments) {
     const task_context& context = co_await get_context();
     const call_service& service = calls_of(context);
-    check_for_each(what.get());
+    check_for_each(options, what.get());
     const std::size_t width = peers ? fan_out_width(*peers) : fan_out_max;
     if (!peers) peers = service.in_reach();
     std::vector<peer_result<typename Way::result>> results(peers->size());
@@ -90,14 +98,14 @@ task<std::vector<peer_result<typename Way::result>>> fan_out(call_options option
     std::atomic<std::size_t> next{0};
     std::vector<task<void>> workers;
     for (std::size_t i = 0; i < std::min(width, results.size()); ++i) {
-        workers.push_back(fan_out_worker<Way, F, Values>(options, what.get(), entry, f, arguments, results, next));
+        workers.push_back(fan_out_worker<Way, F, Values>(errors, options, what.get(), entry, f, arguments, results, next));
     }
     co_await when_all(std::move(workers));
     co_return results;
 }
 
 template <template <class> class Way, class F, class... Args>
-auto start_fan_out(call_options options, std::optional<std::vector<peer_id>> peers, const F& f, Args&&... args) {
+auto start_fan_out(tolerance errors, call_options options, std::optional<std::vector<peer_id>> peers, const F& f, Args&&... args) {
     using target = call_target<F, Args...>;
     using signature = typename target::signature;
     static_assert(signature::arity == sizeof...(Args), "covey: wrong number of arguments for this function");
@@ -111,42 +119,54 @@ auto start_fan_out(call_options options, std::optional<std::vector<peer_id>> pee
     request_ptr what = request_of(options);
     options.any_of = {};  // what these show may be gone when the calls begin
     options.resources = options.where = {};
-    return fan_out<Way<signature>, typename target::kept, values>(options, std::move(what), std::move(peers), target::entry(f),
+    return fan_out<Way<signature>, typename target::kept, values>(errors, options, std::move(what), std::move(peers), target::entry(f),
                                                                   target::keep(f), values_at_call<values>(std::forward<Args>(args)...));
 }
 
 }  // namespace detail
 
-/// `auto each = co_await on_every(self.members(), f, args...)`: calls f on all the peers at once, and gives how that ended, in
-/// their order: `each[i].peer`, and `each[i].value()` or `each[i].error()`. Peers are given as members or ids. Who is gone or fails
-/// is its own outcome and hurts nobody else. The arguments are kept once. Throws `stopped` when its caller is asked to stop, and nothing
-/// of what a call throws. If the list repeats peers, the calls in flight are limited to the number of different ones, or 64 if that is more.
-template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
-    requires detail::remote_callable<F>
-auto on_every(const Peers& peers, F&& f, Args&&... args) {
-    return detail::start_fan_out<detail::awaited_call, std::decay_t<F>>(call_options{}, detail::ids_of(peers), f,
-                                                                        std::forward<Args>(args)...);
-}
-
-/// With options, which count for each peer: `on_every({.deadline = 2s}, peers, f, args...)`; the target is not looked at.
+/// `auto each = co_await on_every(self.members(), f, args...)`: calls f on all the peers at once, and returns the results in their order:
+/// `each[i].peer` and `each[i].value()`. The first error cancels the other calls, and is thrown. Peers are given as members or ids. Options
+/// apply to each call. The arguments are kept once. If the list repeats peers, the calls in flight are limited to the number of different
+/// ones, or 64 if that is more. @{
 template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto on_every(call_options options, const Peers& peers, F&& f, Args&&... args) {
-    return detail::start_fan_out<detail::awaited_call, std::decay_t<F>>(options, detail::ids_of(peers), f, std::forward<Args>(args)...);
+    return detail::start_fan_out<detail::awaited_call, std::decay_t<F>>(detail::tolerance::none, options, detail::ids_of(peers), f, std::forward<Args>(args)...);
 }
+template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
+    requires detail::remote_callable<F>
+auto on_every(const Peers& peers, F&& f, Args&&... args) {
+    return covey::on_every(call_options{}, peers, std::forward<F>(f), std::forward<Args>(args)...);
+}
+/// @}
+
+/// The same, but a peer that is gone or fails has its error in its place, and the others go on: `each[i].value()` or `each[i].error()`.
+/// Throws `stopped` when its caller is asked to stop. @{
+template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
+    requires detail::remote_callable<F>
+auto try_on_every(call_options options, const Peers& peers, F&& f, Args&&... args) {
+    return detail::start_fan_out<detail::awaited_call, std::decay_t<F>>(detail::tolerance::all, options, detail::ids_of(peers), f, std::forward<Args>(args)...);
+}
+template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
+    requires detail::remote_callable<F>
+auto try_on_every(const Peers& peers, F&& f, Args&&... args) {
+    return covey::try_on_every(call_options{}, peers, std::forward<F>(f), std::forward<Args>(args)...);
+}
+/// @}
 
 /// `co_await broadcast(f, args...)`: tells f to every member of this program, this peer too, 64 at a time; see `tell`. The outcomes say
-/// whom it was told to, and whom not, and why. @{
+/// which members could not be reached. Any other error is thrown. @{
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto broadcast(F&& f, Args&&... args) {
-    return detail::start_fan_out<detail::told_call, std::decay_t<F>>(call_options{}, std::nullopt, f, std::forward<Args>(args)...);
+    return detail::start_fan_out<detail::told_call, std::decay_t<F>>(detail::tolerance::lost_peers, call_options{}, std::nullopt, f, std::forward<Args>(args)...);
 }
 
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto broadcast(call_options options, F&& f, Args&&... args) {
-    return detail::start_fan_out<detail::told_call, std::decay_t<F>>(options, std::nullopt, f, std::forward<Args>(args)...);
+    return detail::start_fan_out<detail::told_call, std::decay_t<F>>(detail::tolerance::lost_peers, options, std::nullopt, f, std::forward<Args>(args)...);
 }
 /// @}
 

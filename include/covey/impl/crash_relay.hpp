@@ -22,7 +22,7 @@ inline void receive_crash_report(context& ctx, crash_report report) {
 }
 
 inline task<void> send_crash_report(std::vector<peer_id> peers, crash_report report) {
-    co_await on_every({.deadline = crash_log::report_timeout}, peers, control_fn<receive_crash_report>(), report);
+    co_await try_on_every({.deadline = crash_log::report_timeout}, peers, control_fn<receive_crash_report>(), report);
 }
 
 /// Introduces a peer to its launcher. Call it before the peer joins, because its first call may end the process.

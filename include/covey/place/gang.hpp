@@ -67,7 +67,7 @@ task<gang> make_gang(std::size_t n, gang_options options = {});
 namespace detail {
 
 template <class R>
-task<result<R>> result_of(task<R> t) {
+task<result<R>> result_of(task<R> t, bool keeps_error = true) {
     result<R> ended;
     try {
         if constexpr (std::is_void_v<R>) {
@@ -79,30 +79,48 @@ task<result<R>> result_of(task<R> t) {
     } catch (const stopped&) {
         throw;
     } catch (...) {
+        if (!keeps_error) throw;
         ended = std::current_exception();
     }
     co_return ended;
 }
 
-}  // namespace detail
-
-/// `std::vector<result<R>> each = co_await on_every(g, f, args...)`: calls f once at each place, all at the same time. Who
-/// fails hurts nobody else. Where f is to know its place: `remote(g.at(i), f, i, args...)`.
-template <class F, class... Args>
-auto on_every(const gang& g, const F& f, const Args&... args) {
+template <bool KeepsErrors, class F, class... Args>
+auto call_each_place(const gang& g, const F& f, const Args&... args) {
     using value = remote_result<F, argument_value<Args>...>;
     std::vector<task<result<value>>> calls;
     for (std::size_t i = 0; i < g.size(); ++i)
-        calls.push_back(detail::result_of<value>(remote(g.at(i), f, static_cast<const argument_value<Args>&>(args)...)));
+        calls.push_back(detail::result_of<value>(remote(g.at(i), f, static_cast<const argument_value<Args>&>(args)...), KeepsErrors));
     return when_all(std::move(calls));
 }
-/// Refuses a temporary that GCC 12 may destroy twice.
+
+}  // namespace detail
+
+/// `std::vector<result<R>> each = co_await on_every(g, f, args...)`: calls f once at each place, all at the same time. The first error
+/// cancels the other calls, and is thrown. Where f is to know its place: `remote(g.at(i), f, i, args...)`.
+template <class F, class... Args>
+auto on_every(const gang& g, const F& f, const Args&... args) {
+    return detail::call_each_place<false>(g, f, args...);
+}
+/// The same, but a call that fails has its error in its place, and the others go on.
+template <class F, class... Args>
+auto try_on_every(const gang& g, const F& f, const Args&... args) {
+    return detail::call_each_place<true>(g, f, args...);
+}
+/// These refuse a temporary that GCC 12 may destroy twice. @{
 template <class F, class... Args>
     requires any_unsafe_argument<Args...>
 auto on_every(const gang& g, const F& f, Args&&... args) {
     static_assert(check_arguments<Args...>());
     return covey::on_every(g, f, std::as_const(args)...);
 }
+template <class F, class... Args>
+    requires any_unsafe_argument<Args...>
+auto try_on_every(const gang& g, const F& f, Args&&... args) {
+    static_assert(check_arguments<Args...>());
+    return covey::try_on_every(g, f, std::as_const(args)...);
+}
+/// @}
 
 }  // namespace covey
 

@@ -373,7 +373,7 @@ COVEY_INLINE task<void> named_actor::end(std::string why) {
     co_await release_voters();
     co_await give_lease_back();
     const call_options soon{.deadline = std::chrono::seconds(2), .retries = 3};
-    if (!keepers.empty()) co_await on_every(soon, keepers, control_fn<end_name>(), last->name, last->held, last->why);
+    if (!keepers.empty()) co_await try_on_every(soon, keepers, control_fn<end_name>(), last->name, last->held, last->why);
 }
 
 COVEY_INLINE task<bool> named_actor::fail(std::string why) {

@@ -82,7 +82,7 @@ COVEY_INLINE task<void> names::hand_over_records(std::shared_ptr<names> self) {
     std::set<peer_id> replaced_by;
     if (!holders.empty()) {
         const std::vector<peer_id> asked(holders.begin(), holders.end());
-        const auto answers = co_await on_every(soon, asked, control_fn<replace_name_keeper>(), self->m_here);
+        const auto answers = co_await try_on_every(soon, asked, control_fn<replace_name_keeper>(), self->m_here);
         for (const auto& each : answers) {
             if (each.has_value()) replaced_by.insert(each.peer);
         }
@@ -104,7 +104,7 @@ COVEY_INLINE task<void> names::hand_over_records(std::shared_ptr<names> self) {
             auto& [record, keepers] = orphans[i];
             std::erase_if(keepers, [&, holder = record.held.holder](peer_id who) { return who == holder || silent.contains(who); });
             const call_options in_time{.deadline = limit_for_record(soon.deadline, record)};
-            if (!keepers.empty()) sending.push_back(on_every(in_time, keepers, control_fn<put_name>(), record));
+            if (!keepers.empty()) sending.push_back(try_on_every(in_time, keepers, control_fn<put_name>(), record));
         }
         const auto sent = co_await when_all(std::move(sending));
         for (const auto& answers : sent) {

@@ -364,7 +364,7 @@ COVEY_INLINE task<void> names::end_absent(std::shared_ptr<names> self, std::stri
     const std::string why = "it was stopped";
     self->has_ended(name, held, why);
     const call_options soon{.deadline = std::chrono::seconds(2), .retries = 3};
-    if (!keepers.empty()) co_await on_every(soon, keepers, control_fn<end_name>(), name, held, why);
+    if (!keepers.empty()) co_await try_on_every(soon, keepers, control_fn<end_name>(), name, held, why);
 }
 
 COVEY_INLINE task<void> names::end(std::shared_ptr<names> self, std::string name, std::uint64_t id) {

@@ -6,6 +6,17 @@
 
 namespace covey::detail {
 
+COVEY_INLINE bool is_tolerated(tolerance how) noexcept {
+    if (how != tolerance::lost_peers) return how == tolerance::all;
+    try {
+        throw;
+    } catch (const error& e) {
+        return is_out_of_reach(e);
+    } catch (...) {
+        return false;
+    }
+}
+
 COVEY_INLINE std::size_t fan_out_width(const std::vector<peer_id>& peers) {
     if (peers.size() <= fan_out_max) return peers.size();
     std::vector<peer_id> sorted = peers;

@@ -99,7 +99,7 @@ COVEY_INLINE task<void> hand_over(std::shared_ptr<objects> all) {
         for (std::size_t i = 0; i < std::min(at_once, needed.size()); ++i) beside.push_back(give_some(needed, heirs, next));
         co_await when_all(std::move(beside));
     }
-    if (!heirs.empty()) co_await on_every({.deadline = std::chrono::seconds(5)}, calls.in_reach(), control_fn<tell_heirs>(), heirs);
+    if (!heirs.empty()) co_await try_on_every({.deadline = std::chrono::seconds(5)}, calls.in_reach(), control_fn<tell_heirs>(), heirs);
 }
 
 COVEY_INLINE task<std::vector<peer_id>> find_heirs(std::shared_ptr<objects> all, peer_id of) {

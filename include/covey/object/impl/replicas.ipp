@@ -390,7 +390,7 @@ COVEY_INLINE task<void> replicas::hand_over(std::shared_ptr<objects> home, uniqu
     const call_options options{.deadline = std::chrono::seconds(5)};
     const std::vector<peer_id> asked(primaries.begin(), primaries.end());
     if (!asked.empty()) {
-        const auto answers = co_await on_every(options, asked, control_fn<replace_object_keeper>(), home->self());
+        const auto answers = co_await try_on_every(options, asked, control_fn<replace_object_keeper>(), home->self());
         for (const auto& each : answers) {
             if (!each.has_value() || !each.value()) primaries.erase(each.peer);
         }
@@ -428,7 +428,7 @@ COVEY_INLINE task<std::vector<object_info>> find_replicas(std::vector<object_id>
             const std::vector<peer_id> asked = ids_of(spread_over_hosts(std::move(candidates), asked_at_once));
             if (asked.empty()) break;
             std::erase_if(unasked, [&asked](peer_id who) { return includes_peer(asked, who); });
-            const auto answers = co_await on_every(options, asked, control_fn<locate_replicas>(), ids);
+            const auto answers = co_await try_on_every(options, asked, control_fn<locate_replicas>(), ids);
             std::set<object_id> wanted(ids.begin(), ids.end());
             for (const auto& each : answers) {
                 if (!each.has_value()) {

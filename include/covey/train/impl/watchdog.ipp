@@ -121,7 +121,7 @@ COVEY_INLINE task<void> run_watchdog(std::shared_ptr<activity> mine, std::uint64
     }
     for (;;) {
         const std::uint64_t completed = co_await wait_for_stall(mine.get(), timeout);
-        const auto answers = co_await on_every({.deadline = std::chrono::seconds(10)}, members, control_fn<report_status>(), token);
+        const auto answers = co_await try_on_every({.deadline = std::chrono::seconds(10)}, members, control_fn<report_status>(), token);
         if (mine->waiting_after() != completed) continue;
         std::vector<std::optional<rank_status>> statuses;
         statuses.reserve(answers.size());

@@ -122,7 +122,7 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
                                                                  "; the mesh has capacity for ", room, " in total"}));
         }
         const call_options soon{.deadline = std::chrono::seconds(2)};
-        const auto answers = co_await on_every(soon, ids, control_fn<place::room_for>(), needs);
+        const auto answers = co_await try_on_every(soon, ids, control_fn<place::room_for>(), needs);
         for (std::size_t i = 0; i < most.size(); ++i) most[i].room = answers[i].has_value() ? *answers[i] : 0;
         const std::optional<std::vector<peer_id>> plan = place::plan_gang(n, layout, most);
         if (plan) {
