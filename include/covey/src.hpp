@@ -91,6 +91,7 @@
 #include <covey/call/impl/replica_report.ipp>
 #include <covey/call/impl/resource_ledger.ipp>
 #include <covey/call/impl/resource_request.ipp>
+#include <covey/call/impl/result_order.ipp>
 #include <covey/call/impl/running_calls.ipp>
 #include <covey/call/impl/served.ipp>
 #include <covey/call/impl/service.ipp>

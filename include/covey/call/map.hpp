@@ -171,6 +171,7 @@ private:
             return m_size - std::min<std::uint64_t>(m_size, m_calls.inputs().taken());
         }
     }
+    result_order* order() noexcept override { return m_calls.order(); }
     range_support ranges() override {
         if constexpr (has_ranges) {
             if constexpr (std::is_same_v<input_of<Range>, std::string>) {
@@ -264,13 +265,13 @@ private:
 template <class Range, class Function>
 using map_value = remote_result<typename Function::callable, input_of<Range>>;
 
-/// `noun`: see map_terms.
+/// `noun` and `order`: see map_terms.
 template <bool keeps_errors, class Range, class Function, class Take>
-task<void> map_each(Range all, map_sink sink, Function function, map_options options, Take take, std::string_view noun = map_input_noun) {
+task<void> map_each(Range all, map_sink sink, Function function, map_options options, Take take, std::string_view noun = map_input_noun, result_order* order = nullptr) {
     call_service& service = calls_of(co_await get_context());
     std::size_t inputs = SIZE_MAX;
     if constexpr (plain_inputs<Range>) inputs = static_cast<std::size_t>(std::size(all));
-    const map_terms terms{options.for_each(), options.in_flight != 0, sink != map_sink::stores, keeps_errors ? std::string_view() : noun};
+    const map_terms terms{options.for_each(), options.in_flight != 0, sink != map_sink::stores, keeps_errors ? std::string_view() : noun, order};
     map_run<keeps_errors, Range, typename Function::callable, Take> run(service, all, function.open(service), options, terms, take);
     scheduler& control = *service.services().control_context().scheduler;
     task<void> calling = plain_inputs<Range> ? starts_on(control, run.run_inputs(&options)) : run.run_inputs(&options);

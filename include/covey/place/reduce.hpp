@@ -4,6 +4,8 @@
 #include <covey/call/map.hpp>
 
 #include <cstddef>
+#include <cstdint>
+#include <map>
 #include <mutex>
 #include <type_traits>
 #include <utility>
@@ -31,24 +33,41 @@ template <class Range, class Function, class T, class Combine>
 task<T> map_and_combine(Range inputs, Function function, T initial, Combine combine, map_options options, std::string_view noun) {
     using value = map_value<Range, Function>;
     static_assert(!std::is_void_v<value>, "covey: map_reduce() needs a function that returns a value: use for_each()");
-    std::mutex mutex;
-    const auto add = [&](std::size_t, result<value> one) {
-        const std::lock_guard lock(mutex);
+    call_service& calls = calls_of(co_await get_context());
+    result_order order(calls);
+    std::mutex mutex;  // guards `initial` and `early`
+    std::map<std::size_t, std::pair<value, std::uint64_t>> early;  // with the bytes that each holds
+    const auto use = [&](value& one, std::uint64_t bytes) {
         if constexpr (std::is_void_v<std::invoke_result_t<Combine&, T&, value>>) {
-            combine(initial, std::move(*one));
+            combine(initial, std::move(one));
         } else {
-            initial = combine(std::move(initial), std::move(*one));
+            initial = combine(std::move(initial), std::move(one));
+        }
+        order.advance(bytes);
+    };
+    const auto add = [&](std::size_t index, result<value> one) {
+        const std::lock_guard lock(mutex);
+        if (index != order.next()) {
+            constexpr std::uint64_t node_bytes = 64;
+            const std::uint64_t bytes = node_bytes + size_in_memory(*one);
+            early.try_emplace(index, std::move(*one), bytes);
+            return order.hold(bytes);
+        }
+        use(*one, 0);
+        while (!early.empty() && early.begin()->first == order.next()) {
+            const auto held = early.extract(early.begin());
+            use(held.mapped().first, held.mapped().second);
         }
     };
-    co_await map_each<false>(std::move(inputs), map_sink::runs_user_code, std::move(function), options, add, noun);
+    co_await map_each<false>(std::move(inputs), map_sink::runs_user_code, std::move(function), options, add, noun, &order);
     co_return initial;
 }
 
 }  // namespace detail
 
 /// `std::size_t words = co_await map_reduce(files, fn<count>, std::size_t{0}, add, shared...)`: calls f with each input, on any peer, and
-/// combines the results here as they come: `add(sum, one)` changes `sum`, or returns the new one. The order is arbitrary, and `add` is
-/// called by one thread at a time. The range may have any length. Throws as `map` does. @{
+/// combines the results here, in the order of the inputs: `add(sum, one)` changes `sum`, or returns the new one. It is called by one thread
+/// at a time. Results that come early wait in memory, so a slow input does not hold up the others. The range may have any length. Throws as `map` does. @{
 template <detail::map_inputs Range, class F, class T, class Combine, class... Shared>
     requires(!forwarded_argument<T>)
 task<T> map_reduce(Range&& inputs, F f, T initial, Combine&& combine, map_options options = {}, Shared&&... shared) {
@@ -167,7 +186,7 @@ task<T> reduce_in_pieces(Range values, T initial, Combine combine, map_options o
 }  // namespace detail
 
 /// `double sum = co_await reduce(values, 0.0, std::plus{})`: combines all elements of a range with `combine(a, b)`, which gives a value of the type of
-/// `initial`, on all peers: `pieces_of` elements at a time go to one, and what that gives is combined here. `combine` is associative and commutative, and a
+/// `initial`, on all peers: `pieces_of` elements at a time go to one, and what that gives is combined here. `combine` is associative, and a
 /// function object without state or with plain values. For elements that take long to combine, or are many; `parallel_reduce` is for this machine.
 /// A piece also ends at 4 MiB. Progress is counted in pieces.
 /// @{

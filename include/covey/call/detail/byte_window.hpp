@@ -1,6 +1,7 @@
 // Bounds the bytes of a map's unfinished inputs, or of its unread results.
 #pragma once
 
+#include <covey/call/detail/result_order.hpp>
 #include <covey/call/detail/start_gate.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/spin_lock.hpp>
@@ -25,6 +26,9 @@ public:
     static constexpr std::uint64_t ample_bytes = 64 << 20;   ///< a window exceeds this only to keep the workers busy
     static constexpr std::uint64_t ignored_bytes = 1 << 20;  ///< a window may hold this whatever the others hold
 
+    /// Returns that part of its memory in bytes.
+    static std::uint64_t limit_of(call_service& calls);
+
     /// `is_width_given`: the user has chosen the number of calls, so `ample_bytes` does not apply.
     byte_window(call_service& calls, contents kind, bool is_width_given);
     byte_window(const byte_window&) = delete;
@@ -43,7 +47,15 @@ public:
             if (m_state != state::outside) m_window->leave(*this);
         }
 
-        bool try_start() noexcept override { return m_window == nullptr || m_window->admit(*this, false); }
+        /// From now on it is admitted only when `order` admits that input too. Precondition: it has a window.
+        void follow(result_order& order, std::size_t index) noexcept {
+            m_order = &order;
+            m_index = index;
+        }
+
+        bool try_start() noexcept override {
+            return m_window == nullptr || ((m_order == nullptr || m_order->admits(m_index)) && m_window->admit(*this, false));
+        }
         task<void> wait() override { return m_window->wait_for_room(this); }
         bool expects_small_result() const noexcept override { return m_window == nullptr || m_window->has_small_values(); }
         /// Returns true if others wait for room, so that `try_start` would fail.
@@ -58,6 +70,8 @@ public:
         enum class state : std::uint8_t { outside, expected, settled };
 
         byte_window* m_window;
+        result_order* m_order = nullptr;  // needed only until the call has ended
+        std::size_t m_index = 0;
         std::uint64_t m_bytes = 0;
         state m_state = state::outside;
     };
@@ -96,4 +110,5 @@ private:
 
 #ifndef COVEY_COMPILED
 #include <covey/call/impl/byte_window.ipp>
+#include <covey/call/impl/result_order.ipp>
 #endif

@@ -29,6 +29,7 @@ struct map_terms {
     bool is_width_given = false;
     bool bounds_results = false;  ///< false if all are kept anyway
     std::string_view noun{};      ///< what errors call an input; empty: they stay as they are
+    result_order* order = nullptr;  ///< null: results are used as they come
 };
 
 // GCC warns about members and frames when F wraps a lambda from a function with external linkage.
@@ -54,6 +55,7 @@ public:
 
     input_queue<Range>& inputs() noexcept { return m_inputs; }
     const F& function() const noexcept { return m_f; }
+    result_order* order() const noexcept { return m_terms.order; }
 
     /// Makes the call for the next input and sets `one`, which stays empty if there is none. Throws what reading the inputs throws,
     /// and on a stop request. `one` must outlive the task.
@@ -77,8 +79,10 @@ public:
             if constexpr (bounds_inputs) input_bytes.settle(size_in_memory(*arguments));
             is_reading.unlock();
 
+            if (m_terms.order != nullptr && !m_terms.order->admits(out.index)) co_await m_terms.order->wait(out.index);
             start_gate* gate = nullptr;
             if constexpr (!always_small<value>) {
+                if (m_terms.order != nullptr && m_result_window) out.bytes.follow(*m_terms.order, out.index);
                 // A deadline would count the wait at the gate.
                 if (m_result_window && m_terms.options.deadline == duration::zero() && (takes_input || is_stored)) gate = &out.bytes;
                 if (gate != nullptr ? out.bytes.is_behind_others() : !out.bytes.try_start()) co_await out.bytes.wait();

@@ -16,6 +16,8 @@ struct map_options;
 
 namespace covey::detail {
 
+class result_order;
+
 /// Lets a peer make calls that another peer has encoded, for the functions of one type. Registers itself during static initialization.
 struct call_decoder {
     using function = std::unique_ptr<function_run> (*)(const function_entry& entry, bytes_view call);
@@ -74,6 +76,8 @@ public:
     virtual task<void> run_lane() = 0;
     /// Returns how many inputs have not been taken; 0 if that is unknown.
     virtual std::uint64_t unsent() = 0;
+    /// Returns null unless the results are used in the order of the inputs.
+    virtual result_order* order() noexcept = 0;
 
     /// What ranges need of the function. Both are null if its calls cannot be handed out in ranges.
     struct range_support {

@@ -9,17 +9,21 @@
 
 namespace covey::detail {
 
-struct byte_window::peer_totals {
-    explicit peer_totals(call_service& calls) {
-        static const std::uint32_t machine_mib = machine_memory_mib();
-        const std::shared_ptr<const mesh::view> view = calls.members();
-        const member* const self = view->find(calls.self());
-        for (const std::uint32_t mib : {machine_mib, self != nullptr ? self->memory_mib() : 0}) {
-            if (mib != 0) limit = std::min(limit, (std::uint64_t{mib} << 20) / memory_divisor);
-        }
-    }
-
+COVEY_INLINE std::uint64_t byte_window::limit_of(call_service& calls) {
+    static const std::uint32_t machine_mib = machine_memory_mib();
+    const std::shared_ptr<const mesh::view> view = calls.members();
+    const member* const self = view->find(calls.self());
     std::uint64_t limit = UINT64_MAX;
+    for (const std::uint32_t mib : {machine_mib, self != nullptr ? self->memory_mib() : 0}) {
+        if (mib != 0) limit = std::min(limit, (std::uint64_t{mib} << 20) / memory_divisor);
+    }
+    return limit;
+}
+
+struct byte_window::peer_totals {
+    explicit peer_totals(call_service& calls) : limit(limit_of(calls)) {}
+
+    const std::uint64_t limit;
     std::atomic<std::uint64_t> inputs{0}, results{0};
 };
 
@@ -80,6 +84,10 @@ struct end_of_wait {
 };
 
 COVEY_INLINE task<void> byte_window::wait_for_room(claim* one) {
+    if (one->m_order != nullptr && !one->m_order->admits(one->m_index)) {
+        leave(*one);  // the result that is needed next may need this room
+        co_await one->m_order->wait(one->m_index);
+    }
     m_waiting.fetch_add(1);
     const std::unique_ptr<std::atomic<std::size_t>, end_of_wait> counted(&m_waiting);
     const async_mutex::guard is_first = co_await m_first_waiter.lock();

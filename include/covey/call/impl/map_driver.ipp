@@ -63,7 +63,9 @@ private:
     }
 
     task<void> deal() {
+        result_order* const order = m_source.order();
         for (bool goes_on = true; goes_on;) {
+            if (order != nullptr && !order->admits(result_order::any_later)) co_await order->wait(result_order::any_later);
             m_changed.reset();
             goes_on = update_peers() && send_ranges();
             if (goes_on) co_await m_changed.wait();

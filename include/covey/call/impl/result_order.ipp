@@ -1,0 +1,55 @@
+#pragma once
+
+#include <covey/call/detail/byte_window.hpp>
+#include <covey/call/detail/result_order.hpp>
+
+#include <utility>
+
+namespace covey::detail {
+
+struct result_order::peer_total {
+    explicit peer_total(call_service& calls) : limit(byte_window::limit_of(calls)) {}
+
+    const std::uint64_t limit;
+    std::atomic<std::uint64_t> held{0};
+};
+
+COVEY_INLINE result_order::result_order(call_service& calls) : m_peer(calls.services().get<peer_total>()) {}
+
+COVEY_INLINE result_order::~result_order() { m_peer->held.fetch_sub(m_held.load()); }
+
+COVEY_INLINE bool result_order::admits(std::size_t index) const noexcept {
+    return m_held.load() <= byte_window::ignored_bytes || m_peer->held.load() <= m_peer->limit || index == next();
+}
+
+COVEY_INLINE task<void> result_order::wait(std::size_t index) {
+    for (;;) {
+        std::shared_ptr<event> advanced;
+        {
+            const std::lock_guard lock(m_mutex);
+            if (m_advanced == nullptr) m_advanced = std::make_shared<event>();
+            advanced = m_advanced;
+        }
+        if (admits(index)) co_return;
+        co_await advanced->wait();
+    }
+}
+
+COVEY_INLINE void result_order::hold(std::uint64_t bytes) noexcept {
+    m_held.fetch_add(bytes);
+    m_peer->held.fetch_add(bytes);
+}
+
+COVEY_INLINE void result_order::advance(std::uint64_t bytes) noexcept {
+    if (bytes != 0) {
+        m_held.fetch_sub(bytes);
+        m_peer->held.fetch_sub(bytes);
+    }
+    m_next.fetch_add(1);
+    std::unique_lock lock(m_mutex);
+    const std::shared_ptr<event> advanced = std::exchange(m_advanced, nullptr);
+    lock.unlock();
+    if (advanced != nullptr) advanced->set();
+}
+
+}  // namespace covey::detail
