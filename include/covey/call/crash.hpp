@@ -22,10 +22,10 @@ class crash_error : public error {
 public:
     /// What the call had to do with the crash.
     enum class role : std::uint8_t {
-        unknown,       ///< it was one of several calls, any of which may be the cause
-        only_call,     ///< the cause is unknown, and the caller had no other call there
-        bystander,     ///< another call was on the thread that crashed
-        culprit,       ///< it was on the thread that crashed
+        unknown,    ///< it was one of several calls, any of which may be the cause
+        only_call,  ///< the cause is unknown, and the caller had no other call there
+        bystander,  ///< another call was on the thread that crashed
+        culprit,    ///< it was on the thread that crashed
     };
 
     /// For the library.

@@ -267,11 +267,13 @@ using map_value = remote_result<typename Function::callable, input_of<Range>>;
 
 /// `noun` and `order`: see map_terms.
 template <bool keeps_errors, class Range, class Function, class Take>
-task<void> map_each(Range all, map_sink sink, Function function, map_options options, Take take, std::string_view noun = map_input_noun, result_order* order = nullptr) {
+task<void> map_each(Range all, map_sink sink, Function function, map_options options, Take take, std::string_view noun = map_input_noun,
+                    result_order* order = nullptr) {
     call_service& service = calls_of(co_await get_context());
     std::size_t inputs = SIZE_MAX;
     if constexpr (plain_inputs<Range>) inputs = static_cast<std::size_t>(std::size(all));
-    const map_terms terms{options.for_each(), options.in_flight != 0, sink != map_sink::stores, keeps_errors ? std::string_view() : noun, order};
+    const map_terms terms{options.for_each(), options.in_flight != 0, sink != map_sink::stores, keeps_errors ? std::string_view() : noun,
+                          order};
     map_run<keeps_errors, Range, typename Function::callable, Take> run(service, all, function.open(service), options, terms, take);
     scheduler& control = *service.services().control_context().scheduler;
     task<void> calling = plain_inputs<Range> ? starts_on(control, run.run_inputs(&options)) : run.run_inputs(&options);

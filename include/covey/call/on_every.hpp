@@ -56,8 +56,8 @@ bool is_tolerated(tolerance how) noexcept;
 
 /// One of the coroutines that share the peers: takes the next one until there is none.
 template <class Way, class F, class Values>
-task<void> fan_out_worker(tolerance errors, call_options options, const resource_request* what, const function_entry& entry, const boxed<F>& f,
-                          const Values& arguments, std::vector<peer_result<typename Way::result>>& results,
+task<void> fan_out_worker(tolerance errors, call_options options, const resource_request* what, const function_entry& entry,
+                          const boxed<F>& f, const Values& arguments, std::vector<peer_result<typename Way::result>>& results,
                           std::atomic<std::size_t>& next) {
     const task_context& here = co_await get_context();
     for (;;) {
@@ -132,7 +132,8 @@ auto start_fan_out(tolerance errors, call_options options, std::optional<std::ve
 template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto on_every(call_options options, const Peers& peers, F&& f, Args&&... args) {
-    return detail::start_fan_out<detail::awaited_call, std::decay_t<F>>(detail::tolerance::none, options, detail::ids_of(peers), f, std::forward<Args>(args)...);
+    return detail::start_fan_out<detail::awaited_call, std::decay_t<F>>(detail::tolerance::none, options, detail::ids_of(peers), f,
+                                                                        std::forward<Args>(args)...);
 }
 template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
@@ -146,7 +147,8 @@ auto on_every(const Peers& peers, F&& f, Args&&... args) {
 template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto try_on_every(call_options options, const Peers& peers, F&& f, Args&&... args) {
-    return detail::start_fan_out<detail::awaited_call, std::decay_t<F>>(detail::tolerance::all, options, detail::ids_of(peers), f, std::forward<Args>(args)...);
+    return detail::start_fan_out<detail::awaited_call, std::decay_t<F>>(detail::tolerance::all, options, detail::ids_of(peers), f,
+                                                                        std::forward<Args>(args)...);
 }
 template <detail::names_peers Peers, class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
@@ -160,13 +162,15 @@ auto try_on_every(const Peers& peers, F&& f, Args&&... args) {
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto broadcast(F&& f, Args&&... args) {
-    return detail::start_fan_out<detail::told_call, std::decay_t<F>>(detail::tolerance::lost_peers, call_options{}, std::nullopt, f, std::forward<Args>(args)...);
+    return detail::start_fan_out<detail::told_call, std::decay_t<F>>(detail::tolerance::lost_peers, call_options{}, std::nullopt, f,
+                                                                     std::forward<Args>(args)...);
 }
 
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto broadcast(call_options options, F&& f, Args&&... args) {
-    return detail::start_fan_out<detail::told_call, std::decay_t<F>>(detail::tolerance::lost_peers, options, std::nullopt, f, std::forward<Args>(args)...);
+    return detail::start_fan_out<detail::told_call, std::decay_t<F>>(detail::tolerance::lost_peers, options, std::nullopt, f,
+                                                                     std::forward<Args>(args)...);
 }
 /// @}
 

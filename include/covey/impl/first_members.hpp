@@ -62,7 +62,8 @@ inline task<void> share_first_members(peer* self) {
     if (others.empty() || own.role() == member_role::observer) co_return;
     const call_options options{.deadline = first_members_timeout};
     const trace_context unsampled = trace_context{}.child(self->env());  // keeps these calls out of the program's trace
-    const auto answers = co_await traced(try_on_every(options, others, control_fn<await_first_members>(), members, own.address()), unsampled);
+    const auto answers =
+        co_await traced(try_on_every(options, others, control_fn<await_first_members>(), members, own.address()), unsampled);
     for (const auto& each : answers) {
         if (each.has_value() || self->mesh_view()->find(each.peer) == nullptr) continue;
         self->env().log(log_level::info, concat({"peer ", to_string(each.peer), " has not confirmed that it knows the job's members"}));

@@ -35,7 +35,7 @@ task<T> map_and_combine(Range inputs, Function function, T initial, Combine comb
     static_assert(!std::is_void_v<value>, "covey: map_reduce() needs a function that returns a value: use for_each()");
     call_service& calls = calls_of(co_await get_context());
     result_order order(calls);
-    std::mutex mutex;  // guards `initial` and `early`
+    std::mutex mutex;                                              // guards `initial` and `early`
     std::map<std::size_t, std::pair<value, std::uint64_t>> early;  // with the bytes that each holds
     const auto use = [&](value& one, std::uint64_t bytes) {
         if constexpr (std::is_void_v<std::invoke_result_t<Combine&, T&, value>>) {

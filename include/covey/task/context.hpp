@@ -32,7 +32,7 @@ struct call_ancestry {
 
     std::uint64_t bits = 0;
     std::uint64_t call = 0;  ///< the innermost running call on this peer; see call/detail/running_calls.hpp
-    attempt_id attempt{};  ///< the innermost such attempt, on whichever peer
+    attempt_id attempt{};    ///< the innermost such attempt, on whichever peer
 
     /// The resources of the nearest enclosing call that holds any, on whichever peer.
     std::uint64_t holder() const noexcept { return bits & max_holder; }

@@ -132,7 +132,8 @@ private:
 
         task<void> call_peer(const call_options* options, mesh_route* route, std::size_t first, std::size_t count) override {
             const auto start = [&](const Args&... each) {
-                return start_erased<awaited_call>(*options, m_method.peer_server, std::move(*route), member_argument<typename mesh_argument<Ps>::type>(each)...);
+                return start_erased<awaited_call>(*options, m_method.peer_server, std::move(*route),
+                                                  member_argument<typename mesh_argument<Ps>::type>(each)...);
             };
             task<answers> running = std::apply(start, m_arguments);
             answers received = co_await std::move(running);

@@ -48,8 +48,8 @@ public:
         const bool has_effect = !what.traits.is_const && !options.idempotent;
         if (to.local != nullptr) {
             order_ticket* ticket = nullptr;
-            task<result> running =
-                call_local(order_ticket(to.local.get(), &ticket), to.local, &what, has_effect, values_at_call<values>(std::forward<Args>(args)...));
+            task<result> running = call_local(order_ticket(to.local.get(), &ticket), to.local, &what, has_effect,
+                                              values_at_call<values>(std::forward<Args>(args)...));
             if (options.deadline != duration::zero()) return as_ordered(with_deadline(std::move(running), options.deadline), ticket);
             return as_ordered(std::move(running), ticket);
         }
@@ -146,7 +146,8 @@ private:
         values m_arguments;
     };
 
-    static task<result> call_local(order_ticket ticket, std::shared_ptr<actor_state> actor, const method* what, bool has_effect, values arguments) {
+    static task<result> call_local(order_ticket ticket, std::shared_ptr<actor_state> actor, const method* what, bool has_effect,
+                                   values arguments) {
         wire::detail::unshare_each(arguments);
         const task_context& caller = co_await get_context();
         if (has_effect && is_guarded(caller)) [[unlikely]]

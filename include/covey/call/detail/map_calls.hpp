@@ -27,8 +27,8 @@ struct map_outcome {
 struct map_terms {
     call_options options;  ///< what it refers to must outlive the calls
     bool is_width_given = false;
-    bool bounds_results = false;  ///< false if all are kept anyway
-    std::string_view noun{};      ///< what errors call an input; empty: they stay as they are
+    bool bounds_results = false;    ///< false if all are kept anyway
+    std::string_view noun{};        ///< what errors call an input; empty: they stay as they are
     result_order* order = nullptr;  ///< null: results are used as they come
 };
 

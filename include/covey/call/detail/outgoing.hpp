@@ -36,8 +36,8 @@ namespace detail {
 /// An attempt that goes to a peer which is believed to be idle, and has not asked for it. The channel fills in how it went.
 struct push_state {
     wire::push_kind kind = wire::push_kind::none;
-    bool was_declined = false;  ///< it was returned, refused or withdrawn
-    unsigned checks = 0;        ///< how often call_channel::check_pushes found it unconfirmed
+    bool was_declined = false;       ///< it was returned, refused or withdrawn
+    unsigned checks = 0;             ///< how often call_channel::check_pushes found it unconfirmed
     attempt_guard* guard = nullptr;  ///< if there is one, the call is withdrawn only together with it
 };
 
@@ -51,7 +51,7 @@ struct call_terms {
     std::shared_ptr<resource_place> taken{};  ///< the same, of this very peer
     push_state* push = nullptr;               ///< null: the attempt is not pushed
     time_point own_deadline = never;          ///< that of its options alone, which is all that a one-way call passes on
-    attempt_id attempt{};  ///< what the function must ask before it has an effect
+    attempt_id attempt{};                     ///< what the function must ask before it has an effect
 };
 
 /// What `thrower` throws; std::bad_alloc where there is no memory for it.

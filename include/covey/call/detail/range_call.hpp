@@ -17,7 +17,7 @@ struct range_order {
     std::vector<range_peer> peers{};   ///< the first one receives the order
     std::uint32_t first = 0;           ///< the position of the first call in the map's range
     std::vector<std::string> calls{};  ///< closure and argument of each
-    attempt_id first_attempt{};  ///< of the call at position 0, if they are guarded; the others follow it
+    attempt_id first_attempt{};        ///< of the call at position 0, if they are guarded; the others follow it
 };
 
 struct range_outcome {

@@ -54,7 +54,8 @@ inline task<void> run_told_here(call_service& service, const function_entry& ent
 inline bool needs_permit(const task_context& caller, const function_entry& entry, const typed_call& call) noexcept {
     if (!caller.ancestry.attempt) [[likely]]
         return false;
-    const bool has_effect = call.is_awaited ? call.gate != nullptr && call.gate->has_effect : !entry.is_control.load(std::memory_order_relaxed);
+    const bool has_effect =
+        call.is_awaited ? call.gate != nullptr && call.gate->has_effect : !entry.is_control.load(std::memory_order_relaxed);
     return has_effect && is_guarded(caller);
 }
 
@@ -448,7 +449,8 @@ inline task<void> call_once(const attempt_options& options, const function_entry
 
 COVEY_INLINE task<void> make_attempts(const attempt_options& options, const resource_request* what, const function_entry& entry,
                                       typed_call& call) {
-    const bool is_simple = options.target && what == nullptr && options.retries <= 0 && !options.idempotent && !options.at_most_once && options.retry_if == nullptr;
+    const bool is_simple = options.target && what == nullptr && options.retries <= 0 && !options.idempotent && !options.at_most_once &&
+                           options.retry_if == nullptr;
     return is_simple ? call_once(options, entry, call) : attempts::run(options, what, entry, call);
 }
 

@@ -16,7 +16,8 @@ COVEY_INLINE void throw_build_mismatch(const function_entry& entry, const net::l
 
 COVEY_INLINE void throw_captured_address(const function_entry& entry) {
     constexpr const char* cause =
-        ") cannot be sent to another peer, because it captures an address of this process (a pointer, `this`, a view or an iterator), which is "
+        ") cannot be sent to another peer, because it captures an address of this process (a pointer, `this`, a view or an iterator), "
+        "which is "
         "invalid there: pass the data as an argument";
     throw error(errc::bad_argument, detail::concat({"a lambda (", entry.readable_name(), cause}));
 }

@@ -56,8 +56,8 @@ inline task<void> tell_ranks(std::shared_ptr<const group_state> group, std::opti
     std::erase_if(others, [&](peer_id each) { return each == group->who().members[group->rank()]; });
     const group_news news{group->is_formed(), group->broken(), std::move(left)};
     try {
-        static_cast<void>(co_await try_on_every({.deadline = std::chrono::seconds(10), .idempotent = true}, others, control_fn<group_changed>(),
-                                            group->who().token, news));
+        static_cast<void>(co_await try_on_every({.deadline = std::chrono::seconds(10), .idempotent = true}, others,
+                                                control_fn<group_changed>(), group->who().token, news));
     } catch (const stopped&) {}
 }
 

@@ -50,9 +50,9 @@ COVEY_INLINE void encode(const hello& h, byte_buffer& out) {
     writer.text(h.name);
     writer.text(h.build_id);
     writer.number(h.table_digest);
-    writer.number(static_cast<std::uint8_t>(
-        (h.observer ? detail::hello_observer : 0) | (h.for_membership ? detail::hello_for_membership : 0) |
-        (h.message_bytes_max != 0 ? detail::hello_has_message_limit : 0)));
+    writer.number(static_cast<std::uint8_t>((h.observer ? detail::hello_observer : 0) |
+                                            (h.for_membership ? detail::hello_for_membership : 0) |
+                                            (h.message_bytes_max != 0 ? detail::hello_has_message_limit : 0)));
     writer.number(h.call_credit);
     writer.number(h.body_bytes_max);
     if (h.message_bytes_max != 0) writer.number(h.message_bytes_max);

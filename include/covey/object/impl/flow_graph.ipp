@@ -28,7 +28,9 @@ inline void recompute(flow_demand* producer, const flow_run* run, const lost_inp
     if (round == max_recomputations) throw error(errc::object_lost, concat({lost.why, "; gave up after ", round, " recomputations"}));
     // In this order, because another reader's rerun may be what has made the results final.
     if (!producer->lineage->can_rerun() && producer->current().get() == run)
-        throw error(errc::object_lost, lost.why + "; it is not recomputed, because its call allows no retry, has changed an actor or a queue without being `idempotent`, or exceeded the lineage limit");
+        throw error(errc::object_lost, lost.why +
+                                           "; it is not recomputed, because its call allows no retry, has changed an actor or a queue "
+                                           "without being `idempotent`, or exceeded the lineage limit");
     producer->start_rerun(run, reader);
 }
 

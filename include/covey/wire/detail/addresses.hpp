@@ -27,7 +27,8 @@ bool has_address_at(std::span<const std::size_t> offsets, const void* values, st
 
 /// std::bit_cast is no constant expression for a type that contains a pointer, a reference or a union.
 template <class T>
-concept only_numbers = requires { typename std::bool_constant<(static_cast<void>(std::bit_cast<T>(std::array<char, sizeof(T)>{})), true)>; };
+concept only_numbers =
+    requires { typename std::bool_constant<(static_cast<void>(std::bit_cast<T>(std::array<char, sizeof(T)>{})), true)>; };
 
 template <class T>
 concept may_hold_address = alignof(T) >= alignof(void*) && !std::is_arithmetic_v<T> && !std::is_enum_v<T> && !std::is_empty_v<T> &&

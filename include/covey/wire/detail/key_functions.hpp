@@ -120,8 +120,8 @@ struct key_functions {
         if constexpr (is_ordered) {
             if (std::next(latest) == c.end() || are_defaults(of(c))) return;
             refuse(errc::bad_message,
-                "the elements of a set or map are not in the order of its comparator on this peer: make the "
-                "default constructor of its class choose the same one, or restore it in load()");
+                   "the elements of a set or map are not in the order of its comparator on this peer: make the "
+                   "default constructor of its class choose the same one, or restore it in load()");
         }
     }
 
@@ -133,7 +133,9 @@ private:
             return functions(c.hash_function(), c.key_eq());
         }
     }
-    [[noreturn]] static void refuse(errc code, const char* text) { throw error(code, covey::detail::demangle(typeid(C).name()) + ": " + text); }
+    [[noreturn]] static void refuse(errc code, const char* text) {
+        throw error(code, covey::detail::demangle(typeid(C).name()) + ": " + text);
+    }
     static bool has_null(const functions& all) {
         return std::apply([](const Fs&... each) { return (detail::is_null_function(each) || ...); }, all);
     }
