@@ -1,4 +1,5 @@
 #include <covey/actor/names.hpp>
+#include <covey/call/detail/effects.hpp>
 #include <covey/call/service_host.hpp>
 #include <covey/durable/detail/collection.hpp>
 #include <covey/durable/detail/collection_server.hpp>
@@ -171,6 +172,8 @@ task<reply> collection::send(collection self, std::shared_ptr<request> asked) {
     if (!self.m_place.store) throw error(errc::bad_argument, "empty handle: get one from the open() function of the dictionary or queue");
     if (needs_id(asked->what)) asked->id = random_bytes(12);
     const task_context& context = co_await get_context();
+    // The host's method is const, so that requests run concurrently.
+    if (!only_reads(asked->what) && covey::detail::is_guarded(context)) co_await covey::detail::permit_effect();
     const peer_id here = service_host::of(context).calls().self();
     for (int attempt = 1;; ++attempt) {
         try {
@@ -182,9 +185,7 @@ task<reply> collection::send(collection self, std::shared_ptr<request> asked) {
                 host = co_await get_or_spawn<collection_host>(options, self.m_place);
                 self.m_connection->set(here, host);
             }
-            task<reply> calling = host.call<&collection_host::serve>(*asked);
-            if (only_reads(asked->what)) calling = covey::detail::unguarded(std::move(calling));
-            co_return co_await std::move(calling);
+            co_return co_await host.call<&collection_host::serve>(*asked);
         } catch (const error& e) {
             if (e.code() != errc::actor_lost || attempt == host_attempts) throw;
             self.m_connection->set({}, {});
