@@ -26,9 +26,6 @@ public:
     static constexpr std::uint64_t ample_bytes = 64 << 20;   ///< a window exceeds this only to keep the workers busy
     static constexpr std::uint64_t ignored_bytes = 1 << 20;  ///< a window may hold this whatever the others hold
 
-    /// Returns that part of its memory in bytes.
-    static std::uint64_t limit_of(call_service& calls);
-
     /// `is_width_given`: the user has chosen the number of calls, so `ample_bytes` does not apply.
     byte_window(call_service& calls, contents kind, bool is_width_given);
     byte_window(const byte_window&) = delete;
@@ -77,8 +74,6 @@ public:
     };
 
 private:
-    struct peer_totals;
-
     bool has_small_values() noexcept;
     bool admit(claim& one, bool is_first_waiter) noexcept;
     task<void> wait_for_room(claim* one);
@@ -91,7 +86,7 @@ private:
     void publish() noexcept;
 
     call_service& m_calls;
-    const std::shared_ptr<peer_totals> m_peer;
+    const std::shared_ptr<map_memory> m_peer;
     std::atomic<std::uint64_t>& m_peer_bytes;
     const bool m_is_width_given;
     std::atomic<std::size_t> m_waiting{0};

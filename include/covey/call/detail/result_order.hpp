@@ -12,8 +12,16 @@
 
 namespace covey::detail {
 
-/// The maps of a peer may hold an eighth of its memory this way. Beyond that, only the input whose result is needed next may start.
-/// Thread-safe.
+/// The bytes that the maps of a peer hold.
+struct map_memory {
+    explicit map_memory(call_service& calls);
+
+    std::uint64_t limit = UINT64_MAX;  ///< for the inputs, and for the results
+    std::atomic<std::uint64_t> inputs{0}, results{0};
+    std::atomic<std::uint64_t> early_results{0};  ///< the part of `results` that waits for an earlier one
+};
+
+/// Such results may take half of the memory for results. Beyond that, only the input whose result is needed next may start. Thread-safe.
 class result_order {
 public:
     explicit result_order(call_service& calls);
@@ -37,9 +45,9 @@ public:
     void advance(std::uint64_t bytes) noexcept;
 
 private:
-    struct peer_total;
+    void release(std::uint64_t bytes) noexcept;
 
-    const std::shared_ptr<peer_total> m_peer;
+    const std::shared_ptr<map_memory> m_peer;
     std::atomic<std::size_t> m_next{0};
     std::atomic<std::uint64_t> m_held{0};
     std::mutex m_mutex;                 // guards the next one

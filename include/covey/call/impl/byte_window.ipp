@@ -9,27 +9,18 @@
 
 namespace covey::detail {
 
-COVEY_INLINE std::uint64_t byte_window::limit_of(call_service& calls) {
+COVEY_INLINE map_memory::map_memory(call_service& calls) {
     static const std::uint32_t machine_mib = machine_memory_mib();
     const std::shared_ptr<const mesh::view> view = calls.members();
     const member* const self = view->find(calls.self());
-    std::uint64_t limit = UINT64_MAX;
     for (const std::uint32_t mib : {machine_mib, self != nullptr ? self->memory_mib() : 0}) {
-        if (mib != 0) limit = std::min(limit, (std::uint64_t{mib} << 20) / memory_divisor);
+        if (mib != 0) limit = std::min(limit, (std::uint64_t{mib} << 20) / byte_window::memory_divisor);
     }
-    return limit;
 }
-
-struct byte_window::peer_totals {
-    explicit peer_totals(call_service& calls) : limit(limit_of(calls)) {}
-
-    const std::uint64_t limit;
-    std::atomic<std::uint64_t> inputs{0}, results{0};
-};
 
 COVEY_INLINE byte_window::byte_window(call_service& calls, contents kind, bool is_width_given)
     : m_calls(calls),
-      m_peer(calls.services().get<peer_totals>()),
+      m_peer(calls.services().get<map_memory>()),
       m_peer_bytes(kind == contents::inputs ? m_peer->inputs : m_peer->results),
       m_is_width_given(is_width_given) {}
 

@@ -7,19 +7,12 @@
 
 namespace covey::detail {
 
-struct result_order::peer_total {
-    explicit peer_total(call_service& calls) : limit(byte_window::limit_of(calls)) {}
+COVEY_INLINE result_order::result_order(call_service& calls) : m_peer(calls.services().get<map_memory>()) {}
 
-    const std::uint64_t limit;
-    std::atomic<std::uint64_t> held{0};
-};
-
-COVEY_INLINE result_order::result_order(call_service& calls) : m_peer(calls.services().get<peer_total>()) {}
-
-COVEY_INLINE result_order::~result_order() { m_peer->held.fetch_sub(m_held.load()); }
+COVEY_INLINE result_order::~result_order() { release(m_held.load()); }
 
 COVEY_INLINE bool result_order::admits(std::size_t index) const noexcept {
-    return m_held.load() <= byte_window::ignored_bytes || m_peer->held.load() <= m_peer->limit || index == next();
+    return m_held.load() < byte_window::ignored_bytes || m_peer->early_results.load() < m_peer->limit / 2 || index == next();
 }
 
 COVEY_INLINE task<void> result_order::wait(std::size_t index) {
@@ -37,14 +30,18 @@ COVEY_INLINE task<void> result_order::wait(std::size_t index) {
 
 COVEY_INLINE void result_order::hold(std::uint64_t bytes) noexcept {
     m_held.fetch_add(bytes);
-    m_peer->held.fetch_add(bytes);
+    m_peer->results.fetch_add(bytes);
+    m_peer->early_results.fetch_add(bytes);
+}
+
+COVEY_INLINE void result_order::release(std::uint64_t bytes) noexcept {
+    m_held.fetch_sub(bytes);
+    m_peer->results.fetch_sub(bytes);
+    m_peer->early_results.fetch_sub(bytes);
 }
 
 COVEY_INLINE void result_order::advance(std::uint64_t bytes) noexcept {
-    if (bytes != 0) {
-        m_held.fetch_sub(bytes);
-        m_peer->held.fetch_sub(bytes);
-    }
+    if (bytes != 0) release(bytes);
     m_next.fetch_add(1);
     std::unique_lock lock(m_mutex);
     const std::shared_ptr<event> advanced = std::exchange(m_advanced, nullptr);
