@@ -22,8 +22,7 @@ template struct covey::expose<count_to>;
 covey::task<int> run(covey::peer& self) {
     const covey::actor<counter> shared = co_await covey::spawn_actor<counter>({.target = self.id()});  // it lives here
     const auto members = self.members();
-    const auto results = co_await covey::on_every(members, count_to, shared, 1000);
-    for (const auto& each : results) each.value();  // throws what went wrong there
+    co_await covey::on_every(members, count_to, shared, 1000);
     const int total = co_await shared.call<&counter::total>();
     std::printf("%zu peers have counted to 1000 each: %d\n", members.size(), total);
     co_return total == 1000 * static_cast<int>(members.size()) ? 0 : 1;

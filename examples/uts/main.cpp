@@ -114,7 +114,7 @@ covey::task<uts::totals> print_progress(covey::peer& self) {
         std::uint64_t sum = 0;
         const std::vector<covey::member> members = self.members();
         const covey::call_options soon{.deadline = std::chrono::milliseconds(500), .priority = covey::priority::high};
-        const auto results = co_await covey::on_every(soon, members, covey::fn<uts::tell_visited>);
+        const auto results = co_await covey::try_on_every(soon, members, covey::fn<uts::tell_visited>);
         for (const auto& each : results) {
             if (each) sum += *each;
         }

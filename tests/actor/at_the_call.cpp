@@ -5,17 +5,14 @@
 #include <covey/place/team.hpp>
 
 #include <call/support.hpp>
-#include <support/stderr.hpp>
 
 #include <functional>
 #include <map>
-#include <numeric>
 
 namespace at_the_call {
 
 using namespace covey;
 using Catch::Contains;
-using covey_test::stderr_of;
 using covey_test_call::group;
 
 class hidden {
@@ -38,7 +35,7 @@ struct settings {
 
 /// What the caller changes after each call.
 struct source {
-    explicit source(const object<int>& handle) {
+    source(const object<int>& handle, std::size_t length) : text(length, '?'), numbers(length) {
         const auto cell = std::make_shared<int>();
         value.direct = value.alias = cell;
         value.nested[0].emplace_back(std::make_shared<int>());
@@ -50,8 +47,8 @@ struct source {
         text[0] = digit;
     }
     settings value;
-    std::string text = "?";
-    std::vector<int> numbers = std::vector<int>(1);
+    std::string text;
+    std::vector<int> numbers;
 };
 
 /// Also changes its copy, which nobody else may see.
@@ -123,7 +120,7 @@ pending stored_settings(task<object<settings>> storing) {
     co_return read(*view);
 }
 
-task<std::vector<std::string>> wrong_ways(peer_id there) {
+task<std::vector<std::string>> wrong_ways(peer_id there, std::size_t length) {
     const std::string name = "reader" + to_string(there);
     const std::vector<peer_id> only{there};
     const std::vector<int> inputs(2);
@@ -132,7 +129,7 @@ task<std::vector<std::string>> wrong_ways(peer_id there) {
     const actor_pool<reader> pool = co_await spawn_pool<reader>({});
     const actor_mesh<reader> mesh = co_await spawn_mesh<reader>({.target = there}, 2);
     const object<int> handle = co_await put(1);
-    source s(handle);
+    source s(handle, length);
     const settings& v = s.value;
     const map_options placed{.any_of = only};
 
@@ -179,17 +176,18 @@ task<std::vector<std::string>> wrong_ways(peer_id there) {
 }
 
 TEST_CASE("a function sees its arguments as they were at the call, for each way to call", "[actor]") {
+    const std::size_t length = GENERATE(1U, 100'000U);
     group peers(2);
     for (const peer_id there : {peers.id(0), peers.id(1)}) {
-        const std::vector<std::string> wrong = peers[0].run(wrong_ways(there));
-        CAPTURE(wrong);
+        const std::vector<std::string> wrong = peers[0].run(wrong_ways(there, length));
+        CAPTURE(wrong, length);
         CHECK(wrong.empty());
     }
 }
 
 TEST_CASE("arguments are copied also for a call that is made outside of a peer", "[actor]") {
     group peers(2);
-    source s(peers[0].run(put(1)));
+    source s(peers[0].run(put(1)), 100'000);
     for (const peer_id there : {peers.id(0), peers.id(1)}) {
         s.set('1');
         pending call = remote(on(there), fn<read_all>, s.value, s.text, s.numbers);
@@ -199,23 +197,20 @@ TEST_CASE("arguments are copied also for a call that is made outside of a peer",
     }
 }
 
-std::size_t length_of(std::string_view text) { return text.size(); }
+char first_of(std::string_view text) { return text.front(); }
 
-TEST_CASE("a large view that changes before its call starts causes a warning", "[actor]") {
+TEST_CASE("a borrowed argument is read in place", "[actor]") {
     group peers(2);
     std::string text(100'000, 'a');
-    const auto call = [&](char later) {
-        task<std::size_t> running = remote(on(peers.id(1)), fn<length_of>, text);
-        std::fill(text.begin(), text.end(), later);
-        peers[0].run(std::move(running));
-    };
-    CHECK(stderr_of([&] { call('a'); }).empty());
-    CHECK_THAT(stderr_of([&] { call('b'); }), Contains("was changed between a call and its start"));
+    task<char> calling = remote(on(peers.id(1)), fn<first_of>, borrowed(text));
+    text.front() = 'b';
+    CHECK(peers[0].run(std::move(calling)) == 'b');
+    CHECK(*peers[0].run(peers[0].run(put(borrowed(text))).get()) == text);
 }
 
 class model {
 public:
-    int use(bool counts) const { return counts ? ++m_uses : 1; }
+    int use() const { return ++m_uses; }
     template <class Archive>
     void serialize(Archive& archive) {
         archive(m_weights, m_uses);
@@ -225,38 +220,32 @@ private:
     std::vector<double> m_weights = std::vector<double>(1000);
     mutable int m_uses = 0;
 };
-int use_from(int input, const model& m, int first) { return m.use(input >= first); }
+int use_model(int /*input*/, const model& m) { return m.use(); }
 
-TEST_CASE("the calls of a map do not share the mutable members of a large class without a warning", "[actor]") {
+TEST_CASE("the calls of a map share a class with hidden members only if it is borrowed", "[actor]") {
     group peers(2);
-    std::vector<int> inputs(100);
-    std::iota(inputs.begin(), inputs.end(), 0);
+    const std::vector<int> inputs(100);
     const model m;
     for (const peer_id there : {peers.id(0), peers.id(1)}) {
         const std::vector<peer_id> only{there};
-        CHECK(peers[0].run(map(inputs, fn<use_from>, {.any_of = only}, m, 0)) == std::vector<int>(inputs.size(), 1));
+        const map_options options{.in_flight = 1, .any_of = only};
+        CHECK(peers[0].run(map(inputs, fn<use_model>, options, m)) == std::vector<int>(inputs.size(), 1));
+        const model shared;
+        CHECK(peers[0].run(map(inputs, fn<use_model>, options, borrowed(shared))).back() == 100);
     }
-    const auto warnings_if_changed_from = [&](int first) {
-        return stderr_of([&] {
-            group alone(1);
-            alone[0].run(map(inputs, fn<use_from>, {.in_flight = 1}, m, first));
-        });
-    };
-    CHECK_THAT(warnings_if_changed_from(100), !Contains("mutable member"));
-    CHECK_THAT(warnings_if_changed_from(50), Contains("changed a mutable member of a large shared argument"));
 }
 
-TEST_CASE("a captured address causes a warning when it is sent", "[actor]") {
+TEST_CASE("a captured address is refused when it would be sent", "[actor]") {
     group peers(2);
     const std::string text(100, 'x');
-    const auto warnings_of = [&](std::size_t to, const auto& f) { return stderr_of([&] { peers[0].run(remote(on(peers.id(to)), f)); }); };
-    const auto warning = Contains("seems to capture an address");
+    const auto call = [&](std::size_t to, const auto& f) { return peers[0].run(remote(on(peers.id(to)), f)); };
+    const auto refusal = Contains("because it captures an address");
     const auto with_view = [view = std::string_view(text)] { return view.size(); };
-    CHECK(warnings_of(0, with_view).empty());
-    CHECK_THAT(warnings_of(1, with_view), warning);
-    CHECK(warnings_of(1, with_view).empty());
-    CHECK_THAT(warnings_of(1, [at = text.begin()] { return at == std::string::const_iterator() ? std::size_t{0} : 1; }), warning);
-    CHECK(warnings_of(1, [flag = true, ratio = 0.5, count = text.size()] { return flag && ratio > 0 ? count : 0; }).empty());
+    CHECK(call(0, with_view) == 100);
+    CHECK_THROWS_WITH(call(1, with_view), refusal);
+    CHECK_THROWS_WITH(call(1, [at = text.begin()] { return *at; }), refusal);
+    CHECK(call(1, [flag = true, ratio = 0.5, count = text.size()] { return flag && ratio > 0 ? count : 0; }) == 100);
+    CHECK(call(1, [number = reinterpret_cast<std::uintptr_t>(text.data())] { return number != 0; }));
 }
 
 }  // namespace at_the_call

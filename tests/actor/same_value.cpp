@@ -1,9 +1,7 @@
-// A function sees the value that its caller passed, on the caller's peer and on another one, or a warning or an error says why not.
+// A function sees the value that its caller passed, on the caller's peer and on another one, or an error says why not.
 #include <covey/covey.hpp>
 
 #include <call/support.hpp>
-#include <support/stderr.hpp>
-
 #include <complex>
 #include <deque>
 #include <list>
@@ -172,45 +170,41 @@ TEST_CASE("a function observes the same for each kind of value, locally and remo
     CHECK(observe(*self.run(self.run(covey::put(stored)).get())) == expected);
 }
 
-/// A warning comes once for each class, so each check has its own.
-template <int N>
 struct special : tariff {};
-template <int N>
 const tariff& special_tariff() {
-    static const special<N> one;
+    static const special one;
     return one;
 }
 struct special_shop {
-    const tariff& best() const { return special_tariff<0>(); }
+    const tariff& best() const { return special_tariff(); }
 };
 
-TEST_CASE("a call that slices an object causes a warning", "[actor]") {
-    using covey_test::stderr_of;
+TEST_CASE("a call that would slice an object is refused", "[actor]") {
     group peers(2);
     covey::peer& self = peers[0];
     const covey::call_options there = on(peers.id(1));
-    const auto sliced = Catch::Contains("> is sent as a same_value::tariff, which slices it");
+    const auto sliced = Catch::Contains("same_value::special would be sent as a same_value::tariff, which slices it");
     const auto generic = [](const auto& t) { return t.price(); };
     const std::vector<int> items{1};
     const covey::actor<shop> store = self.run(covey::spawn_actor<shop>(there));
     const covey::actor<special_shop> other = self.run(covey::spawn_actor<special_shop>(there));
-    CHECK(stderr_of([&] { self.run(remote(there, fn<price_of>, tariff())); }).empty());
-    CHECK(stderr_of([&] { self.run(remote(there, fn<price_of_copy>, special_tariff<1>())); }).empty());
-    CHECK_THAT(stderr_of([&] { self.run(remote(there, fn<price_of>, special_tariff<1>())); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(remote(on(peers.id(0)), fn<price_of>, special<2>())); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(remote(there, fn<price_of>, std::cref(special_tariff<3>()))); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(remote(there, generic, special_tariff<4>())); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(covey::tell(there, fn<price_of>, special_tariff<5>())); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(remote(there, fn<special_tariff<6>>)); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(covey::remote_object(there, fn<special_tariff<7>>)); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(covey::spawn_actor<shop>(there, special_tariff<8>())); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(covey::put(special_tariff<9>())); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(covey::on_every(self.members(), fn<price_of>, special_tariff<10>())); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(covey::map(items, fn<price_for>, special_tariff<11>())); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(covey::map(std::vector<special<12>>(1), fn<price_of>)); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(store.call<&shop::price>(special_tariff<13>())); }), sliced);
-    CHECK_THAT(stderr_of([&] { self.run(other.call<&special_shop::best>()); }), sliced);
-    CHECK_THAT(stderr_of([&] { refusal_of([] { return covey::spawn_object(fn<price_of>, special_tariff<15>()); }); }), sliced);
+    CHECK_NOTHROW(self.run(remote(there, fn<price_of>, tariff())));
+    CHECK_NOTHROW(self.run(remote(there, fn<price_of_copy>, special_tariff())));
+    CHECK_THROWS_WITH(self.run(remote(there, fn<price_of>, special_tariff())), sliced);
+    CHECK_THROWS_WITH(self.run(remote(on(peers.id(0)), fn<price_of>, special())), sliced);
+    CHECK_THROWS_WITH(self.run(remote(there, fn<price_of>, std::cref(special_tariff()))), sliced);
+    CHECK_THROWS_WITH(self.run(remote(there, generic, special_tariff())), sliced);
+    CHECK_THROWS_WITH(self.run(covey::tell(there, fn<price_of>, special_tariff())), sliced);
+    CHECK_THROWS_WITH(self.run(remote(there, fn<special_tariff>)), sliced);
+    CHECK_THROWS_WITH(self.run(covey::remote_object(there, fn<special_tariff>)), sliced);
+    CHECK_THROWS_WITH(self.run(covey::spawn_actor<shop>(there, special_tariff())), sliced);
+    CHECK_THROWS_WITH(self.run(covey::put(special_tariff())), sliced);
+    CHECK_THROWS_WITH(self.run(covey::on_every(self.members(), fn<price_of>, special_tariff())), sliced);
+    CHECK_THROWS_WITH(self.run(covey::map(items, fn<price_for>, special_tariff())), sliced);
+    CHECK_THROWS_WITH(self.run(covey::map(std::vector<special>(1), fn<price_of>)), sliced);
+    CHECK_THROWS_WITH(self.run(store.call<&shop::price>(special_tariff())), sliced);
+    CHECK_THROWS_WITH(self.run(other.call<&special_shop::best>()), sliced);
+    CHECK_THAT(refusal_of([] { return covey::spawn_object(fn<price_of>, special_tariff()); }), sliced);
 }
 
 TEST_CASE("functions and methods take exposed classes, and refuse others", "[actor]") {
@@ -266,8 +260,8 @@ struct hidden_owner {
     const int step = 1;
 };
 int bump_owner(int /*input*/, const hidden_owner& owner) { return *owner.count += owner.step; }
-int bump_class(int /*input*/, const hidden_tally& small, const scratch& other, const hidden_tally& /*large*/) {
-    return small.bump() * ++*other.count;
+int bump_class(int /*input*/, const hidden_tally& small, const scratch& other, const hidden_tally& large) {
+    return small.bump() * ++*other.count * large.bump();
 }
 struct tally {
     mutable int count = 0;
@@ -303,7 +297,6 @@ TEST_CASE("each call of a map gets its own mutable state", "[actor]") {
         CHECK(self.run(covey::map(inputs, fn<bump_hidden>, options, behind)) == std::vector<int>(inputs.size(), 1));
     }
     CHECK(*zero.count == 0);
-    CHECK(covey::detail::copy_method_of(large) == covey::detail::copy_method::none);
     CHECK_FALSE(covey::detail::is_changeable(tariff()));
     CHECK_FALSE(covey::detail::is_changeable(std::make_shared<const discounted>()));
     CHECK(covey::detail::is_changeable(std::make_shared<discounted>()));

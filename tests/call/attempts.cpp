@@ -112,8 +112,7 @@ TEST_CASE("what a function throws is tried again after if it is listed", "[call]
     CHECK(tries({.retry_if = threw<std::logic_error, busy>}) == 4);
     CHECK(tries({.retries = 2, .retry_if = threw<busy>}) == -3);
     CHECK(tries({.retries = 3, .retry_if = threw<busy>, .target = peers.id(1)}) == 4);
-    CHECK(tries({.retry_if = [](const remote_error& e) { return e.message() == "come again"; }, .target = peers.id(0)}) == -1);
-    CHECK(tries({.retries = 5, .retry_if = threw<busy>, .target = peers.id(1), .at_most_once = true}) == -1);
+    CHECK(tries({.retry_if = [](const remote_error& e) { return e.message() == "come again"; }}) == 4);
     begun.reset();
     const auto in_a_coroutine = []() -> task<int> { co_return co_await remote({.retries = 4, .retry_if = threw<busy>}, throws_until, 2); };
     a.run(in_a_coroutine());
@@ -164,6 +163,18 @@ TEST_CASE("a call runs on one of those named, on the one with the least to do", 
 
     const outcome every = outcome_of(a, on_every(on_any_of(ids), ids, where, 1));
     CHECK(every.code == errc::bad_argument);
+}
+
+TEST_CASE("options that can have no effect are refused", "[call][attempts]") {
+    group peers(2);
+    const std::vector<peer_id> ids{peers.id(1)};
+    const auto code_with = [&](const call_options& options) { return outcome_of(peers[0], remote(options, where, 1)).code; };
+    const auto always = [](const remote_error&) { return true; };
+    CHECK(code_with({.target = ids[0], .any_of = ids}) == errc::bad_argument);
+    CHECK(code_with({.retries = 0, .retry_if = always}) == errc::bad_argument);
+    CHECK(code_with({.retry_if = always, .target = ids[0]}) == errc::bad_argument);
+    CHECK(code_with({.retries = 5, .retry_if = always, .at_most_once = true}) == errc::bad_argument);
+    CHECK_NOTHROW(peers[0].run(remote({.retries = 1, .retry_if = always}, where, 1)));
 }
 
 }  // namespace covey_test_attempts

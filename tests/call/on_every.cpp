@@ -1,4 +1,4 @@
-// on_every() and broadcast(): an outcome for each peer, in order; who fails hurts nobody else; the bound.
+// on_every() and broadcast(): an outcome for each peer, in order; which errors are thrown; the bound.
 #include <covey/call/on_every.hpp>
 
 #include <covey/sched/pool.hpp>
@@ -93,7 +93,7 @@ TEST_CASE("a peer that fails, is unknown or is gone is its own outcome", "[call]
     peer& a = peers[0];
     const std::vector<peer_id> asked{peers.id(0), peer_id{0x4711}, peers.id(1), peers.id(2)};
     const std::size_t disliked = GENERATE(0u, 2u);
-    const auto each = a.run(on_every(asked, picky, asked[disliked].value));
+    const auto each = a.run(try_on_every(asked, picky, asked[disliked].value));
     REQUIRE(each.size() == 4);
     CHECK_THROWS_AS(each[disliked].value(), remote_error);
     try {
@@ -108,13 +108,23 @@ TEST_CASE("a peer that fails, is unknown or is gone is its own outcome", "[call]
     }
 }
 
+TEST_CASE("on_every throws the first error, and cancels the other calls", "[call][on_every]") {
+    group peers(3);
+    peer& a = peers[0];
+    CHECK_THROWS_AS(a.run(on_every(a.members(), picky, peers.id(2).value)), remote_error);
+    trap = peers.id(1).value;
+    const std::vector<peer_id> asked{peers.id(1), peer_id{0x4711}};
+    CHECK(outcome_of(a, on_every(asked, waits_in_the_trap, 5)).code == errc::unknown_peer);
+    CHECK(outcome_of(a, on_every(on(peers.id(1)), asked, slow, 5)).code == errc::bad_argument);
+}
+
 TEST_CASE("a peer that dies meanwhile does not hurt the others", "[call][on_every]") {
     group peers(3);
     trap = peers.id(1).value;
     waiting.reset();
     const std::vector<peer_id> asked{peers.id(1), peers.id(0), peers.id(2)};
     std::vector<peer_result<int>> each;
-    std::thread caller([&] { each = peers[0].run(on_every(asked, waits_in_the_trap, 5)); });
+    std::thread caller([&] { each = peers[0].run(try_on_every(asked, waits_in_the_trap, 5)); });
     CHECK(waiting.reaches(1));
     peers[1].close();
     caller.join();
@@ -130,7 +140,7 @@ TEST_CASE("a deadline counts for each peer, a stop for all", "[call][on_every][w
     trap = peers.id(1).value;
     waiting.reset();
     const std::vector<peer_id> asked{peers.id(1), peers.id(0)};
-    const auto each = peers[0].run(on_every({.deadline = 3s}, asked, waits_in_the_trap, 5));  // the other one must meet it
+    const auto each = peers[0].run(try_on_every({.deadline = 3s}, asked, waits_in_the_trap, 5));  // the other one must meet it
     REQUIRE(each.size() == 2);
     try {
         static_cast<void>(each[0].value());

@@ -31,23 +31,6 @@ TEST_CASE("a collective sends its input as it was at the call", "[group]") {
     ranks(2, GENERATE(layout::memory, layout::links)).check(reuse_buffer);
 }
 
-/// Rank 0's receive is complete before rank 1 takes its message.
-task<void> exchange_in_place(cpu_group* g) {
-    std::vector<int> mine(1 << 20, static_cast<int>(g->rank()));
-    if (g->rank() == 0) {
-        task<void> sending = g->send(mine, 1);
-        co_await when_all(std::move(sending), g->receive(mine, 1));
-    } else {
-        co_await g->send(mine, 0);
-        co_await g->receive(mine, 0);
-    }
-}
-
-TEST_CASE("a large send warns if a receive has overwritten its buffer", "[group]") {
-    ranks peers(2, layout::memory);
-    CHECK_THAT(covey_test::stderr_of([&] { peers.run(exchange_in_place); }), Catch::Contains("or during a send"));
-}
-
 task<void> join_and_go_on(ranks* all) {
     cpu_group g = co_await cpu_group::join("halves", 2, patience);
     co_await g.barrier();
@@ -76,13 +59,18 @@ struct labelled {
 
 task<void> broadcast_labels(cpu_group* g) {
     std::vector<labelled> all(3);
-    if (g->rank() == 0) all[2].label = "last";
-    co_await g->broadcast(all);
+    all[2].label = "last";
+    bool is_refused = false;
+    try {
+        co_await g->broadcast(all, g->rank());
+    } catch (const error& e) {
+        is_refused = e.code() == errc::bad_argument;
+    }
+    require(is_refused, "broadcast");
 }
 
-TEST_CASE("a collective warns of elements that hold an address", "[group]") {
-    ranks peers(2, layout::memory);
-    CHECK_THAT(covey_test::stderr_of([&] { peers.run(broadcast_labels); }), Catch::Contains("labelled is sent as bytes by a collective"));
+TEST_CASE("a collective refuses elements that hold an address", "[group]") {
+    if (wire::detail::knows_pointers) ranks(2, layout::memory).check(broadcast_labels);
 }
 
 }  // namespace covey_test_group_inputs

@@ -48,6 +48,18 @@ TEST_CASE("objects beyond half of the peer's memory share are spilled", "[object
     CHECK(peers[0].run(all[1].get())->back() == 'b');
 }
 
+TEST_CASE("small objects beyond their share of the heap are spilled too", "[object]") {
+    peer_config config;
+    config.memory_mib = 16;
+    group peers(1, config);
+    const auto letter = [](std::size_t i) { return static_cast<char>('a' + i % 26); };
+    std::vector<object<std::string>> all;
+    while (all.size() < 1024) all.push_back(peers[0].run(put(std::string(mib / 32, letter(all.size())))));
+    const auto is_spilled = [](const object<std::string>& each) { return each.state()->only_on_disk() != nullptr; };
+    CHECK(std::count_if(all.begin(), all.end(), is_spilled) >= 512);
+    for (std::size_t i = 0; i < all.size(); i += 31) CHECK(peers[0].run(all[i].get())->back() == letter(i));
+}
+
 /// Lineage that keeps its inputs alive, and whose recomputation takes the given time.
 class slow_recipe final : public detail::recipe {
 public:

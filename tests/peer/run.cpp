@@ -195,7 +195,7 @@ TEST_CASE("a serving peer runs what the main one sends and ends with it", "[peer
     program main_peer({"serve-me"});
     const std::string address = main_peer.line();
     INFO(address);
-    program server({"--covey-serve", "--covey-join", address});
+    program server({"--covey-serve", "--covey-join", address, "--covey-join", "127.0.0.1:1"});  // nobody listens at the second
     CHECK(main_peer.wait() == 42);
     CHECK(server.wait() == 0);
     INFO(server.err);

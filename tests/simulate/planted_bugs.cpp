@@ -67,7 +67,7 @@ task<int> counts_twice(peer* self) {
     const auto counts = co_await covey::spawn_actor<tally>({.target = self->id()});
     std::vector<task<void>> calls;
     calls.reserve(12);
-    for (int id = 0; id < 12; ++id) calls.push_back(covey::remote(fn<count>, counts, id));
+    for (int id = 0; id < 12; ++id) calls.push_back(covey::remote({.retries = 3}, fn<count>, counts, id));
     co_await covey::when_all(std::move(calls));
     const int total = co_await counts.call<&tally::total>();
     co_return total == 12 ? 0 : 1;

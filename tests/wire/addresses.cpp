@@ -3,8 +3,6 @@
 
 #include "round_trip.hpp"
 
-#include <support/stderr.hpp>
-
 #include <cstring>
 #include <functional>
 #include <list>
@@ -13,7 +11,11 @@ namespace addresses {
 
 template <class T>
 bool is_found(const T& value) {
-    return covey::wire::detail::finds_first_address<T>(static_cast<const void*>(&value), 1);
+    if constexpr (covey::wire::detail::may_hold_address<T>) {
+        return covey::wire::detail::holds_address<T>(static_cast<const void*>(&value), 1);
+    } else {
+        return false;
+    }
 }
 
 template <class T>
@@ -37,7 +39,6 @@ TEST_CASE("an address is found in every kind of member", "[wire]") {
     const std::vector<int> numbers(3);
     const std::list<int> list(1);
     CHECK(is_found(numbers.data()));
-    CHECK_FALSE(is_found(numbers.data()));  // it is reported once
     CHECK(is_found(std::string_view("literal")));
     CHECK(is_found(std::span(numbers)));
     CHECK(is_found(list.begin()));
@@ -52,6 +53,8 @@ TEST_CASE("numbers, null pointers and padding are no addresses", "[wire]") {
     CHECK_FALSE(is_found(hiding<const char*>(nullptr)));
     CHECK_FALSE(is_found(hiding(std::array<double, 2>{0.5, -1e9})));
     CHECK_FALSE(is_found(hiding(std::array<std::int64_t, 2>{1000, -1})));
+    const int here = 0;
+    CHECK_FALSE(is_found(hiding(reinterpret_cast<std::uintptr_t>(&here))));
 
     padded value{};
     const void* const address = &value;
@@ -76,11 +79,10 @@ private:
     int m_scale = 100;
 };
 
-TEST_CASE("a member that would arrive as zero causes a warning", "[wire]") {
-    using covey_test::stderr_of;
+TEST_CASE("a member that would arrive as zero is refused", "[wire]") {
     using covey_test_wire::bytes_of;
-    CHECK(stderr_of([] { bytes_of(scaled<true>(5)); }).empty());
-    CHECK_THAT(stderr_of([] { bytes_of(std::vector{scaled<false>(5)}); }), Catch::Contains("scaled<false> has no default constructor"));
+    CHECK_NOTHROW(bytes_of(scaled<true>(5)));
+    CHECK_THROWS_WITH(bytes_of(std::vector{scaled<false>(5)}), Catch::Contains("scaled<false> has no default constructor"));
 }
 
 }  // namespace addresses

@@ -1,5 +1,6 @@
 #include <covey/wire/held_view.hpp>
 
+#include <covey/wire/borrowed.hpp>
 #include <covey/wire/codec.hpp>
 #include <covey/wire/schema.hpp>
 
@@ -40,6 +41,10 @@ TEST_CASE("a view refers to what stays, and takes what is moved", "[wire][view]"
     copy.own();
     CHECK(copy.view().data() != first);
     CHECK(std::vector<float>(copy.view().begin(), copy.view().end()) == there);
+
+    floats lent = borrowed(there);
+    lent.own_unless_borrowed();
+    CHECK(lent.view().data() == first);
 
     floats taken = std::move(there);
     CHECK(taken.view().data() == first);

@@ -1,8 +1,6 @@
 // Sets and maps whose comparator, hasher or equality function has state.
 #include "round_trip.hpp"
 
-#include <support/stderr.hpp>
-
 #include <cereal/types/queue.hpp>
 
 #include <functional>
@@ -116,19 +114,18 @@ TEST_CASE("functions that the receiver has anyway are not sent", "[wire]") {
     CHECK(*round_trip(initialized_direction{std::set<int, direction>{1, 2}}).numbers.begin() == 1);
 }
 
-TEST_CASE("functions that cannot be sent cause a warning, or an error if the receiver has none", "[wire]") {
-    using covey_test::stderr_of;
+TEST_CASE("functions that cannot be sent are refused", "[wire]") {
     const auto refused = Contains("cannot send the comparator");
-    CHECK_THAT(stderr_of([] { bytes_of(std::set<int, hidden>({1, 2}, hidden(-1))); }), refused);
+    CHECK_THROWS_WITH(bytes_of(std::set<int, hidden>({1, 2}, hidden(-1))), refused);
     CHECK_THROWS_WITH(bytes_of(by_pointer({1, 2}, &up)), refused);
     CHECK_THROWS_WITH(bytes_of(by_function({1, 2}, &up)), refused);
-    CHECK_THAT(stderr_of([] { bytes_of(initialized<by_pointer>{by_pointer(&up)}); }), refused);
-    CHECK_THAT(stderr_of([] { bytes_of(initialized<by_function>{by_function(&up)}); }), refused);
+    CHECK_THROWS_WITH(bytes_of(initialized<by_pointer>{by_pointer(&up)}), refused);
+    CHECK_THROWS_WITH(bytes_of(initialized<by_function>{by_function(&up)}), refused);
 
     const std::string ascending = bytes_of(std::vector{1, 2});
     CHECK_THROWS_WITH(decoded<by_pointer>(ascending), Contains("is null on this peer"));
     CHECK_THROWS_WITH(decoded<by_function>(ascending), Contains("is null on this peer"));
-    CHECK_THAT(stderr_of([&] { decoded<constructed<&down>>(ascending); }), Contains("not in the order"));
+    CHECK_THROWS_WITH(decoded<constructed<&down>>(ascending), Contains("not in the order"));
 }
 
 }  // namespace key_function_state

@@ -1,8 +1,6 @@
 // Pointers to polymorphic base classes.
 #include "round_trip.hpp"
 
-#include <support/stderr.hpp>
-
 #include <covey/wire/cereal_polymorphic.hpp>
 
 #include <memory>
@@ -122,7 +120,7 @@ TEST_CASE("CEREAL_REGISTER_TYPE exposes a class", "[wire]") {
 TEST_CASE("polymorphic objects that could not be received are refused", "[wire]") {
     CHECK_THROWS_WITH(bytes_of(std::unique_ptr<term>(std::make_unique<not_exposed>())),
                       Contains("covey::expose_derived<polymorphic_values::not_exposed>"));
-    CHECK_THAT(covey_test::stderr_of([] { bytes_of(dereferences{std::make_unique<literal>()}); }), Contains("slice"));
+    CHECK_THROWS_WITH(bytes_of(dereferences{std::make_unique<literal>()}), Contains("slice"));
     const auto cycle = std::make_shared<sum>();
     cycle->shared = cycle;
     CHECK_THROWS_WITH(bytes_of(cycle), Contains("cycle"));

@@ -15,7 +15,7 @@ covey::task<int> payroll(covey::peer& self) {
     std::vector<covey::task<void>> payments;
     for (int id = 0; id < 20; ++id) {
         const payment p{id, "employee " + std::to_string(id), 100};
-        payments.push_back(covey::remote(covey::fn<pay>, books, p));  // on any peer
+        payments.push_back(covey::remote({.retries = 3}, covey::fn<pay>, books, p));  // on any peer
     }
     co_await covey::when_all(std::move(payments));
     const long left = co_await books.call<&bank::balance>("company");

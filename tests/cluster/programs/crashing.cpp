@@ -202,12 +202,6 @@ task<int> scenario(peer* self) {
         co_await show(remote(fn<fail>, fault));
         co_await show(remote(fn<parse>, 1, fault));
     }
-    if (name == "capture") {
-        // Far from the places that the kernel and the sanitizers choose by themselves.
-        void* const address = reinterpret_cast<void*>(0x5000'0000);  // NOLINT(performance-no-int-to-ptr)
-        const int* const data = static_cast<int*>(mmap(address, 1, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0));
-        co_await show(remote([data] { return read_int(data); }));
-    }
     if (name == "deadline") {
         co_await show(remote({.deadline = 200ms}, fn<honour_deadline>));
         co_await show(remote({.deadline = 2s}, fn<ignore_deadline>));

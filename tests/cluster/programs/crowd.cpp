@@ -194,7 +194,7 @@ private:
     task<void> run_collectives(peer_id victim) {
         const std::vector<covey::member> members = m_self.members();
         const std::string name = "round " + std::to_string(m_round);
-        const auto results = co_await covey::on_every(members, covey::fn<take_part>, name, members.size(), victim);
+        const auto results = co_await covey::try_on_every(members, covey::fn<take_part>, name, members.size(), victim);
         for (const auto& each : results) {
             if (each.peer != victim) expect(each.value() == members.size() - (victim ? 1 : 0), "the size of a group");
         }

@@ -97,7 +97,7 @@ TEST_CASE("a crash prints the signal, the function, a stack and pending output")
     const std::string plain = output_of(launch({"-n", "2"}, {"target", "segv"}));
     CHECK_THAT(plain,
                Contains("crashed: signal 11 (Segmentation fault) in fail(") && Contains(" read_int") && Contains("[1] unfinished line\n"));
-    CHECK_THAT(plain, Contains("crash: signal 11:") && !Contains("captured pointer"));
+    CHECK_THAT(plain, Contains("crash: signal 11:"));
     CHECK_THAT(output_of(launch({"-n", "2"}, {"coroutine", "abort"})), Contains("crashed: signal 6 (Aborted) in fail_later("));
 
     CHECK_THAT(output_of(launch({"-n", "2"}, {"target", "kill"})), Contains("crash: signal 9:"));
@@ -119,12 +119,6 @@ TEST_CASE("a stack names its functions without addr2line") {
 TEST_CASE("a stack overflow is reported like any other crash") {
     if (COVEY_TSAN) return skip("ThreadSanitizer's own stack overflows first");
     CHECK_THAT(output_of(launch({"-n", "2"}, {"target", "overflow"})), Contains("#30 recurse"));
-}
-
-TEST_CASE("a captured pointer is named as the cause of a crash, and not retried") {
-    const std::string output = output_of(launch({"--isolate"}, {"capture"}));
-    CHECK_THAT(output, Contains("the lambda used a captured pointer"));
-    CHECK(occurrences(output, "crashed: ") == 1);
 }
 
 TEST_CASE("a worker is restarted up to the limit, and isolated calls then fail") {
