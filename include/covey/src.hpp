@@ -66,6 +66,8 @@
 #include <covey/call/impl/counters.ipp>
 #include <covey/call/impl/crash_report.ipp>
 #include <covey/call/impl/demand_board.ipp>
+#include <covey/call/impl/effect_table.ipp>
+#include <covey/call/impl/effects.ipp>
 #include <covey/call/impl/exception_table.ipp>
 #include <covey/call/impl/failed_input.ipp>
 #include <covey/call/impl/function_table.ipp>
@@ -89,6 +91,7 @@
 #include <covey/call/impl/replica_report.ipp>
 #include <covey/call/impl/resource_ledger.ipp>
 #include <covey/call/impl/resource_request.ipp>
+#include <covey/call/impl/result_order.ipp>
 #include <covey/call/impl/running_calls.ipp>
 #include <covey/call/impl/served.ipp>
 #include <covey/call/impl/service.ipp>
@@ -254,11 +257,9 @@
 #include <covey/util/impl/tool.ipp>
 #include <covey/wire/impl/addresses.ipp>
 #include <covey/wire/impl/apart.ipp>
-#include <covey/wire/impl/borrowed.ipp>
 #include <covey/wire/impl/codec.ipp>
 #include <covey/wire/impl/demangle.ipp>
 #include <covey/wire/impl/derived_table.ipp>
 #include <covey/wire/impl/nesting.ipp>
 #include <covey/wire/impl/shared_table.ipp>
 #include <covey/wire/impl/slicing.ipp>
-#include <covey/wire/impl/warnings.ipp>

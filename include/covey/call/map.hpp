@@ -35,12 +35,13 @@ struct map_options {
     /// flight while inputs or results are large. On more than 32 peers, small inputs are handed out in ranges.
     std::size_t in_flight = 0;
     /// How often an input is retried after the loss of a peer or link, or after another error in `retry_on`. The function may therefore run
-    /// more than once for an input. With 0, such a loss ends the map.
-    int retries = 3;
+    /// more than once for an input. With 0, such a loss ends the map. A negative value means 3 retries, unless the function may have
+    /// changed an actor or a queue.
+    int retries = -1;
     error_set retry_on = call_options().retry_on;            ///< the errors after which an input is retried; see call_options
     bool (*retry_if)(const remote_error& thrown) = nullptr;  ///< selects the exceptions to retry; see call_options
     /// The time limit of each input, including its retries and its wait for a thread. Zero: none.
-    duration deadline{};
+    time_span deadline{};
     /// Called with the number of finished inputs whenever one finishes. It may run on any thread, and on several at once.
     progress_callback progress{};
     /// The peers that may run the calls; empty: all. A named list must outlive the map.
@@ -57,6 +58,8 @@ struct map_options {
     bool show_progress = false;
     /// The label of that bar.
     option_text progress_label{};
+    /// Declares that the function can safely run more than once for an input; see call_options.
+    bool idempotent = false;
 
     /// Of the call for one input.
     call_options for_each() const noexcept {
@@ -65,6 +68,7 @@ struct map_options {
         call.retries = retries;
         call.retry_on = retry_on;
         call.retry_if = retry_if;
+        call.idempotent = idempotent;
         call.any_of = any_of;
         detail::copy_needs(*this, call);
         call.priority = priority;
@@ -167,6 +171,7 @@ private:
             return m_size - std::min<std::uint64_t>(m_size, m_calls.inputs().taken());
         }
     }
+    result_order* order() noexcept override { return m_calls.order(); }
     range_support ranges() override {
         if constexpr (has_ranges) {
             if constexpr (std::is_same_v<input_of<Range>, std::string>) {
@@ -260,13 +265,15 @@ private:
 template <class Range, class Function>
 using map_value = remote_result<typename Function::callable, input_of<Range>>;
 
-/// `noun`: see map_terms.
+/// `noun` and `order`: see map_terms.
 template <bool keeps_errors, class Range, class Function, class Take>
-task<void> map_each(Range all, map_sink sink, Function function, map_options options, Take take, std::string_view noun = map_input_noun) {
+task<void> map_each(Range all, map_sink sink, Function function, map_options options, Take take, std::string_view noun = map_input_noun,
+                    result_order* order = nullptr) {
     call_service& service = calls_of(co_await get_context());
     std::size_t inputs = SIZE_MAX;
     if constexpr (plain_inputs<Range>) inputs = static_cast<std::size_t>(std::size(all));
-    const map_terms terms{options.for_each(), options.in_flight != 0, sink != map_sink::stores, keeps_errors ? std::string_view() : noun};
+    const map_terms terms{options.for_each(), options.in_flight != 0, sink != map_sink::stores, keeps_errors ? std::string_view() : noun,
+                          order};
     map_run<keeps_errors, Range, typename Function::callable, Take> run(service, all, function.open(service), options, terms, take);
     scheduler& control = *service.services().control_context().scheduler;
     task<void> calling = plain_inputs<Range> ? starts_on(control, run.run_inputs(&options)) : run.run_inputs(&options);

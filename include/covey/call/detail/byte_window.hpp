@@ -1,6 +1,7 @@
 // Bounds the bytes of a map's unfinished inputs, or of its unread results.
 #pragma once
 
+#include <covey/call/detail/result_order.hpp>
 #include <covey/call/detail/start_gate.hpp>
 #include <covey/call/service.hpp>
 #include <covey/core/detail/spin_lock.hpp>
@@ -43,7 +44,15 @@ public:
             if (m_state != state::outside) m_window->leave(*this);
         }
 
-        bool try_start() noexcept override { return m_window == nullptr || m_window->admit(*this, false); }
+        /// From now on it is admitted only when `order` admits that input too. Precondition: it has a window.
+        void follow(result_order& order, std::size_t index) noexcept {
+            m_order = &order;
+            m_index = index;
+        }
+
+        bool try_start() noexcept override {
+            return m_window == nullptr || ((m_order == nullptr || m_order->admits(m_index)) && m_window->admit(*this, false));
+        }
         task<void> wait() override { return m_window->wait_for_room(this); }
         bool expects_small_result() const noexcept override { return m_window == nullptr || m_window->has_small_values(); }
         /// Returns true if others wait for room, so that `try_start` would fail.
@@ -58,13 +67,13 @@ public:
         enum class state : std::uint8_t { outside, expected, settled };
 
         byte_window* m_window;
+        result_order* m_order = nullptr;  // needed only until the call has ended
+        std::size_t m_index = 0;
         std::uint64_t m_bytes = 0;
         state m_state = state::outside;
     };
 
 private:
-    struct peer_totals;
-
     bool has_small_values() noexcept;
     bool admit(claim& one, bool is_first_waiter) noexcept;
     task<void> wait_for_room(claim* one);
@@ -77,7 +86,7 @@ private:
     void publish() noexcept;
 
     call_service& m_calls;
-    const std::shared_ptr<peer_totals> m_peer;
+    const std::shared_ptr<map_memory> m_peer;
     std::atomic<std::uint64_t>& m_peer_bytes;
     const bool m_is_width_given;
     std::atomic<std::size_t> m_waiting{0};
@@ -96,4 +105,5 @@ private:
 
 #ifndef COVEY_COMPILED
 #include <covey/call/impl/byte_window.ipp>
+#include <covey/call/impl/result_order.ipp>
 #endif

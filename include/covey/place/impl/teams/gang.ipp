@@ -5,7 +5,6 @@
 #include <covey/call/on_every.hpp>
 #include <covey/core/detail/concat.hpp>
 #include <covey/core/detail/process_limits.hpp>
-#include <covey/core/limit_option.hpp>
 #include <covey/place/detail/reservations.hpp>
 #include <covey/place/gang.hpp>
 
@@ -91,7 +90,7 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
     }
     const detail::quantities one = place::needs_from(needs);
     const std::string name = detail::concat({"a gang of ", n});
-    const time_point deadline = limit != duration::zero() ? after(service.env().now(), limit_option(limit)) : never;
+    const time_point deadline = limit != duration::zero() ? after(service.env().now(), limit) : never;
     call_service::waiting_note note(service, name);
     const demand slot = detail::demand_for(asked, name);
     detail::demand_board::note wanted(service.records().demand, service.env().now());
@@ -123,7 +122,7 @@ COVEY_INLINE task<gang> gang::make(std::size_t n, gang_layout layout, duration l
                                                                  "; the mesh has capacity for ", room, " in total"}));
         }
         const call_options soon{.deadline = std::chrono::seconds(2)};
-        const auto answers = co_await on_every(soon, ids, control_fn<place::room_for>(), needs);
+        const auto answers = co_await try_on_every(soon, ids, control_fn<place::room_for>(), needs);
         for (std::size_t i = 0; i < most.size(); ++i) most[i].room = answers[i].has_value() ? *answers[i] : 0;
         const std::optional<std::vector<peer_id>> plan = place::plan_gang(n, layout, most);
         if (plan) {
