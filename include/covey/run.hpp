@@ -33,9 +33,10 @@ int run_program(int argc, char** argv, unique_function<task<int>(peer&)> main_ta
 /// With --covey-gpu-processes or COVEY_GPU_PROCESSES=1 the program is started once more for each GPU that it would offer; those processes serve, and
 /// end with this one. The main coroutine starts when they are there, too. See gpu/README.md, "GPUs as members".
 ///
-/// When the coroutine returns, the job's actors finish their messages and run `on_stop`. Each may take COVEY_ACTOR_END_TIMEOUT, 10 s by default.
+/// When the coroutine returns, the job finishes its one-way messages, and its actors run `on_stop`. Each phase gives up after
+/// COVEY_ACTOR_END_TIMEOUT without progress, 10 s by default. `on_stop` also runs after an exception or a signal.
 ///
-/// Exit code: what the coroutine returns; 1 after an exception, which is printed; 2 for flags or a configuration that cannot
+/// Exit code: what the coroutine returns; 1 after an exception, a dropped message or a failed `on_stop`; 2 for flags or a configuration that cannot
 /// be meant or used; 128 + n after signal n. SIGINT and SIGTERM ask everything to stop; a serving peer first finishes what it has taken and hands over what others
 /// need, which may take a minute (two with processes for GPUs). Repeating the signal ends the process. With COVEY_DRAIN_TIMEOUT a serving
 /// peer leaves within that time instead, and ignores further signals.
@@ -61,7 +62,7 @@ int run(int argc, char** argv, F main_task, const peer_config& defaults = {}) {
 }
 
 /// For a program that constructs its own peer: blocks while `self` serves its job. Returns 0 when the main peer has left, and 1 when it
-/// is lost or after `self.request_stop()`. Throws as peer::wait_until_joined does. Must not be called from a worker.
+/// is lost, when work was dropped, or after `self.request_stop()`. Throws as peer::wait_until_joined does. Must not be called from a worker.
 int serve_until_job_ends(peer& self);
 
 }  // namespace covey

@@ -33,6 +33,7 @@
 #include <covey/actor/impl/name_keeper.ipp>
 #include <covey/actor/impl/named_actor.ipp>
 #include <covey/actor/impl/named_actor_life.ipp>
+#include <covey/actor/impl/named_actor_main.ipp>
 #include <covey/actor/impl/named_actor_state.ipp>
 #include <covey/actor/impl/named_actor_voters.ipp>
 #include <covey/actor/impl/named_handle.ipp>

@@ -1,4 +1,4 @@
-// The warnings about an actor's work that is cut off or undone.
+// The warning about an actor's work that is cut off, and the errors for options that would have no effect.
 #include <covey/covey.hpp>
 
 #include <call/support.hpp>
@@ -6,9 +6,7 @@
 
 #include <catch2/catch.hpp>
 
-#include <atomic>
 #include <string>
-#include <utility>
 
 namespace covey_test_actor_warnings {
 
@@ -39,52 +37,33 @@ TEST_CASE("a background task that is cut off gets a warning, unless it catches t
     CHECK((errors.find("cancelled before its end") == std::string::npos) == is_endless);
 }
 
-std::atomic<int> flushed = 0;
+class poller {
+public:
+    void take() { ++m_taken; }
+    using runs_beside = methods<&poller::take>;
 
-struct plain_batcher {
-    int batch = 0;
-    void on_stop() { flushed += std::exchange(batch, 0); }
-    void add(int amount) { batch += amount; }
+private:
+    int m_taken = 0;
 };
 
-task<void> await_flush(actor<plain_batcher> one) {
-    co_await one.call<&plain_batcher::add>(1);
-    while (flushed == 0) co_await schedule_after(50ms);
-    co_await one.call<&plain_batcher::add>(0);
+TEST_CASE("an option that cannot have an effect is refused", "[actor]") {
+    covey_test_call::group peers(1);
+    peer& self = peers[0];
+    const auto needs_name = Contains("no effect without `name`");
+    CHECK_THROWS_WITH(self.run(spawn_actor<uploader>({.rests_after = 1s})), needs_name);
+    CHECK_THROWS_WITH(self.run(spawn_actor<uploader>({.on_split = split_policy::pause})), needs_name);
+    CHECK_THROWS_WITH(self.run(spawn_mesh<uploader>({.quorum = 1}, 2)), needs_name);
+    CHECK_THROWS_WITH(self.run(spawn_actor<poller>({.name = "idle", .rests_after = 1s})), Contains("`rests_after` must be serializable"));
+    CHECK_THROWS_WITH(self.run(spawn_actor<poller>({.name = "poller"})), Contains("`runs_beside` must be const"));
+    CHECK_THROWS_WITH(self.run(spawn_actor<poller>(on(self.id(), {.deadline = 1s}))), Contains("only the target"));
+    const actor<poller> unnamed = self.run(spawn_actor<poller>());
+    CHECK_THROWS_WITH(self.run(unnamed.call_with<&poller::take>(on(self.id()))), Contains("remove `target`"));
 }
 
-TEST_CASE("passivation warns if it undoes a change by on_stop", "[actor][waits]") {
-    flushed = 0;
-    const std::string errors = covey_test::stderr_of([] {
-        covey_test_call::group peers(1);
-        peers[0].run(await_flush(peers[0].run(spawn_actor<plain_batcher>({.name = "batcher", .rests_after = 200ms}))));
-    });
-    CHECK_THAT(errors, Contains("plain_batcher is passivated with its state from before on_stop"));
-}
-
-TEST_CASE("an option that an actor without a name ignores gets a warning", "[actor]") {
-    const std::string errors = covey_test::stderr_of([] {
-        covey_test_call::group peers(1);
-        peers[0].run(spawn_actor<uploader>({.rests_after = 1s}));
-    });
-    CHECK_THAT(errors, Contains("`rests_after` has no effect"));
-}
-
-struct near_miss {
-    int count = 0;
-    void on_stop(context& /*about*/) { ++count; }
-    int snapshot() { return ++count; }
-    static near_miss restore(int state) { return {state}; }
-    void change() { ++count; }
-    using runs_beside = methods<&near_miss::change>;
-};
-
-TEST_CASE("members that a named actor cannot use as they are declared get a warning", "[actor]") {
-    const std::string errors = covey_test::stderr_of([] {
-        covey_test_call::group peers(1);
-        peers[0].run(peers[0].run(spawn_actor<near_miss>({.name = "near"})).call<&near_miss::change>());
-    });
-    CHECK_THAT(errors, Contains("on_stop with a parameter") && Contains("snapshot() that is not const") && Contains("it runs alone"));
+TEST_CASE("labels hold for the members of a mesh, and beside a target", "[actor]") {
+    covey_test_call::group peers(1);
+    CHECK_THROWS_WITH(peers[0].run(spawn_mesh<uploader>({.where = "zone=north"}, 2)), Contains("zone"));
+    CHECK_THROWS_WITH(peers[0].run(spawn_actor<uploader>(on(peers.id(0), {.where = "zone=north"}))), Contains("zone"));
 }
 
 }  // namespace covey_test_actor_warnings

@@ -6,6 +6,7 @@
 #include <catch2/catch.hpp>
 
 #include <algorithm>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -173,6 +174,43 @@ TEST_CASE("of several holders one is left, unless keepers believe everybody", "[
         broken += holders_in_the_end<credulous_keeper>(seed) != 1;
     }
     CHECK(broken > 100);
+}
+
+TEST_CASE("the main peer passes a name on only by its own grant, and after the holder's confirmation has run out", "[actor]") {
+    const peer_id main{1}, first{9}, second{2};  // the first holder is no member any more
+    const auto of_job = [main](tenure held) {
+        name_record r = record(held);
+        r.main = main;
+        return r;
+    };
+    name_keeper keeper;
+    const time_point start = time_point{} + 1h;
+    keeper.set_main(main);
+    keeper.see(peers(), start);
+    keeper.put(of_job({1, first}), start);
+    CHECK_FALSE(keeper.claim(name, {3, second}, {2, second}, start + name_keeper::confirmed_for).is_granted);
+    CHECK(keeper.claim(name, {3, second}, {1, first}, start + 1s).is_granted);
+    CHECK(keeper.put(of_job({3, second}), start + 1s).held.holder == second);
+    CHECK(keeper.put(of_job({4, first}), start + 2s).held.holder == second);
+}
+
+TEST_CASE("a keeper takes over many names a few at a time", "[actor]") {
+    name_keeper keeper;
+    const time_point start = time_point{} + 1h;
+    keeper.see(peers(), start);
+    for (int i = 0; i < 100; ++i) {
+        name_record r = record({1, peer_id{i < 10 ? 9U : 2U}});
+        r.name = std::to_string(i);
+        keeper.put(r, start);
+    }
+    keeper.due({1}, start + 1s);
+    std::set<std::string> taken;
+    for (const std::size_t expected : {4U, 4U, 2U, 0U}) {
+        const auto some = keeper.due({1}, start + 5s, 4);
+        CHECK(some.size() == expected);
+        for (const auto& each : some) taken.insert(each.last.name);
+    }
+    CHECK(taken.size() == 10);
 }
 
 }  // namespace covey_test_name_keeper

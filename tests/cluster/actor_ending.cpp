@@ -3,6 +3,7 @@
 
 #include <catch2/catch.hpp>
 
+#include <csignal>
 #include <string>
 #include <utility>
 
@@ -11,10 +12,15 @@ namespace covey_test_cluster_actor_ending {
 using covey_test::has;
 using covey_test::process;
 
-process finished_job(const std::string& mode, const std::string& where, const std::string& kind, const std::string& limit = "60s") {
+process finished_job(const std::string& mode, const std::string& where, const std::string& kind, const std::string& limit = "60s",
+                     int code = 0) {
     process job = covey_test::peerd({"run", "-n", "3", "--threads", "2", covey_test::program("cluster_actor_ending"), mode, where, kind},
                                     {"COVEY_ACTOR_END_TIMEOUT=" + limit});
-    CHECK(job.wait(covey_test::limit(std::chrono::seconds(30))) == 0);
+    if (mode == "terminated") {
+        job.expect("ready");
+        job.signal(SIGTERM);
+    }
+    CHECK(job.wait(covey_test::limit(std::chrono::seconds(30))) == code);
     return job;
 }
 
@@ -49,20 +55,52 @@ TEST_CASE("at the end of a job, a pool's instances stop and are not replaced", "
     CHECK(!has(job.err(), "warning"));
 }
 
-TEST_CASE("messages that do not run before a job's time limit are counted", "[cluster][actor]") {
+TEST_CASE("a job waits for the messages that it has accepted while they make progress", "[cluster][actor]") {
     const std::string where = GENERATE("main", "worker");
     const std::string kind = GENERATE("plain", "named");
     const process job = finished_job("slow", where, kind, "2s");
     CAPTURE(where, kind, job.out(), job.err());
-    const int ran = number_after(job.out(), "sink stopped after ");
-    CHECK(ran > 0);
-    CHECK(ran + number_after(job.err(), "messages dropped: ") == 100);
+    CHECK(number_after(job.out(), "sink stopped after ") == 100);
+}
+
+TEST_CASE("a job waits for its one-way calls of functions", "[cluster][actor]") {
+    const process job = finished_job("functions", GENERATE("main", "worker"), "plain", "2s");
+    CHECK(occurrences(job.out(), "noted") == 6);
+}
+
+TEST_CASE("later messages get only the time limit, and dropping them fails the job", "[cluster][actor]") {
+    const std::string kind = GENERATE("plain", "named");
+    const process job = finished_job("endless", GENERATE("main", "worker"), kind, "500ms", 1);
+    CAPTURE(kind, job.out(), job.err());
+    CHECK(number_after(job.err(), "messages dropped: ") > 0);
+}
+
+TEST_CASE("an on_stop that throws fails the job", "[cluster][actor]") {
+    const std::string kind = GENERATE("plain", "named");
+    const process job = finished_job("failing", GENERATE("main", "worker"), kind, "60s", 1);
+    CAPTURE(kind, job.out(), job.err());
+    CHECK((has(job.err(), "the disk is full") && has(job.err(), "failures of on_stop: 1")));
+}
+
+TEST_CASE("on_stop runs once when a job gets SIGTERM, or its main coroutine throws", "[cluster][actor]") {
+    const std::string mode = GENERATE("terminated", "throws");
+    const std::string where = GENERATE("main", "worker");
+    const std::string kind = GENERATE("plain", "named", "replicated");
+    const process job = finished_job(mode, where, kind, "60s", mode == "throws" ? 1 : 143);
+    CAPTURE(mode, where, kind, job.out(), job.err());
+    CHECK(occurrences(job.out(), "flushed 7") == 1);
+}
+
+TEST_CASE("a job that ends starts none of its virtual actors again", "[cluster][actor]") {
+    const process job = finished_job("virtual", "main", "plain");
+    CHECK(occurrences(job.out(), "started") == 1000);
+    CHECK(!has(job.err(), "restart"));
 }
 
 TEST_CASE("a method that never returns does not keep its job alive", "[cluster][actor]") {
     const std::string where = GENERATE("main", "worker");
     const std::string kind = GENERATE("plain", "named");
-    const process job = finished_job("stuck", where, kind, "500ms");
+    const process job = finished_job("stuck", where, kind, "500ms", 1);
     CAPTURE(where, kind, job.out(), job.err());
     const int dropped = number_after(job.err(), "messages dropped: ");
     CHECK(dropped == (where == "main" && kind == "plain" ? 100 : 101));  // a sender cannot tell that its first message has begun

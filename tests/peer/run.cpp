@@ -191,6 +191,14 @@ TEST_CASE("a signal stops the coroutine and shows in the exit code", "[peer][run
     CHECK(p.wait() == 128 + number);
 }
 
+TEST_CASE("a repeated --covey-join adds a seed", "[peer][run]") {
+    program main_peer({"serve-me"});
+    const std::string address = main_peer.line();
+    program server({"--covey-serve", "--covey-join", address, "--covey-join", "127.0.0.1:1"});
+    CHECK(main_peer.wait() == 42);
+    CHECK(server.wait() == 0);
+}
+
 TEST_CASE("a serving peer runs what the main one sends and ends with it", "[peer][run]") {
     program main_peer({"serve-me"});
     const std::string address = main_peer.line();

@@ -6,6 +6,7 @@
 #include <catch2/catch.hpp>
 
 #include <cstdint>
+#include <memory>
 #include <stdexcept>
 #include <string>
 #include <utility>
@@ -35,7 +36,6 @@ int flushed = 0, starts = 0;
 bool is_down = false;
 
 struct batcher {
-    static constexpr bool flushes_on_stop = true;
     int batch = 0;
     void on_stop() { flushed += std::exchange(batch, 0); }
     void add(int amount) { batch += amount; }
@@ -43,7 +43,6 @@ struct batcher {
 
 /// Its state cannot be saved.
 struct local_batcher {
-    static constexpr bool flushes_on_stop = true;
     int* unsaved = nullptr;
     int batch = 0;
     void on_stop() { flushed += std::exchange(batch, 0); }
@@ -66,11 +65,57 @@ int flushed_by(const actor_options& given, fate what) {
     return flushed;
 }
 
-TEST_CASE("flushes_on_stop passes each item on once through passivations and moves", "[sim][actor]") {
+TEST_CASE("on_stop passes each item on once through passivations and moves", "[sim][actor]") {
     for (const fate what : {fate::stays, fate::leaves, fate::dies})
         CHECK(flushed_by<batcher>({.replicas = 1, .rests_after = 200ms}, what) == 30);
     CHECK(flushed_by<batcher>({.replicas = 1}, fate::leaves) == 30);
     CHECK(flushed_by<local_batcher>({.restarts = 1}, fate::leaves) == 30);
+}
+
+/// Its snapshot needs what on_stop releases.
+struct releaser {
+    static constexpr bool flushes_on_stop = false;
+    std::unique_ptr<int> count = std::make_unique<int>(0);
+    int snapshot() const { return *count; }
+    static releaser restore(int state) { return {std::make_unique<int>(state)}; }
+    void on_stop() {
+        count.reset();
+        ++flushed;
+    }
+    int add() const { return ++*count; }
+};
+
+TEST_CASE("an on_stop that only releases runs after the state is saved", "[sim][actor]") {
+    driven_mesh mesh(1, 3);
+    flushed = 0;
+    const actor<releaser> one = mesh.run(0, spawn_actor<releaser>({.target = mesh.id(1), .restarts = 1, .rests_after = 200ms}));
+    CHECK(mesh.run(0, one.call<&releaser::add>()) == 1);
+    mesh.sim.run_for(4s);
+    CHECK(mesh.run(0, one.call<&releaser::add>()) == 2);
+    apply(fate::leaves, mesh);
+    CHECK(flushed == 2);
+    CHECK(mesh.run(0, one.call<&releaser::add>()) == 3);
+}
+
+class stored_counter {
+public:
+    static constexpr bool keeps_own_state = true;
+    void on_start() { m_count = flushed; }
+    void on_stop() const { flushed = m_count; }
+    int add() { return ++m_count; }
+
+private:
+    int m_count = 0;
+};
+
+TEST_CASE("a virtual actor that keeps its own state stores it when it is passivated", "[sim][actor]") {
+    driven_mesh mesh(1, 3);
+    flushed = 0;
+    const actor<stored_counter> one = mesh.run(0, get_actor<stored_counter>("key"));
+    CHECK(mesh.run(0, one.call<&stored_counter::add>()) == 1);
+    mesh.sim.run_for(70s);
+    CHECK(flushed == 1);
+    CHECK(mesh.run(0, one.call<&stored_counter::add>()) == 2);
 }
 
 struct session {
@@ -95,17 +140,39 @@ TEST_CASE("an on_start that throws when the actor wakes runs again for the next 
 }
 
 struct numbered {
+    numbered() = default;
+    explicit numbered(std::string given) : ballast(std::move(given)) {}
+    template <class Archive>
+    void serialize(Archive& archive) {
+        archive(ballast, number);
+    }
+
+    std::string ballast;
     int number = 0;
     void on_start() { number = number != 0 ? number : ++starts; }
     int get() const { return number; }
 };
 
 TEST_CASE("a failover keeps what on_start has changed and a const method has returned", "[sim][actor]") {
+    const std::string ballast(GENERATE(0U, 2U << 20), 'x');
     driven_mesh mesh(1, 4);
-    const actor<numbered> one = mesh.run(0, spawn_actor<numbered>({.target = mesh.id(1), .replicas = 1}));
+    const actor<numbered> one = mesh.run(0, spawn_actor<numbered>({.target = mesh.id(1), .replicas = 1}, ballast));
     const int before = mesh.run(0, one.call<&numbered::get>());
     mesh.kill(1);
     CHECK(mesh.run(0, one.call<&numbered::get>()) == before);
+}
+
+struct drawn {
+    int number = ++starts;
+    int get() const { return number; }
+};
+
+TEST_CASE("a failover keeps what the constructor has made and a const method has returned", "[sim][actor]") {
+    driven_mesh mesh(1, 4);
+    const actor<drawn> one = mesh.run(0, spawn_actor<drawn>({.target = mesh.id(1), .replicas = 1}));
+    const int before = mesh.run(0, one.call<&drawn::get>());
+    mesh.kill(1);
+    CHECK(mesh.run(0, one.call<&drawn::get>()) == before);
 }
 
 struct cancelled_inside {

@@ -1,5 +1,4 @@
 // Draws the options of actors, and checks each history against what those options promise.
-#include <covey/actor/detail/names.hpp>
 #include <covey/covey.hpp>
 
 #include <simulate/seeded.hpp>
@@ -11,6 +10,7 @@
 #include <set>
 #include <stdexcept>
 #include <string>
+#include <utility>
 #include <vector>
 
 namespace covey_test_simulate_actor_options {
@@ -20,16 +20,42 @@ using namespace std::chrono_literals;
 
 using entries = std::vector<int>;
 
-/// Each reply shows the order of all calls that have taken effect.
-struct journal {
-    entries all;
+// The peers of a simulation share the globals.
+int starts = 0, running = 0, max_running = 0;
+std::multiset<int> flushed, told;
+int answered = 0, unanswered = 0;
 
-    entries append(int entry) {
-        all.push_back(entry);
-        return all;
+/// The order of all calls that have taken effect, as the instance of one start has it.
+struct reply {
+    entries all;
+    int start = 0;
+};
+
+struct journal {
+    entries all, unflushed;
+    int start = 0;
+
+    void on_start() {
+        start = ++starts;
+        max_running = std::max(max_running, ++running);
     }
-    entries read() const { return all; }
+    task<void> on_stop() {
+        co_await schedule_after(100ms);
+        flushed.insert(unflushed.begin(), unflushed.end());
+        unflushed.clear();
+        --running;
+    }
+    reply append(int entry) {
+        all.push_back(entry);
+        unflushed.push_back(entry);
+        return read();
+    }
+    reply read() const { return {all, start}; }
     void fail() const { throw std::runtime_error("planned"); }
+    task<void> take_slowly(int message) const {
+        co_await schedule_after(1s);
+        told.insert(message);
+    }
 };
 
 bool extends(const entries& longer, const entries& prefix) {
@@ -39,44 +65,46 @@ bool extends(const entries& longer, const entries& prefix) {
 /// What the callers of one actor have seen, on whichever peers.
 struct history {
     std::string options;
-    bool never_forgets = false;
-    bool may_reset = false;  ///< an exception restarts it from its arguments
-    entries latest;
+    bool is_graceful = false;    ///< nothing crashes, and no method fails
+    bool never_forgets = false;  ///< otherwise a restart loses the state, as its options say
+    bool outlives_peer = false;
+    reply latest;
     int last_entry = 0;
-    bool has_forgotten = false;
-    bool has_repeated = false;
+    entries acknowledged;
+    std::size_t messages = 0;  ///< that were accepted just before the job's end
+    std::string fault;
 
     /// The history is linearizable if each reply extends those before its call, and any two agree.
-    void add(const entries& before_call, int entry, const entries& reply) {
-        has_repeated = has_repeated || std::set<int>(reply.begin(), reply.end()).size() != reply.size();
-        has_repeated = has_repeated || (entry != 0 && (reply.empty() || reply.back() != entry));
-        const bool fits = extends(reply, before_call) && (extends(reply, latest) || extends(latest, reply));
-        has_forgotten = has_forgotten || !fits;
-        if (!fits || reply.size() > latest.size()) latest = reply;
+    void add(const reply& before_call, int entry, const reply& got) {
+        const entries& all = got.all;
+        if (std::set<int>(all.begin(), all.end()).size() != all.size() || (entry != 0 && (all.empty() || all.back() != entry)))
+            fault = "a call has taken effect twice, or not at all";
+        if (got.start < before_call.start) fault = "an instance has answered after its successor";
+        const auto must_agree = [&](const reply& other) { return never_forgets || other.start == got.start; };
+        if (must_agree(before_call) && !extends(all, before_call.all)) fault = "a call is undone";
+        if (must_agree(latest) && !extends(all, latest.all) && !extends(latest.all, all)) fault = "two replies disagree";
+        if (std::pair(got.start, all.size()) > std::pair(latest.start, latest.all.size())) latest = got;
+        if (entry != 0) acknowledged.push_back(entry);
     }
 };
-
-// The peers of a simulation share these.
 history seen;
-std::vector<peer*> peers;
-int answered = 0, unanswered = 0;
 
 task<void> use_actor(actor<journal> target, std::uint64_t seed) {
     random_source random(seed);
     const call_options limited{.deadline = 10s};
     for (int call = 0; call < 15; ++call) {
-        const entries before = seen.latest;
+        const reply before = seen.latest;
         const int entry = random.chance(0.7) ? ++seen.last_entry : 0;
-        task<entries> calling = entry != 0 ? target.call_with<&journal::append>(limited, entry) : target.call_with<&journal::read>(limited);
+        task<reply> calling = entry != 0 ? target.call_with<&journal::append>(limited, entry) : target.call_with<&journal::read>(limited);
         try {
-            const entries reply = co_await std::move(calling);
-            seen.add(before, entry, reply);
+            const reply got = co_await std::move(calling);
+            seen.add(before, entry, got);
             ++answered;
         } catch (const error&) {
             ++unanswered;
         }
         try {
-            if (random.chance(0.02)) co_await target.call_with<&journal::fail>(limited);
+            if (!seen.is_graceful && random.chance(0.02)) co_await target.call_with<&journal::fail>(limited);
         } catch (const std::exception&) {
             // It was meant to.
         }
@@ -93,11 +121,14 @@ task<void> use_from(peer_id caller, actor<journal> target, std::uint64_t seed) {
 }
 
 task<actor<journal>> draw_actor(random_source* random, std::vector<peer_id> ids) {
-    const std::uint64_t kind = random->below(7);
+    const std::uint64_t kind = random->below(9);
     const std::string name = kind < 3 ? "" : "journal";
-    if (kind == 6) {
-        seen.options = "virtual";
-        co_return co_await get_actor<journal>(name);
+    if (kind >= 6) {
+        seen.options = kind == 6 ? "the defaults" : "virtual";
+        seen.never_forgets = true;
+        seen.outlives_peer = kind != 6;
+        task<actor<journal>> creating = kind == 6 ? spawn_actor<journal>() : get_actor<journal>(name);
+        co_return co_await std::move(creating);
     }
     actor_options options{.name = name};
     if (random->chance(0.5)) options.target = ids[random->below(ids.size())];
@@ -110,28 +141,27 @@ task<actor<journal>> draw_actor(random_source* random, std::vector<peer_id> ids)
     const std::uint64_t idle = random->below(4);  // an actor with resources cannot be passivated
     if (idle == 0) options.rests_after = 1s;
     if (idle == 1) options.cores = 0.25;
-    const bool has_voters = random->chance(0.4) && ids.size() >= 3;
+    const bool has_voters = random->chance(0.4) && ids.size() >= 3 && !seen.is_graceful;  // voters that leave are not replaced
     random->shuffle(std::span(ids));
     ids.resize(has_voters ? 3 : 0);
     options.voters = ids;
+    if (detail::ends_with_its_peer(options)) {  // spawn_actor would refuse these
+        options.rests_after = {};
+        options.quorum = 0;
+        options.on_split = {};
+    }
     seen.options = detail::concat({"name \"", name, "\", restarts ", options.restarts, ", replicas ", options.replicas, ", voters ",
                                    ids.size(), ", quorum ", options.quorum, ", on_split ", static_cast<unsigned>(options.on_split),
                                    idle == 0 ? ", rests" : "", idle == 1 ? ", cores" : "", options.fails_on_exception ? ", fails" : ""});
     const bool may_move = options.restarts != 0 || options.replicas != 0 || has_voters || options.on_split == split_policy::end;
-    seen.never_forgets = (has_voters && options.replicas != 0) || !may_move;
-    seen.may_reset = options.fails_on_exception && options.replicas == 0;
+    seen.outlives_peer = options.restarts != 0 || options.replicas != 0;
+    seen.never_forgets = options.replicas != 0 || !may_move || seen.is_graceful;
     task<actor<journal>> creating = kind == 5 ? get_or_spawn<journal>(options) : spawn_actor<journal>(options);
     co_return co_await timeout(std::move(creating), 60s);
 }
 
-bool has_any_warned() {
-    return std::ranges::any_of(peers, [](peer* each) {
-        const detail::names& named = *detail::names::of(each->services().calls());
-        return named.has_lost_state() || named.has_lost_name();
-    });
-}
-
-task<void> check_drawn_actor(peer* self) {
+task<void> check_drawn_actor(peer* self, bool is_graceful) {
+    seen.is_graceful = is_graceful;
     random_source random(self->env().random());
     std::vector<peer_id> ids;
     for (const member& each : self->members()) ids.push_back(each.id());
@@ -147,77 +177,60 @@ task<void> check_drawn_actor(peer* self) {
     callers.push_back(use_actor(made, random.next()));
     for (int i = 0; i < 2; ++i) callers.push_back(use_from(ids[random.below(ids.size())], made, random.next()));
     co_await when_all(std::move(callers));
-
-    const auto is_silent = [] { return seen.has_forgotten && !seen.may_reset && !has_any_warned(); };
-    for (int second = 0; second < 300 && is_silent(); ++second) co_await schedule_after(1s);
-    if (seen.has_repeated) throw std::logic_error("a call has taken effect twice, or not at all: " + seen.options);
-    if (seen.has_forgotten && seen.never_forgets) throw std::logic_error("a call is undone: " + seen.options);
-    if (is_silent()) throw std::logic_error("a call is undone without a warning: " + seen.options);
+    if (!seen.fault.empty()) throw std::logic_error(seen.fault + ": " + seen.options);
+    if (!is_graceful || (!seen.outlives_peer && made.where() != self->id())) co_return;
+    // These take longer than the time limit of the job's end.
+    for (int message = 0; message < 15; ++message) {
+        co_await made.tell<&journal::take_slowly>(message);
+        ++seen.messages;
+    }
 }
 
 sim::check_options harsh_faults() {
-    sim::check_options options{.peers = 5,
-                               .faults = {.kills = 1, .lost_hosts = 1, .pauses = 1, .partitions = 2, .delays = 1, .joins = 1, .leaves = 1},
-                               .max_fault_length = 90s,  // three times the longest timeout
-                               .max_events = 400'000,
-                               .checks_leaks = false};  // calls wait for good if most voters are dead
-    options.before_run = [] { seen = {}, peers.clear(); };
-    options.peer.on_start = [](peer& started) { peers.push_back(&started); };
-    return options;
+    return {.peers = 5,
+            .faults = {.kills = 1, .lost_hosts = 1, .pauses = 1, .partitions = 2, .delays = 1, .joins = 1, .leaves = 1},
+            .max_fault_length = 90s,  // three times the longest timeout
+            .max_events = 400'000,
+            .checks_leaks = false,  // calls wait for good if most voters are dead
+            .before_run = [] { seen = {}, starts = 0; }};
 }
 
 TEST_CASE("every combination of actor options keeps its promise", "[actor]") {
-    covey_test::check_seeds(100, [](peer& self) { return check_drawn_actor(&self); }, harsh_faults());
+    covey_test::check_seeds(100, [](peer& self) { return check_drawn_actor(&self, false); }, harsh_faults());
     CHECK(answered > 2 * unanswered);
 }
 
-TEST_CASE("instances that never meet lose no update in silence, and a search for an actor causes no storm", "[actor]") {
+TEST_CASE("a search for an actor causes no storm", "[actor]") {
     sim::check_options options = harsh_faults();
     options.seeds = 1;
     options.first_seed = GENERATE(2U, 161U, 170U, 1223U);
-    const sim::check_result result = sim::check([](peer& self) { return check_drawn_actor(&self); }, options);
+    const sim::check_result result = sim::check([](peer& self) { return check_drawn_actor(&self, false); }, options);
     INFO(result.report);
     CHECK((result && result.warnings.empty()));
 }
 
-// ---- a side of a partition that knows nothing of a name
+std::string wrong_end;
 
-/// The actor and its keepers are on peer-3 to peer-6, which are then cut off from the voters.
-task<int> spawn_rival(peer* self) {
-    std::vector<peer_id> voters, others;
-    for (const member& each : self->members()) (each.name() < "peer-3" ? voters : others).push_back(each.id());
-    const auto is_voter = [&voters](peer_id id) { return std::ranges::count(voters, id) != 0; };
-    actor_options options{.target = others.front(), .replicas = 1, .voters = voters};
-    actor<journal> first;
-    for (int attempt = 0; !first; ++attempt) {
-        const std::string name = std::to_string(attempt);
-        options.name = name;
-        first = co_await spawn_actor<journal>(options);
-        const std::vector<name_info> held = co_await names_at(options.target);
-        if (std::ranges::any_of(held.at(0).keepers, is_voter)) co_await std::exchange(first, {}).stop();
-    }
-    co_await first.call<&journal::append>(1);
-    while (self->members().size() != voters.size()) co_await schedule_after(1ms);
-
-    options.target = self->id();
-    const actor<journal> second = co_await get_or_spawn<journal>(options);
-    const entries during = co_await second.call<&journal::append>(2);
-    co_await schedule_after(150s);
-    const entries after = co_await first.call<&journal::read>();
-    co_await second.stop();
-    const actor<journal> third = co_await get_or_spawn<journal>(options);
-    const entries fresh = co_await third.call<&journal::read>();
-    const bool is_right = during.size() == 2 && after == during && fresh.empty();
-    co_return is_right ? 0 : 1;
+/// Looks at what the last run has left, its end included, and prepares the next.
+void check_orderly_end() {
+    const auto is_flushed_once = [](int entry) { return flushed.count(entry) == 1; };
+    if (!std::ranges::all_of(seen.acknowledged, is_flushed_once)) wrong_end = "an entry is not flushed exactly once: " + seen.options;
+    if (max_running > 1 || running != 0) wrong_end = "on_stop has not run before the successor, or at the end: " + seen.options;
+    if (told.size() != seen.messages) wrong_end = "the job has succeeded without running each message once: " + seen.options;
+    seen = {};
+    flushed = told = {};
+    starts = running = max_running = 0;
 }
 
-TEST_CASE("get_or_spawn continues from the voters' state if it finds no trace of the name", "[actor][voters]") {
-    for (const char* const seed : {"1", "2"}) {
-        const sim::check_options options{.peers = 7, .replay = std::string("seed=") + seed + ",faults=partition:120@30000:100000ms"};
-        const sim::check_result result = sim::check([](peer& self) { return spawn_rival(&self); }, options);
-        INFO(result.report);
-        CHECK(result);
-    }
+TEST_CASE("with every combination of options, actors end in order and the job runs what it has accepted", "[actor]") {
+    check_orderly_end();
+    wrong_end.clear();
+    const sim::check_options options{
+        .peers = 5, .faults = {.joins = 1, .leaves = 2}, .checks_leaks = false, .before_run = &check_orderly_end};
+    covey_test::check_seeds(60, [](peer& self) { return check_drawn_actor(&self, true); }, options);
+    check_orderly_end();
+    INFO(wrong_end);
+    CHECK(wrong_end.empty());
 }
 
 }  // namespace covey_test_simulate_actor_options

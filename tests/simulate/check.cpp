@@ -123,8 +123,7 @@ task<void> obey_stop() { co_await covey::schedule_after(covey::duration::max());
 
 template <auto Function>
 task<void> leave_running(peer* self) {
-    co_await covey::tell(covey::on(self->members().back().id()), fn<Function>);
-    co_await covey::schedule_after(1s);
+    co_await covey::when_any(covey::remote(covey::on(self->members().back().id()), fn<Function>), covey::schedule_after(1s));
 }
 
 struct cell {
@@ -175,11 +174,11 @@ task<void> leave_a_message(peer* self) {
     co_await one.tell<&partner::sleep>();
 }
 
-TEST_CASE("cycles, reservations and unfinished messages are leaks", "[simulate]") {
+TEST_CASE("cycles and reservations are leaks, and an unfinished message fails the job", "[simulate]") {
     const check_options calm{.seeds = 1, .faults = {}};
     CHECK_THAT(check([](peer& self) { return leave_a_cycle(&self); }, calm).report, Contains("leaks: it never releases"));
     CHECK_THAT(check([](peer&) { return leave_a_gang(); }, calm).report, Contains("never releases 1 core on peer-"));
-    CHECK_THAT(check([](peer& self) { return leave_a_message(&self); }, calm).report, Contains("leaks: an actor does not finish"));
+    CHECK_THAT(check([](peer& self) { return leave_a_message(&self); }, calm).report, Contains("ended with unfinished work"));
 }
 
 task<void> yield_for_ever() {

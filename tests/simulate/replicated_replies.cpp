@@ -14,6 +14,7 @@ using namespace std::chrono_literals;
 
 struct tally {
     mutable int count = 0;
+    std::vector<int> ballast = std::vector<int>(5000);
 
     int add() { return ++count; }
     int add_although_const() const { return ++count; }
@@ -128,14 +129,15 @@ task<int> count_in_const_method(peer* self) {
     int last = 0;
     for (int call = 0; call < 40; ++call) {
         const int count = co_await one.call<&tally::add_although_const>();
-        if (count <= last) co_return 1;  // the call that the kill interrupts may count twice
+        if (count != last + 1) co_return 1;
         last = count;
     }
     co_return 0;
 }
 
 TEST_CASE("a change that a const method makes survives the actor's peer", "[actor]") {
-    check_with("kill:1@200", [](peer& self) { return count_in_const_method(&self); });
+    for (int event = 200; event < 210; ++event)
+        check_with("kill:1@" + std::to_string(event), [](peer& self) { return count_in_const_method(&self); });
 }
 
 task<int> count_beside_reader(peer* self) {

@@ -51,6 +51,8 @@ public:
     template <auto M, class... Args>
     typename detail::method_of<decltype(M)>::call_type call_with(call_options options, Args&&... args) const {
         using method = check<M, Args&&...>;
+        if ((options.target || !options.any_of.empty()) && options.reservation == 0) [[unlikely]]
+            throw error(errc::bad_argument, "call_with: a method runs on its actor's peer; remove `target` and `any_of`");
         if constexpr (method::signature::may_slice) method::signature::refuse_sliced(args...);
         if constexpr (method::fits && method::signature::gives_stream) {
             return start_stream<M>(options,

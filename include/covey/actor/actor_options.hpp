@@ -40,11 +40,12 @@ struct actor_options {
     /// Replicas imply at least 3 `restarts`, and need a serializable class or `S snapshot() const` and `static T restore(S)`.
     std::uint32_t replicas = 0;
     /// The idle time after which `on_stop` runs, and only the state is kept until the next call. Zero: never. Not allowed with resources.
+    /// Like `on_split` and `quorum`, it needs `name`, `restarts` or `replicas`.
     duration rests_after{};
     /// Also restarts the actor from its last saved state when a method throws, for classes that an exception can leave broken. The caller
     /// still gets the exception, and calls that have no reply yet run again.
     bool fails_on_exception = false;
-    /// What the actor does while its peer sees less than half of the mesh.
+    /// What the actor does while its peer sees less than half of the mesh. A job with one main peer needs neither this nor the next two.
     split_policy on_split = split_policy::keep_running;
     /// The actor runs only while its peer sees this many peers of this program, itself included. Otherwise `on_split` applies, by default
     /// as `pause`. A majority of all peers that will ever exist rules out a second instance.

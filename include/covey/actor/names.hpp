@@ -75,12 +75,17 @@ task<actor<T>> get_or_spawn(std::string_view name, Args&&... args) {
 /// @}
 
 /// `actor<cart> c = co_await get_actor<cart>("anna")`: the cart of this key, which is always there: whoever calls it first has it made, from its key if `cart` has a constructor
-/// for a std::string, or by default. When nobody has called it for a minute only its state is kept. It has a replica if its class can have one. Ends by `stop()`,
+/// for a std::string, or by default. When nobody has called it for a minute only its state is kept. It has a replica, unless its class declares `keeps_own_state`. Ends by `stop()`,
 /// and is made anew for the next call. Sends nothing itself. Throws errc::no_peer, and errc::bad_argument for a key of more than 160 bytes.
 template <class T>
 task<actor<T>> get_actor(std::string key) {
     static_assert(std::is_constructible_v<T, std::string> || std::is_default_constructible_v<T>,
                   "covey: get_actor() needs a class that is constructible from its key, or default-constructible");
+    static_assert(
+        detail::can_be_kept<T> || detail::keeps_own_state<T>,
+        "covey: get_actor() cannot save this class, so its actor would lose its state whenever it moves: make it serializable, add "
+        "`S snapshot() const` and `static T restore(S)`, or declare `static constexpr bool keeps_own_state = true`");
+    static_assert(!detail::changes_concurrently<T>, "covey: the methods in runs_beside of a virtual actor must be const");
     std::shared_ptr<detail::named_handle> handle = co_await detail::get_virtual(detail::virtual_maker_of<T>::entry, std::move(key));
     co_return actor<T>(std::move(handle));
 }

@@ -44,8 +44,10 @@ std::tuple<constructor_argument<Args>...> constructor_arguments(Args&&... args) 
 inline bool ends_with_its_peer(const actor_options& options) noexcept {
     return options.name.empty() && options.restarts == 0 && options.replicas == 0 && !options.fails_on_exception && options.voters.empty();
 }
-/// For such an actor: warns of the options that have no effect on it.
-void warn_of_unused_options(const std::type_info& type, const actor_options& options);
+/// Throws errc::bad_argument for options that have no effect on such an actor.
+void refuse_unused_options(const actor_options& options);
+/// Returns the options of an actor that these ask for. Throws errc::bad_argument for those that only a call has.
+actor_options actor_options_of(const call_options& where);
 /// What a call asks that makes such an actor.
 inline call_options place_of(const actor_options& options) noexcept {
     call_options where;
@@ -103,6 +105,10 @@ task<actor<T>> spawn_actor(actor_options options, std::tuple<Args...> args) {
 /// Throws errc::bad_argument for options that cannot be meant.
 actor_plan plan_of(const actor_options& options, std::string_view name, const actor_maker& how, bytes_view arguments);
 
+/// The errors after which an actor that would restart is created on another peer.
+inline constexpr error_set creation_losses{errc::unreachable, errc::unknown_peer, errc::peer_lost,
+                                           errc::link_lost,   errc::shut_down,    errc::actor_lost};
+
 /// Makes an actor with a name at `target`; empty: one is made up. Throws as spawn_actor.
 task<std::shared_ptr<named_handle>> hold_named(std::string name, actor_plan plan, peer_id target);
 
@@ -125,7 +131,7 @@ task<actor<T>> spawn_named(actor_options options, std::string name, std::tuple<A
 template <class T, class... Args>
 task<actor<T>> spawn_any(const actor_options& options, std::tuple<Args...> args) {
     const call_options where = place_of(options);
-    if (ends_with_its_peer(options)) warn_of_unused_options(typeid(T), options);
+    refuse_unused_options(options);
     if (ends_with_its_peer(options) && asks_for_something(where)) {
         // Now, for what the options show may be gone when this is awaited.
         const auto call = [&](auto&... each) {
@@ -160,12 +166,10 @@ task<actor<T>> spawn_actor(actor_options options, Args&&... args) {
     static_assert(require_safe_arguments<Args...>());
     return detail::spawn_any<T>(options, detail::constructor_arguments(std::forward<Args>(args)...));
 }
-/// `spawn_actor<T>(on(id), args...)`: on that peer.
+/// `spawn_actor<T>(on(id), args...)`: on that peer. Of the other call options, only resources and labels are allowed.
 template <class T, std::same_as<call_options> Where, class... Args>  // no braced list is meant for it
 task<actor<T>> spawn_actor(const Where& where, Args&&... args) {
-    actor_options there;
-    there.target = where.target;
-    return spawn_actor<T>(there, std::forward<Args>(args)...);
+    return spawn_actor<T>(detail::actor_options_of(where), std::forward<Args>(args)...);
 }
 
 }  // namespace covey

@@ -1,6 +1,7 @@
 // on_every(peers, f, args...) and broadcast(f, args...): the same function on many peers, and how it ended on each.
 #pragma once
 
+#include <covey/call/detail/actor_shutdown.hpp>
 #include <covey/call/result.hpp>
 #include <covey/call/tell.hpp>
 #include <covey/core/detail/algorithm.hpp>
@@ -140,12 +141,14 @@ auto on_every(call_options options, const Peers& peers, F&& f, Args&&... args) {
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto broadcast(F&& f, Args&&... args) {
+    static_cast<void>(&detail::announces_one_way_calls<F>);
     return detail::start_fan_out<detail::told_call, std::decay_t<F>>(call_options{}, std::nullopt, f, std::forward<Args>(args)...);
 }
 
 template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 auto broadcast(call_options options, F&& f, Args&&... args) {
+    static_cast<void>(&detail::announces_one_way_calls<F>);
     return detail::start_fan_out<detail::told_call, std::decay_t<F>>(options, std::nullopt, f, std::forward<Args>(args)...);
 }
 /// @}

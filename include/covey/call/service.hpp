@@ -31,6 +31,7 @@ namespace detail {
 struct call_records;
 struct crash_report;
 struct resource_request;
+struct shutdown_report;
 class call_scheduler;
 class once_numbers;
 }  // namespace detail
@@ -120,8 +121,8 @@ public:
     bool is_closed() const noexcept;
     /// Calls being served, whether they compute or wait.
     std::size_t serving() const noexcept;
-    /// Returns the number of one-way messages that this peer has sent to unnamed actors of other peers, and that have not finished.
-    std::size_t unanswered_ordered_tells() const;
+    /// Adds the one-way messages that this peer has sent over its links, and that have not finished.
+    void count_sent_tells(detail::shutdown_report& report) const;
     /// Blocks until no call is being served; false: some were after `limit`. Not for workers.
     bool wait_served(duration limit);
     /// Takes no more calls of others: they fail with errc::unreachable, after which they are made elsewhere. Those that were taken go on.

@@ -1,6 +1,7 @@
 // tell(f, args...): has a function run on a peer, and does not wait for it.
 #pragma once
 
+#include <covey/call/detail/actor_shutdown.hpp>
 #include <covey/call/remote.hpp>
 
 #include <utility>
@@ -34,6 +35,7 @@ template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 task<void> tell(F&& f, Args&&... args) {
     static_assert(require_safe_arguments<Args...>());
+    static_cast<void>(&detail::announces_one_way_calls<F>);
     return detail::start_remote<detail::told_call, std::decay_t<F>>(call_options{}, f, std::forward<Args>(args)...);
 }
 
@@ -42,6 +44,7 @@ template <class F = detail::overloaded_name, class... Args>
     requires detail::remote_callable<F>
 task<void> tell(call_options options, F&& f, Args&&... args) {
     static_assert(require_safe_arguments<Args...>());
+    static_cast<void>(&detail::announces_one_way_calls<F>);
     return detail::start_remote<detail::told_call, std::decay_t<F>>(options, f, std::forward<Args>(args)...);
 }
 

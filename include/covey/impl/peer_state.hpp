@@ -5,6 +5,7 @@
 #include <covey/call/chrome_trace.hpp>
 #include <covey/call/companion.hpp>
 #include <covey/call/detail/certificate_rules.hpp>
+#include <covey/call/detail/job_membership.hpp>
 #include <covey/call/detail/pending_join.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/resource_ledger.hpp>
@@ -177,8 +178,13 @@ struct peer::state final : net::link_events {
         calls.emplace(env, *links, root, id, config.call_credit, [this] { return membership->members(); });
         if (config.spans_max == 0 && !config.trace_file.empty()) config.spans_max = peer_config::spans_ordinary;
         if (config.spans_max != 0) calls->keep_spans(config.name, config.spans_max);
+        job = calls->services().get<detail::job_membership>();
+        job->note(id, member_state::alive, config.role == member_role::main);
         calls->records().crashes.is_isolated = is_isolated;
-        calls->records().crashes.on_crash = [this](peer_id crashed) { membership->report_exit(crashed); };
+        calls->records().crashes.on_crash = [this](peer_id crashed) {
+            job->note(crashed, member_state::left, false);  // a main peer that has crashed leaves no other side
+            membership->report_exit(crashed);
+        };
         calls->services().get<detail::pending_join>()->awaits_answer = [this] {
             const auto leads_to_seed = [](const auto& link) { return link->initiated_by_us() && link->is_for_membership(); };
             return !membership->has_joined() && std::ranges::any_of(links->links(), leads_to_seed);
@@ -384,6 +390,7 @@ struct peer::state final : net::link_events {
         } else if (event.kind == what::joined || event.kind == what::rejoined || event.kind == what::alive_again) {
             links->heard_of(m.address());
         }
+        if (m.id() != id) job->note(m.id(), m.state(), m.role() == member_role::main && call_service::runs_this_build(m));
         if (m.role() == member_role::main && m.is_live() && m.table_digest() == function_table::instance().digest()) {
             const bool is_here = membership->members()->find(m.id()) != nullptr;  // else it has left again already
             const std::lock_guard lock(mutex);
@@ -522,6 +529,7 @@ struct peer::state final : net::link_events {
     void close() {
         if (closing.exchange(true, std::memory_order_acq_rel)) return;
         stop.request_stop();
+        job->closing.request_stop();
         calls->close("this peer is shutting down");
         membership->close();
         changes->close();
@@ -554,6 +562,7 @@ struct peer::state final : net::link_events {
     std::optional<peer_id> main_seen;
     bool is_main_of_this_build = false;
     std::optional<call_service> calls;
+    std::shared_ptr<detail::job_membership> job;
     place::placement* work = nullptr;                     // a part of them
     std::shared_ptr<detail::certificate_rules> admitted;  // null without a certificate
     std::optional<detail::key_service> keys;

@@ -123,7 +123,7 @@ private:
 inline constexpr const char* flags_help =
     "  --covey-bind A:P          listen address (default 127.0.0.1:0); non-loopback needs a key\n"
     "  --covey-advertise A[:P]   address that others are told, behind NAT or port mapping (default: the listen address)\n"
-    "  --covey-join A:P[,A:P…]   seed addresses of the mesh to join\n"
+    "  --covey-join A:P[,A:P…]   seed addresses of the mesh to join; may be repeated\n"
     "  --covey-key-file FILE     the cluster key (peerd keygen FILE)\n"
     "  --covey-certificate-file FILE, --covey-private-key-file FILE, --covey-authority-file FILE\n"
     "                            authenticate links with certificates (peerd certs)\n"
@@ -148,6 +148,7 @@ inline constexpr const char* flags_help =
 /// Takes the library's flags out of the arguments.
 inline peer_config parse_program_arguments(int argc, char** argv, peer_config defaults = {}) {
     peer_config config = peer_config::from_environment(std::move(defaults));
+    bool has_join_flag = false;
     for (int i = 0; i < argc; ++i) {
         const std::string_view argument = argv[i];
         const std::size_t equals = argument.find('=');
@@ -196,7 +197,7 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
         const std::string value(equals != std::string_view::npos ? argument.substr(equals + 1) : std::string_view(argv[++i]));
         if (flag == "--covey-bind") config.bind = value;
         if (flag == "--covey-advertise") config.advertise = value;
-        if (flag == "--covey-join") config.join = split_list(value);
+        if (flag == "--covey-join" && !std::exchange(has_join_flag, true)) config.join.clear();  // flags replace the variable
         if (flag == "--covey-key-file") config.key_file = value;
         if (flag == "--covey-certificate-file") config.certificate_file = value;
         if (flag == "--covey-private-key-file") config.private_key_file = value;
@@ -210,6 +211,7 @@ inline peer_config parse_program_arguments(int argc, char** argv, peer_config de
         if (flag == "--covey-memory-mib") config.memory_mib = parse_memory(value);
         if (flag == "--covey-profile") config.profile = value;
         for (const std::string& item : split_list(value)) {
+            if (flag == "--covey-join") config.join.push_back(item);
             if (flag == "--covey-resource") config.add_resource(item);
             if (flag == "--covey-limit") config.set_limit(item);
             if (flag == "--covey-membership") config.settings.push_back(item);
@@ -349,6 +351,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
     {
         std::optional<gpu_processes> processes;
         event& idle = self->services().get<scaling_agent>()->has_been_idle();
+        bool has_returned = false;
         try {
             // A service manager signals all processes of a service, and the peer then its own ones once more; it also kills those that take too long.
             // A preemption does likewise to a daemon and its workers, which have a time limit.
@@ -358,11 +361,11 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
             if (serves) {
                 // As control work, so that the process notices the end of the job while its workers are busy.
                 code = sync_wait(self->services().control_context(), serve_until(*self, signals->told(), idle));
-                if (code == 0 && !idle.is_set()) finish_own_actors(*self);
+                if (code == 0 && !idle.is_set() && !finish_own_work(*self)) code = 1;
             } else {
                 code = self->run(main_job(*self, main_task));
                 if (main_function) code = main_function(*self);
-                if (signals->received() == 0) run_job_end(*self, end_job_actors(&self->services().calls(), actor_end_timeout));
+                has_returned = true;
             }
         } catch (const stopped&) {
             code = 1;
@@ -372,6 +375,10 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         } catch (...) {
             std::fprintf(stderr, "%s: the main coroutine threw an exception not derived from std::exception\n", name);
             code = 1;
+        }
+        if (!serves) {
+            const bool is_aborted = !has_returned || self->root_context().stop.stop_requested();
+            if (!run_job_end(*self, end_job(&self->services().calls(), actor_end_timeout, is_aborted)) && code == 0) code = 1;
         }
         monitor->on_leaving();
         const bool has_gpu_failed = parent && gpu_has_failed().is_set();
@@ -416,8 +423,7 @@ COVEY_INLINE int covey::serve_until_job_ends(peer& self) {
     try {
         self.services().get<detail::job_membership>()->follows_main = true;
         const int code = sync_wait(self.services().control_context(), detail::serve_job(self));
-        if (code == 0) detail::finish_own_actors(self);
-        return code;
+        return code == 0 && detail::finish_own_work(self) ? 0 : 1;
     } catch (const stopped&) {
         return 1;
     }

@@ -18,7 +18,7 @@ namespace covey::sim {
 enum class verdict : std::uint8_t {
     passed,          ///< every run returned 0
     threw,           ///< the main coroutine threw
-    failed,          ///< it returned another code
+    failed,          ///< it returned another code, or the job's end lost accepted work
     hung,            ///< it exceeded `time_limit` or `max_blocking`
     leaked,          ///< a call or a handle outlived the job
     crashed,         ///< the process ended; only with `forks`

@@ -1,11 +1,14 @@
-// A job that ends while its actors have work: `actor_ending MODE main|worker plain|named`. Each line of output is one thing that ran.
+// A job that ends while its actors have work: `actor_ending MODE main|worker plain|named|replicated`. Each line of output is one thing that ran.
+#include <covey/actor/names.hpp>
 #include <covey/actor/pool.hpp>
 #include <covey/actor/spawn_actor.hpp>
 #include <covey/run.hpp>
 
 #include <cstdio>
 #include <optional>
+#include <stdexcept>
 #include <string>
+#include <utility>
 
 namespace {
 
@@ -42,7 +45,43 @@ struct relay {
     covey::actor<sink> next;
 };
 
+struct batcher {
+    int batch = 0;
+    void add(int amount) { batch += amount; }
+    task<void> repeat(covey::actor<batcher> self) const {
+        co_await self.tell<&batcher::repeat>(self);
+        co_await covey::schedule_after(20ms);
+    }
+    task<void> on_stop() {
+        co_await covey::schedule_after(50ms);
+        if (batch < 0) throw std::runtime_error("the disk is full");
+        say("flushed " + std::to_string(std::exchange(batch, 0)));
+    }
+};
+
+struct account {
+    int balance = 0;
+    void on_start() const { say("started"); }
+    void open() { ++balance; }
+};
+
+task<void> note_later(int milliseconds) {
+    co_await covey::schedule_after(std::chrono::milliseconds(milliseconds));
+    say("noted");
+}
+
 namespace {
+
+task<int> end_with_batcher(std::string mode, covey::actor_options options) {
+    const covey::actor<batcher> one = co_await covey::spawn_actor<batcher>(options);
+    co_await one.call<&batcher::add>(mode == "failing" ? -1 : 7);
+    if (mode == "endless") co_await one.tell<&batcher::repeat>(one);
+    if (mode == "throws") throw std::runtime_error("planned");
+    if (mode != "terminated") co_return 0;
+    say("ready");
+    co_await covey::schedule_after(1h);
+    co_return 0;
+}
 
 task<int> run_job(covey::peer& self, std::optional<covey::actor_pool<sink>>* kept_pool, covey::actor<sink>* kept) {
     const std::string mode = self.args()[1];
@@ -50,6 +89,21 @@ task<int> run_job(covey::peer& self, std::optional<covey::actor_pool<sink>>* kep
     covey::actor_options options;
     options.target = is_on_main ? self.id() : self.members().back().id();
     if (self.args()[3] == "named") options.name = "sink";
+    if (self.args()[3] == "replicated") options.replicas = 1;
+    if (mode == "failing" || mode == "endless" || mode == "throws" || mode == "terminated")
+        co_return co_await end_with_batcher(mode, options);
+    if (mode == "functions") {
+        for (int i = 1; i <= 6; ++i) co_await covey::tell(covey::on(options.target), covey::fn<note_later>, 500 * i);
+        co_return 0;
+    }
+    if (mode == "virtual") {
+        for (int i = 0; i < 1000; ++i) {
+            const std::string key = std::to_string(i);
+            const covey::actor<account> one = co_await covey::get_actor<account>(key);
+            co_await one.call<&account::open>();
+        }
+        co_return 0;
+    }
     if (mode == "pool") {
         covey::actor_pool_options sizes;
         sizes.min_instances = sizes.max_instances = 3;
@@ -69,7 +123,7 @@ task<int> run_job(covey::peer& self, std::optional<covey::actor_pool<sink>>* kep
     }
     if (mode == "held") *kept = last;
     if (mode == "stuck") co_await last.tell<&sink::write>(3'600'000);
-    for (int i = 0; i < 100; ++i) co_await last.tell<&sink::write>(mode == "slow" ? 100 : 2);
+    for (int i = 0; i < 100; ++i) co_await last.tell<&sink::write>(mode == "slow" ? 40 : 2);
     if (mode == "stopped") co_await last.stop();
     co_return 0;
 }

@@ -98,6 +98,7 @@ public:
 
     covey::task<void> on_start(covey::context& about);
     covey::task<void> on_stop();
+    static constexpr bool flushes_on_stop = false;  // it releases the interpreter, also after a restart elsewhere
 
     /// For an actor that runs one method at a time. @{
     covey::task<outcome> call_method(order what, std::vector<covey::byte_object> needed);

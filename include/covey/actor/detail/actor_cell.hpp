@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/actor/detail/actor_state.hpp>
+#include <covey/actor/detail/hooks.hpp>
 #include <covey/call/service.hpp>
 #include <covey/task/detail/scope_tie.hpp>
 #include <covey/task/task.hpp>
@@ -14,17 +15,6 @@
 #include <utility>
 
 namespace covey::detail {
-
-template <class T>
-concept takes_context = requires(T& t, context& about) { t.on_start(about); };
-template <class T>
-concept takes_token = requires(T& t, std::uint64_t token) { t.on_start(token); };
-template <class T>
-concept takes_context_and_token = requires(T& t, context& about, std::uint64_t token) { t.on_start(about, token); };
-template <class T>
-concept has_on_start = takes_context_and_token<T> || takes_context<T> || takes_token<T> || requires(T& t) { t.on_start(); };
-template <class T>
-concept has_on_stop = requires(T& t) { t.on_stop(); };
 
 /// A hook may be a coroutine or not.
 template <class T, class Hook>
@@ -58,21 +48,19 @@ task<void> run_on_stop(T& instance) {
     return run_hook(instance, [](T& t) { return t.on_stop(); });
 }
 
-/// In a handler: nobody waits for what `on_stop` has thrown, so it is logged.
-void failed_at_end(call_service& calls, const std::type_info& type) noexcept;
-
 template <class T>
 class actor_cell final : public actor_state {
+    static_assert(check_hooks<T>());
+    static_assert(
+        !requires(T& t) { T::restore(t.snapshot()); } || requires(const T& t) { t.snapshot(); },
+        "covey: snapshot() must be const to keep the actor's state: add `const`");
+
 public:
     actor_cell(std::shared_ptr<actors> home, const std::type_info& type, std::size_t mailbox_max)
         : actor_state(std::move(home), type, mailbox_max) {
         static_cast<void>(&announces_actor_code<T>);
         if constexpr (requires { requires T::is_reentrant; }) set_reentrant();
         if constexpr (requires { requires T::refuses_when_full; }) set_refusing();
-        if constexpr (!has_on_stop<T> && requires(T& t, context& about) { t.on_stop(about); })
-            warn_of_actor_class(type, "has an on_stop with a parameter, which is no hook and does not run; remove the parameter");
-        if constexpr (requires(T& t) { T::restore(t.snapshot()); } && !requires(const T& t) { t.snapshot(); })
-            warn_of_actor_class(type, "has a snapshot() that is not const, and so is not used to keep its state; add `const`");
     }
     /// The last handle has gone.
     ~actor_cell() override {
@@ -81,7 +69,7 @@ public:
             if (!has_on_stop<T> && tasks == nullptr && !on_standby_thread()) return;  // the destructor can run here
             call_service* const calls = home().calls();
             if (calls == nullptr || !m_value) return;
-            calls->run_detached(end(std::move(m_value), std::move(tasks), calls, count_stop()), calls->root_context());
+            calls->run_detached(end(std::move(m_value), std::move(tasks), calls, count_stop()), actor_context(*calls));
         }
     }
 
@@ -114,7 +102,7 @@ public:
             } catch (const stopped&) {
                 throw;
             } catch (...) {
-                told_failed();
+                note_failed_stop(home().calls(), typeid(T));
             }
         }
         co_return;
@@ -128,7 +116,7 @@ private:
         try {
             if constexpr (has_on_stop<T>) co_await run_on_stop(*last);
         } catch (...) {
-            failed_at_end(*calls, typeid(T));
+            note_failed_stop(calls, typeid(T));
         }
         if (tasks != nullptr) co_await end_background(std::move(tasks));
         last.reset();

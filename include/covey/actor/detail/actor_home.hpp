@@ -6,10 +6,12 @@
 
 #include <atomic>
 #include <memory>
+#include <typeinfo>
 
 namespace covey {
 class call_service;
-}
+struct task_context;
+}  // namespace covey
 
 namespace covey::detail {
 
@@ -33,6 +35,13 @@ private:
 };
 
 const std::shared_ptr<actors>& actors_of(call_service& calls);
+
+/// Returns the context for an actor's work that starts now. That outlasts an earlier peer::request_stop, so `on_stop` can run after a
+/// signal, and call other actors.
+task_context actor_context(call_service& calls);
+
+/// In a handler: logs what `on_stop` has thrown, and counts it for the job's exit code. `calls` may be null.
+void note_failed_stop(call_service* calls, const std::type_info& type) noexcept;
 
 /// Counts an `on_stop` that is due or running, for as long as this lives. The end of a job waits for it.
 class pending_stop {

@@ -10,7 +10,6 @@
 #include <covey/wire/codec.hpp>
 #include <covey/wire/detail/unshare.hpp>
 
-#include <atomic>
 #include <concepts>
 #include <cstddef>
 #include <cstdint>
@@ -34,25 +33,45 @@ template <class T>
 concept is_own_state = wire::serializable<T> && !wire::detail::find_part<wire::detail::is_polymorphic_pointer, T>();
 /// What is to be kept of an actor of this type can travel.
 template <class T>
-inline constexpr bool can_be_kept = has_snapshot<T> || is_own_state<T>;
+inline constexpr bool can_be_kept = !keeps_own_state<T> && (has_snapshot<T> || is_own_state<T>);
 
-/// What becomes of the changes that `on_stop` makes before an actor is passivated.
-enum class stop_changes : std::uint8_t {
-    ignored,    ///< there is no such hook, or `flushes_on_stop` is false
-    kept,       ///< `flushes_on_stop` is true
-    compared,   ///< the class does not say, and a change gets a warning
-    unchecked,  ///< the same, but `snapshot` may need what the hook has released
-};
+/// Returns true for a class whose parts the compiler cannot see, or that a const method can change.
 template <class T>
-constexpr stop_changes stop_changes_of() noexcept {
-    if constexpr (!has_on_stop<T>) {
-        return stop_changes::ignored;
-    } else if constexpr (requires { T::flushes_on_stop; }) {
-        return T::flushes_on_stop ? stop_changes::kept : stop_changes::ignored;
+struct hides_changes : std::bool_constant<wire::detail::escapes_const<T>::value || wire::detail::is_a<T, std::shared_ptr> ||
+                                          wire::detail::way_of<T> == wire::detail::way::cereal> {};
+
+/// Returns false if the compiler can see that no const method changes the saved state.
+template <class T>
+constexpr bool const_may_change() noexcept {
+    if constexpr (can_be_kept<T> && !has_snapshot<T>) {
+        return wire::detail::find_part<hides_changes, T>();
     } else {
-        return has_snapshot<T> ? stop_changes::unchecked : stop_changes::compared;
+        return can_be_kept<T>;
     }
 }
+
+template <class M>
+inline constexpr bool is_const_method = false;
+template <class R, class T, class... Ps, bool IsNoexcept>
+inline constexpr bool is_const_method<R (T::*)(Ps...) const noexcept(IsNoexcept)> = true;
+template <class List>
+inline constexpr bool has_only_const_methods = true;
+template <template <auto...> class List, auto... Ms>
+inline constexpr bool has_only_const_methods<List<Ms...>> = (is_const_method<decltype(Ms)> && ...);
+
+/// A method in `runs_beside` is not const. An actor with a name could not save its state or its reply.
+template <class T>
+concept changes_concurrently = requires { typename T::runs_beside; } && !has_only_const_methods<typename T::runs_beside>;
+
+/// What the life of an actor with a name depends on in its class.
+struct class_traits {
+    bool flushes_on_stop = false;
+    bool keeps_own_state = false;
+    bool const_may_change = false;
+    bool changes_concurrently = false;
+};
+template <class T>
+inline constexpr class_traits traits_of_class{flushes_on_stop<T>, keeps_own_state<T>, const_may_change<T>(), changes_concurrently<T>};
 
 /// For one type and the types of its constructor's arguments. Found by name, for other processes have other addresses. Entries register before main.
 class actor_maker {
@@ -65,13 +84,13 @@ public:
     using save_function = void (*)(const void* instance, encoded_value& out);
 
     actor_maker(const char* mangled, make_function make_it, fill_function fill_it, start_function start_it, save_function save_it,
-                stop_changes at_stop) noexcept
+                class_traits of_class) noexcept
         : name(mangled),
           make(make_it),
           fill(fill_it),
           start(start_it),
           save(save_it),
-          changes_at_stop(at_stop),
+          traits(of_class),
           m_next(std::exchange(first, this)) {}
     actor_maker(const actor_maker&) = delete;
     actor_maker& operator=(const actor_maker&) = delete;
@@ -91,8 +110,7 @@ public:
     const fill_function fill;
     const start_function start;  ///< null: the type has no on_start
     const save_function save;    ///< null: nothing of it can be kept
-    const stop_changes changes_at_stop;
-    mutable std::atomic<bool> has_warned_of_stop{false};
+    const class_traits traits;
 
 private:
     static inline constinit const actor_maker* first = nullptr;
@@ -115,10 +133,10 @@ struct maker_of {
     static bool restore([[maybe_unused]] actor_cell<T>& cell, [[maybe_unused]] bytes_view state) {
         const reading_handles inner(nullptr);
         const scope_owner mark(&cell);
-        if constexpr (has_snapshot<T>) {
+        if constexpr (can_be_kept<T> && has_snapshot<T>) {
             using kept = std::decay_t<decltype(std::declval<const T&>().snapshot())>;
             cell.construct(T::restore(wire::decode<kept>(state)));
-        } else if constexpr (is_own_state<T>) {
+        } else if constexpr (can_be_kept<T>) {
             cell.construct(wire::decode<T>(state));
         }
         return can_be_kept<T>;
@@ -146,7 +164,7 @@ struct maker_of {
         return nullptr;
     }
     // Of a pointer: to nvcc the class is incomplete here.
-    static inline const actor_maker entry{typeid(maker_of*).name(), &make, &fill, start_or_null(), save_or_null(), stop_changes_of<T>()};
+    static inline const actor_maker entry{typeid(maker_of*).name(), &make, &fill, start_or_null(), save_or_null(), traits_of_class<T>};
 };
 
 /// For those that are there when they are called: from their key, or from nothing.
@@ -162,7 +180,7 @@ struct virtual_maker_of {
         }
     }
     static inline const actor_maker entry{typeid(virtual_maker_of*).name(), &maker_of<T>::make,          &fill,
-                                          maker_of<T>::start_or_null(),     maker_of<T>::save_or_null(), stop_changes_of<T>()};
+                                          maker_of<T>::start_or_null(),     maker_of<T>::save_or_null(), traits_of_class<T>};
 };
 
 }  // namespace covey::detail

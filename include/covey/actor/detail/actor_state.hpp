@@ -200,6 +200,9 @@ public:
     /// For the end of a job, from any thread. @{
     bool is_busy() noexcept { return m_box.is_taken() || m_company.load(std::memory_order_acquire) != 0; }
     std::size_t backlog() noexcept { return m_box.backlog(m_reader); }
+    /// Notes the one-way messages that it has now, one of which may be running, and returns how many of them have not finished.
+    void mark_early_messages() noexcept { m_early = m_box.is_taken() ? static_cast<std::uint32_t>(backlog() + 1) : 0; }
+    std::uint32_t early_messages() const noexcept { return m_early; }
     /// Whether it has an `on_stop` that nobody has begun to run.
     bool awaits_stop() const noexcept;
     void set_stopping() noexcept { m_marks.fetch_or(stopping, std::memory_order_relaxed); }
@@ -214,7 +217,7 @@ public:
     std::shared_ptr<event> watch_end();
     /// With the turn: `on_stop` runs, and then nothing can call it any more.
     task<void> stop();
-    /// The first half of that. An exception of `on_stop` is logged.
+    /// The first half of that. See note_failed_stop for its exceptions.
     virtual task<void> run_stop_hook() = 0;
     /// With the turn: ends the background work, and then destroys the instance.
     task<void> retire();
@@ -273,6 +276,7 @@ private:
     mutable spin_lock m_lock;  // of m_object, m_background, m_number and m_listed
     std::atomic<std::uint8_t> m_marks{0};
     std::atomic<std::uint16_t> m_company{0};
+    std::atomic<std::uint32_t> m_early{0};
     std::atomic<std::uint64_t> m_turn{0};  // the last that somebody waited in
     letter_reader m_reader;
     void* m_instance = nullptr;
@@ -318,13 +322,6 @@ public:
 private:
     actor_state& m_of;
 };
-
-/// Prints "<class> <text>" on standard error, once for each class and text. `text` is a literal.
-void warn_of_actor_class(const std::type_info& type, const char* text);
-
-inline void warn_of_exclusive_method(const std::type_info& type) {
-    warn_of_actor_class(type, "has a method in runs_beside that is not const; with a name or restarts it runs alone, so make it const");
-}
 
 /// See actor_work::end.
 task<void> end_background(std::shared_ptr<actor_work> work);

@@ -59,12 +59,6 @@ public:
     void begin_job_end() noexcept { m_is_job_ending = true; }
     bool is_job_ending() const noexcept { return m_is_job_ending; }
     /// @}
-    /// Count the messages that are dropped from then on. @{
-    void note_dropped() noexcept {
-        if (is_job_ending()) ++m_dropped;
-    }
-    std::uint64_t dropped() const noexcept { return m_dropped; }
-    /// @}
     /// Returns the number of pending_stop objects, and of actors that have just lost their last handle and may not have one yet.
     std::uint64_t pending_stops() const noexcept;
 
@@ -85,7 +79,6 @@ private:
     mutable std::atomic<bool> m_has_seen_losses{false};
     std::atomic<bool> m_has_left{false};
     std::atomic<bool> m_is_job_ending{false};
-    std::atomic<std::uint64_t> m_dropped{0};
     std::atomic<std::uint64_t> m_pending_stops{0};
     mutable spin_lock m_numbers_lock;  // each call from elsewhere takes it
     std::unordered_map<std::uint64_t, actor_state*> m_by_number;
@@ -93,6 +86,9 @@ private:
     mutable std::unordered_map<peer_id, std::uint32_t> m_losses;  // the most that each sender has spoken of
     std::unordered_map<const actor_state*, std::shared_ptr<event>> m_watched;
 };
+
+/// For a peer that leaves: has the job's main peer count the failures of `on_stop` that have happened here.
+task<void> pass_on_failed_stops();
 
 /// An actor's home is always one of these.
 inline actors& all_at(actor_home& home) noexcept { return static_cast<actors&>(home); }

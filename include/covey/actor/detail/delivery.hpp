@@ -23,6 +23,7 @@ struct method_outcome {
     std::string bytes;        ///< the value; or what the exception says
     std::string type;         ///< of the exception
     saved_objects objects{};  ///< in the value
+    bool is_final = false;    ///< the method has changed the state, so it must not run again
 };
 
 }  // namespace covey::detail

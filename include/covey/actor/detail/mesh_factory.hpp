@@ -29,6 +29,11 @@ std::vector<actor<T>> actors_from(std::vector<actor_handle>& handles) {
     return actors;
 }
 
+/// Returns true if each member gets a name or resources of its own, so that a peer cannot construct its share at once.
+inline bool is_made_alone(const actor_options& options) noexcept {
+    return !ends_with_its_peer(options) || asks_for_something(place_of(options));
+}
+
 using member_constructor = function_ref<std::shared_ptr<actor_state>(call_service&)>;
 
 /// Constructs and starts this peer's members concurrently. `on_start` may be null.
@@ -66,8 +71,10 @@ private:
     struct progress;
 
     virtual task<void> make_share(const mesh_share* share, std::vector<actor_handle>* made) const = 0;
-    /// For a member that outlives its peer.
-    virtual task<std::shared_ptr<named_handle>> make_named(const actor_options& options) const = 0;
+    /// As spawn_actor does; see is_made_alone.
+    virtual task<actor_handle> make_alone(actor_options options) const = 0;
+
+    task<actor_handle> make_member(actor_options options, peer_id preferred) const;
 
     task<void> make_shares(actor_options options, progress* all) const;
 };
@@ -75,10 +82,7 @@ private:
 template <class T, class... Args>
 class typed_mesh_factory final : public mesh_factory {
 public:
-    explicit typed_mesh_factory(const std::tuple<Args...>& arguments) noexcept : m_arguments(&arguments) {
-        // A program with a mesh also serves spawn_actor<T> for other builds.
-        static_cast<void>(&expose<make_actor_there<T, Args...>>::registration);
-    }
+    explicit typed_mesh_factory(const std::tuple<Args...>& arguments) noexcept : m_arguments(&arguments) {}
 
 private:
     task<void> make_share(const mesh_share* share, std::vector<actor_handle>* made) const override {
@@ -87,8 +91,10 @@ private:
         const std::vector<actor<T>> members = co_await std::move(running);
         detail::handles_of(members).swap(*made);
     }
-    task<std::shared_ptr<named_handle>> make_named(const actor_options& options) const override {
-        return detail::start_named<T>(options, {}, *m_arguments);
+    task<actor_handle> make_alone(actor_options options) const override {
+        task<actor<T>> spawning = detail::spawn_any<T>(options, *m_arguments);
+        const actor<T> made = co_await std::move(spawning);
+        co_return made.handle();
     }
 
     const std::tuple<Args...>* m_arguments;

@@ -9,6 +9,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <optional>
 #include <string>
@@ -75,12 +76,17 @@ public:
     /// A holder that lives and does not speak of a name any more has other keepers.
     static constexpr duration silent_for = std::chrono::minutes(2);
     static constexpr duration doubted_after = std::chrono::seconds(10);
-    /// Between a holder's death and the first restart, and between the chances of one keeper and the next.
+    /// Between a holder's last word and the first restart, and between the chances of one keeper and the next.
     static constexpr duration patience = std::chrono::milliseconds(300);
+    /// So a holder may answer for this long after it has sent a word that the main peer accepts. The rest covers the drift of clocks.
+    static constexpr duration confirmed_for = std::chrono::milliseconds(250);
 
     /// How long a missing holder is remembered, so that an actor which ended meanwhile does not come back with it.
     static constexpr duration absent_for = std::chrono::hours(24);
 
+    /// Sets this peer's id while it is the job's only main peer, and otherwise none. It then has the last word on its names: one passes to
+    /// another holder only by a claim that it has granted.
+    void set_main(peer_id self) noexcept { m_main = self; }
     /// Sets whether this peer sees most of the mesh. If not, a missing holder may well be healthy, and is not given up for good.
     void set_majority(bool has_majority) noexcept { m_has_majority = has_majority; }
     /// These are the members from now on, and those of them that may keep names.
@@ -102,8 +108,8 @@ public:
     void end(const std::string& name, const tenure& held, std::string why, time_point now);
     name_answer find(const std::string& name, time_point now) const;
 
-    /// The names that this peer, `self`, is to take over now, each not more often than it has patience.
-    std::vector<orphan> due(peer_id self, time_point now);
+    /// The names that this peer, `self`, is to take over now, each not more often than it has patience. The next call continues after `limit`.
+    std::vector<orphan> due(peer_id self, time_point now, std::size_t limit = SIZE_MAX);
     /// Fails the names that cannot restart and whose holder is known to have ended. `cause_of` returns an empty text for any other peer.
     void fail_crashed(function_ref<std::string(peer_id)> cause_of);
     /// Names whose holder lives and has not spoken of them for a while: perhaps he does not have them any more, and could not say so when he lost them. Each not
@@ -131,6 +137,7 @@ private:
         bool is_gone = false;
         bool is_over = false;
         bool is_stopped = false;
+        bool is_watched = false;  // it is in m_watched
     };
 
     /// An instance whose peer went missing, and may return with it.
@@ -155,11 +162,16 @@ private:
     name_answer answer(const entry& e, time_point now) const noexcept;
     static bool is_claimed(const entry& e, time_point now) noexcept { return e.claimed > e.record.held && after(e.seen, wanted_for) > now; }
     bool is_due(entry& e, peer_id self, time_point now);
+    /// Has `due` look at it for as long as its holder is missing.
+    void watch(entry& e);
+    bool lacks_holder(const entry& e) const noexcept;
+    bool has_last_word(const name_record& r) const noexcept { return m_main && r.main == m_main; }
 
     std::vector<peer_id> m_members;        // in ascending order
     std::vector<located_peer> m_may_keep;  // the same
     time_point m_changed{};
-    bool m_has_some_to_watch = false;  // whose holder may be gone
+    peer_id m_main;
+    std::deque<std::string> m_watched;  // the names whose holder may be gone
     bool m_has_majority = true;
     std::unordered_map<std::string, entry> m_all;
     std::multimap<std::string, absentee> m_absent;  // at most actor_names_max

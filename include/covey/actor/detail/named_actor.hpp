@@ -27,7 +27,7 @@
 
 namespace covey::detail {
 
-/// The `why` of a record that its holder has handed over. It stays until the next failure, and is part of the wire format.
+/// The `why` of a record that its holder has handed over. It stays until the next failure.
 inline constexpr const char* departure_reason = "its peer has left";
 
 /// Runs the calls of its instance once each, and has the keepers of the name know what came of them before anybody else does. Thread-safe.
@@ -52,7 +52,11 @@ public:
                                  const named_method& method);
     /// Runs on_stop, and has the keepers know that it is over.
     task<void> end(std::string why);
-    /// Before this peer leaves: has somebody else go on with it.
+    /// Returns true once the job's main peer has confirmed that no successor had started at this real time, by default now, or at once if that
+    /// is known or cannot happen. Returns false if the actor is over here, or if it is cut off and the caller does not want to wait.
+    task<bool> confirm(bool waits_for_partition, time_point since = never);
+    bool is_cut_off() const;
+    /// Before this peer leaves: runs on_stop, and has somebody else go on with it.
     task<void> hand_over();
     /// It could not begin: another one may try, if it may begin anew. False: no keeper was there to be told.
     task<bool> fail(std::string why);
@@ -91,9 +95,8 @@ public:
     bool is_stopped() const;
     /// For people; empty: it is about to begin.
     std::string type_name() const;
-    /// From now on these keep the name, without this peer. `missed`: others who would perhaps, if they were seen. `may_run`: enough are; see split_policy.
-    /// `host` is that of this peer.
-    void set_keepers(call_service& calls, std::span<const located_peer> all, std::uint64_t host, std::size_t missed, bool may_run);
+    /// From now on these keep the name.
+    void set_keepers(call_service& calls, const keeper_choice& chosen);
     /// Returns true if its keepers are on fewer other hosts than it has replicas.
     bool lacks_hosts() const;
     /// Waits until enough of its current keepers have the record, or all of them after `hand_over`. Throws errc::actor_lost.
@@ -167,20 +170,24 @@ private:
     void count_change(std::optional<encoded_value>& saved);
     /// In a turn. Saving also replicates the objects that the instance holds. @{
     encoded_value encode_instance();
+    task<void> replicate_objects_of(const encoded_value* instance);
     task<encoded_value> save_instance();
     task<std::optional<encoded_value>> try_save_instance();
     /// @}
     /// For a change that was not saved in its own turn. `caller`: see actor_state::wait.
     task<void> save_in_next_turn(const task_context* caller);
-    /// In a turn, before and after a const method. A large state is compared after only some of them. @{
-    void prepare_read() noexcept;
-    bool has_read_changed(environment& env);
-    /// @}
+    /// In a turn, after a const method: returns the instance if it differs from the one that was saved last.
+    task<std::optional<encoded_value>> save_if_changed();
+    /// With the mutex held: returns true if the main peer vouches for this instance at that real time. Asks it again when needed.
+    bool is_confirmed(call_service& calls, time_point when);
+    static task<void> renew_confirmation(std::shared_ptr<named_actor> self);
+    /// With the mutex held: the other keepers learn of a tenure only once the main peer has accepted it.
+    bool may_tell(peer_id keeper) const noexcept { return !m_main || keeper == m_main || m_accepted == m_record->held; }
     /// With the mutex held.
     void tell_keepers(call_service& calls);
     static task<void> tell(std::shared_ptr<named_actor> self, peer_id keeper);
     /// With the mutex held.
-    void read(const name_answer& said, const tenure& told);
+    void read(peer_id keeper, const name_answer& said, const tenure& told);
     /// Until `wanted` keepers on as many other hosts have this version, or as many as there are. An actor that pauses while the mesh is cut waits for those that are missed, too.
     /// Throws errc::actor_lost once the actor is over here, unless `is_last` says that this version reports its end.
     task<void> spread(std::uint64_t version, std::size_t wanted, bool is_last = false);
@@ -213,8 +220,8 @@ private:
     void give_resources_back() noexcept;
     /// In a turn.
     task<void> wake();
-    /// Runs on_stop before a passivation, and replaces `saved` if the hook's changes are kept.
-    task<void> stop_for_rest(encoded_value* saved);
+    /// In a turn: runs on_stop, and returns the state from which a successor continues. It throws only before the hook, or `stopped`.
+    task<encoded_value> stop_and_save();
     task<void> start_in_turn();
     /// In a turn. When it must not any more it is over.
     task<void> begin_anew(std::string why);
@@ -241,11 +248,12 @@ private:
     std::shared_ptr<event> m_change;   // of anything; null: nobody waits for it
     /// The instance after the last turn, if the record has an older one. It includes the effect of every reply in `m_calls`.
     std::optional<encoded_value> m_saved;
-    std::uint64_t m_changes_saved = 0;  // those that `m_saved` or the record has
-    /// The turn guards these three.
-    std::optional<std::size_t> m_state_hash;
-    std::size_t m_unchecked_reads = 0;
-    bool m_reads_change = false;
+    std::uint64_t m_changes_saved = 0;        // those that `m_saved` or the record has
+    std::optional<std::size_t> m_state_hash;  // of the instance as it was saved last, if const methods may change it; the turn guards it
+    peer_id m_main;                           // see name_record; none if that is this peer
+    tenure m_accepted;                        // the last that it has accepted
+    time_point m_confirmed_until{};           // in real time
+    bool m_is_renewing = false;
     /// Calls that wait for earlier ones, by sender and number. Any change wakes them too.
     std::map<std::pair<std::uint64_t, std::uint64_t>, std::shared_ptr<event>> m_early;
     /// Cancel the concurrent reads that run, by sender and number.
@@ -266,6 +274,7 @@ private:
 #ifndef COVEY_COMPILED
 #include <covey/actor/impl/named_actor.ipp>
 #include <covey/actor/impl/named_actor_life.ipp>
+#include <covey/actor/impl/named_actor_main.ipp>
 #include <covey/actor/impl/named_actor_state.ipp>
 #include <covey/actor/impl/named_actor_voters.ipp>
 #endif

@@ -5,6 +5,7 @@
 #include <covey/actor/detail/name_keeper.hpp>
 #include <covey/actor/detail/name_log.hpp>
 #include <covey/actor/detail/tenure.hpp>
+#include <covey/call/detail/job_membership.hpp>
 #include <covey/call/detail/replica_report.hpp>
 #include <covey/call/detail/told_log.hpp>
 #include <covey/call/service.hpp>
@@ -12,12 +13,14 @@
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
 
+#include <algorithm>
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <map>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <set>
 #include <string>
 #include <unordered_map>
@@ -62,8 +65,8 @@ public:
                !m_call_numbers.compare_exchange_weak(known, number + 1, std::memory_order_acq_rel, std::memory_order_relaxed)) {}
     }
 
-    /// Counts a one-way message in call_records::unanswered_tells.
-    void begin_tell();
+    /// Counts a one-way message in call_records::unanswered_tells. See call_records::count_if_early for the result.
+    bool begin_tell();
 
     /// One for all handles of an actor here. `holder`: who had it when somebody knew. `id`: see actor_identity.
     std::shared_ptr<named_handle> handle_of(const std::string& name, peer_id holder = {}, std::uint64_t id = 0);
@@ -125,6 +128,9 @@ private:
     /// An actor that takes something, and has not begun anew so much later, is looked after again.
     static constexpr duration place_again_after = std::chrono::seconds(5);
 
+    /// More takeovers at once would make their calls time out, and the next keepers compete.
+    static constexpr std::size_t max_claims = 256;
+
     struct hosted {
         std::shared_ptr<named_actor> actor;
         time_point since;
@@ -147,6 +153,10 @@ private:
     void look_later();
     void see_members(call_service& calls);
     time_point now() const { return m_calls->env().now(); }
+    /// With the mutex held: returns true while the job's main peer is out of reach. Only its side starts named actors.
+    bool is_cut_off() const noexcept { return m_main && !std::binary_search(m_members.begin(), m_members.end(), m_main); }
+    /// With the mutex held.
+    keeper_choice choose_keepers(const name_record& r) const;
     /// With the mutex held: its keepers but for this peer.
     std::vector<located_peer> others_keeping(const std::string& name) const;
     /// Returns the next best keepers while a recent join may have left the name with only them, and otherwise none.
@@ -167,6 +177,8 @@ private:
                             std::string unreported_loss = {});
     static task<void> give_up(std::shared_ptr<names> self, std::shared_ptr<named_actor> actor);
     static task<void> take_over(std::shared_ptr<names> self, orphan found, std::shared_ptr<resource_place> resources);
+    /// Returns the record to continue from if all keepers grant the claim.
+    static task<std::optional<name_record>> claim_orphan(std::shared_ptr<names> self, name_record last, tenure wanted);
     /// Has a peer that has what the actor takes go on with it.
     static task<void> place_elsewhere(std::shared_ptr<names> self, orphan found);
     static task<void> end_lost(std::shared_ptr<names> self, std::shared_ptr<named_actor> lost);
@@ -186,9 +198,14 @@ private:
     std::vector<peer_id> m_may_keep;  // those of them that keep names: not those that are there for their GPUs only, which go more often
     std::vector<located_peer> m_candidates;  // the same with their hosts, without those that are leaving
     std::uint64_t m_host = 0;                // of this peer
-    time_point m_last_join = never;          // when a candidate was last added, and removed
+    const std::shared_ptr<job_membership> m_job;
+    std::atomic<std::uint64_t> m_seen_main{0};  // what m_job said for this view
+    peer_id m_main;                             // see name_record; none once it is leaving
+    std::atomic<std::size_t> m_claims{0};       // running calls of claim_orphan
+    time_point m_last_join = never;             // when a candidate was last added, and removed
     time_point m_last_loss = never;
     bool m_has_suspects = false;
+    bool m_was_cut_off = false;   // at the last maintenance
     bool m_sees_half = true;      // of the mesh, at least
     std::size_t m_missed = 0;     // peers that have died lately or are not known well yet, and may be of this program
     epoch_t m_epoch = 0;          // of this peer

@@ -55,6 +55,8 @@ struct actor_plan {
     resource_request request;
     saved_objects objects;  ///< in `arguments`
 
+    /// Returns true if another instance may start while one is out of reach.
+    bool may_be_replaced() const noexcept { return restarts != 0 || !voters.empty() || on_split == split_policy::end; }
     /// At a peer that sees so many of its program, and at least half of the mesh or not.
     bool may_run(std::size_t members, bool sees_half) const noexcept {
         return members >= quorum && (sees_half || on_split == split_policy::keep_running);
@@ -68,6 +70,7 @@ struct name_record {
     tenure held;
     std::uint64_t version = 0;     ///< of the state; grows within a tenure
     std::vector<peer_id> keepers;  ///< who was to get it
+    peer_id main;                  ///< the job's only main peer, which gets every version before a reply depends on it; or none
     actor_plan plan;
     std::uint64_t starts = 0;  ///< how often it has begun, anywhere
     std::string state;         ///< of the actor and its calls; empty: it begins from its arguments
@@ -90,6 +93,17 @@ inline constexpr std::size_t keepers_most = 3;
 /// Returns the keepers of a name, best first, on as many hosts as possible. Rendezvous hashing (Thaler and Ravishankar, 1998) makes them
 /// the same for all who know the same members, and nearly the same when one comes or goes.
 std::vector<located_peer> keepers_of(std::string_view name, std::vector<located_peer> members, std::size_t most = keepers_most);
+/// The same in a job with one main peer, which is always the last of them if it is a member.
+std::vector<located_peer> keepers_with_main(std::string_view name, const std::vector<located_peer>& members, peer_id main);
+
+/// How a holder's keepers are at present.
+struct keeper_choice {
+    std::vector<located_peer> keepers;  ///< without the holder
+    std::uint64_t host = 0;             ///< of the holder
+    std::size_t missed = 0;             ///< others that might be keepers if they were seen
+    bool may_run = true;                ///< see split_policy; also false while an actor that may be replaced is cut off from `main`
+    peer_id main;                       ///< see name_record
+};
 
 }  // namespace covey::detail
 

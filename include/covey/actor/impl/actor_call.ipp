@@ -62,7 +62,6 @@ COVEY_INLINE void actor_call::arrive(std::uint32_t links_lost) {
     const auto refuse = [&](errc code, const std::string& why) { m_refusal = std::make_unique<const refusal>(code, why, calls->self()); };
     std::shared_ptr<actor_state> to = actors_of(*calls)->find(m_number);
     if (to == nullptr) {
-        actors_of(*calls)->note_dropped();
         return refuse(errc::actor_lost,
                       concat({"actor ", m_number, " of peer ", to_string(calls->self()), " does not exist or has ended"}));
     }
@@ -82,7 +81,7 @@ COVEY_INLINE task<method_outcome> actor_call::deliver(peer_id caller, const std:
 }
 
 COVEY_INLINE task<void> actor_call::skip(peer_id caller) {
-    const named_method nothing = [](void*, context&, encoded_value&) -> task<void> { co_return; };
+    const named_method nothing = [](void*, context&, encoded_value*) -> task<void> { co_return; };
     static_cast<void>(co_await deliver_here(caller, nullptr, method_kind::reads, nothing));
 }
 
@@ -96,7 +95,7 @@ COVEY_INLINE task<method_outcome> actor_call::deliver_here(peer_id caller, const
     // A call without a method still takes its place in the order, which the handles of all actors of a name share.
     if (type != nullptr && m_id != 0 && !to->record()->identity.answers_to(m_id) && !to->is_over())
         throw refusal(errc::name_taken, "another actor has the name now", calls.self());
-    task_context context = calls.root_context();
+    task_context context = actor_context(calls);
     const task_context& of_caller = co_await get_context();
     if (of_caller.deadline != never) calls.records().running.clear_deadline(of_caller.ancestry.call);
     context.job = of_caller.job;

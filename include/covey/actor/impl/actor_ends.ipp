@@ -161,7 +161,8 @@ inline task<start_cause> serve_cause_of_start(std::string name, std::uint64_t st
     const std::shared_ptr<named_actor> here = names::of(calls_of(co_await get_context()))->find_here(name);
     const std::shared_ptr<const name_record> about = here != nullptr && !here->is_over() ? here->record() : nullptr;
     if (about == nullptr || about->starts != starts || about->why != departure_reason) co_return start_cause::failure;
-    co_return actor_maker::find(about->plan.maker).save != nullptr ? start_cause::move : start_cause::move_without_state;
+    const actor_maker& maker = actor_maker::find(about->plan.maker);
+    co_return maker.save != nullptr || maker.traits.keeps_own_state ? start_cause::move : start_cause::move_without_state;
 }
 
 COVEY_INLINE task<start_cause> cause_of_start(std::shared_ptr<named_handle> a, std::uint64_t starts) {
@@ -170,7 +171,7 @@ COVEY_INLINE task<start_cause> cause_of_start(std::shared_ptr<named_handle> a, s
         const call_options there = on(said.held.holder, {.deadline = std::chrono::seconds(5)});
         if (said.is == name_answer::state::held) co_return co_await remote(there, control_fn<serve_cause_of_start>(), a->name(), starts);
     } catch (const error&) {
-        // That peer is lost too, or was built with an earlier release.
+        // That peer is lost too.
     }
     co_return start_cause::failure;
 }

@@ -136,6 +136,7 @@ COVEY_INLINE std::vector<std::shared_ptr<actor_state>> find_members_here(call_se
 COVEY_INLINE std::vector<mesh_share> spread_mesh(call_service& calls, const actor_options& options, std::uint64_t n) {
     if (!options.name.empty())
         throw error(errc::bad_argument, "spawn_mesh: actors cannot share a name; remove `name` and pass the mesh handle instead");
+    refuse_unused_options(options);
     if (n > process_limits::mesh_actors_max.get())
         throw error(errc::bad_argument, concat({"spawn_mesh: ", n, " actors are too many", process_limits::mesh_actors_max.hint()}));
 
@@ -183,7 +184,7 @@ COVEY_INLINE std::vector<mesh_share> spread_mesh(call_service& calls, const acto
     }
 
     std::vector<mesh_share> shares;
-    const bool one_by_one = options.restarts != 0 || options.replicas != 0;  // for each gets a name
+    const bool one_by_one = is_made_alone(options);
     for (seat& each : seats) {
         if (each.share.places.empty()) continue;
         if (!one_by_one) {

@@ -7,8 +7,12 @@
 #include <covey/actor/detail/name_calls.hpp>
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
+#include <covey/call/detail/job_membership.hpp>
 #include <covey/call/detail/records.hpp>
+#include <covey/call/remote.hpp>
 
+#include <chrono>
+#include <exception>
 #include <memory>
 #include <string>
 #include <utility>
@@ -18,10 +22,30 @@ namespace covey::detail {
 /// `name` is empty for an actor without one.
 inline task<void> stop_at_job_end(std::shared_ptr<actor_state> actor, std::string name, pending_stop pending) {
     static_cast<void>(pending);
-    if (name.empty()) {
-        co_await stop_here(std::move(actor));
-    } else {
-        static_cast<void>(co_await end_held(std::move(name), 0));
+    call_service& calls = calls_of(co_await get_context());
+    const std::type_info& type = actor->type();
+    try {
+        if (name.empty()) {
+            co_await stop_here(std::move(actor));
+        } else {
+            static_cast<void>(co_await end_held(std::move(name), 0));
+        }
+    } catch (...) {
+        note_failed_stop(&calls, type);
+    }
+}
+
+inline task<void> count_failed_stops(std::uint64_t count) { calls_of(co_await get_context()).records().failed_stops += count; }
+
+COVEY_INLINE task<void> pass_on_failed_stops() {
+    call_service& calls = calls_of(co_await get_context());
+    const peer_id main = calls.services().get<job_membership>()->main();
+    if (!main || main == calls.self() || calls.records().failed_stops == 0) co_return;
+    const std::uint64_t count = calls.records().failed_stops.exchange(0);
+    try {
+        co_await remote(on(main, {.deadline = std::chrono::seconds(3)}), control_fn<count_failed_stops>(), count);
+    } catch (const std::exception&) {
+        // The job has ended, or has gone on without this peer.
     }
 }
 
@@ -30,11 +54,12 @@ inline shutdown_report apply_to_actor(call_service& calls, const shutdown_step& 
     if (step.discards) actor->discard_messages();
     if (actor->awaits_stop() && step.stop_class == actor->type().name() && actor->created_at() >= step.stop_since) {
         actor->set_stopping();
-        calls.services().spawn(stop_at_job_end(actor, name, pending_stop(actors_of(calls))));
+        calls.run_detached(stop_at_job_end(actor, name, pending_stop(actors_of(calls))), actor_context(calls));
     }
     shutdown_report state;
     state.running = actor->is_busy() ? 1 : 0;
     state.queued = actor->backlog();
+    state.early = actor->early_messages();
     if (actor->awaits_stop()) {
         state.unstopped = 1;
         state.newest_time = actor->created_at();
@@ -46,6 +71,9 @@ inline shutdown_report apply_to_actor(call_service& calls, const shutdown_step& 
 COVEY_INLINE shutdown_report apply_shutdown_step(call_service& calls, const shutdown_step& step) {
     actors& local = *actors_of(calls);
     const names& named = *names::of(calls);
+    if (!local.is_job_ending()) {
+        for (const std::shared_ptr<actor_state>& each : local.all()) each->mark_early_messages();
+    }
     local.begin_job_end();
     shutdown_report report;
     for (const std::shared_ptr<actor_state>& each : local.all()) {
@@ -57,14 +85,10 @@ COVEY_INLINE shutdown_report apply_shutdown_step(call_service& calls, const shut
         if (const std::shared_ptr<actor_state> instance = each->instance()) {
             report.add(apply_to_actor(calls, step, instance, record->name));
         } else {
-            ++report.running;  // it is starting
+            ++report.starting;
         }
     }
     report.stopping = local.pending_stops();
-    report.queued += calls.records().unanswered_tells + calls.unanswered_ordered_tells();
-    report.dropped = local.dropped();
-    // Last, so that it covers what an actor did just before it was seen idle.
-    report.was_active = calls.records().has_actor_traffic.exchange(false);
     return report;
 }
 

@@ -4,6 +4,7 @@
 #include <covey/actor/detail/actor_state.hpp>
 #include <covey/actor/detail/actors.hpp>
 #include <covey/actor/impl/end_waits.hpp>
+#include <covey/call/detail/job_membership.hpp>
 #include <covey/call/detail/records.hpp>
 #include <covey/call/detail/refusal.hpp>
 #include <covey/call/remote.hpp>
@@ -16,16 +17,21 @@
 
 #include <algorithm>
 #include <chrono>
-#include <cstdio>
 #include <exception>
 #include <mutex>
-#include <set>
 
 namespace covey::detail {
 
 // ---- those of a peer
 
 COVEY_INLINE const std::shared_ptr<actors>& actors_of(call_service& calls) { return calls.services().get<actors>(); }
+
+COVEY_INLINE task_context actor_context(call_service& calls) {
+    task_context context = calls.root_context();
+    if (context.stop.stop_requested() && !calls.is_closed()) [[unlikely]]
+        context.stop = calls.services().get<job_membership>()->closing.get_token();
+    return context;
+}
 
 /// With the list locked, which keeps the peer from finishing `on_close`.
 inline void note_actors(const std::atomic<call_service*>& peer, bool has_any) noexcept {
@@ -154,6 +160,7 @@ COVEY_INLINE task<void> actors::on_drain() {
     for (const std::shared_ptr<actor_state>& each : all()) {
         if (!each->has_name()) co_await stop_here(each);  // of the others see names
     }
+    co_await pass_on_failed_stops();
 }
 
 // ---- turns
@@ -185,13 +192,9 @@ COVEY_INLINE void actor_state::tell_end() noexcept { all_at(*m_home).tell_end(*t
 
 COVEY_INLINE std::string actor_state::name() const { return concat({demangle(m_type.name()), " of peer ", to_string(m_home->self())}); }
 
-COVEY_INLINE void actor_state::throw_ended() const {
-    if (!has_name()) all_at(*m_home).note_dropped();  // the sender counts those of a named actor
-    throw refusal(errc::actor_lost, concat({name(), " has ended"}), m_home->self());
-}
+COVEY_INLINE void actor_state::throw_ended() const { throw refusal(errc::actor_lost, concat({name(), " has ended"}), m_home->self()); }
 
 COVEY_INLINE void actor_state::throw_discarded() const {
-    if (!has_name()) all_at(*m_home).note_dropped();
     throw refusal(errc::actor_lost, concat({name(), " takes no more calls, because its job has ended"}), m_home->self());
 }
 
@@ -348,7 +351,7 @@ COVEY_INLINE void actor_state::work(letter* first) noexcept {
     try {
         if (call_service* const calls = m_home->calls()) {
             calls->records().note_actor_traffic();
-            return calls->run_detached(run(shared_from_this(), first), calls->root_context());
+            return calls->run_detached(run(shared_from_this(), first), actor_context(*calls));
         }
     } catch (const std::bad_alloc&) {
         // As if the messages had been lost.
@@ -381,14 +384,15 @@ COVEY_INLINE task<void> actor_state::run(std::shared_ptr<actor_state> self, lett
         } catch (...) {
             self->told_failed();
         }
+        if (self->m_early.load(std::memory_order_relaxed) != 0) [[unlikely]]
+            --self->m_early;
     }
 }
 
 COVEY_INLINE void actor_state::note_dropped() const noexcept {
-    actors& home = all_at(*m_home);
-    home.note_dropped();
-    call_service* const calls = home.calls();
-    if (calls == nullptr || home.is_job_ending()) return;  // one warning then counts them all
+    call_service* const calls = m_home->calls();
+    if (calls == nullptr) return;
+    if (calls->records().is_job_ending) return calls->records().note_dropped_tells();  // one error then counts them all
     calls->records().told.add(calls->env(), "a caller", concat({"a method of ", demangle(m_type.name())}), {}, "the actor has ended");
 }
 
@@ -399,21 +403,13 @@ COVEY_INLINE void actor_state::told_failed() const noexcept {
                               current_exception_text());
 }
 
-COVEY_INLINE void warn_of_actor_class(const std::type_info& type, const char* text) {
-    static std::mutex mutex;
-    static auto* const told = new std::set<std::pair<std::string_view, std::string_view>>;  // actors may outlive static objects
-    const std::lock_guard lock(mutex);
-    if (told->emplace(type.name(), text).second) std::fprintf(stderr, "covey: warning: %s %s\n", demangle(type.name()).c_str(), text);
-}
-
-COVEY_INLINE void failed_at_end(call_service& calls, const std::type_info& type) noexcept {
-    try {
-        throw;
-    } catch (const std::exception& e) {
-        calls.records().told.add(calls.env(), "the release of the last handle", demangle(type.name()), current_exception_type(), e.what());
-    } catch (...) {
-        // It was stopped, or has nothing to say.
-    }
+COVEY_INLINE void note_failed_stop(call_service* calls, const std::type_info& type) noexcept {
+    if (calls == nullptr || calls->is_closed()) return;
+    ++calls->records().failed_stops;
+    static_cast<void>(caught([&] {
+        const auto text = std::string_view(current_exception_text()).substr(0, told_log::text_max);
+        calls->records().told.add_line(calls->env(), concat({"on_stop of ", demangle(type.name()), " has failed: ", text}));
+    }));
 }
 
 // ---- for other peers

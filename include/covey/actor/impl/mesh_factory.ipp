@@ -38,10 +38,24 @@ struct mesh_factory::progress {
     std::atomic<std::size_t> next{0};
 };
 
+COVEY_INLINE task<actor_handle> mesh_factory::make_member(actor_options options, peer_id preferred) const {
+    if (!options.target && !asks_for_something(place_of(options))) {
+        actor_options spread = options;
+        spread.target = preferred;
+        task<actor_handle> making = make_alone(spread);
+        try {
+            co_return co_await std::move(making);
+        } catch (const error& e) {
+            if ((options.restarts == 0 && options.replicas == 0) || !creation_losses.contains(e.code())) throw;
+        }
+    }
+    co_return co_await make_alone(options);
+}
+
 /// Takes one share after another, until none is left or one has failed.
 COVEY_INLINE task<void> mesh_factory::make_shares(actor_options options, progress* all) const {
     const task_context& caller = co_await get_context();
-    const bool outlives_peer = options.restarts != 0 || options.replicas != 0;
+    const bool is_alone = is_made_alone(options);
     for (;;) {
         const std::size_t i = all->next.fetch_add(1, std::memory_order_relaxed);
         if (i >= all->shares.size()) co_return;
@@ -49,16 +63,15 @@ COVEY_INLINE task<void> mesh_factory::make_shares(actor_options options, progres
         const auto name_member = [&] { rethrow_for_member_made(share.places.front(), share.of); };
         try {
             std::vector<actor_handle> made;
-            if (outlives_peer) {
-                options.target = share.peer;
-                std::shared_ptr<named_handle> named = co_await make_named(options);
-                made.emplace_back(std::move(named));
+            if (is_alone) {
+                actor_handle member = co_await make_member(options, share.peer);
+                made.push_back(std::move(member));
             } else {
                 co_await make_share(&share, &made);
             }
             for (std::size_t k = 0; k < std::min(made.size(), share.places.size()); ++k) all->members[share.places[k]] = std::move(made[k]);
         } catch (const std::exception& e) {
-            const bool names_member = !outlives_peer && as_remote_error(e) != nullptr;  // see construct_member
+            const bool names_member = !is_alone && as_remote_error(e) != nullptr;  // see construct_member
             all->failures[i] = names_member ? std::current_exception() : caught(name_member);
         } catch (...) {
             all->failures[i] = caught(name_member);

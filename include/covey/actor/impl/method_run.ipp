@@ -51,11 +51,10 @@ inline task<void> run_named_method(method_run* run, void* instance, context* abo
 inline task<void> serve_named_call(peer_id caller, actor_call* call, method_run* run) {
     const method_traits& traits = run->traits();
     method_kind kind = method_kind::changes;
-    if (traits.is_const) kind = traits.is_concurrent ? method_kind::reads_beside : method_kind::reads;
-    if (traits.is_concurrent && !traits.is_const) warn_of_exclusive_method(*traits.actor_type);
+    if (traits.is_const) kind = traits.is_concurrent ? method_kind::reads_beside : method_kind::is_const;
     bool has_run = false;
-    const auto start = [&](void* instance, context& about, encoded_value& saved) {
-        return run_named_method(run, instance, &about, traits.is_const ? nullptr : &saved, &has_run);
+    const auto start = [&](void* instance, context& about, encoded_value* saved) {
+        return run_named_method(run, instance, &about, saved, &has_run);
     };
     const method_outcome earlier = co_await call->deliver(caller, *traits.actor_type, kind, named_method(start));
     if (has_run) co_return;

@@ -90,10 +90,8 @@ COVEY_INLINE task<void> method_stream::open(std::shared_ptr<method_stream> self,
         co_return;
     }
     call_service& calls = calls_of(co_await get_context());
-    if (self->m_is_concurrent && !self->m_is_const) warn_of_exclusive_method(self->m_type);
-    self->m_is_concurrent = self->m_is_concurrent && self->m_is_const;  // as for its other methods: the state is saved in a turn
     self->m_named = names::of(calls)->find_here(call.name());
-    named_method attach_in_turn = [&](void* /*instance*/, context&, encoded_value&) {
+    named_method attach_in_turn = [&](void* /*instance*/, context&, encoded_value*) {
         const bool is_current = self->m_named != nullptr && !self->m_named->is_over();
         if (is_current) self->attach(self->m_named->instance(), caller);
         return []() -> task<void> { co_return; }();

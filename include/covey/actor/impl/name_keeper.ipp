@@ -16,7 +16,16 @@ COVEY_INLINE void name_keeper::see(std::vector<peer_id> members, std::vector<loc
     m_members = std::move(members);
     m_may_keep = std::move(keepers);
     m_changed = now;
-    m_has_some_to_watch = true;
+    for (auto& [name, e] : m_all) watch(e);
+}
+
+COVEY_INLINE bool name_keeper::lacks_holder(const entry& e) const noexcept {
+    if (!e.record.held || e.is_over) return false;
+    return e.is_gone || e.record.vacant != name_record::vacancy::none || !is_member(e.record.held.holder);
+}
+
+COVEY_INLINE void name_keeper::watch(entry& e) {
+    if (lacks_holder(e) && !std::exchange(e.is_watched, true)) m_watched.push_back(e.record.name);
 }
 
 COVEY_INLINE void name_keeper::see(const std::vector<peer_id>& members, time_point now) {
@@ -69,14 +78,16 @@ COVEY_INLINE void name_keeper::end_absentees(const std::string& name, const tenu
 
 COVEY_INLINE std::optional<name_answer> name_keeper::meet(const std::string& name, const tenure& holder) {
     const auto [first, last] = m_absent.equal_range(name);
-    const auto known = std::find_if(first, last, [&holder](const auto& each) { return holder.is_earlier_of(each.second.held); });
+    const auto known = std::find_if(first, last, [&](const auto& each) {
+        return m_main ? holder.holder == each.second.held.holder : holder.is_earlier_of(each.second.held);  // see put
+    });
     if (known == last) return std::nullopt;
     if (known->second.why_ended) return name_answer{name_answer::state::over, holder, true, *known->second.why_ended};
     const auto at = m_all.find(name);
-    if (at == m_all.end() || at->second.record.held != holder) return std::nullopt;
+    if (at == m_all.end() || !at->second.record.held.is_earlier_of(holder)) return std::nullopt;
     if (at->second.is_over && !at->second.is_stopped && at->second.record.vacant == name_record::vacancy::none) {
         at->second.is_over = false;  // a minority had given it up
-        m_has_some_to_watch = true;
+        watch(at->second);
     }
     m_absent.erase(known);
     at->second.is_gone = false;
@@ -99,13 +110,19 @@ COVEY_INLINE name_answer name_keeper::put(name_record r, time_point now) {
     const tenure held = r.held;
     const name_answer answer = answer_to(held, e);
     if (answer.held != held || answer.is != name_answer::state::held) return answer;
+    // A holder that was replaced or stopped may have raised its term since. With voters, the lease decides instead.
+    if (has_last_word(r) && r.plan.voters.empty() && e.record.held) {
+        if (e.is_over && e.claimed.holder != held.holder) return {name_answer::state::over, held, true, e.record.why};
+        if (!e.is_over && has_last_word(e.record) && e.record.held.holder != held.holder && e.claimed != held)
+            return {name_answer::state::held, e.record.held, true, {}, e.record.identity};
+    }
     e.seen = now;
     if (e.record.held == held && e.record.version >= r.version) return answer;  // it has been overtaken
     e.record = std::move(r);
     e.claimed = {};
     e.is_over = e.is_stopped = e.is_gone = false;
     look_for_holder(e, now);
-    m_has_some_to_watch = true;
+    watch(e);
     return answer;
 }
 
@@ -132,7 +149,7 @@ COVEY_INLINE claim_answer name_keeper::claim(const std::string& name, const tenu
     if (!last) {
         // A peer claims a name for one actor at a time (see names::hold), so its new claim replaces one that it has abandoned.
         if (has_holder || (is_claimed(e, now) && e.claimed.holder != wanted.holder)) return refuse();
-    } else if (e.record.held >= last) {
+    } else if (e.record.held >= last || has_last_word(e.record)) {
         // Of what came before that this peer may have missed the end.
         if (e.is_over || (has_holder && !e.is_gone && e.record.held.holder != wanted.holder)) return refuse();
     }
@@ -141,7 +158,6 @@ COVEY_INLINE claim_answer name_keeper::claim(const std::string& name, const tenu
         at = at->second.held.holder == wanted.holder ? m_absent.erase(at) : std::next(at);
     e.claimed = wanted;
     e.seen = now;
-    m_has_some_to_watch = true;
     claim_answer granted{.is_granted = true, .known = {name_answer::state::wanted, wanted, true, {}}, .newest = {}};
     if (last && has_holder) granted.newest.push_back(e.record);
     return granted;
@@ -152,7 +168,7 @@ COVEY_INLINE void name_keeper::learn(name_record r, time_point now) {
     if (e.is_over || std::pair(e.record.held, e.record.version) >= std::pair(r.held, r.version)) return;
     e.record = std::move(r);
     look_for_holder(e, now);
-    m_has_some_to_watch = true;
+    watch(e);
 }
 
 COVEY_INLINE void name_keeper::withdraw(const std::string& name, const tenure& wanted) {
@@ -219,23 +235,26 @@ COVEY_INLINE bool name_keeper::is_due(entry& e, peer_id self, time_point now) {
     return true;
 }
 
-COVEY_INLINE std::vector<orphan> name_keeper::due(peer_id self, time_point now) {
+COVEY_INLINE std::vector<orphan> name_keeper::due(peer_id self, time_point now, std::size_t limit) {
     std::vector<orphan> found;
-    if (!std::exchange(m_has_some_to_watch, false)) return found;
-    for (auto& [name, e] : m_all) {
-        if (!e.record.held || e.is_over) continue;
+    for (std::size_t left = m_watched.size(); left != 0 && found.size() < limit; --left) {
+        const auto at = m_all.find(m_watched.front());
+        m_watched.pop_front();
+        if (at == m_all.end() || !std::exchange(at->second.is_watched, false)) continue;
+        entry& e = at->second;
+        if (!lacks_holder(e)) continue;
         look_for_holder(e, now);
-        if (!e.is_gone && is_member(e.record.held.holder)) continue;
-        m_has_some_to_watch = true;
-        if (!is_due(e, self, now)) continue;
-        found.push_back({e.record, std::max(e.record.held.term, e.claimed.term) + 1});
+        if (is_due(e, self, now)) found.push_back({e.record, std::max(e.record.held.term, e.claimed.term) + 1});
+        watch(e);
     }
     return found;
 }
 
 COVEY_INLINE void name_keeper::fail_crashed(function_ref<std::string(peer_id)> cause_of) {
-    if (!m_has_some_to_watch) return;
-    for (auto& [name, e] : m_all) {
+    for (const std::string& name : m_watched) {
+        const auto at = m_all.find(name);
+        if (at == m_all.end()) continue;
+        entry& e = at->second;
         if (!e.record.held || !e.is_gone || e.is_over || e.record.may_go_on()) continue;
         std::string cause = cause_of(e.record.held.holder);
         if (cause.empty()) continue;
@@ -258,16 +277,17 @@ COVEY_INLINE void name_keeper::leave(const name_stamp& lost, time_point now) {
     const auto at = m_all.find(lost.name);
     if (at == m_all.end() || at->second.record.held != lost.held || at->second.record.version != lost.version) return;
     entry& e = at->second;
-    e.record.vacant = name_record::vacancy::left;
+    e.record.vacant = e.record.plan.may_be_replaced() ? name_record::vacancy::left : name_record::vacancy::failed;
     ++e.record.version;
     e.next_try = {};
     look_for_holder(e, now);
-    m_has_some_to_watch = true;
+    watch(e);
 }
 
 COVEY_INLINE void name_keeper::forget(const std::string& name, const tenure& held) {
     const auto at = m_all.find(name);
     if (at == m_all.end() || !at->second.record.held.is_earlier_of(held)) return;
+    if (has_last_word(at->second.record) && held.holder != m_main) return;  // a successor that is real replaces the record itself
     if (at->second.claimed) {
         at->second.record = {};
         at->second.record.name = name;

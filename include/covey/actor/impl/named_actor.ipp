@@ -91,7 +91,7 @@ COVEY_INLINE void named_actor::wake_next_call(std::uint64_t sender) noexcept {
 
 COVEY_INLINE void named_actor::tell_keepers(call_service& calls) {
     for (auto& [who, has] : m_keepers) {
-        if (has.is_being_told || has.version >= m_record->version) continue;
+        if (has.is_being_told || has.version >= m_record->version || !may_tell(who)) continue;
         has.is_being_told = true;
         calls.services().spawn_control(tell(shared_from_this(), who));
     }
@@ -105,7 +105,7 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
             const std::lock_guard lock(self->m_mutex);
             const auto at = self->m_keepers.find(keeper);
             if (at == self->m_keepers.end()) co_return;
-            if (calls.is_closed() || at->second.version >= self->m_record->version) {
+            if (calls.is_closed() || at->second.version >= self->m_record->version || !self->may_tell(keeper)) {
                 at->second.is_being_told = false;
                 co_return;
             }
@@ -113,6 +113,7 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
         }
         name_answer said;
         bool is_told = false;
+        const time_point sent = calls.env().real_now();
         try {
             const call_options there = on(keeper, {.deadline = limit_for_record(std::chrono::seconds(2), *news)});
             said = co_await remote(there, control_fn<put_name>(), *news);
@@ -132,11 +133,16 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
                 const auto at = self->m_keepers.find(keeper);
                 // Once the actor is over here, a keeper that knows the successor needs nothing more.
                 const bool is_superseded = self->m_is_over && said.is != name_answer::state::wanted;
-                if (is_superseded || (said.is == name_answer::state::held && said.held == news->held)) {
+                const bool is_accepted = said.is == name_answer::state::held && said.held == news->held;
+                if (is_superseded || is_accepted) {
                     if (at != self->m_keepers.end()) at->second.version = std::max(at->second.version, news->version);
+                    if (is_accepted && keeper == self->m_main) {
+                        self->m_confirmed_until = std::max(self->m_confirmed_until, after(sent, name_keeper::confirmed_for));
+                        if (std::exchange(self->m_accepted, news->held) != news->held) self->tell_keepers(calls);
+                    }
                 } else {
                     is_refused = self->m_is_over;  // so it has nothing new to say
-                    self->read(said, news->held);
+                    self->read(keeper, said, news->held);
                 }
             }
             self->has_changed();
@@ -161,11 +167,13 @@ COVEY_INLINE task<void> named_actor::tell(std::shared_ptr<named_actor> self, pee
     }
 }
 
-COVEY_INLINE void named_actor::read(const name_answer& said, const tenure& told) {
+COVEY_INLINE void named_actor::read(peer_id keeper, const name_answer& said, const tenure& told) {
     if (told != m_record->held || m_is_over) return;
     // A peer that was cut off takes the name before it asks for the lease, and has run nothing.
     const bool has_later_lease = m_instance != nullptr && m_lease.is_held() && said.held.term >> term_bits <= m_lease.token();
-    const bool is_only_wanted = said.is == name_answer::state::wanted || (has_later_lease && !said.has_ended());
+    // Another keeper may know of a tenure that the main peer has never accepted, so that one decides, when it gets the higher term.
+    const bool is_up_to_main = m_record->main && keeper != m_record->main && m_record->plan.voters.empty();
+    const bool is_only_wanted = is_up_to_main || said.is == name_answer::state::wanted || (has_later_lease && !said.has_ended());
     change([&](name_record& r) {
         if (is_only_wanted) {
             // Somebody has missed this peer, and was wrong.
@@ -181,15 +189,19 @@ COVEY_INLINE void named_actor::read(const name_answer& said, const tenure& told)
     m_keepers.clear();
 }
 
-COVEY_INLINE void named_actor::set_keepers(call_service& calls, std::span<const located_peer> located, std::uint64_t host,
-                                           std::size_t missed, bool may_run) {
-    const std::vector<peer_id> all = ids_of(located);
+COVEY_INLINE void named_actor::set_keepers(call_service& calls, const keeper_choice& chosen) {
+    const std::vector<peer_id> all = ids_of(chosen.keepers);
     {
         const std::lock_guard lock(m_mutex);
         if (m_is_over && !m_is_handing_over) return;
-        m_missed = m_record->plan.on_split == split_policy::keep_running ? 0 : missed;
-        m_may_run = may_run;
-        if (!may_run && !m_is_over && m_record->plan.on_split == split_policy::end) {
+        m_missed = m_record->plan.on_split == split_policy::keep_running ? 0 : chosen.missed;
+        m_may_run = chosen.may_run;
+        if (const peer_id main = chosen.main != calls.self() ? chosen.main : peer_id{}; std::exchange(m_main, main) != main) {
+            m_accepted = {};
+            m_confirmed_until = {};
+            if (const auto known = m_keepers.find(main); known != m_keepers.end()) known->second.version = 0;
+        }
+        if (!m_may_run && !m_is_over && m_record->plan.on_split == split_policy::end) {
             // For when more is seen.
             change([](name_record& r) {
                 r.vacant = name_record::vacancy::left;
@@ -198,9 +210,14 @@ COVEY_INLINE void named_actor::set_keepers(call_service& calls, std::span<const 
             m_is_over = true;
         }
         std::erase_if(m_keepers, [&](const auto& each) { return std::find(all.begin(), all.end(), each.first) == all.end(); });
-        for (const located_peer& each : located) m_keepers[each.id].host = each.host;
-        m_host = host;
-        if (m_record->keepers != all) change([&](name_record& r) { r.keepers = all; });
+        for (const located_peer& each : chosen.keepers) m_keepers[each.id].host = each.host;
+        m_host = chosen.host;
+        if (m_record->keepers != all || m_record->main != chosen.main) {
+            change([&](name_record& r) {
+                r.keepers = all;
+                r.main = chosen.main;
+            });
+        }
         tell_keepers(calls);
         refresh_voters(calls);
     }
@@ -249,7 +266,7 @@ COVEY_INLINE void named_actor::hear(call_service& calls, peer_id keeper, const n
         if (said.is == name_answer::state::unknown) {
             at->second.version = 0;
         } else {
-            read(said, told.held);
+            read(keeper, said, told.held);
         }
         tell_keepers(calls);
     }
@@ -273,7 +290,9 @@ COVEY_INLINE task<void> named_actor::spread(std::uint64_t version, std::size_t w
             const auto has_it = [version](const auto& each) { return each.second.version >= version; };
             const auto n = static_cast<std::size_t>(std::count_if(m_keepers.begin(), m_keepers.end(), has_it));
             const bool has_hosts = is_last || hosts_with(version) >= std::min(wanted, hosts_with(0));
-            if (n >= std::min(wanted, m_keepers.size() + m_missed) && has_hosts && (m_may_run || m_is_over)) co_return;
+            const auto of_main = m_keepers.find(m_main);
+            const bool has_main = !m_main || (of_main != m_keepers.end() && has_it(*of_main));
+            if (n >= std::min(wanted, m_keepers.size() + m_missed) && has_hosts && has_main && (m_may_run || m_is_over)) co_return;
             change = next_change();
         }
         co_await change->wait();
@@ -331,7 +350,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
         }
     }
     void* const instance = m_instance->instance();
-    if (may_save && kind == method_kind::reads) prepare_read();
+    const bool compares = may_save && kind == method_kind::is_const && m_maker.traits.const_may_change;
     std::optional<company> beside;
     if (kind == method_kind::reads_beside) beside.emplace(*m_instance, turn);
     const actor_turn mine{.outer = around.turn,
@@ -361,7 +380,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     encoded_value result;
     try {
         const listed_turn listed(*m_instance, mine, inner);
-        task<void> running = method(instance, about, result);
+        task<void> running = method(instance, about, kind == method_kind::changes || compares ? &result : nullptr);
         co_await with_context(running, inner);
         how.bytes = as_text(result.bytes.view());
         add_objects(how.objects, result.inner);
@@ -376,15 +395,17 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
         std::string why = concat({how.type, ": ", message_of_record(how.bytes)});
         co_await begin_anew(std::move(why));
     }
-    bool changes = kind == method_kind::changes;
+    how.is_final = kind == method_kind::changes;
+    bool changes = how.is_final;
     std::optional<encoded_value> saved;
     if (may_save && !m_instance->has_ended()) {
+        if (compares) saved = co_await save_if_changed();
+        if (saved) changes = how.is_final = true;
         if (!changes) {
             const std::lock_guard lock(m_mutex);
             changes = m_changes_saved < m_changes;
         }
-        changes = changes || has_read_changed(calls_of(around).env());
-        if (changes) saved = co_await try_save_instance();
+        if (changes && !saved) saved = co_await try_save_instance();
     }
     const std::lock_guard lock(m_mutex);
     if (beside) m_concurrent_reads.erase(std::pair(call.sender, call.number));
@@ -392,7 +413,7 @@ COVEY_INLINE task<void> named_actor::run(peer_id caller, delivery_number call, m
     if (fails) {
         m_calls.set_answer(call, how);
     } else {
-        m_calls.finish(call, how);
+        m_calls.finish(call, how.is_final ? how : method_outcome());  // any other runs again
     }
     seen = m_changes;
     generation = m_generation;
@@ -418,7 +439,9 @@ COVEY_INLINE void named_actor::report_loss(call_service& calls) {
 COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_number call, const std::type_info* type, method_kind kind,
                                                        const named_method& method) {
     const task_context& around = co_await get_context();
-    if (!m_loss.empty()) report_loss(calls_of(around));
+    call_service& calls = calls_of(around);
+    const time_point arrival = calls.env().real_now();
+    if (!m_loss.empty()) report_loss(calls);
     std::shared_ptr<actor_place> place;
     method_outcome how;
     bool runs = false;
@@ -448,7 +471,9 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
                 room.from = &m_instance->room();
             }
             using verdict = deliveries::verdict;
-            const bool is_ready = m_instance != nullptr && m_may_run && has_lease();
+            // With replicas, the copy at the main peer brings the confirmation, and a method that runs in vain changes no state.
+            const bool is_ready =
+                m_instance != nullptr && m_may_run && has_lease() && (m_record->plan.replicas != 0 || is_confirmed(calls, arrival));
             const verdict is = is_ready ? m_calls.arrive(call, around.scheduler->now()) : verdict::early;
             is_out_of_order = is_ready && is == verdict::early;
             if (is == verdict::given_up)
@@ -458,7 +483,7 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
                 m_calls.abandon(call);
                 if (auto read = m_concurrent_reads.extract(std::pair(call.sender, call.number))) abandoned_read = std::move(read.mapped());
             }
-            if (is == verdict::answered && kind == method_kind::changes) {
+            if (is == verdict::answered && (kind == method_kind::changes || m_calls.answer(call)->is_final)) {
                 how = *m_calls.answer(call);
                 seen = m_changes;
                 generation = m_generation;
@@ -499,26 +524,35 @@ COVEY_INLINE task<method_outcome> named_actor::deliver(peer_id caller, delivery_
         if (how.how != method_outcome::outcome::refusal) co_await run(caller, call, kind, method, how, generation, seen, has_own_turn);
     }
     if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
+    const time_point done = calls.env().real_now();
+    bool is_kept = false;
     {
         const std::lock_guard lock(m_mutex);
         check_lease();
         const bool has_just_failed = m_is_over && how.how == method_outcome::outcome::exception;
         // Within a turn that waits for it nothing is kept: that turn's answer waits for all.
-        if (m_record->plan.replicas == 0 || m_changes_kept >= seen || has_just_failed || !has_own_turn) co_return how;
+        if (has_just_failed || !has_own_turn) co_return how;
+        is_kept = m_record->plan.replicas == 0 || m_changes_kept >= seen;
+        if (is_kept && is_confirmed(calls, done)) co_return how;
     }
-    task_context after_turn = around;
-    after_turn.turn = nullptr;
-    task<void> keeping = keep(seen, around.turn->caller);
-    try {
-        co_await with_context(keeping, after_turn);
-    } catch (const refusal&) {
-        // A stop that was queued behind the method has come first. An exception promises no state, and says more than this one.
-        if (how.how == method_outcome::outcome::exception && is_stopped()) co_return how;
-        throw;
+    if (!is_kept) {
+        task_context after_turn = around;
+        after_turn.turn = nullptr;
+        task<void> keeping = keep(seen, around.turn->caller);
+        try {
+            co_await with_context(keeping, after_turn);
+        } catch (const refusal&) {
+            // A stop that was queued behind the method has come first. An exception promises no state, and says more than this one.
+            if (how.how == method_outcome::outcome::exception && is_stopped()) co_return how;
+            throw;
+        }
     }
+    const bool is_current = co_await confirm(true, done);
     if (resumable_lease::has_lapsed(m_lease)) co_await resumable_lease::settle(&m_lease);
     const std::lock_guard lock(m_mutex);
-    check_generation(generation);
+    if (!is_kept) check_generation(generation);
+    if (m_is_stopped || m_is_handing_over) co_return how;  // both were confirmed first
+    if (!is_current) check_held();
     check_lease();
     co_return how;
 }
@@ -563,8 +597,10 @@ COVEY_INLINE task<void> named_actor::fail_item(std::string why) {
 COVEY_INLINE task<void> named_actor::commit_item(std::uint64_t generation) {
     std::uint64_t changes = 0;
     co_await settle_lease();
+    const bool is_current = co_await confirm(true);
     {
         const std::lock_guard lock(m_mutex);
+        if (!is_current) check_held();
         check_lease();
         if (m_record->plan.replicas == 0) co_return;
         changes = m_changes;

@@ -11,7 +11,6 @@
 #include <covey/task/schedule.hpp>
 #include <covey/task/timeout.hpp>
 #include <covey/wire/codec.hpp>
-#include <covey/wire/demangle.hpp>
 
 #include <algorithm>
 #include <chrono>
@@ -85,6 +84,11 @@ COVEY_INLINE task<void> named_actor::wait_for_instance() {
 
 COVEY_INLINE task<void> named_actor::start_in_turn() {
     m_state_hash.reset();
+    {
+        // A const method may return what the constructor or on_start has made, so the first reply waits for a copy.
+        const std::lock_guard lock(m_mutex);
+        if (m_record->plan.replicas != 0 && (m_maker.start != nullptr || m_record->state.empty())) ++m_changes;
+    }
     if (m_maker.start == nullptr) co_return;
     const actor_turn mine{
         .outer = nullptr, .actor = m_instance.get(), .number = m_instance->begin_turn(), .before = nullptr, .method = "on_start"};
@@ -96,13 +100,6 @@ COVEY_INLINE task<void> named_actor::start_in_turn() {
     const listed_turn listed(*m_instance, mine, inner);
     task<void> starting = m_maker.start(m_instance->instance(), about, m_lease.token());
     co_await with_context(starting, inner);
-    if (record()->plan.replicas == 0) co_return;
-    // A const method may return what on_start has made. A large state is more likely a model, which each start loads again.
-    constexpr std::size_t max_bytes = std::size_t{1} << 20;
-    bool is_small = false;
-    static_cast<void>(caught([&] { is_small = encode_instance().bytes.size() <= max_bytes; }));
-    const std::lock_guard lock(m_mutex);
-    if (is_small) ++m_changes;
 }
 
 COVEY_INLINE task<void> named_actor::take_lease() {
@@ -263,14 +260,7 @@ COVEY_INLINE task<void> named_actor::restart(std::string why) {
 COVEY_INLINE bool named_actor::may_rest(time_point now) const {
     const std::lock_guard lock(m_mutex);
     const duration idle = m_record->plan.rests_after;
-    return idle != duration::zero() && m_maker.save != nullptr && m_instance != nullptr && !m_is_over && after(m_used, idle) <= now;
-}
-
-/// A restart elsewhere uses the saved state too.
-inline task<void> replicate_objects_in(const encoded_value* state) {
-    saved_objects held;
-    add_objects(held, state->inner);
-    co_await replicate_local_objects(std::move(held), 1);
+    return idle != duration::zero() && m_instance != nullptr && !m_is_over && m_may_run && after(m_used, idle) <= now;
 }
 
 COVEY_INLINE task<void> named_actor::rest() {
@@ -278,38 +268,33 @@ COVEY_INLINE task<void> named_actor::rest() {
     const held_turn turn(*m_instance);
     const task_context& context = co_await get_context();
     if (m_rests || m_instance->has_ended() || m_instance->is_kept_awake() || !may_rest(context.scheduler->now())) co_return;
+    const bool is_current = co_await confirm(false);
+    if (!is_current) co_return;
     co_await m_instance->wait_for_company();
-    encoded_value saved;
-    m_maker.save(m_instance->instance(), saved);
-    const bool may_move = record()->plan.restarts != 0;
-    if (may_move) co_await replicate_objects_in(&saved);
-    co_await stop_for_rest(&saved);
-    if (may_move && m_maker.changes_at_stop == stop_changes::kept) co_await replicate_objects_in(&saved);
+    const encoded_value saved = co_await stop_and_save();
+    if (record()->plan.restarts != 0 && !saved.inner.empty()) co_await replicate_objects_of(&saved);  // for a restart elsewhere
     co_await m_instance->retire();
     call_service& calls = calls_of(context);
     const std::lock_guard lock(m_mutex);
     change([&](name_record& r) { store_state(r, saved); });
-    if (m_maker.changes_at_stop == stop_changes::kept) ++m_changes;  // the next reply waits until the replicas have them
+    if (m_maker.traits.flushes_on_stop) ++m_changes;  // the next reply waits until the replicas have them
     tell_keepers(calls);
     m_rests = true;
 }
 
-COVEY_INLINE task<void> named_actor::stop_for_rest(encoded_value* saved) {
-    environment& env = calls_of(co_await get_context()).env();
+COVEY_INLINE task<encoded_value> named_actor::stop_and_save() {
+    encoded_value saved;
+    if (m_maker.save != nullptr) m_maker.save(m_instance->instance(), saved);
     co_await m_instance->run_stop_hook();
-    const stop_changes changes = m_maker.changes_at_stop;
-    if (changes == stop_changes::ignored) co_return;
-    if (changes != stop_changes::unchecked) {
-        encoded_value after;
-        m_maker.save(m_instance->instance(), after);
-        if (as_text(after.bytes.view()) == as_text(saved->bytes.view())) co_return;
-        if (changes == stop_changes::kept) *saved = std::move(after);
+    if (m_maker.save == nullptr || !m_maker.traits.flushes_on_stop) co_return saved;
+    try {
+        encoded_value flushed;
+        m_maker.save(m_instance->instance(), flushed);
+        saved = std::move(flushed);
+    } catch (...) {
+        note_failed_stop(m_instance->home().calls(), m_instance->type());  // the hook has left a state that cannot be saved
     }
-    if (changes == stop_changes::kept || m_maker.has_warned_of_stop.exchange(true)) co_return;
-    env.log(
-        log_level::warning,
-        concat({demangle(m_instance->type().name()), " is passivated with its state from before on_stop, so a buffer that this has ",
-                "flushed comes back; add `static constexpr bool flushes_on_stop = true` to keep its changes, or `false` to undo them"}));
+    co_return saved;
 }
 
 COVEY_INLINE task<void> named_actor::wake() {
@@ -363,7 +348,14 @@ COVEY_INLINE task<void> named_actor::end(std::string why) {
         if (std::shared_ptr<actor_place> place = instance->enter()) co_await instance->wait(std::move(place), false, stop_method);
         const held_turn turn(*instance);
         co_await instance->wait_for_company();
-        if (!instance->has_ended()) co_await instance->stop();
+        bool is_replaced = false;
+        {
+            const std::lock_guard lock(m_mutex);
+            is_replaced = m_is_over && !m_is_stopped && m_record->plan.may_be_replaced();
+        }
+        // As after a crash: a successor may be running, and a flush would repeat or overwrite its work.
+        if (!instance->has_ended() && !(is_replaced && m_maker.traits.flushes_on_stop)) co_await instance->run_stop_hook();
+        if (!instance->has_ended()) co_await instance->retire();
         is_over_now();  // before anybody else has a turn, and begins it anew
     } else {
         is_over_now();
@@ -410,6 +402,8 @@ COVEY_INLINE task<bool> named_actor::fail(std::string why) {
 }
 
 COVEY_INLINE task<void> named_actor::hand_over() {
+    const bool is_current = co_await confirm(false);
+    if (!is_current && !is_over()) throw error(errc::unreachable, "it is cut off from the main peer, on whose side it may have restarted");
     std::shared_ptr<actor_state> instance;
     bool may_go_on = false;
     {
@@ -423,14 +417,14 @@ COVEY_INLINE task<void> named_actor::hand_over() {
         co_await end(departure_reason);
         co_return;
     }
-    encoded_value saved;
+    std::optional<encoded_value> saved;
     const auto leave = [&] {
         const std::lock_guard lock(m_mutex);
         m_is_over = m_is_handing_over = true;
         return change([&](name_record& r) {
             r.vacant = name_record::vacancy::left;
             r.why = departure_reason;
-            if (!saved.bytes.empty()) store_state(r, saved);
+            if (saved && (m_maker.save != nullptr || m_maker.traits.keeps_own_state)) store_state(r, *saved);
         });
     };
     std::uint64_t version = 0;
@@ -440,8 +434,8 @@ COVEY_INLINE task<void> named_actor::hand_over() {
         if (std::shared_ptr<actor_place> place = instance->enter()) co_await instance->wait(std::move(place));
         const held_turn turn(*instance);
         co_await instance->wait_for_company();
-        if (m_maker.changes_at_stop == stop_changes::kept && !instance->has_ended()) co_await instance->run_stop_hook();
-        if (m_maker.save != nullptr && !instance->has_ended()) m_maker.save(instance->instance(), saved);
+        if (is_over()) co_return;  // it was stopped or replaced meanwhile
+        if (!instance->has_ended()) saved = co_await stop_and_save();
         co_await instance->retire();
         version = leave();
     }
@@ -457,6 +451,7 @@ COVEY_INLINE task<void> named_actor::hand_over() {
             if (e.code() != errc::timed_out) throw;
         }
         names::of(calls)->update_keepers(calls, *this);  // they may be dead, and the maintenance no longer sees this actor
+        if (is_cut_off()) co_return;
     }
 }
 

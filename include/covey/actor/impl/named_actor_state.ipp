@@ -3,9 +3,9 @@
 
 #include <covey/actor/detail/named_actor.hpp>
 #include <covey/actor/detail/names.hpp>
-#include <covey/core/detail/concat.hpp>
 #include <covey/util/assert.hpp>
 
+#include <algorithm>
 #include <exception>
 #include <string_view>
 #include <utility>
@@ -13,45 +13,35 @@
 namespace covey::detail {
 
 COVEY_INLINE encoded_value named_actor::encode_instance() {
-    constexpr std::size_t checked_bytes_per_read = 1024;
     encoded_value saved;
     m_maker.save(m_instance->instance(), saved);
-    m_state_hash = std::hash<std::string_view>()(as_text(saved.bytes.view()));
-    m_unchecked_reads = m_reads_change ? 0 : saved.bytes.size() / checked_bytes_per_read;
+    if (m_maker.traits.const_may_change) m_state_hash = std::hash<std::string_view>()(as_text(saved.bytes.view()));
     return saved;
 }
 
-COVEY_INLINE void named_actor::prepare_read() noexcept {
-    try {
-        if (!m_state_hash) encode_instance();
-    } catch (...) {
-        m_state_hash.reset();  // the next method that changes the state reports this
-    }
-}
-
-COVEY_INLINE bool named_actor::has_read_changed(environment& env) {
-    if (!m_state_hash) return false;
-    if (m_unchecked_reads != 0) {
-        --m_unchecked_reads;
-        return false;
-    }
-    const std::size_t before = *std::exchange(m_state_hash, std::nullopt);
-    prepare_read();
-    if (m_state_hash == before) return false;
-    if (!std::exchange(m_reads_change, true))
-        env.log(log_level::warning, concat({"a const method has changed the state of ", m_instance->name(),
-                                            "; the change is replicated, but a call that is repeated after a failure makes it twice. "
-                                            "Remove `const`, or leave that member out of the state"}));
-    return true;
+COVEY_INLINE task<void> named_actor::replicate_objects_of(const encoded_value* instance) {
+    saved_objects held;
+    add_objects(held, instance->inner);
+    const std::size_t copies = std::max<std::size_t>(record()->plan.replicas, 1);
+    co_await replicate_local_objects(std::move(held), copies);
 }
 
 COVEY_INLINE task<encoded_value> named_actor::save_instance() {
     encoded_value saved = encode_instance();
-    if (!saved.inner.empty()) {
-        saved_objects held;
-        add_objects(held, saved.inner);
-        const std::size_t copies = record()->plan.replicas;
-        co_await replicate_local_objects(std::move(held), copies);
+    if (!saved.inner.empty()) co_await replicate_objects_of(&saved);
+    co_return saved;
+}
+
+COVEY_INLINE task<std::optional<encoded_value>> named_actor::save_if_changed() {
+    const std::optional<std::size_t> before = std::exchange(m_state_hash, std::nullopt);
+    std::optional<encoded_value> saved;
+    if (caught([&] { saved = encode_instance(); }) != nullptr) {
+        const std::lock_guard lock(m_mutex);
+        ++m_changes;  // `keep` tries again, and throws to the caller
+    } else if (m_state_hash == before) {
+        saved.reset();
+    } else if (!saved->inner.empty()) {
+        co_await replicate_objects_of(&*saved);
     }
     co_return saved;
 }
@@ -129,11 +119,19 @@ COVEY_INLINE task<void> named_actor::keep(std::uint64_t changes, const task_cont
 }
 
 COVEY_INLINE task<void> named_actor::end_item() {
+    bool has_changes = false;
     {
         const std::lock_guard lock(m_mutex);
-        if (m_record->plan.replicas == 0 || m_changes_saved == m_changes) co_return;
+        if (m_record->plan.replicas == 0) co_return;
+        has_changes = m_changes_saved != m_changes;
     }
-    std::optional<encoded_value> saved = co_await try_save_instance();
+    std::optional<encoded_value> saved;
+    if (has_changes) {
+        saved = co_await try_save_instance();
+    } else if (m_maker.traits.const_may_change) {
+        saved = co_await save_if_changed();
+    }
+    if (!has_changes && !saved) co_return;
     const std::lock_guard lock(m_mutex);
     count_change(saved);
 }

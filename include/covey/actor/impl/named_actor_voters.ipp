@@ -5,7 +5,6 @@
 #include <covey/actor/detail/voter_copies.hpp>
 #include <covey/actor/impl/record_limit.hpp>
 #include <covey/call/remote.hpp>
-#include <covey/core/detail/concat.hpp>
 #include <covey/task/schedule.hpp>
 #include <covey/task/shield.hpp>
 #include <covey/task/when_all.hpp>
@@ -90,13 +89,8 @@ COVEY_INLINE task<void> named_actor::sync_voter(std::shared_ptr<named_actor> sel
             co_await remote(there, control_fn<store_at_voter>(), about->name, exchanged);
         }
         reached = about->version;
-    } catch (const std::exception& e) {
-        const auto* const refused = dynamic_cast<const error*>(&e);
-        if (refused != nullptr && error_set(errc::unknown_function, errc::build_mismatch).contains(refused->code())) {
-            reached = UINT64_MAX;
-            calls.env().log(log_level::warning, concat({"a partition can undo calls of the actor \"", about->name, "\", because its voter ",
-                                                        to_string(who), " cannot keep its state; build that peer with this release"}));
-        }
+    } catch (const std::exception&) {
+        // It is asked again after a pause.
     }
     int failures = 0;
     {

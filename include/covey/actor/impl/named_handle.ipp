@@ -292,7 +292,7 @@ COVEY_INLINE task<void> named_call::fill_gap(named_call call) {
 
 // ---- what is told
 
-inline task<void> run_told_here(std::shared_ptr<named_handle> to, task<void> call) {
+inline task<void> run_told_here(std::shared_ptr<named_handle> to, task<void> call, bool is_early) {
     std::string why;
     std::string type;
     call_service& calls = calls_of(co_await get_context());
@@ -301,9 +301,10 @@ inline task<void> run_told_here(std::shared_ptr<named_handle> to, task<void> cal
     } catch (const std::exception& e) {
         why = e.what();
         type = current_exception_type();
-        if (dynamic_cast<const error*>(&e) != nullptr) actors_of(calls)->note_dropped();  // it is not the method's exception
+        if (dynamic_cast<const error*>(&e) != nullptr) calls.records().note_dropped_tells();  // it is not the method's exception
     } catch (const stopped&) {}
     calls.records().note_actor_traffic();
+    if (is_early) --calls.records().early_tells;
     --calls.records().unanswered_tells;
     to->room().release();
     if (why.empty()) co_return;
@@ -311,9 +312,8 @@ inline task<void> run_told_here(std::shared_ptr<named_handle> to, task<void> cal
 }
 
 COVEY_INLINE void run_told(const std::shared_ptr<named_handle>& to, task<void> call) {
-    task<void> running = run_told_here(to, std::move(call));
-    to->home()->begin_tell();
-    run_beside(*to, std::move(running));
+    const bool is_early = to->home()->begin_tell();
+    run_beside(*to, run_told_here(to, std::move(call), is_early));
 }
 
 /// The id follows the name after this, as 16 hexadecimal digits.

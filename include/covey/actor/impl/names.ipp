@@ -60,6 +60,9 @@ COVEY_INLINE task<bool> end_held(std::string name, std::uint64_t id) {
     } catch (const error& e) {
         if (e.code() != errc::timed_out) throw;
     }
+    const bool is_current = co_await here->confirm(false);
+    if (!is_current && !here->is_over())
+        throw refusal(errc::unreachable, concat({"the actor \"", name, "\" cannot be stopped while it is cut off from the main peer"}));
     co_await here->end("it was stopped");
     if (!here->is_stopped()) co_return false;
     all->drop(here, true);
@@ -82,6 +85,7 @@ COVEY_INLINE names::names(call_service& calls)
     : m_calls(&calls),
       m_here(calls.self()),
       m_sender(calls.env().random()),
+      m_job(calls.services().get<job_membership>()),
       m_maintenance(calls.services().add_maintenance([this, &calls] { maintain(calls); })) {}
 
 COVEY_INLINE const std::shared_ptr<names>& names::of(call_service& calls) { return calls.services().get<names>(); }
@@ -113,19 +117,22 @@ COVEY_INLINE bool names::run(task<void> t) {
     const std::lock_guard lock(m_mutex);
     if (m_calls == nullptr) return false;
     const service_host::shutdown_guard busy(m_calls->services());
-    if (busy) m_calls->run_detached(std::move(t), m_calls->root_context());
+    if (busy) m_calls->run_detached(std::move(t), actor_context(*m_calls));
     return static_cast<bool>(busy);
 }
 
-COVEY_INLINE void names::begin_tell() {
+COVEY_INLINE bool names::begin_tell() {
     const std::lock_guard lock(m_mutex);
-    if (m_calls != nullptr) ++m_calls->records().unanswered_tells;
+    if (m_calls == nullptr) return false;
+    ++m_calls->records().unanswered_tells;
+    return m_calls->records().count_if_early();
 }
 
 COVEY_INLINE void names::see_members(call_service& calls) {
     // The membership has a lock of its own.
     const std::shared_ptr<const mesh::view> view = calls.members();
-    if (view->number == m_view.load(std::memory_order_relaxed)) return;
+    peer_id main = m_job->main();
+    if (view->number == m_view.load(std::memory_order_relaxed) && main.value == m_seen_main.load(std::memory_order_relaxed)) return;
     std::vector<peer_id> all = calls.in_reach();
     std::sort(all.begin(), all.end());
     std::vector<peer_id> may_keep = calls.for_everything();
@@ -148,18 +155,23 @@ COVEY_INLINE void names::see_members(call_service& calls) {
     const std::lock_guard lock(m_mutex);
     if (view->number < m_view.load(std::memory_order_relaxed)) return;
     m_view.store(view->number, std::memory_order_relaxed);
+    m_seen_main.store(main.value, std::memory_order_relaxed);
     const epoch_t epoch = view->members.front().epoch();
     if (std::exchange(m_epoch, epoch) < epoch && !m_members.empty()) m_unsure_until = after(now(), unsure_for);
     if (m_unsure_until > now()) missed = std::max(missed, m_missed);
     std::vector<located_peer> staying = candidates;
     leaving->remove_from(staying);
+    const bool sees_main = std::ranges::binary_search(all, main);
+    if (sees_main && std::ranges::find(staying, main, &located_peer::id) == staying.end()) main = {};
     if (!staying.empty()) candidates = std::move(staying);
     m_keeper.see(all, candidates, now());
     m_host = own_host;
     m_has_suspects = std::ranges::any_of(view->members, [](const member& m) { return m.state() == member_state::suspect; });
     if (!std::ranges::includes(m_may_keep, may_keep)) m_last_join = now();
     if (!std::ranges::includes(may_keep, m_may_keep) || (lost != 0 && m_may_keep.empty())) m_last_loss = now();
-    m_keeper.set_majority(may_keep.size() > missed);
+    m_keeper.set_majority(may_keep.size() > missed && (sees_main || !main));
+    m_keeper.set_main(main == m_here ? main : peer_id{});
+    if (std::exchange(m_main, main) != main) m_are_members_new = true;
     // Whoever has come may have what an actor waits for.
     const auto is_new = [this](peer_id who) { return !std::binary_search(m_members.begin(), m_members.end(), who); };
     if (std::any_of(all.begin(), all.end(), is_new)) std::erase_if(m_placing, [](const auto& each) { return each.second != never; });
@@ -173,9 +185,14 @@ COVEY_INLINE void names::see_members(call_service& calls) {
 }
 
 COVEY_INLINE std::vector<located_peer> names::others_keeping(const std::string& name) const {
-    std::vector<located_peer> all = keepers_of(name, m_candidates);
+    std::vector<located_peer> all = keepers_with_main(name, m_candidates, m_main);
     std::erase_if(all, [this](const located_peer& each) { return each.id == m_here; });
     return all;
+}
+
+COVEY_INLINE keeper_choice names::choose_keepers(const name_record& r) const {
+    const bool may_run = r.plan.may_run(m_members.size(), m_sees_half) && !(is_cut_off() && r.plan.may_be_replaced());
+    return {others_keeping(r.name), m_host, awaited_peers(), may_run, m_main};
 }
 
 /// Given by the library, to actors for which somebody only wants restarts or replicas.
@@ -222,7 +239,8 @@ inline std::optional<name_answer> find_later_holder(const names& all, const std:
     const std::shared_ptr<named_actor> here = all.find_here(name);
     if (here == nullptr || here->is_over()) return std::nullopt;
     const std::shared_ptr<const name_record> own = here->record();
-    if (own->held <= held) return std::nullopt;
+    const bool has_last_word = own->main == all.self() && own->plan.voters.empty() && held.holder != all.self();
+    if (own->held <= held && !has_last_word) return std::nullopt;
     return name_answer{name_answer::state::held, own->held, true, {}, own->identity};
 }
 
@@ -304,10 +322,12 @@ COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::s
     co_await pending_join::wait();
     self->see_members(calls_of(co_await get_context()));
     std::vector<peer_id> keepers;
+    peer_id main;
     {
         const std::lock_guard lock(self->m_mutex);
         self->check_open();
         keepers = ids_of(self->others_keeping(name));
+        main = self->m_main;
     }
     name_answer best = self->find(name);
     if (best.is == name_answer::state::held && best.held.holder == self->m_here) {
@@ -318,7 +338,9 @@ COVEY_INLINE task<name_answer> names::locate(std::shared_ptr<names> self, std::s
         // Of two that speak of the same time the one that knows its end.
         if (each.held > best.held || (each.held == best.held && each.is > best.is)) best = each;
     };
+    if (main == self->m_here && best.is > name_answer::state::wanted) co_return best;
     const std::vector<name_answer> said = co_await ask_keepers(keepers, name);
+    if (!keepers.empty() && keepers.back() == main && said.back().is > name_answer::state::wanted) co_return said.back();
     bool is_settled = best.is_settled;
     for (const name_answer& each : said) {
         is_settled = is_settled && each.is_settled;
@@ -404,9 +426,11 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
         const tenure wanted{++term, self->m_here};
         self->see_members(calls);
         std::vector<peer_id> keepers;
+        peer_id main;
         {
             const std::lock_guard lock(self->m_mutex);
-            keepers = ids_of(keepers_of(name, self->m_candidates));
+            keepers = ids_of(keepers_with_main(name, self->m_candidates, self->m_main));
+            main = self->m_main;
         }
         // One after the other, and all in the same order: so of two who want it at the same time one gets it.
         std::vector<peer_id> granted;
@@ -419,7 +443,8 @@ COVEY_INLINE task<tenure> names::claim_new(std::shared_ptr<names> self, std::str
             if (!said.is_granted && refused.is != name_answer::state::unknown) break;
             refused = {};
         }
-        if (full.empty() && refused.is == name_answer::state::unknown && 2 * granted.size() > keepers.size()) co_return wanted;
+        const bool has_enough = 2 * granted.size() > keepers.size() && (!main || std::ranges::count(granted, main) != 0);
+        if (full.empty() && refused.is == name_answer::state::unknown && has_enough) co_return wanted;
         if (!granted.empty()) {
             const call_options soon{.deadline = std::chrono::seconds(1)};
             co_await on_every(soon, granted, control_fn<withdraw_name>(), name, wanted);

@@ -59,9 +59,10 @@ COVEY_INLINE task<void> names::hold(std::shared_ptr<names> self, std::string nam
     co_await pending_join::wait();
     call_service& calls = calls_of(co_await get_context());
     self->see_members(calls);
-    if (plan.on_split == split_policy::end) {
+    {
         const std::lock_guard lock(self->m_mutex);
-        if (!plan.may_run(self->m_members.size(), self->m_sees_half))
+        if (self->is_cut_off()) throw refusal(errc::actor_lost, "spawn_actor: this peer is cut off from the job's main peer; retry later");
+        if (plan.on_split == split_policy::end && !plan.may_run(self->m_members.size(), self->m_sees_half))
             throw refusal(errc::actor_lost, "spawn_actor: this peer has no quorum; retry later, or use split_policy::pause to wait");
     }
     if (plan.restarts != 0) co_await replicate_local_objects(plan.objects, std::max<std::size_t>(plan.replicas, 1));
@@ -109,27 +110,27 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
     const std::string name = about.name;
     ++about.starts;
     const std::shared_ptr<actors>& home = actors_of(calls);
-    const auto actor = std::make_shared<named_actor>(about, std::move(resources), unreported_loss);
-    if (!unreported_loss.empty()) calls.services().spawn_control(report_if_staying(actor));
-    std::vector<located_peer> keepers;
-    std::uint64_t host = 0;
-    std::size_t missed = 0;
-    bool may_run = true;
+    std::shared_ptr<named_actor> actor;
+    keeper_choice chosen;
     {
         const std::lock_guard lock(self->m_mutex);
         self->check_open();
         self->m_actors = home;
-        keepers = self->others_keeping(name);
-        host = self->m_host;
-        may_run = about.plan.may_run(self->m_members.size(), self->m_sees_half);
-        missed = self->awaited_peers();
-        self->m_hosted[name] = {actor, self->now(), self->now()};
+        chosen = self->choose_keepers(about);
+        about.main = chosen.main;
+        actor = std::make_shared<named_actor>(about, std::move(resources), unreported_loss);
+        const tenure held = about.held;
         about.state = {};
         about.objects.clear();
-        static_cast<void>(self->m_keeper.put(std::move(about), self->now()));
+        const name_answer said = self->m_keeper.put(std::move(about), self->now());
+        if (chosen.main == self->m_here && (said.is != name_answer::state::held || said.held != held))
+            throw refusal(is_new ? errc::name_taken : errc::actor_lost,
+                          concat({"another peer has taken the name \"", name, "\" meanwhile"}));
+        self->m_hosted[name] = {actor, self->now(), self->now()};
         self->look_later();
     }
-    actor->set_keepers(calls, keepers, host, missed, may_run);
+    if (!unreported_loss.empty()) calls.services().spawn_control(report_if_staying(actor));
+    actor->set_keepers(calls, chosen);
     std::string why;
     std::exception_ptr failure;
     try {
@@ -154,7 +155,7 @@ COVEY_INLINE task<void> names::begin(std::shared_ptr<names> self, name_record ab
         why = "an exception not derived from std::exception";
         failure = std::current_exception();
     }
-    bool is_known = !keepers.empty();  // to somebody else
+    bool is_known = !chosen.keepers.empty();  // to somebody else
     if (is_new) {
         const std::shared_ptr<const name_record> last = actor->record();
         if (actor->is_over() && !actor->is_stopped() && last->vacant == name_record::vacancy::none && last->plan.has_given_name)
@@ -198,8 +199,9 @@ COVEY_INLINE void names::begin_take_over(const std::shared_ptr<names>& self, orp
     const std::lock_guard lock(self->m_mutex);
     self->check_open();
     // If it has not ended here yet, or begins already, or this peer is about to leave, the keeper tries again.
-    if (self->m_calls->records().leaves) return;
+    if (self->m_calls->records().leaves || self->m_job->has_ended()) return;
     if (self->m_hosted.contains(found.last.name) || !self->m_acquiring.insert(found.last.name).second) return;
+    ++self->m_claims;
     self->m_calls->run_detached(take_over(self, std::move(found), std::move(resources)), self->m_calls->root_context());
 }
 
@@ -245,64 +247,97 @@ COVEY_INLINE task<void> names::place_elsewhere(std::shared_ptr<names> self, orph
     if (self->m_calls != nullptr) self->m_placing[last.name] = after(self->now(), pause);
 }
 
-COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan found, std::shared_ptr<resource_place> resources) {
-    name_record last = std::move(found.last);
+COVEY_INLINE task<std::optional<name_record>> names::claim_orphan(std::shared_ptr<names> self, name_record last, tenure wanted) {
     const std::string name = last.name;
     call_service& calls = calls_of(co_await get_context());
-    self->see_members(calls);
-    try {
-        const tenure wanted{found.term, self->m_here};
-        std::vector<peer_id> keepers;
-        {
-            const std::lock_guard lock(self->m_mutex);
-            keepers = ids_of(keepers_of(name, self->m_candidates));
-            // Who has kept it until now may have something newer.
-            for (const peer_id who : last.keepers) {
-                const bool is_member = std::binary_search(self->m_members.begin(), self->m_members.end(), who);
-                if (is_member && std::find(keepers.begin(), keepers.end(), who) == keepers.end()) keepers.push_back(who);
-            }
-            if (std::find(keepers.begin(), keepers.end(), self->m_here) == keepers.end()) keepers.push_back(self->m_here);
+    std::vector<peer_id> keepers;
+    peer_id main;
+    {
+        const std::lock_guard lock(self->m_mutex);
+        if (self->is_cut_off()) co_return std::nullopt;
+        main = self->m_main;
+        keepers = ids_of(keepers_with_main(name, self->m_candidates, main));
+        // Who has kept it until now may have something newer.
+        for (const peer_id who : last.keepers) {
+            const bool is_member = std::binary_search(self->m_members.begin(), self->m_members.end(), who);
+            if (is_member && std::find(keepers.begin(), keepers.end(), who) == keepers.end()) keepers.push_back(who);
         }
+        if (std::find(keepers.begin(), keepers.end(), self->m_here) == keepers.end()) keepers.push_back(self->m_here);
+    }
+    const duration limit = limit_for_record(std::chrono::seconds(2), last);
+    claim_answer of_main;
+    if (main) of_main = co_await ask_to_hold(self, main, name, wanted, last.held, nullptr, limit);
+    // The main peer has every version that a reply has depended on, and no tenure that it has not granted.
+    const bool is_certain = !of_main.newest.empty() && of_main.newest.front().main == main;
+    if (is_certain) {
+        last = std::move(of_main.newest.front());
+        of_main.newest.clear();
+        keepers.clear();
+    } else if (main && !of_main.is_granted) {
+        keepers.assign(1, self->m_here);  // the claim here raises the term of the next attempt
+    } else {
         std::vector<peer_id> former = self->former_keepers(name);
         std::erase_if(former, [&keepers](peer_id who) { return std::ranges::find(keepers, who) != keepers.end(); });
         const std::vector<name_answer> recorded = co_await ask_keepers(former, name);
         for (std::size_t i = 0; i < recorded.size(); ++i) {
             if (recorded[i].is > name_answer::state::wanted && recorded[i].held >= last.held) keepers.push_back(former[i]);
         }
-        std::vector<task<claim_answer>> asked;
-        const duration limit = limit_for_record(std::chrono::seconds(2), last);
-        for (const peer_id who : keepers) asked.push_back(ask_to_hold(self, who, name, wanted, last.held, nullptr, limit));
-        std::vector<claim_answer> said = co_await when_all(std::move(asked));
-        bool is_granted = true;
-        for (std::size_t i = 0; i < said.size(); ++i) {
-            claim_answer& each = said[i];
-            // He has missed that the holder, whom he sees, does not have it any more.
-            const bool is_behind = !each.is_granted && each.known.is == name_answer::state::held && each.known.held == last.held;
-            if (is_behind && last.vacant != name_record::vacancy::none)
-                static_cast<void>(co_await remote(on(keepers[i], {.deadline = limit_for_record(std::chrono::seconds(1), last)}),
-                                                  control_fn<put_name>(), last));
-            is_granted = is_granted && each.is_granted;
-            if (each.known.has_ended()) self->has_ended(name, last.held, each.known.why);
-            if (each.known.is == name_answer::state::held && each.known.held > last.held) {
-                const std::lock_guard lock(self->m_mutex);
-                self->m_keeper.forget(name, last.held);
-            }
-            for (name_record& r : each.newest) {
-                if (std::pair(r.held, r.version) > std::pair(last.held, last.version)) last = std::move(r);
-            }
-        }
-        const std::shared_ptr<const mesh::view> view = calls.members();
-        const bool is_main = view->members.front().role() == member_role::main;
-        // Otherwise somebody sees its holder, or one who may know more does not answer yet: this peer is told to try again.
-        const bool has_unasked_keeper = std::ranges::any_of(last.keepers, [&](peer_id who) {
-            const member* const about = view->find(who);
-            return about != nullptr && call_service::is_in_reach(*about, {}) && std::ranges::find(keepers, who) == keepers.end();
-        });
-        if (is_granted && (has_unasked_keeper || !last.may_go_on() || !may_restart_here(calls, is_main, last))) {
-            // This peer missed a later record. Its keepers may know more, or its restart was the last one allowed or on a peer that crashed.
+    }
+    std::erase(keepers, main);
+    std::vector<task<claim_answer>> asked;
+    for (const peer_id who : keepers) asked.push_back(ask_to_hold(self, who, name, wanted, last.held, nullptr, limit));
+    std::vector<claim_answer> said = co_await when_all(std::move(asked));
+    if (main) {
+        keepers.push_back(main);
+        said.push_back(std::move(of_main));
+    }
+    bool is_granted = true;
+    for (std::size_t i = 0; i < said.size(); ++i) {
+        claim_answer& each = said[i];
+        // He has missed that the holder, whom he sees, does not have it any more.
+        const bool is_behind = !each.is_granted && each.known.is == name_answer::state::held && each.known.held == last.held;
+        if (is_behind && last.vacant != name_record::vacancy::none)
+            static_cast<void>(co_await remote(on(keepers[i], {.deadline = limit_for_record(std::chrono::seconds(1), last)}),
+                                              control_fn<put_name>(), last));
+        is_granted = is_granted && each.is_granted;
+        if (each.known.has_ended()) self->has_ended(name, last.held, each.known.why);
+        if (each.known.is == name_answer::state::held && each.known.held > last.held) {
             const std::lock_guard lock(self->m_mutex);
-            self->m_keeper.learn(std::move(last), calls.env().now());
-        } else if (is_granted) {
+            self->m_keeper.forget(name, last.held);
+        }
+        for (name_record& r : each.newest) {
+            if (std::pair(r.held, r.version) > std::pair(last.held, last.version)) last = std::move(r);
+        }
+    }
+    // Otherwise somebody sees its holder, or one who may know more does not answer yet: this peer is told to try again.
+    if (!is_granted) co_return std::nullopt;
+    if (!is_certain) last.main = {};
+    const std::shared_ptr<const mesh::view> view = calls.members();
+    const bool has_unasked_keeper = std::ranges::any_of(last.keepers, [&](peer_id who) {
+        const member* const about = view->find(who);
+        return about != nullptr && call_service::is_in_reach(*about, {}) && std::ranges::find(keepers, who) == keepers.end();
+    });
+    const bool is_main = view->members.front().role() == member_role::main;
+    if ((is_certain || !has_unasked_keeper) && last.may_go_on() && may_restart_here(calls, is_main, last)) co_return last;
+    // This peer missed a later record. Its keepers may know more, or its restart was the last one allowed or on a peer that crashed.
+    const std::lock_guard lock(self->m_mutex);
+    self->m_keeper.learn(std::move(last), calls.env().now());
+    co_return std::nullopt;
+}
+
+COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan found, std::shared_ptr<resource_place> resources) {
+    const std::string name = found.last.name;
+    call_service& calls = calls_of(co_await get_context());
+    self->see_members(calls);
+    bool is_claiming = true;
+    try {
+        const tenure wanted{found.term, self->m_here};
+        task<std::optional<name_record>> claiming = claim_orphan(self, std::move(found.last), wanted);
+        std::optional<name_record> granted = co_await std::move(claiming);
+        is_claiming = false;
+        --self->m_claims;
+        if (granted && !self->m_job->has_ended()) {
+            name_record& last = *granted;
             if (last.vacant != name_record::vacancy::left && last.plan.restarts_left != 0) --last.plan.restarts_left;
             calls.env().log(log_level::info,
                             concat({"the actor \"", name, "\" restarts here: peer ", to_string(last.held.holder), " is gone"}));
@@ -310,7 +345,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
             std::string unreported_loss;
             // Any other state is that of an earlier passivation or move.
             const bool is_handed_over = !last.state.empty() && last.vacant != name_record::vacancy::none && last.why == departure_reason;
-            if (last.plan.replicas == 0 && !is_handed_over) {
+            if (last.plan.replicas == 0 && !is_handed_over && !actor_maker::find(last.plan.maker).traits.keeps_own_state) {
                 std::string cause = concat({"peer ", to_string(last.held.holder), " is gone, and it has no replicas",
                                             last.state.empty() ? "" : "; it goes back to the state of its last passivation or move"});
                 const std::shared_ptr<const mesh::view> current = calls.members();
@@ -321,11 +356,11 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
                     self->report_lost_state(calls, name, cause);
                 }
             }
-            if (last.plan.replicas != 0 && last.plan.voters.empty()) {
+            if (last.plan.replicas != 0 && last.plan.voters.empty() && !last.main) {
                 // The two instances may never meet, because one ends first, so neither would report the other's updates.
                 const std::lock_guard lock(self->m_mutex);
                 const bool was_cut_off = calls.env().now() < self->m_unsure_until;
-                is_doubtful = was_cut_off || (view->is_split_suspected && last.vacant == name_record::vacancy::none);
+                is_doubtful = was_cut_off || (calls.members()->is_split_suspected && last.vacant == name_record::vacancy::none);
             }
             if (is_doubtful) {
                 self->m_has_lost_name = true;
@@ -347,6 +382,7 @@ COVEY_INLINE task<void> names::take_over(std::shared_ptr<names> self, orphan fou
     } catch (...) {
         // This peer closes, or it threw no std::exception, which its record says.
     }
+    if (is_claiming) --self->m_claims;
     const std::lock_guard lock(self->m_mutex);
     self->m_acquiring.erase(name);
 }
@@ -358,7 +394,7 @@ COVEY_INLINE task<void> names::end_absent(std::shared_ptr<names> self, std::stri
     {
         const std::lock_guard lock(self->m_mutex);
         // A minority cannot know whether the actor has restarted on the other side.
-        if (held ? !self->m_sees_half : self->m_missed == 0) co_return;
+        if (self->is_cut_off() || (held ? !self->m_sees_half && !self->m_main : self->m_missed == 0)) co_return;
         keepers = ids_of(self->others_keeping(name));
     }
     const std::string why = "it was stopped";
@@ -428,6 +464,7 @@ COVEY_INLINE task<void> names::hand_over(std::shared_ptr<names> self) {
     // The objects may have been handed off before other peers referred to those in the final states.
     const bool has_objects = std::any_of(all.begin(), all.end(), [](const auto& each) { return !each->record()->objects.empty(); });
     if (has_objects) co_await objects::of(calls)->on_drain();
+    co_await pass_on_failed_stops();
 }
 
 }  // namespace covey::detail

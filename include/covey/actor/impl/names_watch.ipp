@@ -48,7 +48,8 @@ COVEY_INLINE void names::maintain(call_service& calls) {
                 return known ? describe_crash(known->report) : std::string();
             });
         }
-        for (orphan& each : m_keeper.due(m_here, now())) {
+        const bool may_restart = !is_cut_off() && !m_job->has_ended() && !calls.root_context().stop.stop_requested();
+        for (orphan& each : m_keeper.due(m_here, now(), may_restart ? max_claims - std::min(max_claims, m_claims.load()) : 0)) {
             const name_record& last = each.last;
             if (!last.plan.may_run(m_members.size(), m_sees_half) || calls.records().leaves) continue;
             if (!last.plan.request.empty() || !may_restart_here(calls, is_main, last)) {
@@ -57,8 +58,13 @@ COVEY_INLINE void names::maintain(call_service& calls) {
                 until = never;
                 calls.services().spawn_control(place_elsewhere(shared_from_this(), std::move(each)));
             } else if (!m_hosted.contains(last.name) && m_acquiring.insert(last.name).second) {
+                ++m_claims;
                 calls.run_detached(take_over(shared_from_this(), std::move(each), {}), calls.root_context());
             }
+        }
+        // After a partition, handles on the other side need time to speak again.
+        if (std::exchange(m_was_cut_off, is_cut_off()) && !m_was_cut_off) {
+            for (auto& [name, each] : m_hosted) each.needed = now();
         }
         const duration period = std::max<duration>(confirm_every, std::chrono::milliseconds(m_hosted.size()));
         if (!std::exchange(m_are_members_new, false) && after(m_confirmed, period) > now()) return;
@@ -97,19 +103,13 @@ inline task<void> end_unneeded(std::string name) {
 COVEY_INLINE std::vector<peer_id> names::update_keepers(call_service& calls, named_actor& actor) {
     see_members(calls);
     const std::shared_ptr<const name_record> r = actor.record();
-    std::vector<located_peer> keepers;
-    std::uint64_t host = 0;
-    std::size_t missed = 0;
-    bool may_run = true;
+    keeper_choice chosen;
     {
         const std::lock_guard lock(m_mutex);
-        keepers = others_keeping(r->name);
-        host = m_host;
-        may_run = r->plan.may_run(m_members.size(), m_sees_half);
-        missed = awaited_peers();
+        chosen = choose_keepers(*r);
     }
-    actor.set_keepers(calls, keepers, host, missed, may_run);
-    return ids_of(keepers);
+    actor.set_keepers(calls, chosen);
+    return ids_of(chosen.keepers);
 }
 
 COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hosted>& all) {
@@ -120,12 +120,15 @@ COVEY_INLINE void names::look_after(call_service& calls, const std::vector<hoste
         if (each.actor->is_over()) {
             if (each.fails) continue;
             const bool has_lost_its_name = r->vacant == name_record::vacancy::none && !each.actor->is_stopped();
-            if (has_lost_its_name && r->plan.voters.empty()) m_has_lost_name = true;
-            if (has_lost_its_name) calls.env().log(log_level::warning, concat({"the actor \"", r->name, "\" ends at this peer: ", r->why}));
+            const bool has_lost_calls = r->plan.voters.empty() && (!r->main || r->plan.replicas == 0);
+            if (has_lost_its_name && has_lost_calls) m_has_lost_name = true;
+            if (has_lost_its_name)
+                calls.env().log(has_lost_calls ? log_level::warning : log_level::info,
+                                concat({"the actor \"", r->name, "\" ends at this peer: ", r->why}));
             calls.run_detached(end_lost(shared_from_this(), each.actor), calls.root_context());
             continue;
         }
-        if (is_made_up(r->name) && !each.begins && after(each.needed, named_handle::patience) <= now()) {
+        if (is_made_up(r->name) && !each.begins && !each.actor->is_cut_off() && after(each.needed, named_handle::patience) <= now()) {
             calls.run_detached(end_unneeded(r->name), calls.root_context());
             continue;
         }
@@ -276,6 +279,8 @@ COVEY_INLINE bool names::drop(const std::shared_ptr<named_actor>& over, bool is_
         m_keeper.end(last->name, last->held, last->why, now());
     } else {
         m_keeper.forget(last->name, last->held);
+        // The other keepers may lack its last versions.
+        if (last->main == m_here && last->vacant != name_record::vacancy::none && m_calls != nullptr) m_keeper.learn(*last, now());
     }
     m_log.add({is_altogether ? name_event::what::ended : name_event::what::lost, last->name, last->why});
     return true;

@@ -32,6 +32,12 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
         refuse(
             "an actor with replicas must be serializable or have `S snapshot() const` and `static T restore(S)`; add these or remove "
             "`replicas`");
+    if (options.rests_after > duration::zero() && how.save == nullptr && !how.traits.keeps_own_state)
+        refuse(
+            "an actor with `rests_after` must be serializable, have `S snapshot() const` and `static T restore(S)`, or declare "
+            "`keeps_own_state`; do one of these or remove `rests_after`");
+    if (how.traits.changes_concurrently)
+        refuse("with a name, restarts or replicas, the methods in `runs_beside` must be const; add `const`, or remove them from the list");
     actor_plan plan;
     plan.maker = how.name;
     plan.arguments = as_text(arguments);
@@ -53,11 +59,28 @@ COVEY_INLINE actor_plan plan_of(const actor_options& options, std::string_view n
     return plan;
 }
 
-COVEY_INLINE void warn_of_unused_options(const std::type_info& type, const actor_options& options) {
-    if (options.rests_after != duration::zero())
-        warn_of_actor_class(type, "is spawned without a name or restarts, so `rests_after` has no effect");
-    if (options.quorum != 0 || options.on_split != split_policy::keep_running)
-        warn_of_actor_class(type, "is spawned without a name or restarts, so `quorum` and `on_split` have no effect");
+COVEY_INLINE void refuse_unused_options(const actor_options& options) {
+    const bool has_unused =
+        options.rests_after != duration::zero() || options.quorum != 0 || options.on_split != split_policy::keep_running;
+    if (!has_unused || !ends_with_its_peer(options)) return;
+    throw error(errc::bad_argument,
+                "spawn_actor: `rests_after`, `quorum` and `on_split` have no effect without `name`, `restarts` or `replicas`; add one of "
+                "these, or remove the option");
+}
+
+COVEY_INLINE actor_options actor_options_of(const call_options& where) {
+    const bool is_for_calls = where.deadline != duration::zero() || where.retries >= 0 || where.retry_if != nullptr ||
+                              !where.any_of.empty() || where.idempotent || where.at_most_once || where.reservation != 0 ||
+                              where.priority != priority::normal;
+    if (is_for_calls) {
+        throw error(errc::bad_argument,
+                    "spawn_actor: of call_options, only the target, resources and labels have an effect; remove the others, and use "
+                    "covey::timeout for a deadline");
+    }
+    actor_options options;
+    options.target = where.target;
+    copy_needs(where, options);
+    return options;
 }
 
 /// Waits until somebody has the name, and throws that.
@@ -171,7 +194,6 @@ inline task<bool> has_started(std::shared_ptr<named_handle> found) {
 
 /// An actor that would restart after the loss of its peer also starts elsewhere if that peer is lost while it is created.
 COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, actor_plan plan, peer_id target) {
-    constexpr error_set losses{errc::unreachable, errc::unknown_peer, errc::peer_lost, errc::link_lost, errc::shut_down, errc::actor_lost};
     constexpr unsigned max_retries = 3;
     call_service& calls = calls_of(co_await get_context());
     if (plan.has_given_name) plan.id = actor_identity::make(calls.self(), calls.env().random()).id;
@@ -184,7 +206,7 @@ COVEY_INLINE task<std::shared_ptr<named_handle>> hold_named(std::string name, ac
             const bool may_retry = !target && plan.restarts != 0 && retries < max_retries && !calls.is_closed();
             if (e.code() == errc::name_taken && !lost.empty()) {
                 taken = std::current_exception();
-            } else if (may_retry && losses.contains(e.code())) {
+            } else if (may_retry && creation_losses.contains(e.code())) {
                 lost.push_back(e.peer());
             } else {
                 throw;

@@ -1,6 +1,7 @@
 // The calls of one link, in both directions.
 #pragma once
 
+#include <covey/call/detail/actor_shutdown.hpp>
 #include <covey/call/detail/incoming_parts.hpp>
 #include <covey/call/detail/item_queue.hpp>
 #include <covey/call/detail/link_room.hpp>
@@ -100,8 +101,8 @@ public:
     void inspect(function_ref<void(const call_view&)> visit) const;
     /// Ends the call with this call_view::id, if there is one.
     void fail_unsent(std::uint64_t id, const error& why);
-    /// Returns the number of one-way messages to actors that were sent and have not finished.
-    std::size_t unanswered_ordered_tells() const noexcept;
+    /// Adds the one-way messages that were sent and have not finished, other than control work, to `queued` and `early`.
+    void count_tells(detail::shutdown_report& report) const noexcept;
     /// Returns how many calls may be pushed now: none while the link is congested, or the other side is silent after a withdrawal.
     std::size_t slots_for_pushes() const noexcept;
     /// Counts a check for each pushed call whose arrival is unconfirmed. Once one has had more than the limit for its kind, fails them all
@@ -119,7 +120,8 @@ private:
     struct slot {
         std::uint32_t generation = 0;
         bool taken = false;
-        bool is_ordered_tell = false;
+        bool is_tell = false;           // and no control work
+        bool is_early_tell = false;     // sent before the job's end
         bool is_unconfirmed = false;    // the call was pushed, and may not have arrived
         outgoing_call* call = nullptr;  // null while taken: nobody waits any more, but it is not answered yet
         std::unique_ptr<detail::abandoned_call> abandoned;
@@ -195,7 +197,7 @@ private:
     bool send(outgoing_call& call, std::uint32_t index, std::uint32_t generation);
     void sent(outgoing_call& call, std::uint32_t index, std::uint32_t generation);
     /// The end of a call that was told, once it is sent. False: it has ended otherwise.
-    bool end_told(outgoing_call& call, std::uint32_t index, bool is_ordered);
+    bool end_told(outgoing_call& call, std::uint32_t index);
     void not_sent(outgoing_call& call, std::uint32_t index, std::uint32_t generation, std::exception_ptr why) noexcept;
     // Large values (impl/channel_parts.ipp), for the reading thread.
     std::uint64_t take_parted_bytes(const wire::frame_header& h, bytes_view& body);

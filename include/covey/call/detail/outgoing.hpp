@@ -115,8 +115,8 @@ protected:
     virtual void deliver(bytes_view body) = 0;
     /// The same with what `makes_parts()` made, which is complete.
     virtual void deliver_parts(detail::incoming_parts&) {}
-    /// Called once the call is in the link's buffer. Returns true if it has a gate; a one-way call then is a message to an actor.
-    virtual bool on_sent() noexcept { return false; }
+    /// Called once the call is in the link's buffer.
+    virtual void on_sent() noexcept {}
 
     /// Before `start`: what it goes over.
     void use(std::shared_ptr<call_channel> channel) noexcept { m_channel = std::move(channel); }

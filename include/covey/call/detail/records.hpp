@@ -27,15 +27,20 @@ class call_scheduler;
 /// Shared by the peer's channels, so that a call that ends last may still touch it. Thread-safe.
 struct call_records {
     serving_count serving;
-    std::atomic<bool> refuses{false};            ///< all calls of others from now on, for this peer is about to end
-    std::atomic<bool> leaves{false};             ///< this peer hands over what it has, and begins nothing that lasts
-    std::atomic<bool> has_actor_traffic{false};  ///< a one-way message to an actor was sent or begun since this was cleared
-    std::atomic<std::size_t> asked_for{0};       ///< of those, calls that this peer has asked for
-    std::atomic<std::uint64_t> retries{0};       ///< attempts after the first, of calls made here
+    std::atomic<bool> refuses{false};                                 ///< all calls of others from now on, for this peer is about to end
+    std::atomic<bool> leaves{false};                                  ///< this peer hands over what it has, and begins nothing that lasts
+    std::atomic<bool> has_actor_traffic{false};                       ///< a one-way message was sent or begun since this was cleared
+    std::atomic<std::size_t> asked_for{0};                            ///< of those, calls that this peer has asked for
+    std::atomic<std::uint64_t> retries{0};                            ///< attempts after the first, of calls made here
     std::atomic<std::uint64_t> tells_received{0}, tells_finished{0};  ///< one-way calls that this peer serves, also for itself
     std::atomic<std::uint64_t> detached_tells{0};                     ///< one-way calls that are being served although their link has ended
     std::atomic<std::uint64_t> unanswered_tells{0};                   ///< one-way messages that this peer has accepted for named actors
-    call_scheduler* placement = nullptr;                              ///< the peer's own; it lives as long as it serves anything
+    std::atomic<std::uint64_t> local_tells{0};                        ///< one-way calls of this peer to itself that have not finished
+    std::atomic<std::uint64_t> early_tells{0};    ///< those of the last two kinds that were accepted before the job's end
+    std::atomic<std::uint64_t> dropped_tells{0};  ///< one-way messages that were dropped or lost since the job's end
+    std::atomic<std::uint64_t> failed_stops{0};   ///< calls of `on_stop` that threw
+    std::atomic<bool> is_job_ending{false};       ///< the main coroutine has ended, and this peer leaves with it
+    call_scheduler* placement = nullptr;          ///< the peer's own; it lives as long as it serves anything
     const std::shared_ptr<resource_ledger> all_resources =
         std::make_shared<resource_ledger>();  ///< who has taken some may outlive the peer
     resource_ledger& resources = *all_resources;
@@ -51,6 +56,15 @@ struct call_records {
     std::atomic<time_point> leave_by{never};  ///< when the drain hooks must have ended
     stop_source eviction;                     ///< requested when this peer is leaving and has no more time for calls
 
+    /// Counts a one-way message in `early_tells` and returns true, unless the job is ending.
+    bool count_if_early() noexcept {
+        if (is_job_ending) return false;
+        ++early_tells;
+        return true;
+    }
+    void note_dropped_tells(std::uint64_t count = 1) noexcept {
+        if (is_job_ending) dropped_tells += count;
+    }
     void note_actor_traffic() noexcept {
         if (!has_actor_traffic.load()) has_actor_traffic.store(true);
     }

@@ -37,9 +37,8 @@ private:
     parts_maker makes_parts() const noexcept override { return m_call.is_awaited ? m_call.makes_parts() : nullptr; }
     abandoned_call remains() const noexcept override { return {m_call.is_awaited ? m_call.discards() : nullptr, keeper_of(caller().stop)}; }
     void deliver_parts(incoming_parts& parts) override { m_call.deliver_parts(parts); }
-    bool on_sent() noexcept override {
+    void on_sent() noexcept override {
         if (m_call.gate != nullptr) m_call.gate->on_sent();
-        return m_call.gate != nullptr;
     }
 
     typed_call& m_call;

@@ -51,11 +51,10 @@ private:
     }
     void encode_arguments(byte_buffer& out) const override { encode_call(out, m_entry, m_f, m_arguments); }
     std::uint8_t unused_optionals() const noexcept override { return Signature::unused_optionals(m_arguments); }
-    bool on_sent() noexcept override {
+    void on_sent() noexcept override {
         order_gate* order = nullptr;
         if constexpr (has_order_gate<typename Signature::values>) order = std::get<0>(m_arguments).gate();
         if (order != nullptr) order->on_sent();
-        return order != nullptr;
     }
 
     /// Throws nothing. This call may be gone at its end, and with it the trace and the stop source of what it runs under, so nothing

@@ -112,23 +112,27 @@ COVEY_INLINE std::uint32_t call_channel::take_slot(outgoing_call& call) noexcept
 
 COVEY_INLINE bool call_channel::send_in_slot(outgoing_call& call, std::uint32_t index, std::uint32_t generation) {
     if (!send(call, index, generation)) return false;
-    const bool is_ordered = call.on_sent();
-    if (is_ordered && call.m_is_told) m_records->note_actor_traffic();
-    if (!call.m_is_told || !end_told(call, index, is_ordered)) sent(call, index, generation);
+    call.on_sent();
+    if (call.m_is_told && !call.m_function.is_control.load(std::memory_order_relaxed)) m_records->note_actor_traffic();
+    if (!call.m_is_told || !end_told(call, index)) sent(call, index, generation);
     return true;
 }
 
-COVEY_INLINE std::size_t call_channel::unanswered_ordered_tells() const noexcept {
+COVEY_INLINE void call_channel::count_tells(detail::shutdown_report& report) const noexcept {
     const std::lock_guard lock(m_mutex);
-    return static_cast<std::size_t>(std::count_if(m_slots.begin(), m_slots.end(), [](const slot& s) { return s.is_ordered_tell; }));
+    for (const slot& each : m_slots) {
+        if (each.is_tell) ++report.queued;
+        if (each.is_tell && each.is_early_tell) ++report.early;
+    }
 }
 
-COVEY_INLINE bool call_channel::end_told(outgoing_call& call, std::uint32_t index, bool is_ordered) {
+COVEY_INLINE bool call_channel::end_told(outgoing_call& call, std::uint32_t index) {
     {
         const std::lock_guard lock(m_mutex);
         if (call.m_phase.exchange(outgoing_call::phase::done, std::memory_order_relaxed) == outgoing_call::phase::done) return false;
         m_slots[index].call = nullptr;  // and taken until it is answered
-        m_slots[index].is_ordered_tell = is_ordered;
+        m_slots[index].is_tell = !call.m_function.is_control.load(std::memory_order_relaxed);
+        m_slots[index].is_early_tell = !m_records->is_job_ending.load(std::memory_order_relaxed);
     }
     call.complete();
     return true;
@@ -179,7 +183,7 @@ COVEY_INLINE void call_channel::send_cancel(std::uint32_t index, std::uint32_t g
 
 COVEY_INLINE std::unique_ptr<detail::abandoned_call> call_channel::release(std::uint32_t index) noexcept {
     m_slots[index].taken = false;
-    m_slots[index].is_ordered_tell = false;
+    m_slots[index].is_tell = false;
     end_unconfirmed(index);
     m_slots[index].call = nullptr;
     (index < m_credit ? m_free : m_free_control).push_back(index);
@@ -413,6 +417,7 @@ COVEY_INLINE void call_channel::close(errc why, const std::string& text) {
             waiting.add(call);
         }
         for (slot& s : m_slots) {
+            if (s.is_tell) m_records->note_dropped_tells();
             if (s.call == nullptr) continue;
             s.call->m_phase = outgoing_call::phase::done;
             if (!s.call->m_function.is_control.load(std::memory_order_relaxed)) ++user_calls;

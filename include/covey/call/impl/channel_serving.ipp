@@ -278,6 +278,7 @@ COVEY_INLINE void call_channel::told_failed(std::string_view function, std::stri
     } catch (const std::exception&) {
         teller = "a peer";
     }
+    if (type.empty()) m_records->note_dropped_tells();  // the function has not run
     m_records->told.add(m_env, teller, function, type, text);
 }
 

@@ -195,11 +195,9 @@ COVEY_INLINE void call_service::close(const std::string& text) {
     if (m_state->records->placement != nullptr) m_state->records->placement->close();
 }
 
-COVEY_INLINE std::size_t call_service::unanswered_ordered_tells() const {
+COVEY_INLINE void call_service::count_sent_tells(detail::shutdown_report& report) const {
     const std::lock_guard lock(m_state->mutex);
-    std::size_t count = 0;
-    for (const auto& channel : m_state->channels) count += channel->unanswered_ordered_tells();
-    return count;
+    for (const auto& channel : m_state->channels) channel->count_tells(report);
 }
 
 COVEY_INLINE bool call_service::wait_served(duration limit) { return m_state->records->serving.wait_none(limit); }
@@ -227,7 +225,7 @@ struct detached {
             : m_records(records), m_context(context) {
             m_records->serving.begin();
         }
-        promise_type(std::shared_ptr<call_records>& records, task_context& context, task<void>& t, call_service::told_room&) noexcept
+        promise_type(std::shared_ptr<call_records>& records, task_context& context, task<void>& t, call_service::told_room&, bool&) noexcept
             : promise_type(records, context, t) {}
         ~promise_type() { m_records->serving.end(); }
         const task_context& context() const noexcept { return m_context; }
@@ -249,9 +247,11 @@ inline detached run_detached(std::shared_ptr<call_records>, task_context, task<v
 }
 
 /// The room is given back before anybody may think that nothing runs any more.
-inline detached run_told(std::shared_ptr<call_records> records, task_context, task<void> t, call_service::told_room room) {
+inline detached run_told(std::shared_ptr<call_records> records, task_context, task<void> t, call_service::told_room room, bool is_early) {
     co_await std::move(t);
     t = {};
+    if (is_early) --records->early_tells;
+    --records->local_tells;
     records->tells_finished.fetch_add(1, std::memory_order_relaxed);
     room.give_back();
 }
@@ -281,7 +281,9 @@ COVEY_INLINE void call_service::run_told(told_room room, task<void> t, time_poin
     context.deadline = deadline;
     context.job = job;
     m_state->records->tells_received.fetch_add(1, std::memory_order_relaxed);
-    context.scheduler->post(detail::run_told(m_state->records, context, std::move(t), std::move(room)).handle);
+    ++records().local_tells;
+    records().note_actor_traffic();
+    context.scheduler->post(detail::run_told(m_state->records, context, std::move(t), std::move(room), records().count_if_early()).handle);
 }
 
 COVEY_INLINE void call_service::told_room::give_back() noexcept {

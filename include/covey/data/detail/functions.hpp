@@ -1,6 +1,7 @@
 // Adapts users' functions and classes to batch_function and batch_model.
 #pragma once
 
+#include <covey/actor/detail/hooks.hpp>
 #include <covey/call/result.hpp>
 #include <covey/data/detail/plan.hpp>
 #include <covey/data/rows.hpp>
@@ -287,7 +288,9 @@ inline constexpr bool is_task<task<R>> = true;
 template <class Class, auto M>
 struct model_adapter final : batch_model {
     template <class... Args>
-    explicit model_adapter(std::in_place_t, Args&&... args) : object(std::forward<Args>(args)...) {}
+    explicit model_adapter(std::in_place_t, Args&&... args) : object(std::forward<Args>(args)...) {
+        static_assert(covey::detail::check_hooks<Class, false>());
+    }
 
     template <class Hook>
     static task<void> run_hook(Hook hook) {

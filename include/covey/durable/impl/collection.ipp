@@ -99,6 +99,7 @@ public:
         co_return co_await shield(m_server->serve(&asked));  // a request that has begun is carried out
     }
     using runs_beside = methods<&collection_host::serve>;
+    static constexpr bool keeps_own_state = true;
 
 private:
     storage::store m_store;

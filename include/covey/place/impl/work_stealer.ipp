@@ -107,7 +107,9 @@ COVEY_INLINE void work_stealer::send_all(const std::vector<place::work_finder::m
 
 COVEY_INLINE task<void> work_stealer::send(place::work_finder::message message) {
     try {
-        co_await covey::tell(on(message.to), control_fn<announce_calls>(), message.what.where, message.what.threads, message.what.job);
+        // Not covey::tell, for which the end of every job would poll its peers.
+        const auto& what = message.what;
+        co_await start_remote<told_call>(on(message.to), control_fn<announce_calls>(), what.where, what.threads, what.job);
     } catch (const std::exception&) {
         // A later sweep reaches that peer if it is alive.
     }

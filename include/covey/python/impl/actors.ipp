@@ -85,6 +85,7 @@ public:
         co_return answer;
     }
 
+    static constexpr bool flushes_on_stop = false;
     task<void> on_stop() {
         request drop;
         drop.what = action::drop;

@@ -31,7 +31,8 @@ inline std::vector<std::string> limits_met(const run_outcome& outcome) {
         default: break;
     }
     if (outcome.has_lost_state) limits.emplace_back("an actor that restarts without a surviving replica loses its state");
-    if (outcome.has_lost_name) limits.emplace_back("without voters, an actor can run twice, and one instance's updates are lost");
+    if (outcome.has_lost_name)
+        limits.emplace_back("an actor whose peer is cut off for long loses its name, and its state unless it has replicas");
     if (outcome.end == verdict::failed && outcome.retries != 0)
         limits.emplace_back("a call is retried when its peer is lost, so it may run twice; make it idempotent, or set at_most_once");
     return limits;

@@ -113,8 +113,6 @@ private:
 
     std::string find_leak() {
         if (!m_options->checks_leaks) return cluster.shut_down();
-        // After a fault, the time may have gone on a peer that is silent.
-        if (!m_have_actors_ended && record.outcome.story.empty()) return "an actor does not finish its messages or its on_stop";
         const std::string held = cluster.wait_until_released();
         return held.empty() ? cluster.shut_down() : held;
     }
@@ -158,8 +156,7 @@ private:
         const int code = co_await covey::detail::run_main_coroutine(self, m_main);
         m_has_returned = true;
         record.outcome.steps = cluster.steps;
-        m_have_actors_ended =
-            co_await covey::detail::end_job_actors(&self->services().calls(), covey::detail::actor_end_timeout_from_environment());
+        m_losses = co_await covey::detail::end_job(&self->services().calls(), covey::detail::actor_end_timeout_from_environment(), false);
         co_return code;
     }
 
@@ -201,6 +198,10 @@ private:
             try {
                 code = ended->root.result();
                 conclude(code == 0 ? verdict::passed : verdict::failed, code == 0 ? "" : concat({"the job returns ", code}));
+                if (code == 0 && !m_losses.empty()) {
+                    code = 1;
+                    conclude(verdict::failed, m_losses);
+                }
             } catch (const std::exception& e) {
                 const auto* const known = dynamic_cast<const error*>(&e);
                 if (known != nullptr && known->code().category() == category())
@@ -277,9 +278,9 @@ private:
     unsigned m_restarts = 0;
     std::optional<duration> m_restart_delay;
     time_point m_limit{};
+    std::string m_losses;  // at the job's end
     bool m_has_begun = false;
     bool m_has_returned = false;
-    bool m_have_actors_ended = true;
     bool m_is_over = false;
 };
 
