@@ -1,6 +1,5 @@
 // A function on several peers, while some of them die and others come.
 #include <call/support.hpp>
-#include <support/stderr.hpp>
 
 #include <covey/covey.hpp>
 #include <covey/place/team.hpp>
@@ -315,20 +314,23 @@ TEST_CASE("what a team gives may be larger than any message", "[place][team]") {
     other->close();
 }
 
-task<int> reduce_and_save(team& mine, bool fails) {
+task<int> reduce_and_save(team& mine, std::size_t failing_rank, std::uint64_t failing_epochs) {
     const cpu_group all = co_await mine.join();
     std::vector<int> total{10};
     co_await all.reduce(total, sum);
     co_await all.barrier();
-    if (fails && all.rank() == 0) throw error(errc::unreachable, "the store is down");
-    co_return total[0];
+    if (all.rank() == failing_rank && mine.epoch() <= failing_epochs) throw error(errc::unreachable, "the store is down");
+    co_return total[0] + static_cast<int>(mine.epoch());
 }
 
-TEST_CASE("a team returns the result of rank 0, and warns if a rank has not finished", "[place][team]") {
+TEST_CASE("a team returns the result of rank 0, from an epoch that all ranks have finished", "[place][team]") {
     covey_test_call::group peers(3);
-    const auto run = [&peers](std::size_t at, bool fails) { return peers[at].run(run_team({.least = 3}, fn<reduce_and_save>, fails)); };
-    for (std::size_t at = 0; at < 3; ++at) CHECK(run(at, false) == 30);
-    CHECK_THAT(covey_test::stderr_of([&] { run(0, true); }), Catch::Contains("including rank 0") && Catch::Contains("the store is down"));
+    const auto run = [&peers](std::size_t at, std::size_t rank, std::uint64_t epochs) {
+        return peers[at].run(run_team({.least = 3}, fn<reduce_and_save>, rank, epochs));
+    };
+    for (std::size_t at = 0; at < 3; ++at) CHECK(run(at, 0, 0) == 31);
+    for (std::size_t rank = 0; rank < 3; ++rank) CHECK(run(0, rank, 1) == 32);
+    CHECK_THROWS_WITH(run(0, 1, 100), Catch::Contains("only some of its ranks") && Catch::Contains("the store is down"));
 }
 
 TEST_CASE("a commit counts once, and only in its epoch", "[place][team]") {

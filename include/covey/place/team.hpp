@@ -255,20 +255,19 @@ struct team_function<task<R> (*)(team&, Ps...)> {
             std::vector<task<void>> calls;
             for (std::size_t i = 0; i < epoch.size; ++i) calls.push_back(call<F>(leader, i, epoch, args, ended[i]));
             co_await leader.run(std::move(calls));
-            std::swap(ended[0], ended[leader.first_rank()]);
-            const bool lacks_first_rank = !ended[0];
-            const std::size_t unfinished = std::erase_if(ended, [](const object<value>& each) { return !each; });
-            if (ended.empty()) continue;
-            leader.warn_of_unfinished(unfinished, lacks_first_rank);
-            if constexpr (std::is_void_v<R>) {
-                co_return;
-            } else {
-                for (const object<value>& each : ended) {
+            const auto finished = std::ranges::count_if(ended, [](const object<value>& each) { return static_cast<bool>(each); });
+            if (finished == 0) continue;
+            if (finished == std::ssize(ended)) {
+                if constexpr (std::is_void_v<R>) {
+                    co_return;
+                } else {
                     R got = wire::make_placeholder<R>();
-                    if (co_await copy_if_there(each, got)) co_return got;
-                    if (&each == ended.data() && !lacks_first_rank) leader.warn_of_unfinished(1, true);
+                    const bool is_there = co_await copy_if_there(ended[leader.first_rank()], got);
+                    if (is_there) co_return got;
+                    leader.has_ended("rank 0 was lost with its result");
                 }
             }
+            leader.note_unfinished_end();
         }
     }
 };
@@ -277,12 +276,12 @@ struct team_function<task<R> (*)(team&, Ps...)> {
 
 /// `model m = co_await run_team({.least = 2, .gpus = 1}, fn<train>, args...)` with `task<model> train(team& mine, parameters...)`: calls the function on
 /// several peers at the same time, one place on each, and again on all that are left or have come whenever one of them is lost or others have
-/// room; see place/README.md. Gives what it returns at rank 0, or with a warning at another rank if that one is lost at the end. The arguments are copied for each call.
+/// room; see place/README.md. Gives what it returns at rank 0, once it has returned at all ranks of one epoch. The arguments are copied for each call.
 ///
 /// Where this throws, what the team has committed is lost with it: a state that must outlive the team, or this peer, has to be written to a disk.
 ///
 /// Throws errc::no_such_resources, at once, if the members have not so many places at all, and later when there are none for `patience`; errc::timed_out
-/// if they have them but not at the same time; errc::group_broken if the team has to begin ten times without a commit; remote_error for what the function
+/// if they have them but not at the same time; errc::group_broken if the team has to begin ten times without a commit, or to repeat its end as often; remote_error for what the function
 /// throws at any place, but for errors of groups and lost peers; errc::bad_argument; `stopped`. The calls end before this does, or have been asked to.
 template <auto F, class... Args>
 auto run_team(team_options options, detail::fn_t<F>, Args&&... args) {

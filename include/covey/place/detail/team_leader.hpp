@@ -119,8 +119,8 @@ public:
     call_options at(std::size_t i) const noexcept;
     /// Returns the place that is rank 0 of the group from `team::join`.
     std::size_t first_rank() const noexcept;
-    /// For a team that ends although so many of its calls have not returned.
-    void warn_of_unfinished(std::size_t count, bool has_first_rank) const;
+    /// The epoch is repeated although some ranks have returned. Throws errc::group_broken if that keeps happening.
+    void note_unfinished_end();
 
 private:
     static constexpr duration time_to_end = std::chrono::seconds(2), time_after_loss = std::chrono::milliseconds(100);
@@ -156,7 +156,7 @@ private:
     std::vector<peer_id> m_useless;  // for good
     std::exception_ptr m_failure;
     std::string m_why;
-    int m_in_vain = 0;
+    int m_in_vain = 0, m_unfinished_ends = 0;
     std::uint64_t m_commits_before = 0;
     bool m_has_begun = false;
 };

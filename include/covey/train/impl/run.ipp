@@ -32,7 +32,7 @@ struct job {
     unsigned cores = 1;
 };
 
-/// The results of the runs that this peer leads, by job. `run_team` returns that of another rank if rank 0 is lost at the end.
+/// The results of the runs that this peer leads, by job.
 struct run_results {
     std::mutex mutex;
     std::map<std::uint64_t, std::weak_ptr<packed>> slots;

@@ -293,14 +293,10 @@ COVEY_INLINE std::size_t team_leader::first_rank() const noexcept {
     return static_cast<std::size_t>(std::ranges::min_element(m_places, {}, &held_place::where) - m_places.begin());
 }
 
-COVEY_INLINE void team_leader::warn_of_unfinished(std::size_t count, bool has_first_rank) const {
-    if (count == 0) return;
-    const std::lock_guard lock(m_mutex);
-    m_service.env().log(log_level::warning, concat({"run_team returns although ", count, " of ", m_places.size(), " ranks",
-                                                    has_first_rank ? ", including rank 0," : "",
-                                                    " gave no result, so their last steps may be incomplete; "
-                                                    "end the function with a barrier to have those repeated. The cause: ",
-                                                    m_why.empty() ? "a peer is lost" : m_why}));
+COVEY_INLINE void team_leader::note_unfinished_end() {
+    if (++m_unfinished_ends < epochs_in_vain_max) return;
+    throw error(errc::group_broken, concat({describe(), " ended ", epochs_in_vain_max,
+                                            " times with only some of its ranks finished; every rank must return. Last failure: ", m_why}));
 }
 
 COVEY_INLINE void team_leader::has_ended(const std::string& why) {
