@@ -20,7 +20,6 @@ namespace covey::serve::detail {
 struct saved_instance {
     std::uint64_t id = 0;
     std::uint64_t version_number = 0;
-    bool has_health_check = false;  // controllers of older builds check only these instances
     actor<instance_actor> handle;
 };
 

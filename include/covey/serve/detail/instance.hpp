@@ -151,8 +151,7 @@ private:
 /// The member of the pool. It holds the resources and decides the lifetime; requests bypass its mailbox.
 class instance_actor {
 public:
-    /// Returns true if the class has a health check.
-    task<bool> load(context& about, std::uint64_t id, settings config, version from);
+    task<void> load(context& about, std::uint64_t id, settings config, version from);
     task<void> on_stop();
 
 private:

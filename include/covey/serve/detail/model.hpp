@@ -1,6 +1,7 @@
 // The user's object without its type, and how another peer constructs it.
 #pragma once
 
+#include <covey/actor/detail/hooks.hpp>
 #include <covey/call/context.hpp>
 #include <covey/serve/detail/protocol.hpp>
 #include <covey/task/stream.hpp>
@@ -51,7 +52,6 @@ public:
     virtual ~model() = default;
     virtual task<void> start(context* about) = 0;
     virtual task<void> stop() = 0;
-    virtual bool has_health_check() const noexcept = 0;
     /// Throws if the object is unhealthy.
     virtual task<void> check_health() = 0;
 };
@@ -61,6 +61,8 @@ concept checks_health = requires(T& object) { object.check_health(); };
 
 template <class T>
 struct model_of final : model {
+    static_assert(covey::detail::check_hooks<T, false>());
+
     template <class... Args>
     explicit model_of(std::in_place_t, Args&&... args) : object(std::forward<Args>(args)...) {}
 
@@ -76,7 +78,6 @@ struct model_of final : model {
         if constexpr (requires(T& t) { t.on_stop(); }) co_await as_task([this] { return object.on_stop(); });
         co_return;
     }
-    bool has_health_check() const noexcept override { return checks_health<T>; }
     task<void> check_health() override {
         if constexpr (checks_health<T>) {
             auto checking = as_task([this] { return object.check_health(); });

@@ -232,21 +232,20 @@ COVEY_INLINE task<void> controller::finish_stop(std::shared_ptr<controller> self
 COVEY_INLINE task<void> controller::prepare(std::shared_ptr<controller> self, pool::id number, actor<instance_actor> handle) {
     if (self == nullptr) throw stopped{};
     call_service& calls = self->m_host->calls();
-    task<bool> loading;
+    task<void> loading;
     {
         const std::lock_guard lock(self->m_mutex);
         const settings& config = self->m_state.config;
         const std::uint64_t id = calls.env().random() | 1U;
-        self->m_members[number].saved = {id, self->wanted_version().number, false, handle};
+        self->m_members[number].saved = {id, self->wanted_version().number, handle};
         loading = handle.call_with<&instance_actor::load>({.deadline = config->start_timeout}, id, config, self->wanted_version());
     }
     if (handle.where() == calls.self()) loading = starts_on(*calls.root_context().scheduler, std::move(loading));
     try {
-        const bool has_health_check = co_await std::move(loading);
+        co_await std::move(loading);
         const std::lock_guard lock(self->m_mutex);
         member& loaded = self->m_members.at(number);
         loaded.is_loaded = true;
-        loaded.saved.has_health_check = has_health_check;
         loaded.next_check = after(self->now(), self->m_state.config->health_period);
     } catch (const std::exception& e) {
         const std::lock_guard lock(self->m_mutex);
@@ -298,7 +297,7 @@ inline task<void> evict_at(instance_address at, duration limit) {
     try {
         co_await remote(there, control_fn<evict_instance>(), at.id);
     } catch (const std::exception&) {
-        // Its peer is gone or has an older build. The instance closes when its actor stops.
+        // Its peer is gone. The instance closes when its actor stops.
     }
 }
 

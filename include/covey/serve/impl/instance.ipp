@@ -140,14 +140,13 @@ COVEY_INLINE bool admission::is_abandoned(const context& about) const noexcept {
 }
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its call
-COVEY_INLINE task<bool> instance_actor::load(context& about, std::uint64_t id, settings config, version from) {
+COVEY_INLINE task<void> instance_actor::load(context& about, std::uint64_t id, settings config, version from) {
     service_host& host = service_host::of(co_await get_context());
     const auto made = std::make_shared<instance>(host, std::move(config), from, about);
     co_await made->object().start(&about);
     m_instance = made;
     co_await made->check_health();
     host.get<instance_directory>()->add(id, made);
-    co_return made->object().has_health_check();
 }
 
 COVEY_INLINE task<void> instance_actor::on_stop() {
