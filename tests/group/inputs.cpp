@@ -8,44 +8,52 @@ namespace covey_test_group_inputs {
 using namespace covey_test_group_model;
 using covey_test_group_model::layout;
 
-task<void> reuse_buffer(cpu_group* g) {
-    std::vector<int> mine(2, 1), gathered(4), exchanged(2), received(2);
+task<void> borrow_and_own(cpu_group* g, std::size_t size) {
+    std::vector<int> mine(size, 1), gathered(2 * size), received(size);
     const std::size_t other = 1 - g->rank();
     task<void> gathering = g->gather(mine, gathered);
-    mine.assign(2, 2);
-    task<void> exchanging = g->all_to_all(mine, exchanged);
-    mine.assign(2, 3);
-    task<void> sending = g->send(mine, other);
-    mine.assign(2, 4);
-    co_await std::move(gathering);
-    co_await std::move(exchanging);
+    std::ranges::fill(mine, 2);
+    task<void> sending = g->send(std::vector<int>(size, 3), other);
     task<void> receiving = g->receive(received, other);
+    co_await std::move(gathering);
     co_await std::move(sending);
     co_await std::move(receiving);
-    require(g->rank() != 0 || gathered == std::vector<int>(4, 1), "gather");
-    require(exchanged == std::vector<int>(2, 2), "all_to_all");
-    require(received == std::vector<int>(2, 3), "send");
+    require(g->rank() != 0 || gathered == std::vector<int>(2 * size, 2), "gather");
+    require(received == std::vector<int>(size, 3), "send");
 }
 
-TEST_CASE("a collective sends its input as it was at the call", "[group]") {
-    ranks(2, GENERATE(layout::memory, layout::links)).check(reuse_buffer);
+TEST_CASE("an operation borrows a named buffer and keeps a temporary one, at any size", "[group]") {
+    const std::size_t size = GENERATE(2U, 100'000U);
+    ranks(2, GENERATE(layout::memory, layout::links)).check([size](cpu_group* g) { return borrow_and_own(g, size); });
 }
 
-/// Rank 0's receive is complete before rank 1 takes its message.
-task<void> exchange_in_place(cpu_group* g) {
-    std::vector<int> mine(1 << 20, static_cast<int>(g->rank()));
-    if (g->rank() == 0) {
-        task<void> sending = g->send(mine, 1);
-        co_await when_all(std::move(sending), g->receive(mine, 1));
-    } else {
-        co_await g->send(mine, 0);
-        co_await g->receive(mine, 0);
+bool is_refused(function_ref<task<void>()> call) {
+    try {
+        const task<void> accepted = call();
+    } catch (const error& e) {
+        return e.code() == errc::bad_argument;
     }
+    return false;
 }
 
-TEST_CASE("a large send warns if a receive has overwritten its buffer", "[group]") {
-    ranks peers(2, layout::memory);
-    CHECK_THAT(covey_test::stderr_of([&] { peers.run(exchange_in_place); }), Catch::Contains("or during a send"));
+task<void> exchange_halves(cpu_group* g, std::size_t size) {
+    std::vector<int> all(2 * size, static_cast<int>(g->rank()));
+    const std::span<int> out = std::span(all).first(size), in = std::span(all).last(size), across = std::span(all).subspan(size - 1, 2);
+    const std::size_t other = 1 - g->rank();
+    task<void> sending = g->send(out, other);
+    require(is_refused([&] { return g->receive(across, other); }), "a receive into a pending send's buffer");
+    task<void> receiving = g->receive(in, other);
+    require(is_refused([&] { return g->send(in.last(1), other); }), "a send from a pending receive's buffer");
+    co_await std::move(sending);
+    co_await std::move(receiving);
+    // Both have ended, although their tasks still exist.
+    co_await when_all(g->send(in, other), g->receive(out, other));
+    require(in.back() == static_cast<int>(other) && out.back() == static_cast<int>(g->rank()), "the exchanges");
+}
+
+TEST_CASE("a send and a receive cannot share a buffer, at any size", "[group]") {
+    const std::size_t size = GENERATE(2U, 300'000U);
+    ranks(2, layout::memory).check([size](cpu_group* g) { return exchange_halves(g, size); });
 }
 
 task<void> join_and_go_on(ranks* all) {
@@ -56,12 +64,12 @@ task<void> join_and_go_on(ranks* all) {
     g = co_await g.again(patience);
 }
 
-TEST_CASE("a group warns when it goes on without half of its ranks", "[group]") {
+TEST_CASE("without a single main peer, a group warns when it goes on without half of its ranks", "[group]") {
     ranks peers(2, layout::links);
     const std::string errors = covey_test::stderr_of([&] {
         std::thread leaving([&] {
             peers[1].run(join_and_go_on(&peers));
-            peers[1].leave();
+            peers[1].close();
         });
         peers[0].run(join_and_go_on(&peers));
         leaving.join();

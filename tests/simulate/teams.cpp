@@ -76,8 +76,8 @@ task<int> run_idle_team() {
     co_return size == 4 ? 0 : 1;
 }
 
-TEST_CASE("a team ends although its group takes so long to connect that only some ranks wait for it", "[place][team]") {
-    const std::chrono::milliseconds delay(GENERATE(250, 300, 350));
+TEST_CASE("a team forms its group on a slow network", "[place][team]") {
+    const std::chrono::milliseconds delay(GENERATE(250, 350, 400, 500));
     const sim::check_options options{.faults = {}, .network = {.delay_min = delay - 50ms, .delay_mean = delay}};
     covey_test::check_seeds(8, [](peer&) { return run_idle_team(); }, options);
 }

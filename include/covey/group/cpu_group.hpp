@@ -38,8 +38,8 @@ concept value_of_type = std::same_as<argument_value<Arg>, T> && wire::serializab
 
 /// `cpu_group g = co_await cpu_group::join("train", 4);  co_await g.all_reduce(gradient, sum);`
 ///
-/// All ranks call the same collective operations in the same order, and await each; any number of them may be under way. Elements are in memory of
-/// the host and stay there, unchanged by others, until the operation has ended; where it failed they are undefined. Everything throws
+/// All ranks call the same collective operations in the same order, and await each; any number of them may be under way. Buffers are borrowed: they
+/// stay in the host's memory, unchanged by others, until the operation has ended, unless an input is a temporary container; where it failed they are undefined. Everything throws
 /// errc::group_broken once a rank has died, has given up an operation, or has left while it is needed: `again` forms the group anew.
 /// A buffer is a contiguous range, or a dense Eigen matrix, array, map or block without gaps, whose shape the ranks then compare.
 /// errc::bad_argument: the ranks are not at the same operation. `stopped` ends the operation and breaks the group, except for a receive.
@@ -64,7 +64,8 @@ public:
         co_return cpu_group(co_await detail::form_group(std::move(name), static_cast<std::uint32_t>(ranks), nullptr, limit));
     }
     /// The next epoch: of all ranks that still live and have not left, each of which must await this, and of peers that are joining by then.
-    /// `g = co_await g.again();` Ranks are numbered anew.
+    /// `g = co_await g.again();` Ranks are numbered anew. In a job with one main peer, only its side of a partition forms the epoch, and a
+    /// rank that was left out gets errc::group_broken.
     task<cpu_group> again(time_span limit = std::chrono::seconds(30)) const {
         co_return cpu_group(co_await detail::form_group(m_state->name(), 0, m_state, limit));
     }
@@ -136,8 +137,8 @@ public:
     }
     /// Every rank gets the concatenation of each rank's `mine` in `all`. All ranks give the same counts. `mine` may be a part of `all`.
     template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
-    task<void> all_gather(const Mine& mine, All&& all, counts sizes) const {
-        detail::group_request request = between(detail::collective::all_gather, mine, all, span_of(all).size());
+    task<void> all_gather(Mine&& mine, All&& all, counts sizes) const {
+        detail::group_request request = between<Mine>(detail::collective::all_gather, mine, all, span_of(all).size());
         set_common_counts(request, sizes);
         return start(std::move(request));
     }
@@ -177,44 +178,46 @@ public:
     }
     /// `root` gets the concatenation of each rank's `mine` in `all`, which must be `size()` times as long. Other ranks ignore `all`.
     template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
-    task<void> gather(const Mine& mine, All&& all, std::size_t root = 0) const {
-        return start(between(detail::collective::gather, mine, all, detail::elements_of(mine).size(), narrow(root)));
+    task<void> gather(Mine&& mine, All&& all, std::size_t root = 0) const {
+        return start(between<Mine>(detail::collective::gather, mine, all, detail::elements_of(mine).size(), narrow(root)));
     }
     /// The same for parts of different sizes. Only the root needs the counts.
     template <detail::contiguous Mine, detail::contiguous_like<Mine> All>
-    task<void> gather(const Mine& mine, All&& all, counts sizes, std::size_t root = 0) const {
-        return start(with_counts(between(detail::collective::gather, mine, all, 0, narrow(root)), {}, sizes));
+    task<void> gather(Mine&& mine, All&& all, counts sizes, std::size_t root = 0) const {
+        return start(with_counts(between<Mine>(detail::collective::gather, mine, all, 0, narrow(root)), {}, sizes));
     }
     /// Each rank gets its part of the root's `all` in `mine`. `all` must be `size()` times as long; other ranks ignore it.
     template <detail::contiguous All, detail::contiguous_like<All> Mine>
-    task<void> scatter(const All& all, Mine&& mine, std::size_t root = 0) const {
-        return start(between(detail::collective::scatter, all, mine, span_of(mine).size(), narrow(root)));
+    task<void> scatter(All&& all, Mine&& mine, std::size_t root = 0) const {
+        return start(between<All>(detail::collective::scatter, all, mine, span_of(mine).size(), narrow(root)));
     }
     /// The same for parts of different sizes. Only the root needs the counts.
     template <detail::contiguous All, detail::contiguous_like<All> Mine>
-    task<void> scatter(const All& all, counts sizes, Mine&& mine, std::size_t root = 0) const {
-        return start(with_counts(between(detail::collective::scatter, all, mine, 0, narrow(root)), sizes, {}));
+    task<void> scatter(All&& all, counts sizes, Mine&& mine, std::size_t root = 0) const {
+        return start(with_counts(between<All>(detail::collective::scatter, all, mine, 0, narrow(root)), sizes, {}));
     }
     /// Part j of rank i's `out` becomes part i of rank j's `in`. Both have the same length, a multiple of `size()`, and must not overlap.
     template <detail::contiguous Out, detail::contiguous_like<Out> In>
-    task<void> all_to_all(const Out& out, In&& in) const {
-        return start(between(detail::collective::all_to_all, out, in, detail::elements_of(out).size()));
+    task<void> all_to_all(Out&& out, In&& in) const {
+        return start(between<Out>(detail::collective::all_to_all, out, in, detail::elements_of(out).size()));
     }
     /// The same for parts of different sizes. Rank i's `out_sizes[j]` must equal rank j's `in_sizes[i]`.
     template <detail::contiguous Out, detail::contiguous_like<Out> In>
-    task<void> all_to_all(const Out& out, counts out_sizes, In&& in, counts in_sizes) const {
-        return start(with_counts(between(detail::collective::all_to_all, out, in, 0), out_sizes, in_sizes));
+    task<void> all_to_all(Out&& out, counts out_sizes, In&& in, counts in_sizes) const {
+        return start(with_counts(between<Out>(detail::collective::all_to_all, out, in, 0), out_sizes, in_sizes));
     }
     /// Ends once rank `to` has received it. Messages between two ranks that have the same tag are received in the order in which they were sent.
+    /// Throws errc::bad_argument if the buffer overlaps that of an unfinished receive, as `receive` does for a send.
     template <detail::contiguous R>
-    task<void> send(const R& all, std::size_t to, std::size_t tag = 0) const {
+    task<void> send(R&& all, std::size_t to, std::size_t tag = 0) const {
         check_no_gaps(all);
         check_sent(all);
         detail::operation of = detail::operation_on<detail::element_of<R>>(detail::collective::message, detail::elements_of(all).size());
         of.counts_hash = detail::shape_of(all).key;
         detail::group_request request{
             .of = of, .source = bytes_of(all), .partner = check_rank(to), .tag = check_tag(tag), .is_sender = true};
-        detail::keep_source(request);
+        if (detail::owning_temporary<R>) detail::keep_source(request);
+        request.loan = m_state->borrow(request.source, true);
         detail::place_in_line place = m_state->next_message_to(request.partner, request.tag);
         return m_state->run(of, detail::perform(*m_state, std::move(place), std::move(request)));
     }
@@ -296,8 +299,8 @@ private:
         if (shape.has_gaps) request.refusal = detail::matrix_has_gaps;
         return request;
     }
-    /// `count`: the length on which all ranks must agree.
-    template <class From, class To>
+    /// `count`: the length on which all ranks must agree. `Given`: the type of `from` as a forwarding reference has it.
+    template <class Given, class From, class To>
     detail::group_request between(detail::collective what, const From& from, To& to, std::size_t count, std::uint32_t root = 0) const {
         const bool is_scatter = what == detail::collective::scatter;
         const bool sends = !is_scatter || rank() == root;
@@ -311,7 +314,7 @@ private:
         if (input.key != 0 && output.key != 0 && input.key != output.key) request.refusal = detail::matrices_differ;
         if (input.has_gaps || output.has_gaps) request.refusal = detail::matrix_has_gaps;
         check_sent(from, sends);
-        if (sends) detail::keep_source(request);
+        if (sends && detail::owning_temporary<Given>) detail::keep_source(request);
         return request;
     }
     static detail::group_request with_counts(detail::group_request request, counts of_source, counts of_data) {

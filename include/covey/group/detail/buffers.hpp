@@ -12,6 +12,7 @@
 #include <functional>
 #include <iterator>
 #include <optional>
+#include <ranges>
 #include <span>
 #include <type_traits>
 
@@ -49,6 +50,11 @@ using element_of = std::remove_const_t<typename decltype(detail::elements_of(std
 /// A contiguous range with the element type of another.
 template <class R, class Other>
 concept contiguous_like = contiguous<R> && contiguous<Other> && std::same_as<element_of<R>, element_of<Other>>;
+
+/// For a forwarding reference: the argument is a temporary that owns its elements, and so cannot be borrowed.
+template <class R>
+concept owning_temporary = !std::is_lvalue_reference_v<R> && ((!dense_matrix<R> && !std::ranges::borrowed_range<R>) ||
+                                                              std::same_as<std::remove_cv_t<R>, typename R::PlainObject>);
 
 struct buffer_shape {
     std::uint32_t key = 0;  ///< see matrix_key

@@ -4,7 +4,10 @@
 #include <covey/core/id.hpp>
 
 #include <cstdint>
+#include <deque>
+#include <map>
 #include <optional>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -53,6 +56,19 @@ private:
     roster take(std::uint64_t token);
 
     std::vector<candidate> m_all;
+};
+
+/// Who is in the last epoch of the groups that have formed again, so that the ranks that were left out form no second one.
+class last_rosters {
+public:
+    void note(const std::string& name, const roster& formed);
+    bool has_left_out(const std::string& name, const candidate& c) const;
+
+private:
+    static constexpr std::size_t max_groups = 4096;
+
+    std::map<std::string, std::vector<peer_id>> m_members;
+    std::deque<std::string> m_oldest_first;
 };
 
 /// Whom all ask who want to take part in the group of this name: the same one wherever the same members are known.

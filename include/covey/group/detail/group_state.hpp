@@ -4,6 +4,7 @@
 #include <covey/call/service.hpp>
 #include <covey/group/detail/formation.hpp>
 #include <covey/group/detail/operation.hpp>
+#include <covey/group/detail/pending_buffers.hpp>
 #include <covey/group/detail/turns.hpp>
 #include <covey/task/event.hpp>
 #include <covey/task/task.hpp>
@@ -14,6 +15,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <span>
 #include <string>
 #include <utility>
 #include <vector>
@@ -80,6 +82,9 @@ public:
     std::uint64_t collectives_called() const noexcept { return m_collectives.load(std::memory_order_relaxed); }
     /// Numbers the messages from one rank to another. The receiver's message_matcher counts them too.
     place_in_line next_message_to(std::uint32_t rank, std::uint16_t tag);
+
+    /// Notes the buffer of a message. Throws errc::bad_argument if a receive would write what a send has still to read.
+    pending_buffers::loan borrow(std::span<const std::byte> buffer, bool is_sender);
 
     group_ops::transport& links() const noexcept { return *m_links; }
 
@@ -152,6 +157,7 @@ private:
     const std::uint32_t m_rank;
     std::atomic<std::uint64_t> m_collectives{0};
     const std::shared_ptr<turns> m_collectives_line = std::make_shared<turns>(collectives_max);
+    const std::shared_ptr<pending_buffers> m_buffers = std::make_shared<pending_buffers>();
     std::atomic<std::uint32_t> m_troubles{0};
     std::vector<std::atomic<std::uint32_t>> m_left_as;  // by rank: the value of m_troubles that its departure caused, or 0
     std::atomic<std::size_t> m_flights{0};

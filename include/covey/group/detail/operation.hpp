@@ -39,8 +39,8 @@ struct operation {
     friend bool operator==(const operation&, const operation&) noexcept = default;
 };
 
-/// Added to `operation::how` by the algorithms that keep the order of ranks. Builds that lack them would pair the transfers wrongly, and
-/// report a different operation instead.
+/// Added to `operation::how` by the algorithms that keep the order of ranks. They pair transfers differently, so ranks that
+/// disagree about that must report a different operation.
 inline constexpr std::uint8_t rank_order_mark = 0x60;
 
 constexpr reduction_kind in_rank_order(reduction_kind how) noexcept {

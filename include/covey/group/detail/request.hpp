@@ -3,11 +3,10 @@
 
 #include <covey/group/detail/combination.hpp>
 #include <covey/group/detail/operation.hpp>
-#include <covey/wire/detail/borrowed.hpp>
+#include <covey/group/detail/pending_buffers.hpp>
 
 #include <cstddef>
 #include <cstdint>
-#include <functional>
 #include <span>
 #include <vector>
 
@@ -37,23 +36,14 @@ struct group_request {
     bool only_compares = false;           ///< a barrier that checks `of`, for an operation whose data goes another way
     const char* refusal = nullptr;        ///< why a collective fails with errc::bad_argument
     std::vector<std::byte> own_source{};  ///< see keep_source
-    wire::detail::borrowed_sample source_sample{};
+    pending_buffers::loan loan{};         ///< of a message
 };
 
-/// Copies a small source, because the caller may reuse it before the operation starts, and takes a sample of a large one. The request
-/// can then be moved, but not copied.
+/// Copies the source, which is a temporary that may end before the operation does.
 inline void keep_source(group_request& request) {
-    const std::span<const std::byte> source = request.source;
-    const std::less<> less;
-    const std::span<const std::byte> data = request.data;
-    const bool overlaps = less(source.data(), data.data() + data.size()) && less(data.data(), source.data() + source.size());
-    if (overlaps || request.refusal != nullptr) return;
-    if (source.size() >= wire::detail::min_borrowed_bytes) {
-        request.source_sample = wire::detail::borrowed_sample(source);
-    } else {
-        request.own_source.assign(source.begin(), source.end());
-        request.source = request.own_source;
-    }
+    if (request.refusal != nullptr) return;
+    request.own_source.assign(request.source.begin(), request.source.end());
+    request.source = request.own_source;
 }
 
 }  // namespace covey::detail

@@ -66,12 +66,12 @@ inline bool must_wait_for_message(group_state& group, message_matcher::position 
 COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_request request) {
     using group_ops::spin_wait;
     using state = group_ops::execution::state;
+    const pending_buffers::loan loan = std::move(request.loan);  // it ends with the operation, and not with its frame
     if (place.turn.may_wait()) co_await place.turn.wait();
     const task_context& context = co_await get_context();
     if (context.stop.stop_requested()) throw stopped{};
     group.check_intact();
     if (request.refusal != nullptr) throw error(errc::bad_argument, describe(request.of) + ": " + request.refusal);
-    request.source_sample.check(request.source);
     group_ops::transport& links = group.links();
     spin_wait spin(links);
     const group_ops::shortcut_result shortcut = group_ops::try_shortcut(group, place.number, request);
@@ -108,7 +108,6 @@ COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_r
         }
         now = run.advance();
     }
-    if (request.is_sender) request.source_sample.check(request.source);  // a receive may have used the same buffer
     // The doorbell may have woken this operation on behalf of those that still sleep.
     if (links.box().sleepers() != 0) links.prepare_sleep();
     if (spin.has_held_worker()) co_await schedule();

@@ -41,6 +41,19 @@ COVEY_INLINE roster formation::take(std::uint64_t token) {
     return r;
 }
 
+COVEY_INLINE void last_rosters::note(const std::string& name, const roster& formed) {
+    if (formed.epoch == 1 && !m_members.contains(name)) return;
+    if (m_members.insert_or_assign(name, formed.members).second) m_oldest_first.push_back(name);
+    if (m_oldest_first.size() <= max_groups) return;
+    m_members.erase(m_oldest_first.front());
+    m_oldest_first.pop_front();
+}
+
+COVEY_INLINE bool last_rosters::has_left_out(const std::string& name, const candidate& c) const {
+    const auto known = m_members.find(name);
+    return c.ranks == 0 && known != m_members.end() && !std::ranges::binary_search(known->second, c.who);
+}
+
 COVEY_INLINE peer_id coordinator_of(std::string_view name, const std::vector<peer_id>& members) noexcept {
     // Rendezvous hashing (Thaler and Ravishankar, 1998): each member has a weight for this name, and the heaviest is it.
     const std::uint64_t key = fnv1a(name);

@@ -17,6 +17,7 @@
 #include <covey/task/when_any.hpp>
 
 #include <algorithm>
+#include <bit>
 #include <mutex>
 #include <optional>
 #include <span>
@@ -128,6 +129,13 @@ COVEY_INLINE place_in_line group_state::next_message_to(std::uint32_t rank, std:
     conversation& with = m_conversations[{rank, tag}];
     if (with.line == nullptr) with.line = std::make_shared<turns>(messages_max);
     return {with.sent++, with.line->take()};
+}
+
+COVEY_INLINE pending_buffers::loan group_state::borrow(std::span<const std::byte> buffer, bool is_sender) {
+    if (std::optional<pending_buffers::loan> loan = m_buffers->borrow(buffer, is_sender)) return std::move(*loan);
+    throw error(errc::bad_argument,
+                "a receive and a send that have not ended share a buffer, so the message could change while it is sent; use two buffers, "
+                "or await the first operation before calling the second");
 }
 
 COVEY_INLINE void unstarted_operation::report_drop() noexcept {
@@ -312,8 +320,12 @@ inline task<void> connect_group(std::shared_ptr<group_state> group) {
     }
 }
 
-/// The time for one attempt to connect. It grows with the group, whose ranks may share a few cores.
-inline duration connect_limit_for(std::uint32_t ranks) noexcept { return std::chrono::seconds(3) * (1 + ranks / 32); }
+/// The time for one attempt to connect. It grows with the group, whose ranks may share a few cores, and with the round
+/// trip, because each round of the first collectives may have to open a link.
+inline duration connect_limit_for(std::uint32_t ranks, duration round_trip) noexcept {
+    constexpr unsigned trips_per_round = 16;
+    return std::chrono::seconds(3) * (1 + ranks / 32) + round_trip * (trips_per_round * static_cast<unsigned>(std::bit_width(ranks)));
+}
 
 /// One join of a name at a time on a peer.
 class joining {
@@ -336,7 +348,7 @@ private:
     const std::string& m_name;
 };
 
-/// Peers that are out of reach may be alive, and form an epoch of their own.
+/// In a mesh without a single main peer, peers that are out of reach may be alive, and form an epoch of their own.
 inline void warn_of_minority(call_service& service, const group_state& before, const group_state& now) {
     const std::vector<peer_id> reached = service.in_reach();
     const std::vector<peer_id>& earlier = before.who().members;
@@ -378,7 +390,8 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
         enlisted answer;
         bool has_failed = false;
         try {
-            const peer_id asked = coordinator_of(name, service.in_reach());
+            const peer_id asked = find_coordinator(service, name);
+            if (!asked) throw error(errc::unreachable, "this peer is cut off from the job's main peer");
             if (before != nullptr) me.previous = before->still_in_it();
             const duration wait = std::min(left, (service.env().now() - begin) / 4);
             answer = co_await enlist_at(asked, name, me, wait, left);
@@ -387,6 +400,8 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
             has_failed = true;
         }
         if (!answer.refusal.empty()) throw error(errc::bad_argument, concat({"group \"", name, "\": ", answer.refusal}));
+        if (answer.is_left_out)
+            throw error(errc::group_broken, concat({"group \"", name, "\" has gone on without this rank, which was out of reach"}));
         here = std::max(here, answer.here);
         if (answer.here != 0) {
             const std::string expected = expected_ranks(me) != 0 ? concat({" of ", expected_ranks(me)}) : "";
@@ -407,11 +422,11 @@ COVEY_INLINE task<std::shared_ptr<group_state>> form_group(std::string name, std
                 std::string why = "a rank was asked to stop";
             } guard{service, group};
             try {
-                co_await timeout(connect_group(group), std::min(left, connect_limit_for(group->ranks())));
+                co_await timeout(connect_group(group), std::min(left, connect_limit_for(group->ranks(), service.max_round_trip())));
                 guard.group = nullptr;
                 failed.all.pop_back();
                 group->has_formed(service);
-                if (before != nullptr) warn_of_minority(service, *before, *group);
+                if (before != nullptr && !service.services().get<job_membership>()->main()) warn_of_minority(service, *before, *group);
                 co_return group;
             } catch (const error& e) {
                 guard.why = trouble = e.what();

@@ -33,12 +33,13 @@ struct groups {
         std::size_t most = 0;    // candidates that have waited at the same time
 
         /// Gives the roster to the waiting calls if all ranks are there.
-        void complete(call_service& service, std::uint64_t view_number) {
+        void complete(call_service& service, std::uint64_t view_number, const std::string& name, last_rosters& known) {
             view = view_number;
             const std::vector<peer_id> members = service.in_reach();
             const auto is_member = [&members](peer_id id) { return std::find(members.begin(), members.end(), id) != members.end(); };
             const std::optional<roster> formed = who.complete(service.env().random(), is_member);
             if (!formed) return;
+            known.note(name, *formed);
             COVEY_ASSERT(formed->members.size() == calls.size());
             for (const auto& [id, call] : std::exchange(calls, {})) {
                 call->result = formed;
@@ -111,6 +112,7 @@ struct groups {
     std::map<std::uint64_t, std::uint64_t> setup_collectives;  // their number, by token
     std::shared_ptr<event> added = std::make_shared<event>();
     std::set<std::string, std::less<>> being_joined;
+    last_rosters rosters;
     std::map<std::string, forming, std::less<>> candidates;  // bounded by the calls that wait
 };
 

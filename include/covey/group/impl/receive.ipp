@@ -57,6 +57,7 @@ inline task<void> consume_message(group_state& group, message_matcher::match fou
 template <class Result>
 task<Result> run_receive(unstarted_operation unstarted, posted_receive posted, group_request request) {
     const std::shared_ptr<group_state> group = unstarted.start();
+    const pending_buffers::loan loan = std::move(request.loan);  // it ends with the operation, and not with its frame
     const task_context& context = co_await get_context();
     try {
         co_await wait_for_message(*group, posted.position());
@@ -80,6 +81,7 @@ task<Result> run_receive(unstarted_operation unstarted, posted_receive posted, g
 
 template <class Result>
 task<Result> post_receive(group_state& group, group_request request) {
+    request.loan = group.borrow(request.data, false);
     unstarted_operation unstarted(group.shared_from_this(), request.of);
     posted_receive posted(group, request);
     group.links().stage_if_waiting();
