@@ -351,6 +351,7 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
     {
         std::optional<gpu_processes> processes;
         event& idle = self->services().get<scaling_agent>()->has_been_idle();
+        bool has_returned = false;
         try {
             // A service manager signals all processes of a service, and the peer then its own ones once more; it also kills those that take too long.
             // A preemption does likewise to a daemon and its workers, which have a time limit.
@@ -360,11 +361,11 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
             if (serves) {
                 // As control work, so that the process notices the end of the job while its workers are busy.
                 code = sync_wait(self->services().control_context(), serve_until(*self, signals->told(), idle));
-                if (code == 0 && !idle.is_set()) finish_own_actors(*self);
+                if (code == 0 && !idle.is_set() && !finish_own_work(*self)) code = 1;
             } else {
                 code = self->run(main_job(*self, main_task));
                 if (main_function) code = main_function(*self);
-                if (signals->received() == 0) run_job_end(*self, end_job_actors(&self->services().calls(), actor_end_timeout));
+                has_returned = true;
             }
         } catch (const stopped&) {
             code = 1;
@@ -374,6 +375,10 @@ COVEY_INLINE int run_program(int argc, char** argv, unique_function<task<int>(pe
         } catch (...) {
             std::fprintf(stderr, "%s: the main coroutine threw an exception not derived from std::exception\n", name);
             code = 1;
+        }
+        if (!serves) {
+            const bool is_aborted = !has_returned || self->root_context().stop.stop_requested();
+            if (!run_job_end(*self, end_job(&self->services().calls(), actor_end_timeout, is_aborted)) && code == 0) code = 1;
         }
         monitor->on_leaving();
         const bool has_gpu_failed = parent && gpu_has_failed().is_set();
@@ -418,8 +423,7 @@ COVEY_INLINE int covey::serve_until_job_ends(peer& self) {
     try {
         self.services().get<detail::job_membership>()->follows_main = true;
         const int code = sync_wait(self.services().control_context(), detail::serve_job(self));
-        if (code == 0) detail::finish_own_actors(self);
-        return code;
+        return code == 0 && detail::finish_own_work(self) ? 0 : 1;
     } catch (const stopped&) {
         return 1;
     }

@@ -66,6 +66,7 @@ inline bool must_wait_for_message(group_state& group, message_matcher::position 
 COVEY_INLINE task<void> perform(group_state& group, place_in_line place, group_request request) {
     using group_ops::spin_wait;
     using state = group_ops::execution::state;
+    const pending_buffers::loan loan = std::move(request.loan);  // it ends with the operation, and not with its frame
     if (place.turn.may_wait()) co_await place.turn.wait();
     const task_context& context = co_await get_context();
     if (context.stop.stop_requested()) throw stopped{};
