@@ -1,6 +1,11 @@
 file(GLOB sources CONFIGURE_DEPENDS *.cpp)
 covey_add_test(test_durable unit ${sources} ../cluster/process.cpp ENVIRONMENT COVEY_TEST_DURABLE_DIR=${CMAKE_CURRENT_SOURCE_DIR})
 target_link_libraries(test_durable PRIVATE covey::durable)
+
+add_executable(durable_opener programs/opener.cpp)
+target_link_libraries(durable_opener PRIVATE covey::durable)
+covey_test_code(durable_opener)
+add_dependencies(test_durable durable_opener)
 if(TARGET nightly)
   add_dependencies(test_durable nightly)
 endif()

@@ -71,7 +71,7 @@ struct two_runs {
             run(steps.step(std::move(request)));
             run(log->commit(log->access([](const detail::table&) {})));
         } else if (kind == "state") {
-            detail::cell cell(detail::locate(options, "states/picture"), covey::wire::type_schema<picture>(), names);
+            detail::cell cell(detail::journal_request(options, "states/picture"), covey::wire::type_schema<picture>(), names);
             run(cell.open());
             run(cell.save(detail::encode(picture{1920, 1080, {}, {}})));
         } else {
@@ -103,7 +103,7 @@ struct outer {
 
 TEST_CASE("the names of fields and enumerators are found in nested types") {
     using plain = outer<int, char>::plain;
-    if (detail::has_enumerator_names<plain>)
+    if (covey::storage::detail::has_enumerator_names<plain>)
         CHECK_THAT(std::string(detail::names_of<plain>()), Contains(" high 3\n") && Catch::EndsWith(" low 0\n"));
     CHECK(detail::names_of<int, std::string, std::vector<std::byte>>().empty());
     CHECK(detail::names_of<std::map<int, picture>>() ==

@@ -211,4 +211,6 @@ def test_unshared_storage_is_reported_at_the_deployment_and_a_model_selects_its_
     options = ["--name", "two", "--state-dir", "two", "--programs", "programs", "--gpus", "1", "--label", "gpu_model=L4"]
     with daemon(PEERD, "join", invitation, "--bind", "127.0.0.1:0", *options):
         errors = deploy(write("app.py", SHOP.replace("function()", "function(gpu_model='l4')"))).stderr
-        assert "each daemon has its own queues" in errors and [each["machine"] for each in apps()["shop.order"]["replicas"]] == ["two"]
+        assert "will fail without a location" in errors and [each["machine"] for each in apps()["shop.order"]["replicas"]] == ["two"]
+        with pytest.raises(covey.Error, match="cannot have queues.*--storage"):
+            covey.lookup("shop", "order").call("first")

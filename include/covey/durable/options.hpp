@@ -24,6 +24,10 @@ struct open_options {
     std::size_t compact_bytes = std::size_t{1} << 20;
     /// Skips damaged commits at the end of the log instead of throwing storage::corrupt. Their contents are lost.
     bool discard_damaged_tail = false;
+    /// Accepts a directory that other peers of the job do not share. On another host, the data then starts empty.
+    bool allow_unshared = false;
+    /// Runs a failed step again even if a later step has begun after its failure. What that later step has done stays done.
+    bool retry_failed_steps = false;
 };
 static_assert(std::is_trivially_destructible_v<open_options>);
 
@@ -47,7 +51,7 @@ struct step_options {
     /// @}
     /// Counts as part of the function. Raise it when a change of the body makes recorded results invalid.
     std::uint32_t version = 0;
-    /// Records a final failure, so that a restart throws it again instead of retrying. Set it if the workflow catches the failure.
+    /// Records a final failure at once and for good. By default a restart throws it again only if a later step has begun.
     bool record_failure = false;
     /// The maximum number of concurrent calls of a map. 0: as for covey::map.
     std::size_t in_flight = 0;

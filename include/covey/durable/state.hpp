@@ -2,8 +2,8 @@
 #pragma once
 
 #include <covey/durable/detail/codec.hpp>
-#include <covey/durable/detail/location.hpp>
 #include <covey/durable/detail/names.hpp>
+#include <covey/durable/detail/shared_storage.hpp>
 #include <covey/durable/options.hpp>
 #include <covey/task/moved.hpp>
 #include <covey/task/task.hpp>
@@ -25,14 +25,14 @@ class journal;
 class cell {
 public:
     cell() = default;
-    cell(journal_address address, std::uint64_t schema, std::string_view names)
-        : m_address(std::move(address)), m_schema(schema), m_names(names) {}
+    cell(journal_request request, std::uint64_t schema, std::string_view names)
+        : m_request(std::move(request)), m_schema(schema), m_names(names) {}
 
     task<std::optional<std::string>> open();
     task<void> save(const std::string& value) const;
 
 private:
-    journal_address m_address;
+    journal_request m_request;
     std::uint64_t m_schema = 0;
     std::string_view m_names;
     std::shared_ptr<journal> m_journal;
@@ -48,7 +48,8 @@ public:
     /// A default value that cannot be committed.
     state() = default;
 
-    /// Loads the last committed value, or else `initial`. Throws `suspended` if it was stored as another type, or a field has moved. @{
+    /// Loads the last committed value, or else `initial`. Throws `suspended` if it was stored as another type, or a field has moved, and
+    /// storage::storage_error if the job's peers do not share its directory. @{
     static task<state> open(std::string_view name, const open_options& options, T initial)
         requires(!any_unsafe_argument<T>)
     {
@@ -79,7 +80,8 @@ private:
     state(detail::cell cell, T value) : m_cell(std::move(cell)), m_value(std::move(value)) {}
 
     static detail::cell cell_of(std::string_view name, const open_options& options) {
-        return detail::cell(detail::locate(options, detail::folder_of("states", name)), wire::type_schema<T>(), detail::names_of<T>());
+        return detail::cell(detail::journal_request(options, detail::folder_of("states", name)), wire::type_schema<T>(),
+                            detail::names_of<T>());
     }
     static task<state> load(state result) {
         const std::optional<std::string> stored = co_await result.m_cell.open();

@@ -37,11 +37,12 @@ using map_result = std::conditional_t<std::is_void_v<step_result<Fn>>, void, std
 /// once a commit has failed. They copy their arguments before they return.
 class workflow {
 public:
-    /// Replays the journal, or creates it, and fences its previous writer.
+    /// Replays the journal, or creates it, and fences its previous writer. Throws storage::storage_error if the job's peers do not
+    /// share its directory.
     static task<workflow> open(const open_options& options = {});
 
     /// Returns the recorded result of this name. If there is none, calls the function as `remote` does, and returns its result once that
-    /// is durable. Throws step_failed after the last attempt. @{
+    /// is durable. Throws step_failed after the last attempt, and again after a restart if a later step has begun. @{
     template <named_function Fn, class... Args>
     task<step_result<Fn>> step(std::string_view name, const step_options& options, Fn /*function*/, Args&&... args) const {
         using function = detail::step_function<Fn::function>;

@@ -9,17 +9,19 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable, ItemsView, Iterator, MutableMapping, ValuesView
 from types import TracebackType
-from typing import Generic, ParamSpec, TypeVar
+from typing import Any, Generic, ParamSpec, TypeVar
 
 from ._apps import app_state
 from ._apps.app_state import replica_prefixes, running_apps
+from ._apps.captures import Captures, as_names
 from ._apps.digest import digest_of, name_of
+from ._apps.directories import give_identity, identity_of
 from ._apps.notices import warn_once
 from ._apps.options import check_count, check_name
 from ._apps.sidecar import Field, Operation, sidecar, values_of
 from ._apps.uncommitted import commit_before_record
-from ._apps.values import dump_stored, load_stored
-from ._exceptions import Error, ResourceError, SuspendedError
+from ._apps.values import dump_exception, dump_stored, load_pickle, load_stored
+from ._exceptions import Error, FencedError, ResourceError, SuspendedError
 
 __all__ = ["Dict", "Message", "Queue", "Workflow", "step_key"]
 
@@ -30,6 +32,7 @@ T = TypeVar("T")
 _EXIT_SUSPENDED = 75
 _MAX_SECONDS = 100 * 31_536_000
 _REPLACE_ATTEMPTS = 100
+_FAILED_STEP = "_covey_failed_step"  # an attribute of a step's exception, until a step begins while it is being handled
 _key: contextvars.ContextVar[str] = contextvars.ContextVar("covey.durable.step_key")
 
 
@@ -78,6 +81,29 @@ def _recorded(step: str, value: object) -> bytes:
     return result
 
 
+def _failure_text(error: Exception) -> str:
+    return f"{type(error).__name__}: {str(error)[:2000]}\n{dump_exception(error)}"
+
+
+def _note_handling() -> None:
+    """Makes the failure of a step count as caught, even if it is raised again."""
+    if (handled := sys.exc_info()[1]) is not None:
+        vars(handled).pop(_FAILED_STEP, None)
+
+
+def _result_of(step: str, message: list[bytes]) -> Any:
+    """Raises the exception of a failure that is replayed."""
+    if message[:2] != [b"failed", b"step_failed"]:
+        return load_stored(values_of(message)[0])
+    text, _, pickled = message[2].decode(errors="replace").rpartition("\n")
+    try:
+        error = load_pickle(pickled)
+    except Exception:  # noqa: BLE001
+        error = Error(text, "failed")
+    vars(error)[_FAILED_STEP] = step
+    raise error from Error(text, "failed")
+
+
 def step_key() -> str:
     """Returns the idempotency key of the step that calls it, which is the same in every attempt and after every restart.
 
@@ -99,13 +125,22 @@ class Workflow:
     Args:
         location: A directory or "s3://bucket/prefix". By default it is the journal of this submitted job.
         name: In a function of an app, instead of a location: one of the app's journals, such as that of one order.
+        retry_failed_steps: Runs a failed step again even if a later step has begun after its failure.
+        compare_captured: False replays a step although the closure or object of its function has other values than when it ran.
 
     Examples:
         >>> with covey.durable.Workflow() as workflow:  # doctest: +SKIP
         ...     parts = workflow.step("list", list_parts, "input")
     """
 
-    def __init__(self, location: str | os.PathLike[str] | None = None, *, name: str | None = None) -> None:
+    def __init__(
+        self,
+        location: str | os.PathLike[str] | None = None,
+        *,
+        name: str | None = None,
+        retry_failed_steps: bool = False,
+        compare_captured: bool = True,
+    ) -> None:
         if name is not None:
             if location is not None or not replica_prefixes:
                 raise ValueError("a workflow has a name only in a function of an app, and then no location")
@@ -113,13 +148,17 @@ class Workflow:
         elif location is None and replica_prefixes:
             raise Error('a function has many calls, so its workflow needs a name, as in Workflow(name=f"order-{number}")', "bad_argument")
         self._sidecar = sidecar()
-        (self._handle,) = self._sidecar.request("workflow.open", _place(location))
+        (self._handle,) = self._sidecar.request("workflow.open", _place(location), int(retry_failed_steps))
+        self._captures = Captures() if compare_captured else None
         self._is_closed = False
 
     def __enter__(self) -> "Workflow":  # noqa: PYI034
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        if error is not None and not self._is_closed and (step := vars(error).pop(_FAILED_STEP, None)):
+            with contextlib.suppress(Error):  # nothing has caught it, so steps that began since were those of other threads
+                self._sidecar.request("workflow.retract", self._handle, step)
         try:
             self.close()
         except SuspendedError as suspension:
@@ -138,67 +177,106 @@ class Workflow:
     def step(self, name: str, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Returns the recorded result of this name, or else calls the function here and returns its result once that is durable.
 
-        An exception is not recorded, so the step may be tried again. The function's name and the arguments must be those of the record.
+        After an exception the step may be tried again. If another step begins instead, every later run gets that exception too. The
+        function's name, its captured values and the arguments must be those of the record.
         """
-        operation = self._start(name, function, args, kwargs)
+        operation, captured = self._start(name, function, args, kwargs)
         if (message := operation.next())[0] == b"ask":
             try:
                 with _keyed(message[2]):
                     result = _recorded(name, function(*args, **kwargs))
                 commit_before_record()
-            except BaseException:
-                operation.cancel()
+            except BaseException as error:
+                self._fail(operation, message[1], name, error)
                 raise
+            finally:
+                self._note_run(function, captured)
             self._sidecar.send(message[1], "answer", result)
             message = operation.next()
-        value: R = load_stored(values_of(message)[0])
+        value: R = _result_of(name, message)
         return value
 
     async def step_async(self, name: str, function: Callable[P, Awaitable[R]], /, *args: P.args, **kwargs: P.kwargs) -> R:
         """The same for a coroutine function, which runs in the calling task."""
         import asyncio
 
-        operation = self._start(name, function, args, kwargs)
+        operation, captured = self._start(name, function, args, kwargs)
         try:
             if (message := await asyncio.to_thread(operation.next))[0] == b"ask":
-                with _keyed(message[2]):
-                    result = _recorded(name, await function(*args, **kwargs))
-                await asyncio.to_thread(commit_before_record)
+                try:
+                    with _keyed(message[2]):
+                        result = _recorded(name, await function(*args, **kwargs))
+                    await asyncio.to_thread(commit_before_record)
+                except Exception as error:
+                    self._fail(operation, message[1], name, error)
+                    raise
+                finally:
+                    self._note_run(function, captured)
                 self._sidecar.send(message[1], "answer", result)
                 message = await asyncio.to_thread(operation.next)
-        except Exception:
-            operation.cancel()
-            raise
         except BaseException:
             self._sidecar.send(operation.id, "cancel")  # a thread may still be reading its messages
             raise
-        value: R = load_stored(values_of(message)[0])
+        value: R = _result_of(name, message)
         return value
 
-    def _start(self, name: str, function: object, args: object, kwargs: object) -> Operation:
+    def _start(self, name: str, function: object, args: object, kwargs: object) -> tuple[Operation, dict[Any, str]]:
         bound = (function.args, function.keywords) if isinstance(function, functools.partial) else None
         try:
             digest = digest_of((args, kwargs, bound))
         except (TypeError, RecursionError) as error:
             raise TypeError(f"the arguments of the step {name!r} cannot be compared with those of a later run: {error}") from None
-        return self._sidecar.start("workflow.step", self._handle, _text("a step's name", name), name_of(function), digest)
+        _note_handling()
+        captured = self._captures.of(function) if self._captures else {}
+        fields = _text("a step's name", name), name_of(function), digest, as_names(captured)
+        return self._sidecar.start("workflow.step", self._handle, *fields), captured
+
+    def _note_run(self, function: object, captured: dict[Any, str]) -> None:
+        if self._captures:
+            self._captures.note_run(function, captured)
+
+    def _fail(self, operation: Operation, question: bytes, step: str, error: BaseException) -> None:
+        """An interruption is no failure of the step."""
+        if not isinstance(error, Exception) or isinstance(error, SuspendedError | FencedError):
+            operation.cancel()
+            return
+        self._sidecar.send(question, "answer", b"", _failure_text(error).encode(errors="replace"))
+        operation.next()
+        vars(error)[_FAILED_STEP] = step
 
     def sleep(self, name: str, seconds: float) -> None:
         """Waits until this long after the first run got here, by the system clock."""
+        _note_handling()
         self._sidecar.request("workflow.sleep", self._handle, _text("a step's name", name), _nanoseconds("seconds", seconds))
 
 
 class _Collection:
     """It can be pickled, and is opened once in each process."""
 
+    _identity = ""  # of its directory where it was pickled, until this process has found the same
+
     def __init__(self, kind: str, name: str, location: str | os.PathLike[str] | None, *options: Field) -> None:
         self.name = _text("name", name)
         self._kind, self._location, self._options = kind, _place(location), options
         self._owner = "" if self._location else _owner_here()
 
+    def _directory(self) -> str:
+        """Returns an empty text for S3, and for an app's own storage."""
+        where = self._location or (os.environ.get("COVEY_JOB_STORAGE", "") if self._owner.startswith("the job ") else "")
+        return where if where.startswith("/") else ""
+
+    def __getstate__(self) -> dict[str, object]:
+        directory = self._directory()
+        return vars(self) | {"_identity": self._identity or (directory and give_identity(directory))}
+
     def _request(self, verb: str, *arguments: Field, timeout: float | None = None) -> list[bytes]:
         if self._owner and self._owner != _owner_here():
             raise Error(f"{self.name} belongs to {self._owner}; give it a location to use it elsewhere", "bad_argument")
+        if self._identity:
+            if identity_of(directory := self._directory()) != self._identity:
+                remedy = "use a shared directory or S3" if self._location else "start all daemons with the same `--storage`"
+                raise Error(f"{self.name} was sent from a process with another {directory} than this one; {remedy}", "bad_argument")
+            self._identity = ""
         if not self._location and running_apps and "COVEY_JOB_ID" not in os.environ:
             return app_state.request_of_replica(self._kind, (self.name, *self._options), verb, arguments, timeout)
         if not self._location and running_apps:

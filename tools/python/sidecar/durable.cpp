@@ -33,14 +33,16 @@ durable::open_options options_at(const std::string& location) { return {.locatio
 /// A step's input is the id of its operation, a space, and the digest of its arguments. Only the digest is recorded.
 std::string digest_in(std::string_view input) { return std::string(input.substr(input.find(' ') + 1)); }
 
-covey::task<std::string> first_of(covey::task<fields> asking) {
+/// An answer has the result, or a second field with the failure.
+covey::task<std::string> result_in(covey::task<fields> asking) {
     fields answer = co_await std::move(asking);
+    if (answer.size() > 1) throw std::runtime_error(answer[1]);
     co_return std::move(answer.at(0));
 }
 
 covey::task<std::string> run_in_python(const covey::call_options& /*options*/, std::string key, unsigned /*attempt*/,
                                        const std::string& input) {
-    return first_of(python_link::get().ask(input.substr(0, input.find(' ')), one_field(std::move(key))));
+    return result_in(python_link::get().ask(input.substr(0, input.find(' ')), one_field(std::move(key))));
 }
 
 covey::task<fields> use_workflow(operation asked) {
@@ -49,19 +51,22 @@ covey::task<fields> use_workflow(operation asked) {
         const durable::detail::journal_address address = durable::detail::locate(options_at(given.at(0)), "steps");
         const durable::detail::journal_place place = co_await durable::detail::resolve(&address);
         auto log = co_await durable::detail::journal::open(durable::detail::io_of(place.store), place.options);
-        workflows.add(asked.id, std::make_shared<durable::detail::steps>(std::move(log)));
+        workflows.add(asked.id, std::make_shared<durable::detail::steps>(std::move(log), given.at(1) == "1"));
         co_return one_field(asked.id);
     }
     const std::shared_ptr<durable::detail::steps> steps = workflows.find(given.at(0));
     if (asked.verb == "workflow.step") {
         durable::detail::step_request request(given.at(1), {}, covey::fnv1a(given.at(2)), &run_in_python);
         request.inputs.push_back(asked.id + " " + given.at(3));
+        request.names = given.at(4);
         request.canonical = &digest_in;
         covey::task<std::string> running = steps->step(std::move(request));
         co_return one_field(co_await std::move(running));
     }
     if (asked.verb == "workflow.sleep") {
         co_await steps->sleep(given.at(1), nanoseconds_in(given.at(2)));
+    } else if (asked.verb == "workflow.retract") {
+        co_await steps->retract_failure(given.at(1));
     } else {
         workflows.remove(given.at(0));
         steps->check_not_suspended();

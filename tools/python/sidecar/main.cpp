@@ -37,6 +37,8 @@ fields describe_failure() {
         return {"suspended", e.what()};
     } catch (const covey::durable::fenced& e) {
         return {"fenced", e.what()};
+    } catch (const covey::durable::step_failed& e) {
+        return {"step_failed", e.what()};
     } catch (const covey::http::status_error& e) {
         return {std::to_string(e.status()), e.what()};
     } catch (const covey::error& e) {

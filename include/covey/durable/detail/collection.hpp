@@ -2,8 +2,8 @@
 #pragma once
 
 #include <covey/durable/detail/canonical.hpp>
-#include <covey/durable/detail/location.hpp>
 #include <covey/durable/detail/operations.hpp>
+#include <covey/durable/detail/shared_storage.hpp>
 #include <covey/task/task.hpp>
 
 #include <cstdint>
@@ -32,7 +32,7 @@ public:
 
 private:
     struct connection;
-    static task<collection> connect(journal_address address, std::uint64_t schema, std::string_view names);
+    static task<collection> connect(journal_request wanted, std::uint64_t schema, std::string_view names);
     static task<reply> send(collection self, std::shared_ptr<request> asked);
     static task<reply> send_by_value(collection self, request asked, canonicalizer of_keys, canonicalizer of_values);
 

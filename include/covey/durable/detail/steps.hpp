@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/call/options.hpp>
+#include <covey/durable/detail/step_failures.hpp>
 #include <covey/durable/options.hpp>
 #include <covey/task/task.hpp>
 
@@ -44,11 +45,14 @@ public:
 /// Thread-safe. It must outlive its tasks.
 class steps {
 public:
-    explicit steps(std::shared_ptr<journal> log);
+    explicit steps(std::shared_ptr<journal> log, bool retries_failures = false);
 
     task<std::string> step(step_request request);
     task<std::vector<std::string>> map(step_request request);
     task<void> sleep(std::string name, duration length);
+
+    /// Lets the next run try a step again whose last failure has ended this one.
+    task<void> retract_failure(std::string name);
 
     /// Throws `suspended` if any step has.
     void check_not_suspended();
@@ -65,6 +69,12 @@ private:
     std::string identify(char kind, const step_request& request);
     void note_names(const step_request& request, bool is_recorded);
     [[noreturn]] void suspend(std::string why);
+    /// Throws step_failed if an earlier run went on after this use of the name had failed.
+    void replay_failure(const std::string& name);
+    void note_failure(const step_request& request, const std::exception& failure);
+    /// Makes the failures of other steps durable, before a step has any effect.
+    task<void> record_failures();
+    task<std::vector<std::string>> run_map(const step_request* what, std::string fingerprint);
     task<std::string> execute(const step_request* request, std::optional<std::size_t> index, semaphore* calls);
     task<void> run_lane(map_run* run);
 
@@ -72,6 +82,8 @@ private:
     std::mutex m_mutex;  // guards the members below
     std::unordered_set<std::string> m_names;
     std::string m_suspension;
+    step_failures m_failures;
+    std::uint64_t m_failures_ticket = 0;  // while recorded failures may not be durable
 };
 
 }  // namespace covey::durable::detail

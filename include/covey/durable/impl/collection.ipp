@@ -127,12 +127,12 @@ collection::collection() : m_connection(std::make_shared<connection>()) {}
 
 task<collection> collection::open(std::string_view kind, std::string_view name, const open_options& options, std::uint64_t schema,
                                   std::string_view names) {
-    return connect(locate(options, folder_of(kind, name)), schema, names);
+    return connect(journal_request(options, folder_of(kind, name)), schema, names);
 }
 
-task<collection> collection::connect(journal_address address, std::uint64_t schema, std::string_view names) {
+task<collection> collection::connect(journal_request wanted, std::uint64_t schema, std::string_view names) {
     collection self;
-    self.m_place = co_await resolve(&address);
+    self.m_place = co_await resolve_shared(&wanted);
     co_await check_schema(self.m_place.store, schema);
     co_await check_names(self.m_place.store, names);
     task<reply> first = self.call({});  // takes over from the previous writer

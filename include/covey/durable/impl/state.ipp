@@ -17,7 +17,7 @@ task<void> save_cell(std::shared_ptr<journal> log, std::string value) {
 }  // namespace
 
 task<std::optional<std::string>> cell::open() {
-    const journal_place place = co_await resolve(&m_address);
+    const journal_place place = co_await resolve_shared(&m_request);
     m_journal = co_await journal::open(io_of(place.store), place.options);
     std::optional<std::string> value;
     m_journal->access([&](table& contents) {

@@ -115,7 +115,7 @@ struct steps::map_run {
     semaphore calls;
 };
 
-steps::steps(std::shared_ptr<journal> log) : m_journal(std::move(log)) {}
+steps::steps(std::shared_ptr<journal> log, bool retries_failures) : m_journal(std::move(log)), m_failures(retries_failures) {}
 
 void steps::check_not_suspended() {
     const std::lock_guard lock(m_mutex);
@@ -181,6 +181,47 @@ std::string steps::identify(char kind, const step_request& request) {
     return fingerprint_of(kind, request.function, inputs);
 }
 
+void steps::replay_failure(const std::string& name) {
+    check_not_suspended();
+    std::optional<std::string> message;
+    const std::lock_guard lock(m_mutex);
+    m_journal->access([&](table& contents) { message = m_failures.replay(contents, name); });
+    if (!message) return;
+    throw step_failed("replayed, because an earlier run went on after it (rename the step or set `retry_failed_steps` to run it again): " +
+                      *message);
+}
+
+void steps::note_failure(const step_request& request, const std::exception& failure) {
+    const std::lock_guard lock(m_mutex);
+    if (!request.options.record_failure) m_failures.add(request.name, failure.what());
+}
+
+task<void> steps::record_failures() {
+    const task_context& context = co_await get_context();
+    if (context.stop.stop_requested()) throw stopped{};  // perhaps by the failure itself, which nothing has caught then
+    std::uint64_t ticket = 0;
+    {
+        const std::lock_guard lock(m_mutex);
+        bool has_new = false;
+        ticket = m_journal->access([&](table& contents) { has_new = m_failures.record(contents); });
+        if (has_new) m_failures_ticket = ticket;
+        ticket = m_failures_ticket;
+    }
+    if (ticket == 0) co_return;
+    co_await m_journal->commit(ticket);
+    const std::lock_guard lock(m_mutex);
+    if (m_failures_ticket == ticket) m_failures_ticket = 0;
+}
+
+task<void> steps::retract_failure(std::string name) {
+    std::uint64_t ticket = 0;
+    {
+        const std::lock_guard lock(m_mutex);
+        ticket = m_journal->access([&](table& contents) { m_failures.retract(contents, name); });
+    }
+    co_await m_journal->commit(ticket);
+}
+
 /// Returns the outcome to record.
 task<std::string> steps::execute(const step_request* request, std::optional<std::size_t> index, semaphore* calls) {
     const step_options& options = request->options;
@@ -214,9 +255,11 @@ task<std::string> steps::execute(const step_request* request, std::optional<std:
 
 task<std::string> steps::step(step_request request) {
     reservation name(*this, request.name);
+    replay_failure(request.name);
     const std::string fingerprint = identify(step_kind, request);
     std::optional<std::string> outcome = replay(request.name, fingerprint);
     if (!outcome) {
+        co_await record_failures();
         // As control work, so that the result is recorded at once even if other steps hold every worker.
         const auto run = [](steps* self, const step_request* what, std::string prefix) -> task<std::string> {
             std::string result = co_await self->execute(what, std::nullopt, nullptr);
@@ -225,7 +268,12 @@ task<std::string> steps::step(step_request request) {
         };
         const task_context& context = co_await get_context();
         task<std::string> running = starts_on(context.scheduler->control(), run(this, &request, fingerprint));
-        outcome = co_await std::move(running);
+        try {
+            outcome = co_await std::move(running);
+        } catch (const step_failed& failure) {
+            note_failure(request, failure);
+            throw;
+        }
     }
     name.keep();
     co_return result_of(std::move(*outcome));
@@ -242,7 +290,20 @@ task<void> steps::run_lane(map_run* run) {
 
 task<std::vector<std::string>> steps::map(step_request request) {
     reservation name(*this, request.name);
-    const std::string fingerprint = identify(map_kind, request);
+    replay_failure(request.name);
+    std::string fingerprint = identify(map_kind, request);
+    try {
+        std::vector<std::string> results = co_await run_map(&request, std::move(fingerprint));
+        name.keep();
+        co_return results;
+    } catch (const step_failed& failure) {
+        note_failure(request, failure);
+        throw;
+    }
+}
+
+task<std::vector<std::string>> steps::run_map(const step_request* what, std::string fingerprint) {
+    const step_request& request = *what;
     // The fingerprint is committed with the first result.
     if (!replay(request.name, fingerprint)) m_journal->access([&](table& contents) { contents.put(request.name, fingerprint); });
 
@@ -258,12 +319,12 @@ task<std::vector<std::string>> steps::map(step_request request) {
         }
     }
 
+    if (!run.missing.empty()) co_await record_failures();
     // As control work, the lanes keep other peers busy and record results while calls hold every worker here.
     std::vector<task<void>> lanes(std::min(run.missing.size(), std::min(calls, run.missing.size()) + commit_window));
     for (task<void>& lane : lanes) lane = starts_on(context.scheduler->control(), run_lane(&run));
     co_await when_all(std::move(lanes));
     if (request.inputs.empty()) co_await m_journal->commit(m_journal->access([](const table&) {}));
-    name.keep();
     co_return std::move(run.results);
 }
 
@@ -273,7 +334,10 @@ task<void> steps::sleep(std::string name, duration length) {
     const std::string fingerprint = fingerprint_of(sleep_kind, 0, sortable(nanoseconds));
     const std::optional<std::string> recorded = replay(name, fingerprint);
     const std::uint64_t end = recorded ? sortable_at(*recorded) : m_journal->io().wall_time() + nanoseconds;
-    if (!recorded) co_await record(name, fingerprint + sortable(end));
+    if (!recorded) {
+        co_await record_failures();
+        co_await record(name, fingerprint + sortable(end));
+    }
     if (end != 0) {  // 0 marks a finished sleep, which a clock that is set back must not repeat
         const std::uint64_t now = m_journal->io().wall_time();
         if (now < end) co_await schedule_after(duration(static_cast<duration::rep>(std::min(end - now, nanoseconds))));

@@ -1,4 +1,5 @@
 #include <covey/durable/detail/journal.hpp>
+#include <covey/durable/detail/shared_storage.hpp>
 #include <covey/durable/workflow.hpp>
 
 #include <cstdio>
@@ -6,10 +7,10 @@
 namespace covey::durable {
 namespace {
 
-task<workflow> open_workflow(detail::journal_address address) {
-    const detail::journal_place place = co_await detail::resolve(&address);
+task<workflow> open_workflow(detail::journal_request wanted, bool retries_failures) {
+    const detail::journal_place place = co_await detail::resolve_shared(&wanted);
     std::shared_ptr<detail::journal> log = co_await detail::journal::open(detail::io_of(place.store), place.options);
-    co_return workflow(std::make_shared<detail::steps>(std::move(log)));
+    co_return workflow(std::make_shared<detail::steps>(std::move(log), retries_failures));
 }
 
 task<void> run_sleep(std::shared_ptr<detail::steps> steps, std::string name, duration length) {
@@ -18,7 +19,9 @@ task<void> run_sleep(std::shared_ptr<detail::steps> steps, std::string name, dur
 
 }  // namespace
 
-task<workflow> workflow::open(const open_options& options) { return open_workflow(detail::locate(options, "steps")); }
+task<workflow> workflow::open(const open_options& options) {
+    return open_workflow(detail::journal_request(options, "steps"), options.retry_failed_steps);
+}
 
 task<void> workflow::sleep(std::string_view name, time_span length) const { return run_sleep(m_steps, std::string(name), length); }
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 
 _FUNCTIONS = "covey._apps.function"
+_COLLECTIONS = [("covey.durable", "Dict"), ("covey.durable", "Queue")]
 
 
 def name_of(function: Any) -> str:
@@ -31,12 +32,15 @@ def _joined(kind: str, parts: Iterable[bytes]) -> bytes:
     return whole.digest()
 
 
-def digest_of(value: Any, is_exact: bool = False) -> bytes:
+def digest_of(value: Any, is_exact: bool = False, opaque: tuple[str, ...] = ()) -> bytes:
     """The order in a dict or set does not count. Raises TypeError for what cannot be pickled, and RecursionError for a cycle.
 
-    With `is_exact`, the module of a function and the object of a method count. Stored workflows have digests without them.
+    With `is_exact`, the module of a function and the object of a method count. Stored workflows have digests without them. Of an object
+    from one of the `opaque` packages, only the type counts.
     """
-    kind, of_part = type(value), functools.partial(digest_of, is_exact=is_exact)
+    kind, of_part = type(value), functools.partial(digest_of, is_exact=is_exact, opaque=opaque)
+    if opaque and kind.__module__.partition(".")[0] in opaque:
+        return _joined("opaque", [kind.__name__.encode()])
     if kind in (bytes, bytearray):
         return _joined("bytes", [value])
     if kind is str:
@@ -50,7 +54,10 @@ def digest_of(value: Any, is_exact: bool = False) -> bytes:
     if callable(value) and hasattr(value, "__qualname__"):
         origin = [of_part(getattr(value, "__module__", None)), of_part(value.__self__ if inspect.ismethod(value) else None)] if is_exact else []
         return _joined("name", [name_of(value).encode(), *origin])
-    recipe = copyreg.dispatch_table[kind](value) if kind in copyreg.dispatch_table else value.__reduce_ex__(4)
+    if (kind.__module__, kind.__name__) in _COLLECTIONS:  # without the identity of its directory, which its pickle has
+        recipe = (copyreg.__newobj__, (kind,), {name: each for name, each in vars(value).items() if name != "_identity"}, None, None)  # type: ignore[attr-defined]
+    else:
+        recipe = copyreg.dispatch_table[kind](value) if kind in copyreg.dispatch_table else value.__reduce_ex__(4)
     if isinstance(recipe, str):
         return _joined("name", [recipe.encode()])
     items = [list(each or ()) for each in recipe[3:5]]

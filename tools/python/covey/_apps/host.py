@@ -94,13 +94,9 @@ def warnings_since(began: float) -> list[str]:
     return [text for at, text in list(_warnings) if at >= began]
 
 
-def warn_of_unshared_storage(app: str) -> None:
-    try:
-        obstacle = ask({"verb": "storage"})
-    except Error:
-        return
-    if obstacle:
-        tell_everyone(f"each daemon has its own queues, dictionaries and workflows of the app {app}: {obstacle}")
+def find_unshared_storage() -> str:
+    """Returns why the daemons do not have the same storage, or an empty text."""
+    return str(ask({"verb": "storage"}) or "")
 
 
 def _flush(is_frequent: bool) -> None:
