@@ -92,7 +92,7 @@ covey::task<int> start(covey::peer& self) {
     // [run]
     const std::string checkpoints = output + "/checkpoints";
     const train::run_options options{.checkpoints = checkpoints, .metrics = {.directory = output}};
-    const double accuracy = co_await train::run(options, covey::fn<fit>, epochs);
+    const double accuracy = co_await train::run(options, covey::fn<fit>, train::may_change(epochs));
     // [/run]
     std::printf("accuracy %.4f\nThe learning curve is in %s/metrics.svg\n", accuracy, output.c_str());
     co_return 0;

@@ -57,7 +57,7 @@ task<resumed> resume_and_save(train::session& run, std::vector<double> scores) {
 }
 
 resumed resume(covey::peer& self, const train::run_options& options, const std::vector<double>& scores) {
-    resumed result = self.run(train::run(options, fn<resume_and_save>, scores));
+    resumed result = self.run(train::run(options, fn<resume_and_save>, train::may_change(scores)));
     CHECK(result.wrong_values == 0);
     return result;
 }
@@ -109,7 +109,6 @@ TEST_CASE("pruning keeps the last and the best checkpoints across runs, and othe
     resume(peers[0], options, {2, 9});
     CHECK(steps_in(peers[0], folder.path()) == steps{6, 5, 2});
     CHECK(peers[0].run(train::best_checkpoint(storage::store::open(folder.path()))).step() == 2);
-    CHECK(peers[0].run(train::best_checkpoint(storage::store::open(folder.path()), true)).step() == 6);
     CHECK(fs::exists(notes));
     CHECK(!fs::exists(incomplete));
 }
@@ -125,13 +124,16 @@ TEST_CASE("retention never removes the newest checkpoint or keeps a worse score 
         std::set<std::string> removed;
         for (const auto& each : train::detail::select_expired(all, keep)) removed.insert(each.name);
         for (std::size_t i = 0; i < all.size(); ++i) {
-            std::size_t newer = 0, better = 0;
+            std::size_t newer = 0, better = 0, worse = 0;
             for (std::size_t j = 0; j < all.size(); ++j) {
                 const bool wins = keep.maximize ? all[j].score > all[i].score : all[j].score < all[i].score;
                 newer += all[j].is_complete && j < i ? 1U : 0U;
-                better += all[j].is_complete && (wins || (all[j].score == all[i].score && j < i)) ? 1U : 0U;
+                const bool is_tied = all[j].score == all[i].score;
+                better += all[j].is_complete && (is_tied ? j < i : wins) ? 1U : 0U;
+                worse += all[j].is_complete && (is_tied ? j < i : !wins) ? 1U : 0U;
             }
-            REQUIRE(removed.contains(all[i].name) == (!all[i].is_complete || (newer >= keep.last && better >= keep.best)));
+            const bool is_best = better < std::max(keep.best, 1U) || (keep.best == 0 && !keep.maximize && worse == 0);
+            REQUIRE(removed.contains(all[i].name) == (!all[i].is_complete || (newer >= keep.last && !is_best)));
         }
     }
 }
@@ -154,7 +156,7 @@ TEST_CASE("a damaged checkpoint is reported and the previous one is used", "[tra
     CHECK(steps_in(peers[0], folder.path()) == steps{2, 1});  // the damaged one does not displace an intact one
 
     for (const train::saved_checkpoint& each : list(peers[0], folder.path())) flip_last_byte(folder.file(each.name() + "/rank-0-0"));
-    CHECK_THAT(failure_of(peers[0], train::run(options, fn<resume_and_save>, std::vector<double>(1))), Contains("every checkpoint in"));
+    CHECK_THROWS_WITH(resume(peers[0], options, {0}), Contains("every checkpoint in"));
     CHECK(steps_in(peers[0], folder.path()) == steps{2, 1});
 }
 
@@ -227,7 +229,10 @@ TEST_CASE("metrics continue after a replaced run has compacted their file", "[tr
     const temporary_directory folder;
     const train::metrics_options options{.directory = folder.path(), .terminal = false};
     train::metrics earlier(options), later(options);
-    for (const int step : {2, 1}) earlier.log(step, {{"loss", 1}});
+    for (const int step : {2, 1}) {
+        earlier.allow_rewind();
+        earlier.log(step, {{"loss", 1}});
+    }
     later.log(3, {{"loss", 2}});
     earlier.flush();
     later.log(4, {{"loss", 77}});
@@ -242,10 +247,10 @@ TEST_CASE("a checkpoint of format 1 resumes, and a newer format is refused", "[t
     CHECK(list(peers[0], folder.path()).at(0).score() == 0.5);
 
     storage::bytes newer = train::detail::encode_manifest({});
-    newer[0] = std::byte{2};
+    newer[0] = std::byte{3};
     peers[0].run(storage::store::open(folder.path()).put(train::detail::checkpoint_name(9, 1) + "/manifest", std::move(newer)));
     CHECK_THAT(failure_of(peers[0], train::run(on_ranks(1, folder.path()), fn<resume_and_save>, std::vector<double>())),
-               Contains("checkpoint format 2"));
+               Contains("checkpoint format 3"));
 }
 
 }  // namespace covey_test_train_checkpoints

@@ -26,7 +26,9 @@ using covey_test::read_file;
 using covey_test::temporary_directory;
 using lines = std::vector<std::string>;
 
-metrics open_in(const temporary_directory& folder) { return metrics({.directory = folder.path(), .terminal = false}); }
+metrics open_in(const temporary_directory& folder) {
+    return metrics({.directory = folder.path(), .terminal = false, .allow_rewind = true});
+}
 
 /// Returns the rows of metrics.csv without their times.
 lines rows_in(const temporary_directory& folder) {
@@ -83,7 +85,9 @@ TEST_CASE("metrics keep the last value of each step across rewinds and crashes",
     for (int run = 0; run < 12; ++run) {
         metrics log = open_in(folder);
         for (int i = 0; i < 60; ++i) {
-            step = random() % 10 == 0 ? std::max(0, step - static_cast<int>(random() % 12)) : step + 1;
+            const bool goes_back = random() % 10 == 0;
+            step = goes_back ? std::max(0, step - static_cast<int>(random() % 12)) : step + 1;
+            if (goes_back) log.allow_rewind();
             const char name = static_cast<char>('a' + random() % 3);
             log.log(step, {{std::string(1, name), ++value}});
             model[name].erase(model[name].lower_bound(step), model[name].end());
@@ -100,6 +104,20 @@ TEST_CASE("metrics keep the last value of each step across rewinds and crashes",
             expected.push_back(std::to_string(at).append({',', '"', name, '"', ','}) + std::to_string(last));
     }
     CHECK_THAT(rows_in(folder), Catch::UnorderedEquals(expected));
+}
+
+TEST_CASE("metrics erase no rows unless training has gone back", "[train][metrics]") {
+    const temporary_directory folder;
+    const covey::train::metrics_options options{.directory = folder.path(), .terminal = false};
+    metrics log(options);
+    for (const int value : {1, 2}) log.log(5, {{"loss", value}});
+    CHECK_THROWS_WITH(log.log(4, {{"other", 1}, {"loss", 3}}), Contains("would erase its rows up to step 5"));
+    log = metrics();
+    log = metrics(options);
+    CHECK_THROWS_WITH(log.log(5, {{"loss", 4}}), Contains("earlier run"));
+    log.log(6, {{"loss", 5}});
+    log.flush();
+    CHECK(rows_in(folder) == lines{R"(5,"loss",1)", R"(5,"loss",2)", R"(6,"loss",5)"});
 }
 
 TEST_CASE("metrics refuse bad input and lose nothing", "[train][metrics]") {
@@ -203,7 +221,8 @@ TEST_CASE("TensorBoard reads resumed metrics without repeated steps", "[train][m
     log = metrics();
     log = open_in(folder);
     train(log, 3, 7, 2);
-    train(log, 6, 6, 3);  // a restore within one process
+    log.allow_rewind();  // a restore within one process
+    train(log, 6, 6, 3);
     log = metrics();
 
     covey_test::process reader({python, std::string(scripts) + "/metrics_tensorboard.py", folder.path()});

@@ -22,6 +22,8 @@ struct metrics_options {
     bool terminal = true;
     /// The minimum time between those lines. A line has the latest value of each name that was logged since the previous line.
     std::chrono::milliseconds terminal_interval{1000};
+    /// Calls `metrics::allow_rewind` at the start. `train::run` does that by itself when it restarts or resumes.
+    bool allow_rewind = false;
 };
 
 /// A named number.
@@ -34,6 +36,14 @@ struct scalar {
     std::string_view name;  ///< 1 to 200 bytes of UTF-8, without control characters
     double value;           ///< may be NaN or infinite
 };
+
+namespace detail {
+struct forwarded_value {
+    std::int64_t step = 0;
+    std::string_view name;
+    double value = 0;
+};
+}  // namespace detail
 
 /// Records named scalars by step, and continues the history that is already in its directory. Use one object for a directory at a time.
 /// Its methods are thread-safe and block. Movable.
@@ -51,10 +61,11 @@ public:
     ~metrics();
 
     /// Records values: `log(step, {{"loss", 0.3}, {"accuracy", 0.9}})`. They reach the CSV and event files at once, so they survive a
-    /// crash of the process. A value replaces those of its name at the same or later steps, as after a resume.
+    /// crash of the process.
     ///
-    /// Throws errc::bad_argument, and records nothing, for a negative step, an invalid name or more than 1,000 distinct names. A failed
-    /// write does not interrupt training: it is printed, and the next flush() throws it.
+    /// Throws errc::bad_argument, and records nothing, for a negative step, an invalid name or more than 1,000 distinct names, and for a
+    /// step that goes back in the directory's history of a name without `allow_rewind`. A failed write does not
+    /// interrupt training: it is printed, and the next flush() throws it.
     template <std::integral Step>
     void log(Step step, std::initializer_list<scalar> values) {
         record(static_cast<std::int64_t>(step), {values.begin(), values.size()});
@@ -64,6 +75,13 @@ public:
     void log(Step step, std::span<const scalar> values) {
         record(static_cast<std::int64_t>(step), values);
     }
+
+    /// Says that training has gone back to a checkpoint. The next value of each name replaces its rows at the same or later steps.
+    void allow_rewind();
+    /// Returns whether it has a directory, and nothing has been logged there yet.
+    bool is_new() const;
+    /// For the library: records values of other ranks, which are sorted by step but may precede rows of their names.
+    void merge(std::span<const detail::forwarded_value> values);
 
     /// Prints pending values, removes replaced rows from metrics.csv, and draws metrics.svg. Throws std::system_error for failed I/O.
     void flush();

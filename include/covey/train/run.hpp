@@ -7,8 +7,10 @@
 #include <covey/object/packed.hpp>
 #include <covey/place/team.hpp>
 #include <covey/task/moved.hpp>
+#include <covey/train/arguments.hpp>
 #include <covey/train/session.hpp>
 
+#include <array>
 #include <chrono>
 #include <stdexcept>
 #include <string_view>
@@ -26,11 +28,13 @@ struct run_options {
     option_text checkpoints{};
     /// Which checkpoints are kept.
     retention keep{};
-    /// Where rank 0 records metrics.
+    /// Where metrics are recorded. All ranks must share the directory.
     metrics_options metrics{};
     /// How long a rank may wait for the others before the run fails with `stalled`. Zero means no limit. A stop request waits
     /// as long for the checkpoint that follows `session::is_preempted`.
     duration stall_timeout = std::chrono::minutes(10);
+    /// Resumes checkpoints that another function has saved, or one with other arguments. See `may_change` for a single argument.
+    bool allow_changes = false;
 };
 static_assert(std::is_trivially_destructible_v<run_options>);
 
@@ -44,7 +48,7 @@ namespace detail {
 
 using rank_function = portable_function<task<packed>(session&, packed)>;
 /// Checks and copies the options at once.
-task<packed> run_packed(const run_options& options, rank_function function, packed arguments);
+task<packed> run_packed(const run_options& options, rank_function function, packed arguments, recorded_arguments recorded);
 
 template <class Function>
 struct training_function {};
@@ -77,21 +81,30 @@ struct training_function<task<Result> (*)(session&, Parameters...)> {
 
 /// F is a coroutine `task<R> f(train::session&, parameters...)`, and Args convert to its parameters.
 template <auto F, class... Args>
-concept trains_with = std::constructible_from<typename detail::training_function<decltype(F)>::arguments, Args...>;
+concept trains_with =
+    std::constructible_from<typename detail::training_function<decltype(F)>::arguments, typename detail::argument_traits<Args>::type...>;
 
 /// Calls the function on every rank of a team, as `run_team` does, and returns the result of rank 0.
 ///
 /// The function is called again when a rank is lost or peers join, and continues from `session::restore`. So does a later run with the same
-/// `checkpoints`. Throws what `run_team` throws, `stalled`, and storage::storage_error.
+/// `checkpoints`, which throws errc::bad_argument if its function or arguments differ. Also throws what `run_team` throws,
+/// `stalled`, and storage::storage_error.
 template <auto F, class... Args>
     requires trains_with<F, Args&&...>
 auto run(const run_options& options, covey::detail::fn_t<F> /*function*/, Args&&... args) {
     using function = detail::training_function<decltype(F)>;
-    static_assert(check_arguments<Args...>());
-    wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), args...);
-    const typename function::arguments arguments(std::forward<Args>(args)...);
+    static_assert(check_arguments<typename detail::argument_traits<Args>::type...>());
+    const std::array<const std::string_view*, sizeof...(Args)> changeable_fields{detail::argument_traits<Args>::fields(args)...};
+    const auto convert = []<class... Given>(Given&&... given) {
+        wire::detail::refuse_sliced_in(std::type_identity<typename function::arguments>(), given...);
+        return typename function::arguments(std::forward<Given>(given)...);
+    };
+    const typename function::arguments arguments = convert(detail::argument_traits<Args>::get(std::forward<Args>(args))...);
+    packed encoded = packed::from(arguments);
+    detail::recorded_arguments recorded;
+    if (!options.checkpoints.empty()) recorded = detail::record_arguments<F>(arguments, changeable_fields);
     const auto run_rank = detail::rank_function::of<&function::template run_rank<F>>();
-    return function::unpack(detail::run_packed(options, run_rank, packed::from(arguments)));
+    return function::unpack(detail::run_packed(options, run_rank, std::move(encoded), std::move(recorded)));
 }
 
 }  // namespace covey::train

@@ -51,13 +51,14 @@ public:
     /// Returns why `restore` skipped checkpoints, newest first.
     const std::vector<std::string>& damaged() const noexcept;
     /// Waits for the previous checkpoint, and starts writing this one in the background. Waiting peers join the team here.
-    /// Throws storage::storage_error if the previous write failed, and errc::bad_argument without `run_options::checkpoints`.
+    /// Throws storage::storage_error if the previous write failed, and errc::bad_argument without `run_options::checkpoints`, or
+    /// if that has checkpoints of an earlier run and `restore` has not been called.
     /// After `is_preempted` has returned true, it waits until this checkpoint is durable, and then ends the function with an exception.
     task<void> save(checkpoint contents);
     /// Returns true, on all ranks at once, if the peer of any rank is draining or the run has been asked to stop. Call it after each step,
     /// and `save` if it is true. From its first call on, those peers and the stop request wait for that checkpoint.
     task<bool> is_preempted();
-    /// Waits until the last checkpoint is durable. It happens by itself when the function ends.
+    /// Waits until the last checkpoint is durable, and all metrics are recorded. It happens by itself when the function ends.
     task<void> flush();
 
     /// Awaits an operation that depends on other ranks, such as a collective of a GPU group, under the watchdog.
@@ -80,8 +81,8 @@ public:
     /// Returns how many operations this rank has passed to `watch`, which includes the collectives above.
     std::uint64_t operations() const noexcept;
 
-    /// Records metrics on rank 0; see `metrics::log`. If only another rank logs a name at some step, a warning follows at the next `save`
-    /// or at the end.
+    /// Records metrics; see `metrics::log`. If several ranks log a name at one step, the lowest counts. The values of other ranks reach
+    /// rank 0 at the next `save` or `flush`, or at the end.
     template <std::integral Step>
     void log(Step step, std::initializer_list<scalar> values) {
         record(static_cast<std::int64_t>(step), {values.begin(), values.size()});

@@ -6,6 +6,7 @@
 #include <covey/task/stream.hpp>
 #include <covey/task/task.hpp>
 #include <covey/train/cursor.hpp>
+#include <covey/wire/codec.hpp>
 
 #include <algorithm>
 #include <concepts>
@@ -26,6 +27,20 @@ concept row_shard = requires(const S& shard, std::size_t rows) {
 namespace detail {
 template <class Rows>
 Rows rows_in(const stream<Rows>&);
+
+/// Returns 0 for rows that cannot be compared. The bytes of a record batch depend on how it was sliced, so its text is used.
+template <class Rows>
+std::uint64_t hash_of_rows([[maybe_unused]] const Rows& rows) {
+    if constexpr (requires { rows->ToString(); }) {
+        return fnv1a(rows->ToString());
+    } else if constexpr (wire::serializable<Rows>) {
+        byte_buffer bytes;
+        wire::encode(bytes, rows);
+        return fnv1a(as_text(bytes.view()));
+    } else {
+        return 0;
+    }
+}
 }  // namespace detail
 
 /// A global batch takes the next rows of every shard, and each rank reads only its own shards. Split the dataset into a fixed number of
@@ -53,6 +68,7 @@ public:
             m_longest = std::max(m_longest, size_of(i));
             m_position.fingerprint = hash_combine(m_position.fingerprint + 1, size_of(i));
         }
+        m_sizes = m_position.fingerprint;
         if (m_longest == 0) throw error(errc::bad_argument, "shard_cursor: the shards have no rows");
         if (rows_per_shard == 0) throw error(errc::bad_argument, "shard_cursor: `rows_per_shard` must be at least 1");
     }
@@ -60,6 +76,9 @@ public:
     /// Advances by one global batch, and returns the share of one of `ranks` ranks. The position does not change if it throws.
     task<batch> next(std::size_t rank, std::size_t ranks) {
         const detail::index_range mine = detail::share_of(m_shards.size(), rank, ranks);
+        if (!m_identity) m_identity = co_await identify();
+        check_rows(m_position);
+        m_position.fingerprint = *m_identity;
         std::vector<std::optional<stream<rows>>> open = std::exchange(m_streams, decltype(m_streams)(m_shards.size()));
         batch result;
         for (std::size_t i = 0; i < m_shards.size(); ++i) {
@@ -85,20 +104,48 @@ public:
 
     /// Returns the position of the next batch.
     const position& where() const noexcept { return m_position; }
-    /// Continues from a stored position. Throws errc::bad_argument if the shards had other sizes.
+    /// Continues from a stored position. Throws errc::bad_argument if the shards had other sizes. If their first rows were others, it
+    /// or else the following `next` does.
     void seek(const position& to) {
-        detail::check_position(to, m_position, m_longest);
+        position same_sizes = to;
+        same_sizes.fingerprint = (m_sizes & ~rows_mask) | (to.fingerprint & rows_mask);
+        detail::check_position(to, same_sizes, m_longest);
+        if (m_identity) check_rows(to);
         for (auto& each : m_streams) each.reset();
         m_position = to;
     }
 
 private:
+    /// A fingerprint is the hash of the sizes. Once rows have been read, these bits of it depend on them too.
+    static constexpr std::uint64_t rows_mask = 0xffff'ffff;
+    static constexpr std::size_t sampled_shards = 8, sampled_rows = 16;
+
+    task<std::uint64_t> identify() const {
+        std::uint64_t hash = 0;
+        const std::size_t stride = (m_shards.size() + sampled_shards - 1) / sampled_shards;
+        for (std::size_t i = 0; i < m_shards.size(); i += stride) {
+            if (size_of(i) == 0) continue;
+            stream<rows> source = m_shards[i].skip(0).batches(sampled_rows);
+            const std::optional<rows> first = co_await source.next();
+            if (first) hash = hash_combine(hash + 1, detail::hash_of_rows(*first));
+        }
+        co_return m_sizes ^ (hash & rows_mask);
+    }
+
+    void check_rows(const position& at) const {
+        if (at.fingerprint == m_sizes || at.fingerprint == m_identity) return;
+        throw error(errc::bad_argument,
+                    "shard_cursor: the stored position is for other rows, or for another order; shuffle the same data with the same seed, "
+                    "or use a new checkpoint location");
+    }
+
     std::uint64_t size_of(std::size_t shard) const { return static_cast<std::uint64_t>(m_shards[shard].size()); }
 
     std::vector<Shard> m_shards;
     std::vector<std::optional<stream<rows>>> m_streams;  // open ones are at the position
     std::size_t m_rows_per_shard;
-    std::uint64_t m_longest = 0;
+    std::uint64_t m_longest = 0, m_sizes = 0;
+    std::optional<std::uint64_t> m_identity;  // the fingerprint with the rows
     position m_position;
 };
 

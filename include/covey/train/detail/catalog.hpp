@@ -24,6 +24,8 @@ class catalog {
 public:
     catalog(storage::store root, retention keep) noexcept : m_root(std::move(root)), m_keep(keep) {}
 
+    /// Returns the newest manifest that can be read, an empty one if all are damaged, or nothing without a complete checkpoint.
+    task<std::optional<manifest>> newest() const;
     /// Returns the new generation. A new run always gets one; a team that restarts does not once a later run has taken over.
     task<std::uint64_t> claim(writer_id owner);
     /// Completes a checkpoint whose blobs are stored, and removes those that have expired.
@@ -41,7 +43,6 @@ private:
     retention m_keep;
     std::uint64_t m_generation = 0;
     std::map<std::string, std::pair<std::optional<double>, std::optional<ranking>>> m_scores;
-    bool m_has_warned = false;
     std::set<std::string> m_damaged;
 };
 

@@ -21,6 +21,7 @@ public:
     struct location {
         std::size_t blob = 0;
         std::uint64_t offset = 0, size = 0;
+        const stored_type* type = nullptr;  ///< null: unknown
     };
     const std::string& name() const noexcept { return m_name; }
     const manifest& contents() const noexcept { return m_manifest; }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <covey/core/bytes.hpp>
+#include <covey/train/arguments.hpp>
 #include <covey/train/checkpoint.hpp>
 
 #include <cstdint>
@@ -12,17 +13,19 @@
 
 namespace covey::train::detail {
 
-inline constexpr std::uint32_t manifest_version = 1;
+inline constexpr std::uint32_t manifest_version = 2;
 
 struct stored_value {
     std::string name;
     std::uint64_t size = 0;
+    std::optional<std::uint32_t> type{};  ///< among those of its blob; format 1 has none
 };
 
 /// A blob that holds its values back to back.
 struct stored_blob {
     std::string key;  ///< within the checkpoint's folder
     std::vector<stored_value> values;
+    std::vector<stored_type> types{};
 };
 
 /// A checkpoint is complete once its manifest exists.
@@ -30,6 +33,8 @@ struct manifest {
     std::uint64_t step = 0;
     std::optional<double> score;
     std::vector<stored_blob> blobs;
+    std::uint64_t run = 0;           ///< the id of the run that saved it
+    recorded_arguments arguments{};  ///< format 1 has none
 };
 
 std::vector<std::byte> encode_manifest(const manifest& what);
@@ -42,11 +47,14 @@ std::string generation_key(std::uint64_t generation);
 /// Returns the generation of a generation marker or of a key in a checkpoint's folder, and 0 for any other key.
 std::uint64_t generation_of(std::string_view key) noexcept;
 
-/// The blob `ranking` in a checkpoint's folder. It is optional, and readers of format 1 need not know it.
+/// The blob `ranking` in a checkpoint's folder. Only a run whose scores have a direction writes it.
 struct ranking {
     bool maximize = false;
     std::uint32_t best = 0;  ///< how many its run kept
 };
+
+/// Returns nothing if the scores have no direction.
+std::optional<ranking> ranking_of(const retention& keep) noexcept;
 
 struct checkpoint_folder {
     std::string name;
@@ -60,7 +68,7 @@ struct checkpoint_folder {
 std::vector<checkpoint_folder> group_by_checkpoint(std::span<const std::string> keys);
 /// Returns the indices of the complete checkpoints that have a score, best first. Among equals the newest comes first.
 std::vector<std::size_t> rank_by_score(std::span<const checkpoint_folder> newest_first, bool maximize);
-/// Returns the checkpoints that `keep` does not cover, including all incomplete ones, except the best of those that are ranked the other way.
+/// Returns the checkpoints that no rule of `retention` covers, including all incomplete ones.
 std::vector<checkpoint_folder> select_expired(std::vector<checkpoint_folder> newest_first, const retention& keep);
 
 }  // namespace covey::train::detail

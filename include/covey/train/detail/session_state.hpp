@@ -2,8 +2,8 @@
 #pragma once
 
 #include <covey/train/detail/checkpoint_writer.hpp>
-#include <covey/train/detail/logged_steps.hpp>
 #include <covey/train/detail/preemption.hpp>
+#include <covey/train/detail/rank_metrics.hpp>
 #include <covey/train/detail/watchdog.hpp>
 #include <covey/train/session.hpp>
 
@@ -21,7 +21,7 @@ struct session_state {
     std::unique_ptr<checkpoint_writer> writer;  ///< null without a checkpoint location
     std::vector<std::string> damaged;
     metrics recorder;
-    logged_steps logged;
+    rank_metrics logged;
     std::optional<preemption_watch> preemptions;
     bool is_preempted = false;  ///< the same on all ranks
     std::atomic<std::uint64_t> operations{0};

@@ -5,7 +5,6 @@
 #include <covey/train/detail/checkpoint_reader.hpp>
 
 #include <algorithm>
-#include <cstdio>
 #include <tuple>
 
 namespace covey::train::detail {
@@ -24,6 +23,21 @@ COVEY_INLINE task<std::optional<writer_id>> read_marker(storage::store root, std
 
 COVEY_INLINE void catalog::throw_taken_over() const {
     throw storage::storage_error("another run has taken over " + m_root.location() + "; give each run its own checkpoint location");
+}
+
+COVEY_INLINE task<std::optional<manifest>> catalog::newest() const {
+    const std::vector<checkpoint_folder> folders = co_await list_folders(m_root);
+    std::optional<manifest> found;
+    for (const checkpoint_folder& folder : folders) {
+        if (!folder.is_complete) continue;
+        try {
+            const std::shared_ptr<checkpoint_reader> reader = co_await checkpoint_reader::open(m_root, folder.name);
+            co_return reader->contents();
+        } catch (const storage::corrupt&) {
+            found.emplace();
+        }
+    }
+    co_return found;
 }
 
 COVEY_INLINE task<std::uint64_t> catalog::claim(writer_id owner) {
@@ -58,9 +72,8 @@ COVEY_INLINE task<void> catalog::check_ownership() const {
 
 COVEY_INLINE task<void> catalog::publish(std::string name, manifest contents) {
     co_await check_ownership();
-    std::optional<ranking> ranked;
-    if (contents.score && (m_keep.best != 0 || m_keep.maximize)) {
-        ranked = ranking{m_keep.maximize, m_keep.best};
+    const std::optional<ranking> ranked = contents.score ? ranking_of(m_keep) : std::nullopt;
+    if (ranked) {
         byte_buffer encoded;
         wire::encode(encoded, *ranked);
         const std::string ranking_key = name + "/ranking";
@@ -87,12 +100,6 @@ COVEY_INLINE task<void> catalog::read_score(checkpoint_folder* folder) {
     }
     if (m_damaged.contains(folder->name)) folder->is_complete = false;
     if (folder->is_complete) std::tie(folder->score, folder->ranked) = m_scores[folder->name];
-    if (folder->ranked && folder->ranked->maximize != m_keep.maximize && !std::exchange(m_has_warned, true)) {
-        static_cast<void>(std::fprintf(stderr,
-                                       "covey: warning: `keep.maximize` differs from that of an earlier run in %s, whose best checkpoints "
-                                       "stay; remove them if they are not needed\n",
-                                       m_root.location().c_str()));
-    }
 }
 
 COVEY_INLINE task<void> catalog::prune() {

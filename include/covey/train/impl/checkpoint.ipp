@@ -3,9 +3,9 @@
 #include <covey/storage/error.hpp>
 #include <covey/train/checkpoint.hpp>
 #include <covey/train/detail/checkpoint_reader.hpp>
+#include <covey/wire/demangle.hpp>
 
 #include <algorithm>
-#include <cstdio>
 
 namespace covey::train {
 
@@ -13,6 +13,18 @@ namespace detail {
 
 COVEY_INLINE void throw_wrong_type(const std::string& name, const error& cause) {
     throw error(errc::bad_argument, "the checkpoint value \"" + name + "\" was saved as another type: " + cause.what());
+}
+
+inline void check_type(const std::string& name, const stored_type& stored, const stored_type& wanted) {
+    const std::string lead = "the checkpoint value \"" + name + "\" was saved ";
+    const char* const remedy = "; read it as it was saved, or with get_unchecked if both are serialized alike";
+    if (stored.schema != wanted.schema) {
+        const std::string type = covey::detail::demangle(stored.name.c_str());
+        const std::string other = stored.name == wanted.name ? "with other members" : "not " + covey::detail::demangle(wanted.name.c_str());
+        throw error(errc::bad_argument, lead + "as another type: " + type + ", " + other + remedy);
+    }
+    const std::string conflict = storage::merge_field_names(stored.fields, wanted.fields).conflict;
+    if (!conflict.empty()) throw error(errc::bad_argument, lead + "with " + conflict + remedy);
 }
 
 COVEY_INLINE task<std::vector<checkpoint_folder>> list_folders(storage::store root) {
@@ -49,8 +61,10 @@ COVEY_INLINE checkpoint_reader::checkpoint_reader(storage::store folder, std::st
     : m_folder(std::move(folder)), m_name(std::move(name)), m_manifest(std::move(contents)) {
     for (std::size_t number = 0; number < m_manifest.blobs.size(); ++number) {
         std::uint64_t offset = 0;
+        const std::vector<stored_type>& types = m_manifest.blobs[number].types;
         for (const stored_value& value : m_manifest.blobs[number].values) {
-            m_index[value.name] = {number, offset, value.size};
+            if (value.type && *value.type >= types.size()) throw storage::corrupt(m_folder.location() + "/manifest has an invalid type");
+            m_index[value.name] = {number, offset, value.size, value.type ? &types[*value.type] : nullptr};
             offset += value.size;
             if (offset < value.size) throw storage::corrupt(m_folder.location() + "/manifest has an invalid size");
         }
@@ -84,9 +98,9 @@ COVEY_INLINE task<std::shared_ptr<const storage::bytes>> checkpoint_reader::blob
 
 }  // namespace detail
 
-COVEY_INLINE void checkpoint::add(std::string_view name, byte_buffer bytes, bool is_common) {
+COVEY_INLINE void checkpoint::add(std::string_view name, byte_buffer bytes, const detail::stored_type* type, bool is_common) {
     if (!m_names.emplace(name).second) throw error(errc::bad_argument, "the checkpoint already has a value \"" + std::string(name) + "\"");
-    (is_common ? m_common : m_shards).push_back({std::string(name), std::move(bytes)});
+    (is_common ? m_common : m_shards).push_back({std::string(name), std::move(bytes), type});
 }
 
 COVEY_INLINE detail::checkpoint_reader& saved_checkpoint::reader() const {
@@ -106,10 +120,11 @@ COVEY_INLINE std::vector<std::string> saved_checkpoint::names() const {
     return all;
 }
 
-COVEY_INLINE task<std::vector<std::byte>> saved_checkpoint::read(saved_checkpoint self, std::string name) {
+COVEY_INLINE task<std::vector<std::byte>> saved_checkpoint::read(saved_checkpoint self, std::string name, const detail::stored_type* type) {
     const auto found = self.reader().index().find(name);
     if (found == self.reader().index().end()) throw error(errc::bad_argument, self.name() + " has no value \"" + name + "\"");
     const detail::checkpoint_reader::location at = found->second;
+    if (type != nullptr && at.type != nullptr) detail::check_type(name, *at.type, *type);
     const std::shared_ptr<const storage::bytes> blob = co_await self.reader().blob(at.blob);
     co_return std::vector<std::byte>(blob->data() + at.offset, blob->data() + at.offset + at.size);
 }
@@ -134,24 +149,24 @@ inline task<saved_checkpoint> find_best(storage::store from, std::optional<bool>
     const std::vector<saved_checkpoint> all = co_await list_checkpoints(from);
     std::vector<checkpoint_folder> scores;
     scores.reserve(all.size());
-    std::optional<bool> stored;  // by the newest that says
+    std::set<bool> directions;
     for (const saved_checkpoint& each : all) {
         const std::optional<ranking> ranked = co_await read_ranking(from, each.name());
-        if (ranked && !stored) stored = ranked->maximize;
+        if (ranked) directions.insert(ranked->maximize);
         scores.push_back({each.name(), {}, true, each.score(), ranked});
     }
-    const bool maximize = wants_highest.value_or(stored.value_or(false));
-    const std::vector<std::size_t> order = rank_by_score(scores, maximize);
-    if (order.empty()) co_return saved_checkpoint();
-
-    const auto is_opposite = [maximize](const checkpoint_folder& each) { return each.ranked && each.ranked->maximize != maximize; };
-    const char* doubt = nullptr;
-    if (!wants_highest && !stored) doubt = "they do not store how they are ranked; pass `maximize`, or set `keep.best` in the run";
-    if (std::any_of(scores.begin(), scores.end(), is_opposite))
-        doubt = "a run ranked them the other way, and may have removed a better one";
-    if (doubt != nullptr && scores[order.front()].score != scores[order.back()].score) {
-        static_cast<void>(std::fprintf(stderr, "covey: warning: best_checkpoint takes the %s score of the checkpoints in %s, but %s\n",
-                                       maximize ? "highest" : "lowest", from.location().c_str(), doubt));
+    if (rank_by_score(scores, false).empty()) co_return saved_checkpoint();
+    const std::string lead = "best_checkpoint: the checkpoints in " + from.location();
+    if (!wants_highest && directions.size() != 1) {
+        throw error(errc::bad_argument, lead + (directions.empty() ? " do not say" : " disagree on") +
+                                            " whether a higher score is better; pass true or false as the second argument");
+    }
+    const bool maximize = wants_highest ? *wants_highest : *directions.begin();
+    std::vector<std::size_t> order = rank_by_score(scores, maximize);
+    std::erase_if(order, [&](std::size_t i) { return scores[i].ranked && scores[i].ranked->maximize != maximize; });
+    if (order.empty()) {
+        throw error(errc::bad_argument, lead + " were kept for their " + (maximize ? "lowest" : "highest") +
+                                            " scores, so the best may be gone; choose among those of list_checkpoints");
     }
     co_return all[order.front()];
 }

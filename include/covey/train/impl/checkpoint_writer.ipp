@@ -17,8 +17,12 @@ COVEY_INLINE task<void> checkpoint_writer::in_io(task<void> work) {
     *m_is_in_io = false;
 }
 
-COVEY_INLINE task<void> checkpoint_writer::claim(writer_id owner) {
-    if (m_group.rank() == 0) m_generation = co_await m_catalog.claim(owner);
+COVEY_INLINE task<void> checkpoint_writer::claim(writer_id owner, bool allows_changes, std::string* change) {
+    if (m_group.rank() != 0) co_return;
+    const std::optional<manifest> newest = co_await m_catalog.newest();
+    m_must_restore = newest && newest->run != owner.run;
+    if (m_must_restore && !allows_changes && !newest->arguments.empty()) *change = find_change(newest->arguments, m_arguments);
+    if (change->empty()) m_generation = co_await m_catalog.claim(owner);  // a refused run must not stop the one that is there
 }
 
 COVEY_INLINE task<void> checkpoint_writer::check_shared(writer_id owner) {
@@ -28,9 +32,21 @@ COVEY_INLINE task<void> checkpoint_writer::check_shared(writer_id owner) {
                                  ", or another run is using it; checkpoints need a shared directory or S3");
 }
 
-COVEY_INLINE task<void> checkpoint_writer::open(writer_id owner) {
-    co_await succeed_together(&m_group, in_io(claim(owner)));
-    co_await m_group.broadcast(std::span(&m_generation, 1));
+COVEY_INLINE task<void> checkpoint_writer::open(writer_id owner, recorded_arguments arguments, bool allows_changes) {
+    m_run = owner.run;
+    m_arguments = std::move(arguments);
+    std::string change;
+    co_await succeed_together(&m_group, in_io(claim(owner, allows_changes, &change)));
+    change = co_await broadcast_text(&m_group, std::move(change), 0);
+    if (!change.empty()) {
+        throw error(errc::bad_argument, "train::run: the checkpoints in " + m_root.location() + " are of another run: " + change +
+                                            "; use a new location, or to continue that run, pass the argument as "
+                                            "train::may_change(x) or set `allow_changes`");
+    }
+    std::array<std::uint64_t, 2> found{m_generation, m_must_restore ? 1U : 0U};
+    co_await m_group.broadcast(found);
+    m_generation = found[0];
+    m_must_restore = found[1] != 0;
     co_await succeed_together(&m_group, in_io(check_shared(owner)));
 }
 
@@ -51,6 +67,7 @@ COVEY_INLINE task<std::string> checkpoint_writer::verify(std::string name, saved
 
 COVEY_INLINE task<void> checkpoint_writer::restore(saved_checkpoint* found, std::vector<std::string>* damaged) {
     co_await flush();
+    m_must_restore = false;
     std::vector<checkpoint_folder> folders;
     if (m_group.rank() == 0) folders = co_await list_folders(m_root);
     for (std::size_t i = 0; i < folders.size() && !folders[i].is_complete; ++i) {
@@ -113,9 +130,14 @@ COVEY_INLINE task<std::optional<double>> checkpoint_writer::agree_on_score(std::
 }
 
 COVEY_INLINE task<void> checkpoint_writer::start(checkpoint contents) {
+    if (m_must_restore) {
+        throw error(errc::bad_argument, "save: " + m_root.location() +
+                                            " has checkpoints of an earlier run, which this one would remove; call restore() to continue "
+                                            "that run, or use a new location");
+    }
     co_await flush();
     const std::optional<double> score = co_await agree_on_score(contents.m_score);
-    manifest header{contents.m_step, score, {}};
+    manifest header{contents.m_step, score, {}, m_run, m_arguments};
     entries mine = co_await take_share(std::move(contents));
     m_in_flight.emplace(m_background.spawn_future(write(pack(std::move(mine)), std::move(header))));
 }
@@ -123,16 +145,20 @@ COVEY_INLINE task<void> checkpoint_writer::start(checkpoint contents) {
 COVEY_INLINE checkpoint_writer::blobs checkpoint_writer::pack(entries values) const {
     const std::string prefix = "rank-" + std::to_string(m_group.rank()) + "-";
     blobs all;
+    std::map<const stored_type*, std::uint32_t> types;  // of the last blob
     for (checkpoint::entry& value : values) {
         byte_buffer bytes = std::move(value.bytes);
         const std::size_t size = bytes.size();
         if (all.contents.empty() || all.contents.back().size() + size > blob_bytes_max) {
             all.index.push_back({prefix + std::to_string(all.contents.size()), {}});
             all.contents.push_back(std::move(bytes));
+            types.clear();
         } else {
             all.contents.back().append(bytes.view());
         }
-        all.index.back().values.push_back({std::move(value.name), size});
+        const auto type = types.try_emplace(value.type, static_cast<std::uint32_t>(types.size()));
+        if (type.second) all.index.back().types.push_back(*value.type);
+        all.index.back().values.push_back({std::move(value.name), size, type.first->second});
     }
     return all;
 }

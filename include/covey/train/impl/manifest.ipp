@@ -33,9 +33,22 @@ COVEY_INLINE std::vector<std::byte> encode_manifest(const manifest& what) {
     return {bytes.data(), bytes.data() + bytes.size()};
 }
 
+inline manifest decode_format_1(bytes_view bytes) {
+    using values = std::vector<std::pair<std::string, std::uint64_t>>;
+    std::vector<std::pair<std::string, values>> blobs;
+    manifest found;
+    wire::decode_into(bytes, found.step, found.score, blobs);
+    for (auto& blob : blobs) {
+        found.blobs.push_back({std::move(blob.first), {}});
+        for (auto& value : blob.second) found.blobs.back().values.push_back({std::move(value.first), value.second});
+    }
+    return found;
+}
+
 COVEY_INLINE manifest decode_manifest(bytes_view bytes, const std::string& key) {
     try {
         const auto version = wire::decode<std::uint32_t>(bytes.first(std::min(bytes.size(), sizeof(manifest_version))));
+        if (version == 1) return decode_format_1(bytes.subspan(sizeof(manifest_version)));
         if (version != manifest_version)
             throw storage::unsupported_version(key + " has checkpoint format " + std::to_string(version) + "; upgrade covey to read it");
         return wire::decode<manifest>(bytes.subspan(sizeof(manifest_version)));
@@ -83,20 +96,35 @@ COVEY_INLINE std::vector<std::size_t> rank_by_score(std::span<const checkpoint_f
     return order;
 }
 
-COVEY_INLINE std::vector<checkpoint_folder> select_expired(std::vector<checkpoint_folder> newest_first, const retention& keep) {
-    std::vector<std::size_t> best = rank_by_score(newest_first, keep.maximize);
-    best.resize(std::min<std::size_t>(best.size(), keep.best));
-    std::size_t opposite = 0;
-    for (const std::size_t i : rank_by_score(newest_first, !keep.maximize)) {
-        const std::optional<ranking>& ranked = newest_first[i].ranked;
-        if (ranked && ranked->maximize != keep.maximize && opposite++ < ranked->best) best.push_back(i);
+COVEY_INLINE std::optional<ranking> ranking_of(const retention& keep) noexcept {
+    return keep.best != 0 || keep.maximize ? std::optional(ranking{keep.maximize, keep.best}) : std::nullopt;
+}
+
+/// Returns which checkpoints are kept for their scores.
+inline std::vector<bool> select_best(std::span<const checkpoint_folder> newest_first, const retention& keep) {
+    const std::optional<ranking> own = ranking_of(keep);
+    std::vector<bool> is_best(newest_first.size());
+    for (const bool maximize : {false, true}) {
+        const bool is_own = own && own->maximize == maximize, has_own_count = is_own && own->best != 0;
+        std::size_t among_all = 0, among_ranked = 0, among_unranked = 0;
+        for (const std::size_t i : rank_by_score(newest_first, maximize)) {
+            const std::optional<ranking>& ranked = newest_first[i].ranked;
+            if (is_own && among_all++ < std::max(own->best, 1U)) is_best[i] = true;
+            if (ranked && ranked->maximize == maximize && !has_own_count && among_ranked++ < std::max(ranked->best, 1U)) is_best[i] = true;
+            if (!ranked && !own && among_unranked++ == 0) is_best[i] = true;
+        }
     }
+    return is_best;
+}
+
+COVEY_INLINE std::vector<checkpoint_folder> select_expired(std::vector<checkpoint_folder> newest_first, const retention& keep) {
+    const std::vector<bool> is_best = select_best(newest_first, keep);
     std::vector<checkpoint_folder> expired;
     std::size_t complete = 0;
     for (std::size_t i = 0; i < newest_first.size(); ++i) {
         if (newest_first[i].is_complete) ++complete;
         const bool is_recent = newest_first[i].is_complete && complete <= keep.last;
-        if (!is_recent && std::find(best.begin(), best.end(), i) == best.end()) expired.push_back(std::move(newest_first[i]));
+        if (!is_recent && !is_best[i]) expired.push_back(std::move(newest_first[i]));
     }
     return expired;
 }

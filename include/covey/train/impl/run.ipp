@@ -23,10 +23,12 @@ struct job {
     std::int64_t started = 0;
     rank_function function;
     packed arguments;
+    recorded_arguments recorded;
+    bool allows_changes = false;
     std::optional<storage::store> checkpoints;
     retention keep;
     std::string metrics_directory;
-    bool prints_metrics = true;
+    bool prints_metrics = true, allows_rewind = false;
     std::chrono::milliseconds print_interval{};
     duration stall_timeout{};
     unsigned cores = 1;
@@ -61,8 +63,15 @@ inline task<void> wait_for_all_ranks(session_state* state) {
 inline task<void> run_function(session_state* state, job* what) {
     session run(*state);
     const writer_id owner{what->started, what->id, state->team->epoch()};
-    if (state->writer != nullptr) co_await run.watch(state->writer->open(owner), "the start of the run");
-    if (run.rank() == 0) state->recorder = metrics({what->metrics_directory, what->prints_metrics, what->print_interval});
+    constexpr std::string_view start = "the start of the run";
+    if (state->writer != nullptr) co_await run.watch(state->writer->open(owner, std::move(what->recorded), what->allows_changes), start);
+    if (run.rank() == 0) {
+        const bool allows_rewind = what->allows_rewind || owner.epoch > 1;
+        state->recorder = metrics({what->metrics_directory, what->prints_metrics, what->print_interval, allows_rewind});
+        if (state->writer != nullptr && state->recorder.is_new()) co_await state->writer->mark_own_metrics();
+    }
+    if (!what->metrics_directory.empty())
+        co_await run.watch(require_shared_directory(&state->group, what->metrics_directory, hash_combine(owner.run, owner.epoch)), start);
 
     packed result;
     std::exception_ptr failure;
@@ -74,20 +83,20 @@ inline task<void> run_function(session_state* state, job* what) {
         failure = std::current_exception();
     }
     try {
-        co_await run.flush();
+        if (state->writer != nullptr) co_await run.watch(state->writer->flush(), "flush");
     } catch (...) {
         if (failure == nullptr) throw;
     }
     if (failure != nullptr) std::rethrow_exception(failure);
 
     state->current->finish();
-    if (run.rank() == 0) {
-        const auto flush_metrics = [state] { state->recorder.flush(); };
-        co_await blocking(flush_metrics);
+    if (run.rank() == 0)
         co_await remote(on(state->team->call().caller(), {.idempotent = true}), fn<deliver_result>, what->id, covey::moved(result));
-    }
     co_await wait_for_all_ranks(state);
-    co_await state->logged.compare(&state->group);
+    co_await state->logged.exchange(&state->group, &state->recorder);
+    const auto flush_metrics = [state] { state->recorder.flush(); };
+    if (run.rank() == 0) co_await blocking(flush_metrics);
+    co_await state->group.barrier();  // the team must not end before rank 0 has reported a failed write
 }
 
 inline task<void> run_rank(team& mine, job what) {  // NOLINT(cppcoreguidelines-avoid-reference-coroutine-parameters)
@@ -140,7 +149,7 @@ inline task<packed> collect_result(std::uint64_t id, task<void> running) {
     co_return std::move(*slot);
 }
 
-COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function function, packed arguments) {
+COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function function, packed arguments, recorded_arguments recorded) {
     if (options.keep.last == 0) throw error(errc::bad_argument, "train::run: `keep.last` must be at least 1");
     if (options.stall_timeout < duration::zero()) throw error(errc::bad_argument, "train::run: `stall_timeout` must not be negative");
     job what;
@@ -149,6 +158,9 @@ COVEY_INLINE task<packed> run_packed(const run_options& options, rank_function f
     what.started = std::chrono::duration_cast<std::chrono::microseconds>(std::chrono::system_clock::now().time_since_epoch()).count();
     what.function = std::move(function);
     what.arguments = std::move(arguments);
+    what.recorded = std::move(recorded);
+    what.allows_changes = options.allow_changes;
+    what.allows_rewind = options.metrics.allow_rewind;
     if (!options.checkpoints.empty()) what.checkpoints = storage::store::open(options.checkpoints);
     what.keep = options.keep;
     if (!options.metrics.directory.empty()) what.metrics_directory = std::filesystem::absolute(options.metrics.directory).string();

@@ -13,14 +13,15 @@ namespace detail {
 
 inline task<void> agree_on_preemption(session_state* state, preemption* agreed) {
     const preemption own = co_await state->preemptions->poll(state->group.rank() == 0);
-    std::array<std::int32_t, 1> highest{static_cast<std::int32_t>(own)};
+    std::array<std::int32_t, 2> highest{static_cast<std::int32_t>(own), state->logged.is_due() ? 1 : 0};
     co_await state->group.all_reduce(highest, maximum);
     *agreed = static_cast<preemption>(highest[0]);
+    if (highest[1] != 0) co_await state->logged.exchange(&state->group, &state->recorder);
 }
 
 inline task<void> start_saving(session_state* state, task<void> starting) {
+    co_await state->logged.exchange(&state->group, &state->recorder);  // first, because a restart does not repeat these steps
     co_await std::move(starting);
-    co_await state->logged.compare(&state->group);
     if (state->is_preempted) co_await state->writer->flush();
 }
 
@@ -33,7 +34,7 @@ COVEY_INLINE const std::vector<std::string>& session::damaged() const noexcept {
 
 COVEY_INLINE void session::record(std::int64_t step, std::span<const scalar> values) {
     m_state->recorder.log(step, values);
-    m_state->logged.add(step, values);
+    if (size() > 1) m_state->logged.add(step, values);
 }
 
 COVEY_INLINE task<void> session::watch(task<void> operation, std::string_view name) {
@@ -54,6 +55,9 @@ COVEY_INLINE task<saved_checkpoint> session::restore() {
     if (m_state->writer == nullptr) co_return found;
     co_await watch(m_state->writer->restore(&found, &m_state->damaged), "restore");
     if (rank() != 0) co_return found;
+    bool is_resumed = static_cast<bool>(found);
+    if (!is_resumed) is_resumed = co_await m_state->writer->has_own_metrics();
+    if (is_resumed) m_state->recorder.allow_rewind();
     for (const std::string& damage : damaged()) {
         static_cast<void>(std::fprintf(stderr, "covey: skipped a damaged checkpoint: %s\n", damage.c_str()));
     }
@@ -83,6 +87,7 @@ COVEY_INLINE task<bool> session::is_preempted() {
 }
 
 COVEY_INLINE task<void> session::flush() {
+    co_await watch(m_state->logged.exchange(&m_state->group, &m_state->recorder), "flush");
     if (m_state->writer != nullptr) co_await watch(m_state->writer->flush(), "flush");
 }
 

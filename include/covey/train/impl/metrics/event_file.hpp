@@ -23,12 +23,13 @@ public:
         for (const auto& [name, series] : earlier.all()) m_restart_up_to.emplace(name, series.last_step);
     }
 
-    void add(std::int64_t step, double time, std::span<const scalar> values) {
+    /// A restart marker drops the later values of all names, so a value that arrives late must not cause one.
+    void add(std::int64_t step, double time, std::span<const scalar> values, bool may_restart) {
         if (!m_file) m_file.emplace(next_path(time), O_EXCL);
-        const bool restarts = std::any_of(values.begin(), values.end(), [&](const scalar& each) {
-            const auto found = m_restart_up_to.find(each.name);
-            return found != m_restart_up_to.end() && step <= found->second;
-        });
+        const bool restarts = may_restart && std::any_of(values.begin(), values.end(), [&](const scalar& each) {
+                                  const auto found = m_restart_up_to.find(each.name);
+                                  return found != m_restart_up_to.end() && step <= found->second;
+                              });
         std::string records = m_has_version ? "" : events::version_record(time);
         // Twice, because one of TensorBoard's readers ignores the first marker that it sees.
         if (restarts) records += events::restart_record(time, step) + events::restart_record(time, step);

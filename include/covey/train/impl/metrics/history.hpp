@@ -17,8 +17,8 @@ namespace covey::train::detail {
 
 inline constexpr std::size_t metric_names_max = 1000;
 
-/// Rows are only appended while training runs. A row replaces the earlier rows of its name whose steps are not lower, and compact()
-/// removes those.
+/// Rows are only appended while training runs. A row with a lower step than the previous one of its name is a rewind: it replaces the earlier
+/// rows of that name whose steps are not lower, and compact() removes those.
 class history {
 public:
     struct series {
@@ -46,6 +46,24 @@ public:
         }
     }
 
+    /// Removes the rows of a name from this step on.
+    void erase_from(std::string_view name, std::int64_t step) {
+        compact();
+        rewind_map rewinds;
+        rewinds[std::string(name)].push_back({SIZE_MAX, step});
+        rewrite(std::move(rewinds));
+        scan();
+    }
+
+    /// Puts each value before the later steps of its name. They are sorted by step.
+    void insert(double time, std::span<const forwarded_value> values) {
+        compact();
+        late_map late;
+        for (const forwarded_value& each : values) late[each.name].push_back(each);
+        rewrite({}, std::move(late), time);
+        scan();
+    }
+
     void compact() {
         if (!m_has_replaced_rows) return;
         for (rewind_map rewinds = scan(); !rewinds.empty(); rewinds = scan()) rewrite(std::move(rewinds));
@@ -53,7 +71,7 @@ public:
     }
 
 private:
-    /// A row whose step is not above the previous step of its name.
+    using late_map = std::map<std::string_view, std::deque<forwarded_value>>;
     struct rewind {
         std::size_t line;
         std::int64_t step;
@@ -86,7 +104,7 @@ private:
             found = m_series.emplace(name, series()).first;
         }
         found->second.summary.add({static_cast<double>(step), value});
-        return std::exchange(found->second.last_step, step) < step;
+        return std::exchange(found->second.last_step, step) <= step;
     }
 
     /// Rebuilds the curves from the file.
@@ -116,13 +134,23 @@ private:
         return !later.empty() && later.front().step <= row->step;
     }
 
-    void rewrite(rewind_map rewinds) {
+    /// Appends the late values that belong before this line.
+    static void take_late(std::string_view line, late_map& late, double time, std::string& to) {
+        const std::optional<csv_row> row = late.empty() ? std::nullopt : parse_row(line);
+        const auto found = row ? late.find(row->name) : late.end();
+        if (found == late.end()) return;
+        for (auto& values = found->second; !values.empty() && values.front().step < row->step; values.pop_front())
+            append_row(to, values.front().step, time, values.front().name, values.front().value);
+    }
+
+    void rewrite(rewind_map rewinds, late_map late = {}, double time = 0) {
         line_reader lines(m_path);
         util::replacement output(m_path, {.single_writer = true});
         std::string kept;
         for (std::size_t number = 0;; ++number) {
             const std::string_view line = lines.next();
             if (line.empty()) break;
+            take_late(line, late, time, kept);
             if (!is_replaced(line, number, rewinds)) kept += line;
             if (kept.size() >= 65536) output.write(std::exchange(kept, {}));
         }

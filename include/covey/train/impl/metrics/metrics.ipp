@@ -78,7 +78,7 @@ std::string learning_curves(const detail::history::series_map& all) {
 
 class metrics::state {
 public:
-    explicit state(const metrics_options& options) {
+    explicit state(const metrics_options& options) : m_may_rewind(options.allow_rewind) {
         if (options.terminal) m_terminal.emplace(options.terminal_interval);
         if (options.directory.empty()) return;
         if (options.directory.find("://") != std::string_view::npos || options.directory.find('\0') != std::string_view::npos) {
@@ -104,21 +104,34 @@ public:
     }
 
     void record(std::int64_t step, std::span<const scalar> values) {
-        if (step < 0) throw error(errc::bad_argument, "metrics: the step must not be negative");
-        if (values.empty()) return;
         const std::lock_guard lock(m_mutex);
-        admit(values);
-        if (m_terminal) m_terminal->add(step, values);
-        if (!m_history) return;
-        const double time = std::chrono::duration<double>(std::chrono::system_clock::now().time_since_epoch()).count();
-        try {
-            m_history->add(step, time, values);
-            m_events->add(step, time, values);
-        } catch (const std::system_error& failure) {
-            if (m_failure != nullptr) return;
-            m_failure = std::current_exception();
-            std::fprintf(stderr, "covey: %s\n", failure.what());
+        add(step, values, false);
+    }
+
+    void merge(std::span<const detail::forwarded_value> values) {
+        const std::lock_guard lock(m_mutex);
+        std::vector<detail::forwarded_value> late;
+        for (const detail::forwarded_value& each : values) {
+            const scalar value(each.name, each.value);
+            if (each.step >= 0 && m_logged.contains(each.name) && each.step < last_step(each.name)) {
+                late.push_back(each);
+                write([&](double time) { m_events->add(each.step, time, {&value, 1}, false); });
+            } else {
+                add(each.step, {&value, 1}, true);
+            }
         }
+        if (!late.empty()) write([&](double time) { m_history->insert(time, late); });
+    }
+
+    bool is_new() {
+        const std::lock_guard lock(m_mutex);
+        return m_history && m_names.empty();
+    }
+
+    void allow_rewind() {
+        const std::lock_guard lock(m_mutex);
+        m_may_rewind = true;
+        m_logged.clear();
     }
 
     void flush() {
@@ -129,6 +142,54 @@ public:
     }
 
 private:
+    void add(std::int64_t step, std::span<const scalar> values, bool is_forwarded) {
+        if (step < 0) throw error(errc::bad_argument, "metrics: the step must not be negative");
+        if (values.empty()) return;
+        for (const scalar& each : values) check_step(each.name, step);
+        admit(values);
+        if (m_terminal) m_terminal->add(step, values);
+        if (!m_history) return;
+        write([&](double time) {
+            for (const scalar& each : values) {
+                if (m_logged.contains(each.name)) continue;
+                if (step == last_step(each.name)) m_history->erase_from(each.name, step);  // the file shows only a lower step as a rewind
+                m_logged.emplace(each.name);
+            }
+            m_history->add(step, time, values);
+            m_events->add(step, time, values, !is_forwarded);
+        });
+    }
+
+    /// Calls `action(time)`, and keeps its failure for `flush`.
+    template <class Action>
+    void write(const Action& action) {
+        try {
+            action(std::chrono::duration<double>(std::chrono::system_clock::now().time_since_epoch()).count());
+        } catch (const std::system_error& failure) {
+            if (m_failure != nullptr) return;
+            m_failure = std::current_exception();
+            std::fprintf(stderr, "covey: %s\n", failure.what());
+        }
+    }
+
+    std::int64_t last_step(std::string_view name) const {
+        if (!m_history) return -1;
+        const auto found = m_history->all().find(name);
+        return found != m_history->all().end() ? found->second.last_step : -1;
+    }
+
+    void check_step(std::string_view name, std::int64_t step) const {
+        const std::int64_t last = last_step(name);
+        if (step > last) return;
+        const bool is_own = m_logged.contains(name);
+        if (is_own ? step == last : m_may_rewind) return;
+        std::string message = "metrics: step " + std::to_string(step) + " of \"";
+        detail::append(message, {name, "\" would erase its rows up to step ", std::to_string(last), " in ", m_directory,
+                                 is_own ? "; count the steps of the whole run, or call allow_rewind() after going back to a checkpoint"
+                                        : ", which are of an earlier run; use a new directory, or set `allow_rewind` to replace them"});
+        throw error(errc::bad_argument, message);
+    }
+
     void admit(std::span<const scalar> values) {
         name_set added;
         for (const scalar& each : values) {
@@ -155,6 +216,8 @@ private:
     std::mutex m_mutex;
     std::string m_directory;
     name_set m_names;
+    name_set m_logged;  // in the history, since the start or the last `allow_rewind`
+    bool m_may_rewind;
     std::optional<progress_lines> m_terminal;
     std::optional<detail::history> m_history;
     std::optional<detail::event_file> m_events;
@@ -169,6 +232,16 @@ metrics::~metrics() = default;
 
 void metrics::record(std::int64_t step, std::span<const scalar> values) {
     if (m_state != nullptr) m_state->record(step, values);
+}
+
+void metrics::allow_rewind() {
+    if (m_state != nullptr) m_state->allow_rewind();
+}
+
+bool metrics::is_new() const { return m_state != nullptr && m_state->is_new(); }
+
+void metrics::merge(std::span<const detail::forwarded_value> values) {
+    if (m_state != nullptr) m_state->merge(values);
 }
 
 void metrics::flush() {

@@ -1,0 +1,110 @@
+// The arguments of a run, which its checkpoints record.
+#pragma once
+
+#include <covey/core/error.hpp>
+#include <covey/core/hash.hpp>
+#include <covey/object/object.hpp>
+#include <covey/wire/codec.hpp>
+#include <covey/wire/fields.hpp>
+
+#include <concepts>
+#include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
+#include <tuple>
+#include <type_traits>
+#include <typeinfo>
+#include <utility>
+#include <vector>
+
+namespace covey::train {
+
+/// What `may_change` returns.
+template <class T>
+struct changeable {
+    std::remove_reference_t<T>* value;  ///< the argument
+    std::string_view fields;            ///< empty: all of it
+};
+
+/// Marks an argument of `run` that may differ from that of the checkpoints, such as the number of epochs. For a struct, `fields` can
+/// limit that to some members, as in "epochs,output.path". Use the result at once, because it refers to both.
+template <std::destructible T>
+changeable<T> may_change(T&& argument, std::string_view fields = {}) noexcept {  // NOLINT(*-missing-std-forward)
+    return {std::addressof(argument), fields};
+}
+
+namespace detail {
+
+template <class T>
+struct argument_traits {
+    using type = T;
+    static T&& get(T&& given) noexcept { return std::forward<T>(given); }
+    static const std::string_view* fields(const T& /*given*/) noexcept { return nullptr; }
+};
+template <class T>
+    requires wire::detail::is_a<std::remove_cvref_t<T>, changeable>
+struct argument_traits<T> {
+    template <class U>
+    static U type_in(const changeable<U>&);
+    template <class U>
+    static U&& get(const changeable<U>& given) noexcept {
+        return static_cast<U&&>(*given.value);
+    }
+    static const std::string_view* fields(const T& given) noexcept { return &given.fields; }
+    using type = decltype(type_in(std::declval<T>()));
+};
+
+/// The function, an argument, or a member of one. Part of the stored format.
+struct recorded_argument {
+    std::string name;
+    std::uint64_t digest = 0;  ///< 0 for a value with handles, which differ in each run
+    std::string text;          ///< only of a number or the function, because other values may be secret
+    bool may_change = false;
+};
+using recorded_arguments = std::vector<recorded_argument>;
+
+/// The demangled name of this type has that of the function.
+template <auto F>
+struct function_name {};
+
+recorded_argument record_function(const std::type_info& name);
+recorded_argument record_number(std::string name, long double number);
+/// Marks an argument or its `fields`. Throws errc::bad_argument for a field that it does not have.
+void mark_changeable(recorded_arguments& all, const std::string& argument, std::string_view fields);
+/// Returns such words as "argument 1 was 0.1 and is 0.2", or nothing if the run may resume.
+std::string find_change(std::span<const recorded_argument> stored, std::span<const recorded_argument> now);
+
+template <class T>
+void record_value(recorded_arguments& to, const std::string& name, const T& value) {
+    if constexpr (std::is_arithmetic_v<T>) {
+        to.push_back(record_number(name, static_cast<long double>(value)));
+    } else if constexpr (std::is_array_v<T>) {
+        for (std::size_t i = 0; i < std::extent_v<T>; ++i) record_value(to, name + "." + std::to_string(i), value[i]);
+    } else if constexpr (wire::has_fields<T> && !wire::detail::has_cereal<T> && !std::is_empty_v<T>) {
+        wire::for_each_field(value, [&](std::string_view field, const auto& each) { record_value(to, (name + ".").append(field), each); });
+    } else {
+        const covey::detail::writing_handles handles(true);
+        byte_buffer bytes;
+        wire::encode(bytes, value);
+        to.push_back({name, handles.written().empty() ? fnv1a(as_text(bytes.view())) : 0, {}});
+    }
+}
+
+/// `changeable_fields` has a null for each argument that was not given with `may_change`.
+template <auto F, class... Ts>
+recorded_arguments record_arguments(const std::tuple<Ts...>& values, std::span<const std::string_view* const> changeable_fields) {
+    recorded_arguments all{record_function(typeid(function_name<F>))};
+    std::size_t index = 0;
+    [[maybe_unused]] const auto add = [&](const auto& value) {
+        const std::string name = "argument " + std::to_string(index + 1);
+        record_value(all, name, value);
+        if (const std::string_view* const fields = changeable_fields[index++]) mark_changeable(all, name, *fields);
+    };
+    std::apply([&](const auto&... each) { (add(each), ...); }, values);
+    return all;
+}
+
+}  // namespace detail
+
+}  // namespace covey::train
