@@ -115,7 +115,7 @@ TEST_CASE("a sharded step of a model with 28 tensors needs at most 15 collective
         CAPTURE(bucket_bytes);
         const bool is_small = bucket_bytes == usual;
         // The first step has no plan yet, and compares the seeds.
-        CHECK(found.operations == (is_small ? counts{10, 7, 7, 7, 7} : counts{22, 15, 15, 15, 15}));
+        CHECK(found.operations == (is_small ? counts{9, 7, 7, 7, 7} : counts{21, 15, 15, 15, 15}));
         CHECK(found.tensor_operations == (is_small ? counts(5, 2) : counts{11, 10, 10, 10, 10}));
         for (const auto& each : expected) CHECK(found.model.at(each.first).allclose(each.second, 0, 1e-12));
     }

@@ -164,7 +164,7 @@ TEST_CASE("a model and its optimizer resume on other team sizes, sharded or not,
     const double with_state = optimizer == "Adagrad" ? 4 : 3;  // Adagrad also has a state for the unused parameter
     int steps = 0;
     for (const auto& [ranks, is_sharded] : {std::pair{3U, true}, {2U, true}, {2U, false}, {3U, true}}) {
-        const trained result = peers[0].run(train::run(on_ranks(ranks, folder.path()), fn<take_four_steps>, optimizer, is_sharded));
+        const trained result = peers[0].run(train::run(continuing(ranks, folder.path()), fn<take_four_steps>, optimizer, is_sharded));
         steps += 4;
         check_close(result.parameters, train_alone(optimizer, steps), 1e-4);
         CHECK(result.states == with_state * (is_sharded ? 1 : ranks));
@@ -177,14 +177,41 @@ TEST_CASE("a libtorch checkpoint of format 1 resumes, but not into another model
     const temporary_directory folder;
     std::filesystem::copy(covey_test::program("../corpus/libtorch/checkpoints-v1"), folder.path(),
                           std::filesystem::copy_options::recursive);
-    const train::run_options options = on_ranks(1, folder.path());
+    const train::run_options options = continuing(1, folder.path());
     CHECK_THAT(failure_of(peers[0], train::run(options, fn<take_four_steps>, "SGD", false)), Contains("state of Adam, not of SGD"));
     check_close(peers[0].run(train::run(options, fn<take_four_steps>, "Adam", false)).parameters, train_alone("Adam", 8), 1e-4);
 
     torch::nn::Module other;
     other.register_parameter("first", at::zeros({8}));
     const train::saved_checkpoint saved = peers[0].run(train::list_checkpoints(storage::store::open(folder.path()))).at(0);
-    CHECK_THAT(failure_of(peers[0], libtorch::load_model(saved, other)), Contains("\"model/first\" has shape [5, 8] in the checkpoint"));
+    CHECK_THAT(failure_of(peers[0], libtorch::load_model(saved, other, {.allow_unused = true})),
+               Contains("\"model/first\" has shape [5, 8] in the checkpoint"));
+}
+
+/// Draws `ahead` batches before the first pass.
+task<tensors> weigh_by_cursor(train::session& run, bool is_sharded, int ahead) {
+    network model;
+    auto replicas = co_await libtorch::data_parallel::create(run, model, {.shard_parameters = is_sharded});
+    torch::optim::SGD optimizer(replicas.parameters(), 0.5);
+    train::cursor cursor({.samples = 9, .batch = 7});
+    for (int i = 0; i < ahead; ++i) cursor.next(run.rank(), run.size());
+    for (int step = 0; step < 3; ++step) {
+        const train::batch batch = cursor.next(run.rank(), run.size());
+        const auto compute = [&] { return model.loss(batch.indices); };
+        const at::Tensor loss = co_await replicas.forward(compute);
+        co_await replicas.backward(loss);
+        co_await replicas.step(optimizer);
+    }
+    const libtorch::tensor_map all = co_await replicas.snapshot();
+    co_return all.empty() ? tensors() : tensors{all.at("first"), all.at("rare"), all.at("tied")};
+}
+
+TEST_CASE("backward without a weight takes that of the cursor's batch, or refuses to guess it", "[libtorch]") {
+    group peers(3);
+    const tensors expected = peers[0].run(train::run(on_ranks(1), fn<weigh_by_cursor>, false, 0));
+    for (const bool is_sharded : {false, true})
+        check_close(peers[0].run(train::run(on_ranks(3), fn<weigh_by_cursor>, is_sharded, 0)), expected, 1e-5);
+    CHECK_THAT(failure_of(peers[0], train::run(on_ranks(3), fn<weigh_by_cursor>, false, 1)), Contains("backward(loss, batch.weight())"));
 }
 
 task<void> misuse(train::session& run, std::string how) {

@@ -346,7 +346,7 @@ verdict try_loop(group& peers, std::size_t ranks_max, std::uint64_t seed, const 
         for (const int first_step : {0, steps_per_run}) {
             const std::size_t ranks = std::min<std::size_t>(random.chance(0.2) ? 1 : 2 + random.below(2), ranks_max);
             const auto sharded = static_cast<sharding>(random.chance(0.7) ? seed % 3 : random.below(seed % 3 + 1));
-            found = peers[0].run(start(on_ranks(ranks, folder.path()), seed, sharded, first_step));
+            found = peers[0].run(start(continuing(ranks, folder.path()), seed, sharded, first_step));
         }
     } catch (const std::exception& refusal) {
         const std::string cause = refusal.what();

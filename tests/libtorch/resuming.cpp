@@ -69,7 +69,7 @@ struct resumable {
 
     /// Returns the warnings.
     std::string run(std::size_t ranks, const program& how) {
-        return warnings_of([&] { rates = peers[0].run(train::run(on_ranks(ranks, folder.path()), fn<resume>, how)); });
+        return warnings_of([&] { rates = peers[0].run(train::run(continuing(ranks, folder.path()), fn<resume>, how)); });
     }
 
     group peers{3};
@@ -127,32 +127,34 @@ TEST_CASE("an option that needs more state can be turned on at a resume", "[libt
     group peers(1);
     const temporary_directory folder;
     for (const bool has_more_state : {false, true})
-        CHECK(peers[0].run(train::run(on_ranks(1, folder.path()), fn<step_rmsprop>, has_more_state)));
+        CHECK(peers[0].run(train::run(continuing(1, folder.path()), fn<step_rmsprop>, has_more_state)));
 }
 
-task<void> drop_layer(train::session& run) {
+task<void> drop_layer(train::session& run, bool allows_unused) {
     const train::saved_checkpoint saved = co_await run.restore();
     network model;
     if (saved) model.rare.set_requires_grad(false);
     if (!saved) model.register_parameter("head", pattern(2, 8, 1));
     auto replicas = co_await libtorch::data_parallel::create(run, model, {.shard_parameters = !saved});
     optim::Adam optimizer(replicas.parameters());
-    if (saved) co_await replicas.load(saved, optimizer);
+    if (saved) co_await replicas.load(saved, optimizer, {.allow_unused = allows_unused});
     train::checkpoint to(1);
     replicas.save(to, optimizer);
     co_await run.save(std::move(to));
 }
 
-TEST_CASE("a warning names the tensors and states that a resumed model does not use", "[libtorch]") {
+TEST_CASE("a model that lacks a saved tensor is refused, unless the program allows that", "[libtorch]") {
     group peers(2);
     const temporary_directory folder;
-    const auto run = [&] { return warnings_of([&] { peers[0].run(train::run(on_ranks(2, folder.path()), fn<drop_layer>)); }); };
-    CHECK(run().empty());
-    const std::string said = run();
-    CHECK_THAT(said, Contains("has \"model/head\", which the model does not have"));
-    CHECK_THAT(said, Contains("has \"model.optimizer/head\", \"model.optimizer/rare\", which the model does not train"));
-    CHECK(std::count(said.begin(), said.end(), '\n') == 2);
-    CHECK(run().empty());
+    const auto run = [&](bool allows_unused) {
+        return warnings_of([&] { peers[0].run(train::run(continuing(2, folder.path()), fn<drop_layer>, allows_unused)); });
+    };
+    CHECK(run(false).empty());
+    CHECK_THROWS_WITH(run(false), Contains("has \"model/head\", which the model does not have") && Contains("allow_unused"));
+    const std::string said = run(true);
+    CHECK_THAT(said, Contains("\"model.optimizer/rare\" is frozen now"));
+    CHECK(std::count(said.begin(), said.end(), '\n') == 1);
+    CHECK(run(false).empty());
 }
 
 /// The peers of a test share one generator, so they take turns.
@@ -178,6 +180,31 @@ TEST_CASE("separate_random gives reproducible numbers that differ between ranks 
     }
     CHECK(all.size() == 9);
     CHECK(draw(1) == draw(1));
+}
+
+/// Returns what each rank draws in the pass after a common seed.
+task<std::vector<double>> draw_after_create(train::session& run, bool separates) {
+    network model;
+    auto replicas = co_await libtorch::data_parallel::create(run, model, {.separate_seeds = separates});
+    std::vector<double> drawn(run.size());
+    for (std::size_t rank = 0; rank < run.size(); ++rank) {
+        co_await run.barrier();
+        if (rank != run.rank()) continue;
+        at::manual_seed(1);
+        replicas.accumulate({}, 0);
+        drawn[rank] = at::rand({1}, at::kDouble).item<double>();
+    }
+    co_await run.all_reduce(drawn, covey::sum);
+    co_return drawn;
+}
+
+TEST_CASE("ranks draw different numbers after a common seed, and rank 0 those of one process", "[libtorch]") {
+    group peers(3);
+    const auto draw = [&peers](bool separates) { return peers[0].run(train::run(on_ranks(3), fn<draw_after_create>, separates)); };
+    const std::vector<double> apart = draw(true);
+    CHECK(std::set(apart.begin(), apart.end()).size() == 3);
+    CHECK(draw(true) == apart);
+    CHECK(draw(false) == std::vector(3, apart[0]));
 }
 
 }  // namespace covey_test_libtorch_resuming

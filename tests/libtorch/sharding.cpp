@@ -172,7 +172,7 @@ TEST_CASE("the frozen checkpoint of three sharded ranks resumes on other teams, 
                           std::filesystem::copy_options::recursive);
     std::uint64_t last = 2;
     for (const auto& [ranks, is_sharded] : {std::pair{4U, true}, {2U, false}, {3U, true}, {1U, true}, {2U, true}})
-        peers[0].run(train::run(on_ranks(ranks, folder.path()), fn<take_steps>, is_sharded, ++last));
+        peers[0].run(train::run(continuing(ranks, folder.path()), fn<take_steps>, is_sharded, ++last));
 
     network model;
     const train::saved_checkpoint saved = peers[0].run(train::list_checkpoints(storage::store::open(folder.path()))).at(0);
@@ -182,7 +182,8 @@ TEST_CASE("the frozen checkpoint of three sharded ranks resumes on other teams, 
 
     torch::nn::Module other;
     other.register_parameter("first", at::zeros({8, 5}));
-    CHECK_THAT(failure_of(peers[0], libtorch::load_model(saved, other)), Contains("has shape [5, 8] in the checkpoint"));
+    CHECK_THAT(failure_of(peers[0], libtorch::load_model(saved, other, {.allow_unused = true})),
+               Contains("has shape [5, 8] in the checkpoint"));
 }
 
 void use_as_whole(network& model, const std::string& how) {

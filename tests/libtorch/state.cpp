@@ -54,11 +54,11 @@ TEST_CASE("a scheduler and the random numbers continue after a resume", "[libtor
     REQUIRE(expected.back() == 0.25);
     std::vector<double> found;
     for (const unsigned last : {3U, 5U, 6U, 12U}) {
-        for (const double each : peers[0].run(train::run(on_ranks(1, parts.path()), fn<take_steps>, last))) found.push_back(each);
+        for (const double each : peers[0].run(train::run(continuing(1, parts.path()), fn<take_steps>, last))) found.push_back(each);
     }
     CHECK(found == expected);
 
-    const auto draw = [&](std::size_t ranks) { return peers[0].run(train::run(on_ranks(ranks, parts.path()), fn<draw_on_last_rank>)); };
+    const auto draw = [&](std::size_t ranks) { return peers[0].run(train::run(continuing(ranks, parts.path()), fn<draw_on_last_rank>)); };
     const std::array drawn{draw(1), draw(2), draw(3), draw(2)};
     CHECK((drawn[0] != drawn[1] && drawn[1] != drawn[2] && drawn[1] == drawn[3]));
 }
@@ -79,7 +79,7 @@ TEST_CASE("a model that is not finite does not replace the last checkpoint", "[l
     group peers(2);
     for (const double value : {double{NAN}, HUGE_VAL}) {
         const temporary_directory folder;
-        CHECK_THAT(failure_of(peers[0], train::run(on_ranks(2, folder.path()), fn<save_until_diverged>, value)),
+        CHECK_THAT(failure_of(peers[0], train::run(continuing(2, folder.path()), fn<save_until_diverged>, value)),
                    Contains("\"model/tied\" is not finite"));
         CHECK(peers[0].run(train::list_checkpoints(storage::store::open(folder.path()))).at(0).step() == 1);
     }

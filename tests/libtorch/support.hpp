@@ -20,6 +20,13 @@ using namespace covey_test_train;
 namespace libtorch = covey::libtorch;
 using tensors = std::vector<at::Tensor>;
 
+/// Options for runs that continue each other with other functions or arguments.
+inline train::run_options continuing(std::size_t ranks, std::string_view checkpoints) {
+    train::run_options options = on_ranks(ranks, checkpoints);
+    options.allow_changes = true;
+    return options;
+}
+
 inline std::uint64_t seed_count() {
     const char* const given = std::getenv("COVEY_TEST_LEARNING_SEEDS");
     return given != nullptr ? std::stoull(given) : 30;

@@ -44,6 +44,9 @@ struct data_parallel_options {
     /// Whether each rank keeps only a piece of every parameter, of its gradient and of its optimizer state. The model must then use its
     /// parameters within `with_parameters`. Overrides `shard_optimizer`.
     bool shard_parameters = false;
+    /// Whether the ranks get different random numbers, and so different dropout masks, after a common `manual_seed`. Turn it off if they
+    /// must draw alike, as for dropping whole layers.
+    bool separate_seeds = true;
 };
 
 /// All ranks await its tasks in the same order, one at a time. The session and the model must outlive it. Movable.
@@ -76,7 +79,8 @@ public:
     /// Gradients from earlier calls of `accumulate` and `Tensor::backward` are included. The latter have the weights of the cursor's
     /// batches, or without a cursor `weight`. Throws errc::bad_argument if the result would differ from that of one process.
     task<void> backward(at::Tensor loss, double weight);
-    /// The same with equal weights, which gives the mean.
+    /// The same with the weight of the batch that a cursor has last given to this rank, or without a cursor with equal weights. Throws
+    /// errc::bad_argument if the weights are uneven and the passes have not followed the batches one by one.
     task<void> backward(at::Tensor loss);
     /// Scales the gradients down so that their joint norm is at most `norm_max`, as libtorch's `clip_grad_norm_` does in one process, and
     /// returns the norm that they had.
@@ -88,7 +92,7 @@ public:
     /// Adds the model and the optimizer to a checkpoint. Throws as `save_model` does for values that are not finite.
     void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
     /// Restores both, from a checkpoint of any number of ranks, as `load_model` and `load_optimizer` do.
-    task<void> load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer);
+    task<void> load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer, resume_options options = {});
     /// Returns the whole parameters and the buffers on rank 0, for `write_safetensors`, and nothing on the other ranks. Sharded parameters
     /// are copied to the CPU. All other tensors share the model's memory, on its device.
     task<tensor_map> state_dict();

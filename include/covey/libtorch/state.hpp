@@ -23,12 +23,20 @@ class session;
 
 namespace covey::libtorch {
 
+/// The options of `load_model`.
+struct resume_options {
+    bool allow_unused = false;  ///< saved tensors that the model lacks are ignored, so later checkpoints will not have them
+};
+
 /// Adds each parameter and buffer as the value "NAME/its name". Throws errc::bad_argument, naming it, for one that has NaN and for a
 /// trainable one that has an infinity, so that a model that has diverged does not replace a good checkpoint.
 void save_model(train::checkpoint& to, const torch::nn::Module& model, std::string_view name = "model");
 /// Overwrites the parameters and buffers in place, on their devices. Throws errc::bad_argument, naming it, for one that is missing or has
-/// another shape, and for tied ones that have different values in the checkpoint. Warns of saved tensors that the model lacks.
-task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name = "model");
+/// another shape, for a saved tensor that the model lacks, and for tied ones that have different values in the checkpoint. @{
+task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name = "model",
+                      resume_options options = {});
+task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, resume_options options);
+/// @}
 
 /// Adds the state and the settings of each parameter under that parameter's name in `model`. With `is_sharded`, each rank's optimizer
 /// has different parameters. Supports SGD, Adam, AdamW, RMSprop and Adagrad, and throws errc::bad_argument for others and
@@ -37,7 +45,7 @@ void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const
                     bool is_sharded = false, std::string_view name = "optimizer");
 /// Restores the learning rate and the state of each of this optimizer's parameters, however they were grouped or sharded. Other settings
 /// stay as the program has set them. Prints a warning for each setting that differs, which says whose is used. Throws errc::bad_argument
-/// if the parameters of one group had different learning rates. Also warns of the state of parameters that are now frozen or removed.
+/// if the parameters of one group had different learning rates. Also warns of the state of parameters that are now frozen.
 task<void> load_optimizer(const train::saved_checkpoint& from, const torch::nn::Module& model, torch::optim::Optimizer& optimizer,
                           std::string_view name = "optimizer");
 
@@ -52,8 +60,8 @@ task<void> load_scheduler(const train::saved_checkpoint& from, torch::optim::Red
 /// @}
 
 /// Gives the default generators new seeds that follow from their present ones and from the rank, so that the ranks draw different dropout
-/// masks. It covers the CPU and the rank's GPUs, or all GPUs if it holds none. Call it after `manual_seed` and before `load_random`,
-/// or after that if the checkpoint has equal seeds.
+/// masks. It covers the CPU and the rank's GPUs, or all GPUs if it holds none. `data_parallel` separates the seeds by itself; without it, call
+/// this after `manual_seed`.
 void separate_random(const train::session& run);
 /// Adds the state of this process's default generator for a device. With the CPU, it also adds that of the GPU of `device_of`, or of the
 /// current GPU if the rank holds none. Every rank must call it.

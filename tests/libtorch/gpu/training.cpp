@@ -4,6 +4,8 @@
 
 #include <covey/place/gang.hpp>
 
+#include <set>
+
 namespace covey_test_libtorch_gpu_training {
 
 using namespace covey_test_libtorch_gpu;
@@ -134,7 +136,7 @@ TEST_CASE("a rank finds the GPU that it holds, and its random numbers continue a
     std::optional<covey::gang> all_but_last;
     if (gpus::count() > 1) all_but_last.emplace(peers[0].run(covey::make_gang(gpus::count() - 1, {.gpus = 1})));
     const temporary_directory folder;
-    train::run_options options = on_ranks(1, folder.path());
+    train::run_options options = continuing(1, folder.path());
     options.team.gpus = 1;
     const std::vector<double> first = peers[0].run(train::run(options, fn<draw_after_checkpoint>, 1U));
     CHECK(first.at(0) == static_cast<double>(gpus::count() - 1));
@@ -146,28 +148,27 @@ TEST_CASE("a rank finds the GPU that it holds, and its random numbers continue a
     CHECK(Contains("move it to libtorch::device_of(run)").match(warnings) == (gpus::count() > 1));
 }
 
-task<void> take_pass(train::session& run, bool separates) {
+/// Returns the first random number on each rank's GPU.
+task<std::vector<double>> draw_after_create(train::session& run, bool separates) {
     const platform on = co_await join_gpus(&run);
-    if (separates) libtorch::separate_random(run);
     network model;
     model.to(on.device);
-    auto replicas = co_await libtorch::data_parallel::create(run, model, {}, on.group);
-    const std::vector<std::int64_t> samples(1, 1);
-    for (int pass = 0; pass < 2; ++pass) co_await replicas.backward(model.loss(samples));
+    const auto replicas = co_await libtorch::data_parallel::create(run, model, {.separate_seeds = separates}, on.group);
+    std::vector<double> drawn(run.size());
+    drawn[run.rank()] = at::rand({1}, on.device).item<double>();
+    co_await run.all_reduce(drawn, covey::sum);
+    co_return drawn;
 }
 
-TEST_CASE("ranks whose GPUs have one seed get one warning, unless they call separate_random", "[libtorch]") {
+TEST_CASE("create separates the seeds of the ranks' GPUs", "[libtorch]") {
     const gpus devices;
     if (!devices) return;
     group peers(gpus::count());
-    const auto warnings = [&peers](bool separates) {
+    for (const bool separates : {false, true}) {
         at::manual_seed(1);
-        return warnings_of([&] { peers[0].run(train::run(on_ranks(gpus::count()), fn<take_pass>, separates)); });
-    };
-    const std::string found = warnings(false);
-    CHECK(Contains("the same random seed").match(found) == (gpus::count() > 1));
-    CHECK(found.find("the same random seed") == found.rfind("the same random seed"));
-    CHECK_THAT(warnings(true), !Contains("seed"));
+        const std::vector<double> drawn = peers[0].run(train::run(on_ranks(gpus::count()), fn<draw_after_create>, separates));
+        CHECK(std::set(drawn.begin(), drawn.end()).size() == (separates ? drawn.size() : 1));
+    }
 }
 
 }  // namespace covey_test_libtorch_gpu_training

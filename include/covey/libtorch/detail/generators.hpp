@@ -1,21 +1,14 @@
-// Compares the random generators of the ranks.
+// Keeps the random generators of the ranks apart.
 #pragma once
-
-#include <covey/task/task.hpp>
 
 #include <c10/core/Device.h>
 
-#include <cstdint>
-
-namespace covey::train {
-class session;
-}
+#include <cstddef>
 
 namespace covey::libtorch::detail {
 
-/// Returns the seed of the default generator.
-std::uint64_t seed_of(c10::Device device);
-/// Returns whether the default generators of two ranks have the same seed, and then prints a warning on rank 0. Collective.
-task<bool> warn_of_equal_seeds(train::session* run, c10::Device device);
+/// If the program has seeded the device's default generator since the library last did, gives it a seed that follows from that one and
+/// from the rank. Rank 0 keeps its seed, and so draws what one process would. Thread-safe.
+void separate_seed(c10::Device device, std::size_t rank);
 
 }  // namespace covey::libtorch::detail

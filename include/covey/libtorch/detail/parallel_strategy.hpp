@@ -2,8 +2,10 @@
 #pragma once
 
 #include <covey/libtorch/data_parallel.hpp>
+#include <covey/libtorch/detail/batch_weight.hpp>
 #include <covey/libtorch/detail/layer_link.hpp>
 #include <covey/task/context.hpp>
+#include <covey/train/cursor.hpp>
 
 #include <optional>
 #include <span>
@@ -39,10 +41,12 @@ public:
     virtual task<at::Tensor> forward(unique_function<at::Tensor()> compute) { return run_linked(std::move(compute), -1); }
     virtual void accumulate(const at::Tensor& loss, double weight) = 0;
     virtual task<void> backward(at::Tensor loss, double weight) = 0;
+    /// Returns the weight of a pass for which the program gives none. Throws errc::bad_argument.
+    double weight_of_batch();
     task<double> clip_grad_norm(double norm_max);
     virtual task<void> step(torch::optim::Optimizer* optimizer) = 0;
     virtual void save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const;
-    task<void> load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer);
+    task<void> load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer, resume_options options);
     task<tensor_map> state_dict(bool copies);
 
 protected:
@@ -51,7 +55,6 @@ protected:
         bool is_comparing_calls = false;
         bool reaches_all_calls = false;
         bool has_changed_pieces = false;
-        bool has_new_seed = false;
     };
 
     static constexpr const char* different_calls =
@@ -78,10 +81,6 @@ protected:
     /// Blocks, within such a pass.
     void wait(task<void> operation) const;
     void check_pass(const at::Tensor& loss, double weight);
-    /// Warns once if ranks have the same seed. Called for each backward pass, it communicates in passes 1, 2, 4, 8 and so on.
-    task<void> check_seeds();
-    /// Returns whether `check_seeds` has yet to compare this rank's current seed.
-    bool has_new_seed() const;
     /// Returns a flag for each parameter. Refuses others whose gradients differ between the ranks.
     task<std::vector<std::uint8_t>> parameters_in(const torch::optim::Optimizer* optimizer);
     void note_step(std::span<const std::uint8_t> is_updated);
@@ -112,15 +111,17 @@ private:
     };
 
     void check_device(bool has_group) const;
+    /// Follows a new seed of the program, unless the options say otherwise.
+    void separate_seeds() const;
 
     c10::Device m_device = c10::kCPU;
     std::string m_name;
     bool m_has_pieces;
     std::vector<registration> m_registrations;
     const task_context* m_pass_context = nullptr;
-    std::uint64_t m_passes = 0;
-    std::optional<std::uint64_t> m_compared_seed;
-    bool m_has_found_equal_seeds = false;
+    bool m_separates_seeds;
+    train::detail::weight_log m_batches;
+    batch_weight m_batch_weight;
     bool m_has_offered = false;
     bool m_has_stepped = false;  // since the last backward pass
 };

@@ -16,8 +16,6 @@ void save_model_with(train::checkpoint& to, const torch::nn::Module& model, std:
 /// As `save_optimizer`.
 void save_optimizer_with(train::checkpoint& to, const torch::nn::Module& model, const torch::optim::Optimizer& optimizer, bool is_sharded,
                          std::string_view name, saving_rank self);
-/// As `load_model`. `reports` is false if another rank prints the same warnings.
-task<void> load_model_with(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name, bool reports);
 /// As `load_optimizer`.
 task<void> load_optimizer_with(const train::saved_checkpoint& from, const torch::nn::Module& model, torch::optim::Optimizer& optimizer,
                                std::string_view name, restore_options how);

@@ -110,7 +110,6 @@ public:
 
     task<void> backward(at::Tensor loss, double weight) override {
         check_pass(loss, weight);
-        co_await check_seeds();
         if (arrange_buckets())
             co_await require_agreement(detail::hash_of_layout(m_parameters), "data_parallel: the ranks have frozen different parameters");
         if (weight == 1 && m_gradients.is_trivial()) co_return m_gradients.accumulate(loss, 1);
@@ -432,9 +431,7 @@ COVEY_INLINE void data_parallel::accumulate(const at::Tensor& loss, double weigh
 COVEY_INLINE task<void> data_parallel::backward(at::Tensor loss, double weight) {
     return detail::on_device(*m_state, m_state->backward(std::move(loss), weight));
 }
-COVEY_INLINE task<void> data_parallel::backward(at::Tensor loss) {
-    return backward(std::move(loss), 1 / static_cast<double>(m_state->ranks()));
-}
+COVEY_INLINE task<void> data_parallel::backward(at::Tensor loss) { return backward(std::move(loss), m_state->weight_of_batch()); }
 COVEY_INLINE task<double> data_parallel::clip_grad_norm(double norm_max) {
     return detail::on_device(*m_state, m_state->clip_grad_norm(norm_max));
 }
@@ -446,8 +443,9 @@ COVEY_INLINE task<void> data_parallel::step(torch::optim::Optimizer& optimizer) 
 COVEY_INLINE void data_parallel::save(train::checkpoint& to, const torch::optim::Optimizer& optimizer) const {
     m_state->save(to, optimizer);
 }
-COVEY_INLINE task<void> data_parallel::load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer) {
-    return detail::on_device(*m_state, m_state->load(from, &optimizer));
+COVEY_INLINE task<void> data_parallel::load(const train::saved_checkpoint& from, torch::optim::Optimizer& optimizer,
+                                            resume_options options) {
+    return detail::on_device(*m_state, m_state->load(from, &optimizer, options));
 }
 
 }  // namespace covey::libtorch

@@ -13,7 +13,7 @@
 
 #include <algorithm>
 #include <mutex>
-#include <random>
+#include <optional>
 #include <unordered_map>
 #include <vector>
 
@@ -21,31 +21,32 @@ namespace covey::libtorch {
 
 namespace detail {
 
-COVEY_INLINE std::uint64_t seed_of(c10::Device device) {
-    at::Generator generator = at::globalContext().defaultGenerator(device);
-    const std::lock_guard lock(generator.mutex());
-    return generator.current_seed();
+inline std::optional<std::uint64_t>& own_seed_of(const at::Generator& generator) {
+    static std::mutex mutex;  // guards the map; each generator's own mutex guards its entry
+    static std::unordered_map<c10::Device, std::optional<std::uint64_t>> seeds;
+    const std::lock_guard lock(mutex);
+    return seeds[generator.device()];
 }
 
-COVEY_INLINE task<bool> warn_of_equal_seeds(train::session* run, c10::Device device) {
-    // Ranks that share a process and a device also share the generator, and so draw different numbers from it.
-    static const std::uint64_t process = hash_combine(std::random_device()(), std::random_device()());
-    std::vector<std::uint64_t> all(2 * run->size());
-    all[2 * run->rank()] = seed_of(device);
-    all[2 * run->rank() + 1] = hash_combine(process, std::hash<c10::Device>()(device));
-    co_await run->all_reduce(all, maximum);
-    std::unordered_map<std::uint64_t, std::size_t> first_with_seed;
-    for (std::size_t rank = 0; rank < run->size(); ++rank) {
-        const std::size_t first = first_with_seed.emplace(all[2 * rank], rank).first->second;
-        if (all[2 * first + 1] == all[2 * rank + 1]) continue;
-        if (run->rank() == 0) {
-            warn(c10::str("data_parallel: ranks ", first, " and ", rank,
-                          " have the same random seed, so dropout would draw the same masks for different samples; "
-                          "call libtorch::separate_random(run) after seeding, or after load_random if the checkpoint has equal seeds"));
-        }
-        co_return true;
-    }
-    co_return false;
+/// Calls `use(generator, own_seed)` with exclusive access to a default generator. `own_seed` is the last that the library gave it.
+template <class Use>
+void with_generator(c10::Device device, const Use& use) {
+    at::Generator generator = at::globalContext().defaultGenerator(device);
+    const std::lock_guard lock(generator.mutex());
+    use(generator, own_seed_of(generator));
+}
+
+inline void mix_seed(at::Generator& generator, c10::Device device, std::size_t rank) {
+    const std::uint64_t of_rank = mix64(mix64(generator.current_seed()) + rank);
+    generator.set_current_seed(mix64(of_rank + static_cast<std::uint64_t>(device.index() + 1)));
+}
+
+COVEY_INLINE void separate_seed(c10::Device device, std::size_t rank) {
+    if (rank == 0) return;
+    with_generator(device, [&](at::Generator& generator, std::optional<std::uint64_t>& own_seed) {
+        if (own_seed != generator.current_seed()) mix_seed(generator, device, rank);
+        own_seed = generator.current_seed();
+    });
 }
 
 /// A generator, and the name of its state in a checkpoint without the rank.
@@ -67,13 +68,19 @@ inline std::vector<stored_generator> generators_for(const train::session& run, c
 
 inline task<void> load_generator(train::saved_checkpoint from, std::size_t rank, stored_generator which) {
     const bool existed = from.contains(which.name(rank));
-    const std::string name = which.name(existed ? rank : 0);
+    const std::string name = which.name(existed ? rank : 0), first_name = which.name(0);
     const auto state = co_await from.get<at::Tensor>(name);
-    at::Generator generator = at::globalContext().defaultGenerator(which.device);
-    const std::lock_guard lock(generator.mutex());
-    if (existed) co_return generator.set_state(state);
-    const std::string_view bytes(static_cast<const char*>(state.const_data_ptr()), state.nbytes());
-    generator.set_current_seed(hash_combine(hash_combine(fnv1a(bytes), from.step()), rank));
+    bool is_shared = false;  // with rank 0; `data_parallel` then separates it, as after a common seed
+    if (existed && rank != 0 && from.contains(first_name)) {
+        const auto first = co_await from.get<at::Tensor>(first_name);
+        is_shared = state.equal(first);
+    }
+    with_generator(which.device, [&](at::Generator& generator, std::optional<std::uint64_t>& own_seed) {
+        const std::string_view bytes(static_cast<const char*>(state.const_data_ptr()), state.nbytes());
+        if (existed) generator.set_state(state);
+        if (!existed) generator.set_current_seed(hash_combine(hash_combine(fnv1a(bytes), from.step()), rank));
+        own_seed = is_shared ? std::nullopt : std::optional(generator.current_seed());
+    });
 }
 
 inline task<void> load_generators(train::saved_checkpoint from, std::size_t rank, std::vector<stored_generator> all) {
@@ -95,10 +102,10 @@ COVEY_INLINE void separate_random(const train::session& run) {
         if (held == 0 || (held >> i & 1) != 0) devices.emplace_back(c10::kCUDA, static_cast<c10::DeviceIndex>(i));
     }
     for (const c10::Device each : devices) {
-        at::Generator generator = at::globalContext().defaultGenerator(each);
-        const std::lock_guard lock(generator.mutex());
-        const std::uint64_t of_rank = mix64(mix64(generator.current_seed()) + run.rank());
-        generator.set_current_seed(mix64(of_rank + static_cast<std::uint64_t>(each.index() + 1)));
+        detail::with_generator(each, [&](at::Generator& generator, std::optional<std::uint64_t>& own_seed) {
+            detail::mix_seed(generator, each, run.rank());
+            own_seed = generator.current_seed();
+        });
     }
 }
 

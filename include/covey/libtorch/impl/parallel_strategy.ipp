@@ -88,7 +88,10 @@ COVEY_INLINE parallel_strategy::parallel_strategy(train::session& run, torch::nn
       m_parameters(distinct(model.parameters())),
       m_link(std::make_shared<layer_link>(run.size())),
       m_name(options.name),
-      m_has_pieces(options.shard_parameters) {
+      m_has_pieces(options.shard_parameters),
+      m_separates_seeds(options.separate_seeds),
+      m_batches(run.rank(), run.size()),
+      m_batch_weight(1 / static_cast<double>(run.size())) {
     if (options.gradients != precision::native) m_wire_type = options.gradients == precision::half ? at::kHalf : at::kBFloat16;
     for (const at::Tensor& each : m_parameters) {
         if (!m_has_pieces && piece_of(each) != nullptr)
@@ -101,6 +104,7 @@ COVEY_INLINE parallel_strategy::parallel_strategy(train::session& run, torch::nn
         throw error(errc::bad_argument, "data_parallel: the model has no trainable parameters");
     check_device(m_group != nullptr);
     m_group = m_group != nullptr ? in_stream_order(std::move(m_group)) : make_cpu_group(run.group());
+    separate_seeds();
 }
 
 COVEY_INLINE void parallel_strategy::check_device(bool has_group) const {
@@ -159,6 +163,8 @@ COVEY_INLINE std::vector<at::Tensor> parallel_strategy::parameters_of(const torc
 }
 
 COVEY_INLINE void parallel_strategy::check_pass(const at::Tensor& loss, double weight) {
+    separate_seeds();
+    m_batch_weight.next(m_batches.take());  // a pass with its own weight uses up its batch too
     if (!std::isfinite(weight) || weight < 0) throw error(errc::bad_argument, "data_parallel: the weight must be finite and not negative");
     if (weight != 0 && !loss.defined()) throw error(errc::bad_argument, "data_parallel: an undefined loss needs weight 0");
     if (!loss.defined() && m_link->is_in_graphs())
@@ -182,18 +188,23 @@ COVEY_INLINE void parallel_strategy::check_pass(const at::Tensor& loss, double w
     }
 }
 
-COVEY_INLINE task<void> parallel_strategy::check_seeds() {
-    if (ranks() == 1 || m_has_found_equal_seeds || !std::has_single_bit(++m_passes)) co_return;
-    m_compared_seed = seed_of(m_device);
-    m_has_found_equal_seeds = co_await warn_of_equal_seeds(m_run, m_device);
+COVEY_INLINE void parallel_strategy::separate_seeds() const {
+    if (!m_separates_seeds) return;
+    separate_seed(c10::kCPU, m_run->rank());
+    if (m_device.is_cuda()) separate_seed(m_device, m_run->rank());
 }
 
-COVEY_INLINE bool parallel_strategy::has_new_seed() const { return m_compared_seed != seed_of(m_device); }
+COVEY_INLINE double parallel_strategy::weight_of_batch() {
+    if (const std::optional<double> weight = m_batch_weight.next(m_batches.take())) return *weight;
+    throw error(errc::bad_argument,
+                "data_parallel: the ranks' shares are uneven, and the passes have not followed the cursor's batches one by one; "
+                "call backward(loss, batch.weight())");
+}
 
 COVEY_INLINE task<bool> parallel_strategy::agree(std::uint64_t hash, remarks* shared) {
     remarks none;
     remarks& said = shared != nullptr ? *shared : none;
-    const std::array flags{&said.is_comparing_calls, &said.reaches_all_calls, &said.has_changed_pieces, &said.has_new_seed};
+    const std::array flags{&said.is_comparing_calls, &said.reaches_all_calls, &said.has_changed_pieces};
     std::array<std::uint64_t, 2 + std::tuple_size_v<decltype(flags)>> words{hash, ~hash};
     for (std::size_t i = 0; i < flags.size(); ++i) words.at(2 + i) = *flags.at(i) ? 1 : 0;
     co_await m_run->all_reduce(words, maximum);
@@ -274,9 +285,9 @@ COVEY_INLINE void parallel_strategy::save(train::checkpoint& to, const torch::op
     save_optimizer_with(to, *m_model, optimizer, has_owners(), m_name + ".optimizer", self);
 }
 
-COVEY_INLINE task<void> parallel_strategy::load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer) {
+COVEY_INLINE task<void> parallel_strategy::load(train::saved_checkpoint from, torch::optim::Optimizer* optimizer, resume_options options) {
     const std::string optimizer_name = m_name + ".optimizer";
-    co_await load_model_with(from, *m_model, m_name, m_run->rank() == 0);
+    co_await load_model(from, *m_model, m_name, options);
     restore_options how{.reports = has_owners() || m_run->rank() == 0};
     if (has_owners()) how.has_common_groups = co_await agree(hash_of_rates(*optimizer));
     co_await load_optimizer_with(from, *m_model, *optimizer, optimizer_name, how);

@@ -134,14 +134,12 @@ public:
         for (const at::Tensor& each : m_parameters) hash = hash_combine(hash + 1, torch::autograd::impl::hooks(each).empty() ? 0 : 1);
         const bool runs_loss = weight != 0 || (m_link->is_in_graphs() && loss.requires_grad());
         remarks shared{.reaches_all_calls = std::ranges::count(reached_calls(runs_loss ? loss : at::Tensor()), 0) == 0,
-                       .has_changed_pieces = m_gathered.version() != m_gathered_version,
-                       .has_new_seed = has_new_seed()};
+                       .has_changed_pieces = m_gathered.version() != m_gathered_version};
         const bool is_same = co_await agree(hash_combine(hash + 1, take_edits()), &shared);
         if (!is_same) {
             co_await require_agreement(hash, "shard_parameters: the ranks have frozen or hooked different parameters");
             throw error(errc::bad_argument, different_updates);
         }
-        if (shared.has_new_seed) co_await check_seeds();
         if (shared.has_changed_pieces) m_gathered.forget();
         m_gathered_version = m_gathered.version();
         if (has_changed)

@@ -259,40 +259,50 @@ inline task<void> load_states(train::saved_checkpoint from, torch::optim::Optimi
     complete_states(*optimizer);
 }
 
-/// Warns of the tensors or states below `prefix` that are not among `used`, because the next checkpoint will not have them.
-inline void warn_of_unused(const train::saved_checkpoint& from, std::string_view prefix, const std::vector<named_tensor>& used,
-                           const char* reason) {
-    constexpr std::size_t max_listed = 8;
+/// Returns the names of the tensors or states below `prefix`.
+inline std::set<std::string> stored_below(const train::saved_checkpoint& from, std::string_view prefix) {
     const std::string folder = std::string(prefix) + "/";
-    std::set<std::string> unused;
+    std::set<std::string> names;
     for (const std::string& name : from.names()) {
-        if (name.starts_with(folder)) unused.insert(name.substr(0, name.find('#', folder.size())));
+        if (name.starts_with(folder)) names.insert(name.substr(0, name.find('#', folder.size())));
     }
-    for (const named_tensor& each : used) unused.erase(each.name.substr(0, each.name.find('#', folder.size())));
-    if (unused.empty()) return;
-    std::string list;
-    std::size_t count = 0;
-    for (const std::string& name : unused) {
-        if (count++ < max_listed) list.append(list.empty() ? "\"" : ", \"").append(name).append("\"");
-    }
-    if (count > max_listed) list += " and " + std::to_string(count - max_listed) + " more";
-    warn("load: the checkpoint has " + list + ", which " + reason + "; later checkpoints will lack that, so copy this one if it is needed");
+    return names;
 }
 
-COVEY_INLINE task<void> load_model_with(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name,
-                                        bool reports) {
-    std::vector<named_tensor> targets = model_tensors(model, name);
-    if (reports && from) warn_of_unused(from, name, targets, "the model does not have");
-    return load_values(from, std::move(targets));
+inline std::string list_of(const std::set<std::string>& names) {
+    constexpr std::size_t max_listed = 8;
+    std::string list;
+    std::size_t count = 0;
+    for (const std::string& name : names) {
+        if (count++ < max_listed) list.append(list.empty() ? "\"" : ", \"").append(name).append("\"");
+    }
+    return count > max_listed ? list + " and " + std::to_string(count - max_listed) + " more" : list;
+}
+
+inline task<void> load_all_values(train::saved_checkpoint from, std::string prefix, std::vector<named_tensor> targets,
+                                  resume_options options) {
+    std::set<std::string> unused = stored_below(from, prefix);
+    for (const named_tensor& each : targets) unused.erase(each.name.substr(0, each.name.find('#', prefix.size())));
+    if (!unused.empty() && !options.allow_unused) {
+        throw error(errc::bad_argument,
+                    "load: the checkpoint has " + list_of(unused) +
+                        ", which the model does not have; restore the model, or pass {.allow_unused = true} to drop that");
+    }
+    co_await load_values(std::move(from), std::move(targets));
 }
 
 COVEY_INLINE task<void> load_optimizer_with(const train::saved_checkpoint& from, const torch::nn::Module& model,
                                             torch::optim::Optimizer& optimizer, std::string_view name, restore_options how) {
     std::vector<named_tensor> parameters = optimizer_parameters(model, optimizer, name);
-    std::vector<named_tensor> trained = model_tensors(model, name);  // perhaps by the optimizer of another rank
-    std::erase_if(trained, [](const named_tensor& each) { return !each.tensor.defined() || !each.tensor.requires_grad(); });
-    trained.insert(trained.end(), parameters.begin(), parameters.end());
-    if (how.reports && from) warn_of_unused(from, name, trained, "the model does not train");
+    if (how.reports && from) {
+        const std::set<std::string> stored = stored_below(from, name);
+        std::set<std::string> frozen;
+        for (const named_tensor& each : model_tensors(model, name)) {
+            if (stored.contains(each.name) && each.tensor.defined() && !each.tensor.requires_grad()) frozen.insert(each.name);
+        }
+        for (const named_tensor& each : parameters) frozen.erase(each.name);
+        if (!frozen.empty()) warn("load: " + list_of(frozen) + " is frozen now, so its optimizer state starts anew if it is trained again");
+    }
     return load_states(from, &optimizer, std::move(parameters), std::string(name), how);
 }
 
@@ -420,8 +430,13 @@ COVEY_INLINE void save_model(train::checkpoint& to, const torch::nn::Module& mod
     detail::save_model_with(to, model, name, {});
 }
 
-COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name) {
-    return detail::load_model_with(from, model, name, true);
+COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, std::string_view name,
+                                   resume_options options) {
+    return detail::load_all_values(from, std::string(name), detail::model_tensors(model, name), options);
+}
+
+COVEY_INLINE task<void> load_model(const train::saved_checkpoint& from, torch::nn::Module& model, resume_options options) {
+    return load_model(from, model, "model", options);
 }
 
 COVEY_INLINE void save_optimizer(train::checkpoint& to, const torch::nn::Module& model, const torch::optim::Optimizer& optimizer,
