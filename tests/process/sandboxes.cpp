@@ -195,6 +195,21 @@ TEST_CASE("a sandbox reaches no loopback port, and can publish its own") {
     CHECK(eventually([&] { return exchange(published.port, "ping") == "refused"; }));
 }
 
+TEST_CASE("a published port is on loopback wherever its peer listens, and the end of a sandbox cuts a stream off") {
+    const busybox_image busybox;
+    if (!busybox) return;
+    covey::peer_config config = two_peers::config({});
+    config.bind = "127.0.0.2:0";
+    covey::peer self(config);
+    const sandbox box = self.run(sandbox::create(busybox.image()));
+    const covey::endpoint published = self.run(box.publish(80));
+    CHECK(published == covey::endpoint::v4(127, 0, 0, 1, published.port));
+    CHECK(self.run(box.publish(80, covey::endpoint::v4(127, 0, 0, 2, 0))).address == self.address().address);
+    const covey::process endless = self.run(box.start(command("sleep", "600")));
+    self.run(box.stop());
+    CHECK_THROWS_AS(self.run(collect(endless.output())), covey::command_failed);
+}
+
 TEST_CASE("exceeding a bound affects only that sandbox") {
     const busybox_image busybox;
     if (!busybox) return;

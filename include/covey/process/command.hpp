@@ -37,6 +37,7 @@ struct command_spec {
     std::uint64_t max_output = 16 << 20;
     std::optional<duration> timeout;
     duration grace = std::chrono::seconds(2);
+    std::vector<int> allowed_codes;  // besides 0
     image environment;
     std::map<std::string, std::string> shared;  // the host's path for each one in the image
 };
@@ -88,6 +89,8 @@ public:
     [[nodiscard]] command timeout(time_span limit) const;
     /// Sets the time from SIGTERM to SIGKILL when it is stopped, which is 2 seconds by default. Zero kills it at once.
     [[nodiscard]] command grace(time_span limit) const;
+    /// Makes one more exit code count as a success for `run` and for streams, such as the 1 with which grep finds nothing.
+    [[nodiscard]] command allow_exit_code(int code) const;
     /// Runs it in an image, which its peer builds first if needed. **This is no sandbox.** Needs bubblewrap.
     [[nodiscard]] command in(image environment) const;
     /// Makes a file or folder of the host visible and writable in the image, at the absolute path `inside` or else at its own path.

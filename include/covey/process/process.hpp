@@ -16,6 +16,12 @@ namespace detail::processes {
 class link;
 }
 
+/// How a stream ends if its command does not succeed.
+enum class stream_end : std::uint8_t {
+    checked,    ///< it throws command_failed after the last of the output
+    unchecked,  ///< it ends normally, and only `process::wait` tells whether the output is complete
+};
+
 /// A running command and all its descendants. Waiting for it holds no worker. Copies refer to the same command, which is killed when
 /// the last of them is destroyed or this process dies. Thread-safe. Tasks and streams keep the command alive, and need not be awaited
 /// before the handle is destroyed.
@@ -45,13 +51,14 @@ public:
     task<void> close_input() const;
 
     /// Returns its standard output or standard error, in pieces of any size. From the first `next()` on, the command waits for the
-    /// reader, so `max_output` does not apply. Use one stream for each; it ends with the command, whether that succeeds or not.
-    /// A cancelled `next()` takes nothing. @{
-    stream<std::string> output() const;
-    stream<std::string> errors() const;
+    /// reader, so `max_output` does not apply. Use one stream for each. It ends with the command, and throws command_failed unless that
+    /// has succeeded or was ended by `stop`. A cancelled `next()` takes nothing. @{
+    stream<std::string> output(stream_end end = stream_end::checked) const;
+    stream<std::string> errors(stream_end end = stream_end::checked) const;
     /// @}
-    /// Returns its standard output as lines without their newline. Throws process_error for a line beyond `max_output`.
-    stream<std::string> lines() const;
+    /// Returns its standard output as lines without their newline. A line that a failure has cut off is not yielded. Throws
+    /// process_error for a line beyond `max_output`.
+    stream<std::string> lines(stream_end end = stream_end::checked) const;
 
     /// Waits for its end. A command whose stream is no longer read may never end; use `finish` or `stop` then. Cancelling the wait leaves
     /// the command running.

@@ -68,7 +68,7 @@ public:
     task<void> download(std::string path, std::string local_path, std::uint64_t max_bytes = 1 << 30) const;
 
     /// Forwards TCP connections from `address` on its host to a port at its own 127.0.0.1, and returns where to connect. The default is
-    /// a free port at its peer's address. Anyone who can reach that may connect.
+    /// a free port on loopback. For other hosts, give an address such as 0.0.0.0:0; anyone who can reach it may connect.
     task<endpoint> publish(std::uint16_t port, endpoint address = {}) const;
 
     /// Kills its processes, waits for their end, and returns why it ended.

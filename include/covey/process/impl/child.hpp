@@ -40,6 +40,18 @@ void check(const command_spec& spec);
 child_order order_of(command_spec spec, launching::launch_request wanted);
 /// Returns the last lines of a program's errors, fit for a message.
 std::string error_tail(std::string_view errors);
+/// Returns the printable name of a command's program.
+std::string name_of(const command_spec& spec);
+
+/// Which ends of a command are a success.
+struct success_rule {
+    explicit success_rule(const command_spec& spec) : name(name_of(spec)), allowed_codes(spec.allowed_codes) {}
+    /// Throws command_failed, whose message ends with the last of `printed`.
+    void check(const exit_status& status, std::string_view printed) const;
+
+    std::string name;
+    std::vector<int> allowed_codes;
+};
 
 class child {
 public:
@@ -49,6 +61,8 @@ public:
     /// Returns an empty text at the end.
     task<std::string> read(bool from_errors);
     task<exit_status> wait();
+    /// Waits for its end. Throws command_failed unless it has succeeded or was ended by `stop`.
+    task<void> require_complete();
     task<command_result> finish();
     task<void> signal(int number);
     /// The first reason counts.

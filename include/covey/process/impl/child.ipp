@@ -74,6 +74,13 @@ std::string error_tail(std::string_view errors) {
     return tail + util::printable(errors);
 }
 
+void success_rule::check(const exit_status& status, std::string_view printed) const {
+    const bool has_exited = status.reason == end_reason::finished && status.signal == 0;
+    if (status.ok() || (has_exited && std::ranges::count(allowed_codes, status.code) != 0)) return;
+    const std::string tail = error_tail(printed);
+    throw command_failed(name + " failed: " + status.describe() + (tail.empty() ? "" : "\n" + tail), status);
+}
+
 task<std::shared_ptr<child>> child::start(child_order what) {
     const auto self = std::make_shared<child>();
     std::optional<std::string> input = std::exchange(what.spec.input, std::nullopt);
@@ -279,6 +286,14 @@ task<std::string> child::read(bool from_errors) {
 task<exit_status> child::wait() {
     while (!m_has_ended) co_await m_changed.wait();
     co_return m_status;
+}
+
+task<void> child::require_complete() {
+    const exit_status status = co_await wait();
+    if (status.reason == end_reason::stopped && m_stopping.is_set()) co_return;
+    success_rule rule(m_limits);
+    rule.name = m_name;
+    rule.check(status, m_outputs[1].unread);
 }
 
 task<command_result> child::finish() {

@@ -35,6 +35,12 @@ command command::share(const std::string& path, const std::string& inside) const
     return changed;
 }
 
+command command::allow_exit_code(int code) const {
+    command changed = *this;
+    changed.m_spec.allowed_codes.push_back(code);
+    return changed;
+}
+
 command command::without_inherited_variables() const { return with(&detail::processes::command_spec::inherits_variables, false); }
 command command::directory(std::string path) const { return with(&detail::processes::command_spec::directory, std::move(path)); }
 command command::input(std::string bytes) const { return with(&detail::processes::command_spec::input, std::move(bytes)); }

@@ -17,6 +17,8 @@ public:
     virtual task<bool> write(std::string bytes, bool is_last) = 0;
     /// Returns an empty text at the end.
     virtual task<std::string> read(bool from_errors) = 0;
+    /// As `child::require_complete`, for the reader of one stream.
+    virtual task<void> require_complete(bool from_errors) = 0;
     /// Only `finish` returns output.
     virtual task<command_result> end(ending how) = 0;
     virtual task<void> signal(int number) = 0;
@@ -29,8 +31,6 @@ private:
     const std::uint64_t m_max_output;
 };
 
-/// Returns the printable name of a command's program.
-std::string name_of(const command_spec& spec);
 /// Builds the image, if there is one, and returns how to start the command on this host.
 task<child_order> prepare_launch(command_spec spec);
 /// Gives a request in that image its private folder, which lasts with the image as long as the result. Blocks.
@@ -44,6 +44,6 @@ void kill_in_background(std::shared_ptr<child> running);
 /// Finishes a command. If that is cancelled or fails, it stops the command first.
 task<command_result> run_to_end(std::shared_ptr<link> running);
 /// Throws command_failed unless the command succeeds.
-task<command_result> require_success(std::string name, task<command_result> running);
+task<command_result> require_success(success_rule rule, task<command_result> running);
 
 }  // namespace covey::detail::processes

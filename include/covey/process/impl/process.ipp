@@ -19,6 +19,7 @@ public:
 
     task<bool> write(std::string bytes, bool is_last) override { return on_io_thread(m_child->write(std::move(bytes), is_last)); }
     task<std::string> read(bool from_errors) override { return on_io_thread(m_child->read(from_errors)); }
+    task<void> require_complete(bool /*from_errors*/) override { return on_io_thread(m_child->require_complete()); }
     task<void> signal(int number) override { return on_io_thread(m_child->signal(number)); }
     task<command_result> end(ending how) override {
         if (how == ending::finish) co_return co_await on_io_thread(m_child->finish());
@@ -72,17 +73,19 @@ private:
 };
 
 /// Returns nothing if the reader is stopped first.
-task<std::optional<std::string>> read_unless_stopped(link* running, bool from_errors) {
+task<std::optional<std::string>> read_unless_stopped(link* running, bool from_errors, stream_end end) {
     try {
-        co_return co_await running->read(from_errors);
+        std::string piece = co_await running->read(from_errors);
+        if (piece.empty() && end == stream_end::checked) co_await running->require_complete(from_errors);
+        co_return piece;
     } catch (const stopped&) {
         co_return std::nullopt;
     }
 }
 
-stream<std::string> pieces_of(std::shared_ptr<link> running, bool from_errors) {
+stream<std::string> pieces_of(std::shared_ptr<link> running, bool from_errors, stream_end end) {
     for (;;) {
-        std::optional<std::string> piece = co_await read_unless_stopped(running.get(), from_errors);
+        std::optional<std::string> piece = co_await read_unless_stopped(running.get(), from_errors, end);
         if (!piece) {
             co_yield stopped{};
             continue;
@@ -92,10 +95,10 @@ stream<std::string> pieces_of(std::shared_ptr<link> running, bool from_errors) {
     }
 }
 
-stream<std::string> lines_of(std::shared_ptr<link> running) {
+stream<std::string> lines_of(std::shared_ptr<link> running, stream_end how) {
     std::string line;
     for (;;) {
-        const std::optional<std::string> read = co_await read_unless_stopped(running.get(), false);
+        const std::optional<std::string> read = co_await read_unless_stopped(running.get(), false, how);
         if (!read) {
             co_yield stopped{};
             continue;
@@ -152,11 +155,10 @@ task<command_result> run_to_end(std::shared_ptr<link> running) {
     std::rethrow_exception(failure);
 }
 
-task<command_result> require_success(std::string name, task<command_result> running) {
+task<command_result> require_success(success_rule rule, task<command_result> running) {
     command_result result = co_await std::move(running);
-    if (result.status.ok()) co_return result;
-    const std::string tail = error_tail(result.errors.empty() ? result.output : result.errors);
-    throw command_failed(name + " failed: " + result.status.describe() + (tail.empty() ? "" : "\n" + tail), result.status);
+    rule.check(result.status, result.errors.empty() ? result.output : result.errors);
+    co_return result;
 }
 
 }  // namespace covey::detail::processes
@@ -164,8 +166,8 @@ task<command_result> require_success(std::string name, task<command_result> runn
 namespace covey {
 
 task<command_result> process::run(command what) {
-    std::string name = detail::processes::name_of(what.spec());
-    return detail::processes::require_success(std::move(name), try_run(std::move(what)));
+    detail::processes::success_rule rule(what.spec());
+    return detail::processes::require_success(std::move(rule), try_run(std::move(what)));
 }
 
 task<command_result> process::try_run(command what) {
@@ -196,9 +198,9 @@ const std::shared_ptr<detail::processes::link>& process::link() const {
 
 task<bool> process::write(std::string bytes) const { return detail::processes::write_to(link(), std::move(bytes)); }
 task<void> process::close_input() const { return detail::processes::close_input_of(link()); }
-stream<std::string> process::output() const { return detail::processes::pieces_of(link(), false); }
-stream<std::string> process::errors() const { return detail::processes::pieces_of(link(), true); }
-stream<std::string> process::lines() const { return detail::processes::lines_of(link()); }
+stream<std::string> process::output(stream_end end) const { return detail::processes::pieces_of(link(), false, end); }
+stream<std::string> process::errors(stream_end end) const { return detail::processes::pieces_of(link(), true, end); }
+stream<std::string> process::lines(stream_end end) const { return detail::processes::lines_of(link(), end); }
 task<exit_status> process::wait() const { return detail::processes::status_after(link(), detail::processes::ending::wait); }
 task<exit_status> process::stop() const { return detail::processes::status_after(link(), detail::processes::ending::stop); }
 task<command_result> process::finish() const { return detail::processes::result_of(link()); }

@@ -43,7 +43,7 @@ covey::task<int> run_command(covey::peer& self) {
     const covey::command what = command_of({self.args().begin() + 1, self.args().end()});
     const covey::call_options one_gpu{.gpus = 1};
     const covey::process running = co_await covey::process::start(one_gpu, what);
-    co_await covey::when_all(print_all(running.output()), stop_on_request(running));
+    co_await covey::when_all(print_all(running.output(covey::stream_end::unchecked)), stop_on_request(running));
     co_return 0;
 }
 

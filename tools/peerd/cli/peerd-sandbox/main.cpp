@@ -128,7 +128,8 @@ covey::task<void> copy_input(covey::process to, const std::atomic<bool>* has_end
 covey::task<void> wait_for_program(covey::process running, covey::exit_status* status, std::atomic<bool>* has_ended) {
     std::exception_ptr failure;
     try {
-        co_await covey::when_all(copy_output(running.output(), STDOUT_FILENO), copy_output(running.errors(), STDERR_FILENO));
+        constexpr covey::stream_end end = covey::stream_end::unchecked;
+        co_await covey::when_all(copy_output(running.output(end), STDOUT_FILENO), copy_output(running.errors(end), STDERR_FILENO));
         *status = co_await running.wait();
     } catch (...) {
         failure = std::current_exception();

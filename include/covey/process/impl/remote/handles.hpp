@@ -51,10 +51,12 @@ public:
 
     task<bool> write(context& call, std::string bytes, bool is_last) { return link_for(call).write(std::move(bytes), is_last); }
     task<std::string> read(context& call, bool from_errors) { return link_for(call).read(from_errors); }
+    task<void> require_complete(context& call) { return link_for(call).require_complete(false); }
     task<command_result> end(context& call, ending how) { return link_for(call).end(how); }
     task<void> signal(context& call, int number) { return link_for(call).signal(number); }
 
-    using runs_beside = methods<&process_actor::write, &process_actor::read, &process_actor::end, &process_actor::signal>;
+    using runs_beside =
+        methods<&process_actor::write, &process_actor::read, &process_actor::require_complete, &process_actor::end, &process_actor::signal>;
 
 private:
     link& link_for(const context& call) const {

@@ -18,15 +18,18 @@ public:
     task<bool> write(std::string bytes, bool is_last) override { return m_actor.call<&process_actor::write>(std::move(bytes), is_last); }
     task<std::string> read(bool from_errors) override {
         future<std::string>& pending = m_reads[from_errors ? 1 : 0];
-        if (!pending) {
-            // The reply may be on its way when the reader is cancelled, so the call is the link's and not the reader's.
-            const task_context& reader = co_await get_context();
-            service_host& host = service_host::of(reader);
-            auto begun = make_future<std::string>(host.control_context());
-            pending = std::move(begun.first);
-            host.spawn_control(std::move(begun.second)(m_actor.call<&process_actor::read>(from_errors)));
-        }
-        co_return co_await pending;
+        const task_context& reader = co_await get_context();
+        if (m_has_ended[from_errors ? 1 : 0]) co_return std::string();
+        if (!pending) pending = detach(reader, m_actor.call<&process_actor::read>(from_errors));
+        std::string piece = co_await pending;
+        m_has_ended[from_errors ? 1 : 0] = piece.empty();
+        co_return piece;
+    }
+    task<void> require_complete(bool from_errors) override {
+        future<void>& pending = m_checks[from_errors ? 1 : 0];
+        const task_context& reader = co_await get_context();
+        if (!pending) pending = detach(reader, m_actor.call<&process_actor::require_complete>());
+        co_await pending;
     }
     task<command_result> end(ending how) override {
         command_result result = co_await m_actor.call<&process_actor::end>(how);
@@ -41,8 +44,20 @@ public:
     task<void> signal(int number) override { return m_actor.call<&process_actor::signal>(number); }
 
 private:
+    /// The reply may be on its way when the reader is cancelled, so the call is the link's and not the reader's.
+    template <class T>
+    static future<T> detach(const task_context& reader, task<T> call) {
+        service_host& host = service_host::of(reader);
+        auto begun = make_future<T>(host.control_context());
+        host.spawn_control(std::move(begun.second)(std::move(call)));
+        return std::move(begun.first);
+    }
+
     actor<process_actor> m_actor;
-    std::array<future<std::string>, 2> m_reads;  // of standard output and standard error
+    // Of standard output and standard error.
+    std::array<future<std::string>, 2> m_reads;
+    std::array<future<void>, 2> m_checks;
+    std::array<bool, 2> m_has_ended{};
 };
 
 task<void> hold([[maybe_unused]] std::shared_ptr<const void> resources, std::shared_ptr<child> running) {
@@ -101,8 +116,8 @@ task<process> handle_of(task<actor<process_actor>> starting, command_spec spec) 
 namespace covey {
 
 task<command_result> process::run(const call_options& where, command what) {
-    std::string name = detail::processes::name_of(what.spec());
-    return detail::processes::require_success(std::move(name), try_run(where, std::move(what)));
+    detail::processes::success_rule rule(what.spec());
+    return detail::processes::require_success(std::move(rule), try_run(where, std::move(what)));
 }
 
 task<command_result> process::try_run(const call_options& where, command what) {

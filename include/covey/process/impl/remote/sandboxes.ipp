@@ -65,7 +65,7 @@ task<actor<process_actor>> sandbox_actor::start(context& call, command what, boo
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its function
 task<endpoint> sandbox_actor::publish(context& call, std::uint16_t port, endpoint address) {
     require_member(call);
-    if (address.address == endpoint{}.address) address.address = m_address.address;
+    if (address.address == endpoint{}.address) address = endpoint::v4(127, 0, 0, 1, address.port);
     address.port = co_await on_io_thread(m_box->publish(port, address));
     if (address.is_unspecified() && m_address.is_v4()) address.address = m_address.address;
     co_return address;
@@ -106,8 +106,8 @@ task<sandbox> sandbox::create(image environment, const sandbox_options& options)
 }
 
 task<command_result> sandbox::run(command what) const {
-    std::string name = detail::processes::name_of(what.spec());
-    return detail::processes::require_success(std::move(name), try_run(std::move(what)));
+    detail::processes::success_rule rule(what.spec());
+    return detail::processes::require_success(std::move(rule), try_run(std::move(what)));
 }
 
 task<command_result> sandbox::try_run(command what) const {
