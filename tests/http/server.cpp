@@ -311,7 +311,13 @@ TEST_CASE("unsafe or invalid options are refused", "[http]") {
         return http::detail::access_policy(http::detail::settings(options), covey::endpoint::v4(0, 0, 0, 0, 0));
     };
     CHECK_THROWS_WITH(on_all_addresses({}), Contains("insecure bind") && Contains("token"));
+    CHECK_THROWS_WITH(on_all_addresses({.token = "0123456789abcdef"}), Contains("unencrypted") && Contains("behind_tls_proxy"));
+    CHECK_THROWS_WITH(on_all_addresses({.token = "0123456789abcdef", .allow_unauthenticated = true}), Contains("unencrypted"));
+    CHECK_NOTHROW(on_all_addresses({.token = "0123456789abcdef", .certificate_file = "crt", .private_key_file = "key"}));
+    CHECK_NOTHROW(on_all_addresses({.token = "0123456789abcdef", .behind_tls_proxy = true}));
+    ::setenv("COVEY_HTTP_TLS_PROXY", "1", 1);
     CHECK_NOTHROW(on_all_addresses({.token = "0123456789abcdef"}));
+    ::unsetenv("COVEY_HTTP_TLS_PROXY");
     CHECK_NOTHROW(on_all_addresses({.allow_unauthenticated = true}));
     fixture site;
     CHECK_THROWS_WITH(site.start({.token = "short"}), Contains("16"));

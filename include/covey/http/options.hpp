@@ -31,7 +31,7 @@ struct server_limits {
 
 /// The options of `start` and `listen`.
 struct server_options {
-    /// The IP address and port. Port 0 picks a free one. Outside loopback, `token` or `allow_unauthenticated` is required.
+    /// The IP address and port. Port 0 picks a free one. Outside loopback, `token` with TLS or `allow_unauthenticated` is required.
     option_text bind = "127.0.0.1:8000";
     /// Clients must send `Authorization: Bearer TOKEN`. At least 16 characters; the default is the variable COVEY_HTTP_TOKEN.
     option_text token{};
@@ -48,6 +48,9 @@ struct server_options {
     /// Lets this user's other servers bind the same port (SO_REUSEPORT). The kernel spreads connections over them.
     bool reuse_port = false;
     server_limits limits{};  ///< What clients may use.
+    /// Says that a proxy or the network encrypts the traffic, so that a token may be used outside loopback without `certificate_file`.
+    /// The variable COVEY_HTTP_TLS_PROXY=1 does the same.
+    bool behind_tls_proxy = false;
 };
 static_assert(std::is_trivially_destructible_v<server_options>);
 
@@ -61,11 +64,13 @@ struct settings {
 
     template <class Archive>
     void serialize(Archive& archive) {
-        archive(bind, token, allowed_hosts, certificate_file, private_key_file, allow_unauthenticated, reuse_port, limits);
+        archive(bind, token, allowed_hosts, certificate_file, private_key_file, allow_unauthenticated, behind_tls_proxy, reuse_port,
+                limits);
     }
 
     std::string bind, token, allowed_hosts, certificate_file, private_key_file;
     bool allow_unauthenticated = false;
+    bool behind_tls_proxy = false;
     bool reuse_port = false;
     int listening_socket = -1;
     server_limits limits;

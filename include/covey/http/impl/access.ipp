@@ -30,7 +30,13 @@ COVEY_INLINE access_policy::access_policy(const settings& from, const endpoint& 
                                                     "\" in allowed_origins is not an origin; write it as "
                                                     "https://app.example, without a path, wildcard or default port"}));
     }
-    if (address.is_loopback() || !m_token.empty() || from.allow_unauthenticated) return;
+    if (address.is_loopback()) return;
+    if (!m_token.empty() && from.certificate_file.empty() && !from.behind_tls_proxy) {
+        throw error(errc::insecure_bind, concat({"http::start: clients would send the token to ", to_string(address),
+                                                 " unencrypted; set `certificate_file`, or if a proxy encrypts it, `behind_tls_proxy`, "
+                                                 "COVEY_HTTP_TLS_PROXY=1 or a CoveyService's `tlsProxy`"}));
+    }
+    if (!m_token.empty() || from.allow_unauthenticated) return;
     throw error(errc::insecure_bind, concat({"http::start: other machines can reach ", to_string(address),
                                              "; set a bearer token (`token` or COVEY_HTTP_TOKEN), or `allow_unauthenticated`"}));
 }

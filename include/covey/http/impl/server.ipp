@@ -26,6 +26,7 @@ COVEY_INLINE settings::settings(const server_options& options)
       certificate_file(options.certificate_file),
       private_key_file(options.private_key_file),
       allow_unauthenticated(options.allow_unauthenticated),
+      behind_tls_proxy(options.behind_tls_proxy),
       reuse_port(options.reuse_port),
       listening_socket(options.listening_socket),
       limits(options.limits) {
@@ -33,6 +34,7 @@ COVEY_INLINE settings::settings(const server_options& options)
         if (!holds) throw error(errc::bad_argument, concat({"http::server_options: ", what, " must ", rule}));
     };
     if (const char* const variable = std::getenv("COVEY_HTTP_TOKEN"); variable != nullptr && token.empty()) token = variable;
+    if (const char* const variable = std::getenv("COVEY_HTTP_TLS_PROXY")) behind_tls_proxy |= std::string_view(variable) == "1";
     if (!token.empty()) {
         token.erase(token.find_last_not_of(" \r\n") + 1);  // tokens often come from files
         const bool is_printable = std::all_of(token.begin(), token.end(), [](char c) { return c > ' ' && c <= '~'; });
@@ -92,8 +94,6 @@ public:
         auto state = std::make_unique<server_state>(host.calls(), from, std::move(table));
         const endpoint address = state->m_listener.address();
         const bool has_tls = !from.certificate_file.empty();
-        if (!address.is_loopback() && !from.token.empty() && !has_tls)
-            host.calls().env().log(log_level::warning, "http: clients send the token unencrypted; set certificate_file or use a TLS proxy");
         const auto life = std::make_shared<lifetime>();
         host.get<running_servers>()->add(life);
         host.spawn_control(run(std::move(state), life));
