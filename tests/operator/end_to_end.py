@@ -85,12 +85,11 @@ class Scenarios:
         until(f"{path} is {name}", holds)
         return self.get(path)["status"]
 
-    def delete(self, path):
+    def delete(self, path, kinds="services,secrets,deployments,statefulsets,jobs,pdb,podtemplates,pvc"):
         """Also waits until the garbage collector has removed all children."""
         self.api.call("DELETE", f"{RESOURCES}/{path}")
         label = "covey.io/" + path.removeprefix("covey").replace("s/", "=", 1)
         until(f"{path} is gone", lambda: self.get(path) is None and not self.node.select(dict([label.split("=")])))
-        kinds = "services,secrets,deployments,statefulsets,jobs,pdb,podtemplates,pvc"
         until(f"the children of {path} are gone", lambda: not self.kubectl("get", kinds, "-l", label, "-o", "name"))
 
     def delete_pod(self, pod):
@@ -212,12 +211,19 @@ class Scenarios:
         self.delete_pod(self.node.one(cluster))
         until("all voters are ready", lambda: [pod.is_ready for pod in self.node.select(cluster)] == [True] * 3)
         assert job_id in peerd("ps", "--all")
+        self.delete(path, "services,secrets,deployments,statefulsets,pdb")
+        assert len(self.kubectl("get", "pvc", "-l", "covey.io/cluster=shared", "-o", "name").split()) == 3
+
+        self.apply_example("cluster")
+        self.change(path, voters={"deleteVolumes": True}, replicas=0, workerGroups=[])
+        self.wait(path, "Ready")
+        assert job_id in peerd("ps", "--all")
         self.delete(path)
 
     def test_autoscaling(self):
         nodes = {"covey.io/cluster": "elastic", "covey.io/group": "gpu"}
         self.apply_example("autoscaling")
-        self.change("coveyclusters/elastic", autoscaler={"idleSeconds": 5})
+        self.change("coveyclusters/elastic", autoscaler={"idleSeconds": 5}, voters={"deleteVolumes": True})
         self.wait("coveyclusters/elastic", "Ready")
         assert not self.node.select(nodes, self.node.history)
         self.apply("CoveyJob", "burst", cluster="elastic", command=["primes", "20000000"], replicas=1, gpus=1)

@@ -190,6 +190,25 @@ TEST_CASE("voters can leave the jobs to workers", "[operator]") {
     CHECK_FALSE(refuses_jobs("Deployment", "app-workers"));
 }
 
+TEST_CASE("the volumes of voters outlive their cluster, unless it says otherwise", "[operator]") {
+    model cluster(covey_clusters, "{}");
+    const auto when_deleted = [&] {
+        cluster.settle();
+        return cluster.at("StatefulSet", "app")["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"];
+    };
+    CHECK(when_deleted() == "Retain");
+    cluster.spec()["voters"]["deleteVolumes"] = true;
+    CHECK(when_deleted() == "Delete");
+}
+
+TEST_CASE("a service's program is told of a TLS proxy only if the resource names one", "[operator]") {
+    for (const bool has_proxy : {false, true}) {
+        model service(covey_services, has_proxy ? R"({"tlsProxy": true})" : "{}");
+        service.settle();
+        CHECK(Catch::Contains("COVEY_HTTP_TLS_PROXY").match(json(service.seen.children).dump()) == has_proxy);
+    }
+}
+
 TEST_CASE("templates and variables of the user extend the pod", "[operator]") {
     model job(covey_jobs, R"({"gpus": 1, "env": [{"name": "COVEY_LABELS", "value": "a=b"}], "main": {"gpus": 0}, "template": {
         "metadata": {"labels": {"covey.io/group": "other", "team": "a"}},

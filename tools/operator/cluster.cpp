@@ -53,12 +53,13 @@ json voter_set(const pod_group& group) {
     claim["spec"]["accessModes"].push_back("ReadWriteOnce");
     claim["spec"]["resources"]["requests"]["storage"] = field(volume, "size");
     if (volume.contains("storageClassName")) claim["spec"]["storageClassName"] = volume["storageClassName"];
+    const char* const when_deleted = field(group.settings, "deleteVolumes") == true ? "Delete" : "Retain";
     json made = child_of(*group.owner, stateful_sets, group.mesh, group.labels());
     made["spec"] = {{"replicas", group.replicas()},
                     {"serviceName", group.mesh},
                     {"podManagementPolicy", "Parallel"},  // no voter is ready without a majority
                     {"selector", {{"matchLabels", group.labels()}}},
-                    {"persistentVolumeClaimRetentionPolicy", {{"whenDeleted", "Delete"}, {"whenScaled", "Retain"}}},
+                    {"persistentVolumeClaimRetentionPolicy", {{"whenDeleted", when_deleted}, {"whenScaled", "Retain"}}},
                     {"volumeClaimTemplates", json::array({claim})},
                     {"template", customized(std::move(pod), group)}};
     return made;

@@ -22,6 +22,7 @@ json server_pod(const pod_group& group, std::int64_t workers) {
         const json source = {{"name", key_secret_of(*group.owner)}, {"key", "http-token"}};
         container["env"].push_back({{"name", "COVEY_HTTP_TOKEN"}, {"valueFrom", {{"secretKeyRef", source}}}});
     }
+    if (field(spec, "tlsProxy") == true) container["env"].push_back(variable("COVEY_HTTP_TLS_PROXY", "1"));
     if (group.name != "main") return customized(std::move(pod), group);
     container["ports"].push_back({{"name", "http"}, {"containerPort", port}});
     container["readinessProbe"] = spec.contains("readinessPath") ? http_probe(port, spec["readinessPath"]) : tcp_probe(port);

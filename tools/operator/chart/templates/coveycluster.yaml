@@ -40,6 +40,7 @@
                       default: 3
                       x-kubernetes-validations: [{rule: self >= oldSelf, message: the number of voters cannot be reduced}]
                     runJobs: {type: boolean, description: False leaves submitted jobs to the workers.}
+                    deleteVolumes: {type: boolean, description: True deletes the volumes of the voters with the cluster.}
                     volume:
                       type: object
                       default: {}

@@ -25,6 +25,7 @@
                 port: {type: integer, minimum: 1, maximum: 65535, default: 8000, description: The HTTP port of the pods and the Service.}
                 serviceType: {type: string, enum: [ClusterIP, NodePort, LoadBalancer], default: ClusterIP}
                 authentication: {type: string, enum: [Token, None], default: Token, description: Token sets COVEY_HTTP_TOKEN.}
+                tlsProxy: {type: boolean, description: An ingress or a service mesh encrypts the token. Otherwise the program must serve HTTPS.}
                 readinessPath: {type: string, pattern: '^/', description: Without it a main pod is ready once it listens.}
                 livenessPath: {type: string, pattern: '^/'}
                 main:
