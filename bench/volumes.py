@@ -101,7 +101,7 @@ def measure_replicas(size: int) -> list[Row]:
     peerd("volume", "put", "model", "model")
     before = used_gb()
     server = f"cat weights/model > /dev/null; exec '{sys.executable}' -m http.server --bind 127.0.0.1 $PORT"
-    peerd("deploy", "--name", "web", "--min", "4", "--ready-limit", "4m", "--volume", "model=weights", "sh", "-c", server)
+    peerd("deploy", "--name", "web", "--min", "4", "--ready-limit", "4m", "--volume", "model=weights:ro", "sh", "-c", server)
     until(lambda: len(listing("app", "list")[0]["replicas"]), lambda count: count == 4)
     used = used_gb() - before
     peerd("app", "remove", "web")

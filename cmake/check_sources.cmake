@@ -52,7 +52,7 @@ if(CHECK STREQUAL "order")
     endforeach()
   endforeach()
   # A folder of peerd includes only earlier ones, in headers and sources alike. The launcher needs nothing that the library does not.
-  set(folders launch common bundles hosting remote records jobs relay apps attach autoscale storage access observe daemon client cli)
+  set(folders launch common bundles hosting remote records volumes jobs relay apps attach autoscale storage access observe daemon client cli)
   file(GLOB_RECURSE peerd_files RELATIVE ${top}/tools ${top}/tools/peerd/*.[chi]pp)
   foreach(file IN LISTS peerd_files)
     string(REGEX REPLACE "^peerd/([^/]+)/.*" "\\1" folder ${file})

@@ -340,12 +340,12 @@ TEST_CASE_METHOD(fixture, "a volume shows commits after a reload, and merges the
     CHECK(stored("volumes/models/chunks/").size() == 3);
 
     CHECK(fs::exists(b.path("weights.bin")));
-    write_file(b.path("copy"), "mine");
+    write_file(b.path("own"), "mine");
     CHECK(run(b.reload()) == 2);
     CHECK_FALSE(fs::exists(b.path("weights.bin")));
     CHECK((read_file(b.path("deep/er/large")) == large));
     CHECK((fs::status(b.path("empty")).permissions() & fs::perms::owner_exec) != fs::perms::none);
-    CHECK(read_file(b.path("copy")) == "mine");
+    CHECK(read_file(b.path("own")) == "mine");
 
     fs::remove_all(a.path("deep"));
     write_file(a.path("deep"), "now a file");
@@ -355,8 +355,12 @@ TEST_CASE_METHOD(fixture, "a volume shows commits after a reload, and merges the
     run(all_of(std::move(commits)));
     for (const durable::volume& each : {a, b, mount()}) {
         CHECK(run(each.reload()) == 4);
-        CHECK(read_file(each.path("deep")) + read_file(each.path("copy")) == "now a filemine");
+        CHECK(read_file(each.path("deep")) + read_file(each.path("own")) == "now a filemine");
     }
+    write_file(a.path("own"), "first");
+    write_file(b.path("own"), "second");
+    CHECK(run(a.commit()) == 5);
+    CHECK_THROWS_AS(run(b.commit()), durable::fenced);
     const std::string unmounted = mount().path();
     CHECK_FALSE(fs::exists(unmounted));
 }

@@ -55,13 +55,14 @@ struct scene {
         const auto state = local_change::source_state::copied;
         const file_entry entry{entry_kind::file, 0644, file_time{}};
         local_changes changes{{name, {entry, folder.write("source-" + std::to_string(++sources), text), text.size(), state}}};
-        auto upload = std::make_unique<volume_upload>(writer, std::move(changes), [](const std::string&) { return nullptr; }, progress);
+        auto upload = std::make_unique<volume_upload>(
+            writer, std::move(changes), [](const std::string&) { return nullptr; }, progress);
         sync_wait(upload->stage());
         return upload;
     }
-    void prune(const std::vector<volume_pin>& pins = {}) const {
+    void prune(const std::vector<std::uint64_t>& pins = {}) const {
         volume_store pruner(store);
-        const std::function<std::vector<volume_pin>()> find_pins = [&pins] { return pins; };
+        const std::function<std::vector<std::uint64_t>()> find_pins = [&pins] { return pins; };
         sync_wait(prune_volume(&pruner, 1, &find_pins));
     }
 
@@ -148,10 +149,10 @@ TEST_CASE_METHOD(scene, "write a sample of the third format of volumes to COVEY_
     REQUIRE(to != nullptr);
     location = to;
     store = covey::storage::store::open(location).sub("volumes/disk");
-    volume_store writer(store, {"job", 1, "app web", "sample"});
+    volume_store writer(store, {"job", 1, "sample"});
     sync_wait(stage(writer, "other", "old")->publish());
     write_sample_files(mount());
-    prune({{"app web", 0, 0}});
+    prune();
     const file_changes removal{{"hollow", std::nullopt}};
     sync_wait(writer.commit(&removal));
 }
@@ -159,7 +160,7 @@ TEST_CASE_METHOD(scene, "write a sample of the third format of volumes to COVEY_
 TEST_CASE("mutated versions of the third format are decoded or refused as damaged") {
     const file_entry file{entry_kind::file, 0644, file_time{1, 2}, {{{{std::byte{1}}, 3}, 4, 5, {std::byte{6}}}}};
     const file_changes changes{{"a/b", file}, {"gone", std::nullopt}, {"link", file_entry{entry_kind::link, 0777, file_time{}, {}, "a/b"}}};
-    const volume_writer writer{"job", 7, "owner", "by"};
+    const volume_writer writer{"job", 7, "by"};
     manifest whole;
     whole.apply(changes, writer, {1, "by", 3}, 1);
     CHECK(manifest::decode(whole.encode(), "version").files == whole.files);

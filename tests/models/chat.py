@@ -128,7 +128,7 @@ def chat():
     start_daemons(2)
     peerd("secret", "set", "COVEY_HTTP_TOKEN", stdin=TOKEN)
     peerd("volume", "put", "chat", str(weights), "model.gguf")
-    url = deploy("chat", "--min", "2", *ENGINE, "--volume", "chat=weights", "--route-by", "prompt", "--secret", "COVEY_HTTP_TOKEN",
+    url = deploy("chat", "--min", "2", *ENGINE, "--volume", "chat=weights:ro", "--route-by", "prompt", "--secret", "COVEY_HTTP_TOKEN",
                  "llama-server", "--model", "weights/model.gguf", "--port", "{port}", "--alias", "chat", "--threads", "1", "--parallel", "1",
                  "--ctx-size", "2048", "--metrics")
     replicas = engines()

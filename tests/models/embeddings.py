@@ -70,7 +70,7 @@ def check_search(model, reference):
     start_daemons(1)
     peerd("volume", "put", "index", "embeddings", "embeddings")
     peerd("volume", "put", "index", str(model), "model.gguf")
-    url = deploy("search", "--min", "1", "-n", "2", "--volume", "index=index", BIN / "search_service",
+    url = deploy("search", "--min", "1", "-n", "2", "--volume", "index=index:ro", BIN / "search_service",
                  "index/model.gguf", "index/embeddings", "{port}")
     queries = ["What makes dough rise?", "how do peers find each other", "évincer un nœud", *(f"retry number {n}" for n in range(20))]
     with ThreadPoolExecutor(8) as pool:

@@ -79,9 +79,9 @@ def finetune():
     print(f"held-out loss: {before} before, {after} after")
     assert float(after) < float(before) / 2
 
-    run(PEERD, "submit", "--ranks", "1", *TRANSFORMERS, "--volume", "tuned=tuned", "--volume", "chat=weights", "python",
+    run(PEERD, "submit", "--ranks", "1", *TRANSFORMERS, "--volume", "tuned=tuned:ro", "--volume", "chat=weights", "python",
         EXAMPLES / "to_gguf.py", "tuned", "weights/model.gguf", "--outtype", "f32")
-    url = deploy("chat", *ENGINE, "--volume", "chat=weights", "--route-by", "prompt", "llama-server", "--model", "weights/model.gguf",
+    url = deploy("chat", *ENGINE, "--volume", "chat=weights:ro", "--route-by", "prompt", "llama-server", "--model", "weights/model.gguf",
                  "--port", "{port}")
     client = openai.OpenAI(base_url=url + "/v1", api_key="none", max_retries=0)
     answers = [client.chat.completions.create(model="chat", messages=[{"role": "user", "content": each}], temperature=0,

@@ -46,14 +46,6 @@ def writer(name, first="echo own > v/file", last=":", **options):
     Path(f"{name}.go").touch()
 
 
-def check_replaced_file(**options):
-    with writer("clash", ":", "echo own > v/file", **options):
-        put("clash", "file", "other")
-    ended = wait_for_job("clash")
-    assert ended.exit_code == 0 and [each.kind for each in ended.losses] == ["replaced_file"], ended
-    assert "v/file replaces" in ended.losses[0].cause and "replaced_file" in peerd("wait", "--json", "clash")
-
-
 def check_all_or_none(**options):
     def server(name, text):
         return shell(f"echo {text} > text; {SERVER}", name=name, **options)

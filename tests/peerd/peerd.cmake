@@ -34,7 +34,7 @@ endfunction()
 
 # ---- Bundles, schedules, secrets and apps
 
-set(job_folders launch common bundles hosting remote records jobs)
+set(job_folders launch common bundles hosting remote records volumes jobs)
 covey_add_peerd_test(test_apps cluster SOURCES apps/*.cpp bundles/*.cpp FOLDERS ${job_folders} relay apps)
 target_link_libraries(test_apps PRIVATE httplib::httplib)
 

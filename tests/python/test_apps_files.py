@@ -55,11 +55,14 @@ def test_a_map_warns_of_a_lost_replica_and_a_call_of_a_stale_copy():
         volume = covey.Volume("vol")
         app = covey.App("doubts")
 
-        @app.function(retries=1, volumes={"data": volume})
-        def read(marker=None):
-            if marker and not os.path.exists(marker):
+        @app.function(retries=1, volumes={"data": "other"})
+        def crash(marker):
+            if not os.path.exists(marker):
                 os.mkdir(marker)
                 os._exit(1)
+
+        @app.function(volumes={"data:ro": volume})
+        def read():
             return open("data/input").read()
 
         @app.function()
@@ -67,8 +70,8 @@ def test_a_map_warns_of_a_lost_replica_and_a_call_of_a_stale_copy():
             return read.call()
 
         if __name__ == "__main__":
+            volume.write("input", b"old")
             with app.run():
-                volume.write("input", b"old")
                 assert read.call() == "old"
                 volume.write("input", b"new")
                 read.reload(restart=False)
@@ -78,7 +81,7 @@ def test_a_map_warns_of_a_lost_replica_and_a_call_of_a_stale_copy():
                 for call in (read.call, outer.call, lambda: read.spawn().result()):
                     covey._apps.notices._shown.clear()
                     assert call() == "new"
-                read.map([os.path.abspath("crashed")])
+                crash.map([os.path.abspath("crashed")])
     """
     before, after = script(text).stderr.split("fresh\n")
     assert "has answered without" not in before and after.count(".read has answered without what this script has written") == 3
@@ -176,7 +179,7 @@ def test_names_parameters_threads_and_variants_keep_what_the_file_says():
     """
     errors = script(text).stderr
     assert "decimal's precision" not in errors
-    assert "large has written helper.py, model.bin outside its volumes" in errors and "a replica of large does not see what the others write" in errors
+    assert "large has written helper.py, model.bin outside its volumes" in errors and "does not see" not in errors
 
 
 def test_files_are_committed_before_a_read_a_step_and_an_acknowledgement():

@@ -52,16 +52,13 @@ def test_a_job_with_a_volume_and_a_secret():
 
 
 @pytest.mark.usefixtures("cluster")
-def test_a_job_reports_a_file_that_it_has_replaced(tmp_path, capfd):
-    volume = covey.Volume("clash")
-    text = 'touch "$TOP/began"; until [ -e "$TOP/go" ]; do sleep 0.1; done; echo own > v/file'
+def test_a_running_job_gets_a_file_that_is_added(tmp_path):
+    volume = covey.Volume("inbox")
+    text = 'touch "$TOP/began"; until [ -e v/file ]; do sleep 0.1; done; echo own >> v/file'
     job = covey.submit("sh", "-c", text, volumes={"v": volume}, env={"TOP": str(tmp_path)})
     until((tmp_path / "began").exists)
-    volume.write("file", b"other")
-    (tmp_path / "go").touch()
-    assert job.wait() == 0
-    [(kind, cause)] = job.losses()
-    assert kind == "replaced_file" and "v/file replaces" in cause and f"covey: warning: job {job.id}: {cause}\n" in capfd.readouterr().err
+    volume.write("file", b"added ")
+    assert job.wait() == 0 and job.losses() == [] and volume.read("file") == b"added own\n"
 
 
 @pytest.mark.usefixtures("home")

@@ -47,7 +47,7 @@ with pytest.raises(covey.CommitError, match="its files are kept"), app.run():
     print("the block has ended")
 """
     done = script(APP + text)
-    assert done.stdout == "the block has ended\n" and done.stderr.count("data/c replaces") == 1 and not apps()
+    assert done.stdout == "the block has ended\n" and not apps()
 
 
 def test_a_run_that_cannot_remove_its_apps_warns_that_files_may_be_missing():

@@ -16,9 +16,6 @@ if [ ! -e data/db ]; then
     mv data/new data/db
 fi
 
-# Each start has its own copy of the files, so this one can only be left from a crash.
-rm -f data/db/postmaster.pid
-
 # Starts a server that only this user can reach, and stops it before the job commits the volume.
 apply() {
     sockets=$(mktemp -d /tmp/pg.XXXXXX)

@@ -31,8 +31,9 @@ public:
     std::string path(std::string_view relative) const;
 
     /// Publishes the files that were added, changed or removed here, atomically, and returns the latest version. Concurrent commits are
-    /// merged by file, and the later one wins. Throws errc::bad_argument if the folder has a special or unreadable file, and
-    /// `fenced` if a later start of this job has committed, or a version has been restored since the last reload().
+    /// merged by file. Throws `fenced`, and publishes nothing, if another writer has changed one of those files meanwhile, if a later
+    /// start of this job has committed, or if a version has been restored since the last reload(). Two writers may create the same file
+    /// with the same bytes. Throws errc::bad_argument if the folder has a special or unreadable file.
     task<std::uint64_t> commit() const;
     /// Applies the commits of others to the folder, and returns the latest version. Files with uncommitted changes stay as they are.
     task<std::uint64_t> reload() const;

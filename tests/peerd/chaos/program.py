@@ -21,11 +21,12 @@ def read(path):
 
 
 def replace(path, text):
-    with open(path + ".new", "w") as file:
+    staged = f"{path}.{os.urandom(4).hex()}.new"  # two runs of a schedule can share a folder
+    with open(staged, "w") as file:
         file.write(text)
         file.flush()
         os.fsync(file.fileno())
-    os.rename(path + ".new", path)
+    os.rename(staged, path)
 
 
 def hold_gpus(held):

@@ -228,7 +228,7 @@ class Workload:
         command = self.peerd.insist if is_last else self.peerd
         result = self.app.write(build.key, lambda: command("deploy", *words, *self.program(build)))
         self.history.expect(result.code != 0 or not build.fault, "broken build", f"{build.key} {build.fault}, and is deployed")
-        if not build.folder() or "--max" in build.names:
+        if not build.folder():
             self.rows.clear()
 
     def ask(self, host, row=None, has_token=True, limit=10):
@@ -259,7 +259,7 @@ class Workload:
         if not self.history.had_fault(min(each["begin"] for each in self.app.writes[-2:])):
             self.history.expect(build.key in self.app.possible(begin), "old build", f"{build.key} still answers")
         possible = [self.builds[key] for key in self.app.possible(begin) if key]
-        if all(each.folder() and "--max" not in each.names for each in [build, *possible]):
+        if all(each.folder() for each in [build, *possible]):
             lost = [each for each, at in self.rows if each not in answer["rows"] and not self.history.had_fault(at)]
             self.history.expect(not lost, "lost rows", f"{build.key} lacks {lost}")
             self.rows = [*((each, at) for each, at in self.rows if each not in lost), (row, begin)]

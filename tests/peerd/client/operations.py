@@ -8,8 +8,8 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from client_support import SERVER, check_all_or_none, check_replaced_file, failure_of, fetch, put, shell, writer
-from harness import MAX_WAIT_S, PEERD, Process, client, peerd, run_case, until, wait_for_app, wait_for_job
+from client_support import SERVER, check_all_or_none, failure_of, fetch, put, shell, writer
+from harness import MAX_WAIT_S, PEERD, Process, client, need_state_directories, peerd, run_case, until, wait_for_app, wait_for_job
 
 
 def start(name="one", *options, address="127.0.0.1:0", shares_storage=True):
@@ -117,10 +117,7 @@ def commits():
     assert fetch(app["url"] + "/v/pid") == pid
     put("site", "page", "new")
     client().commit("app.commit", "web")
-    assert fetch(app["url"] + "/v/pid") == pid
-    client().commit("app.refresh", "web")
-    assert fetch(app["url"] + "/v/page") == b"new"
-    pid = fetch(app["url"] + "/v/pid")
+    assert fetch(app["url"] + "/v/pid") == pid and fetch(app["url"] + "/v/page") == b"new"
     client().commit("app.reload", "web")
     assert fetch(app["url"] + "/v/pid") != pid
 
@@ -134,7 +131,6 @@ def commits():
 
 def losses():
     daemon = start()
-    check_replaced_file()
     with writer("broken", commit_every=0):
         break_volume("broken")
         client().stop_job("broken")
@@ -154,8 +150,8 @@ def losses():
 
     daemon.kill()
     start(address=daemon.address)
-    assert [each.kind for each in wait_for_job("clash").losses] == ["replaced_file"]
-    assert "warning: job clash: v/file replaces" in warnings_of("wait", "clash")
+    assert [each.kind for each in wait_for_job("loud").losses] == ["dropped_output"]
+    assert "warning: job loud: " in warnings_of("wait", "loud")
 
 
 def outage():

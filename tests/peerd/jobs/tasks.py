@@ -233,7 +233,7 @@ def child_volumes():
     alice = cluster.add("alice")
     script = 'echo $1 > data/input; "$0" submit --volume data=data:ro cat data/input && "$0" submit --volume data=data true'
     said = alice.result("submit", "--commit-every", "1h", "--volume", "data=data", "sh", "-c", script, PEERD, "first")
-    assert said.stdout == "first\n" and said.stderr.count("will not show what the new job writes") == 1, said
+    assert said.stdout == "first\n", said
     said = alice.result("submit", "--commit-every", "0", "--volume", "data=data", "sh", "-c", script, PEERD, "second")
     assert said.stdout == "first\n" and "may not see what this job has written" in said.stderr, said
 

@@ -7,10 +7,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from harness import PEERD, client, peerd, run_case, until
+from harness import PEERD, client, need_state_directories, peerd, run_case
 from storage.disk import PYTHON
-from storage.handover import OPENER, url_of_app
-from storage.manage import fetch, gate, listing, put, shell, start
+from storage.manage import fetch, listing, put, shell, start
 from storage.state import said
 
 ADD_ROWS = """import os, sqlite3, sys
@@ -54,31 +53,6 @@ def journals():
     assert not Path("travel-journal").exists() and list(fetch("texts")) == ["travel-journal"]
 
 
-def inputs():
-    """Whoever makes an app lose the version of its model, or its own writes, is told."""
-    def deploy(build, volume="v"):
-        script = f"echo {build} >> v/state; exec '{PYTHON}' -m http.server --bind 127.0.0.1 --directory v $PORT"
-        return said("deploy", "--name", "web", "--commit-every", "1", "--ready-limit", "4m", "--volume", volume + "=v", "sh", "-c", script)
-
-    start("a")
-    put("v", {"model": b"old", "state": b""})
-    deploy("one")
-    shell("echo migrated >> v/state", "--volume", "v=v")
-    Path("model").write_text("new")
-    assert "gets the latest model, not that of version 1" in said("volume", "put", "v", "model")
-    deploy("two")
-    assert "warning: app web gets the latest model, not that of version 1" in said("app", "rollback", "web")
-    with OPENER.open(url_of_app() + "/state", timeout=240) as answer:
-        assert b"migrated" in answer.read()
-    assert "exactly v@1 again" not in deploy("three", "v@1") and "exactly v@1 again" in deploy("four", "v@1")
-    assert "restarts" in said("volume", "remove", "v", "state")
-    assert "app web may write the volume v too" in said("deploy", "--name", "other", "--volume", "v=v", "--dry-run", "/bin/true")
-    deploy("five", "w")
-    until(lambda: len(listing("app", "list")[0]["replicas"]) == 1)
-    assert "an earlier build of an app has version 1" in until(
-        lambda: subprocess.run([PEERD, "volume", "remove", "v"], capture_output=True, text=True, check=False), lambda done: done.returncode == 0).stderr
-
-
 def versions():
     def deploy(*options):
         return said("deploy", "--name", "web", "--ready-limit", "4m", *options, "--", PYTHON, "-m", "http.server", "--bind", "127.0.0.1", "{port}")
@@ -90,9 +64,6 @@ def versions():
     put("v", {"model": b"new"})
     assert "keeps version 1 of the volume v, without the later change to model" in deploy("--keep-options")
     assert "without" not in deploy("--keep-options", "--volume", "v=v:ro")
-    assert "volume restore v@1" in said("submit", "--volume", "v@1=v", "/bin/true")
-    for mount in ("v@1=v:ro", "v@2=v"):
-        assert "volume restore" not in said("submit", "--volume", mount, "/bin/true")
 
     shell("echo 1 | tee w/one > w/two", "--volume", "w=w")
     peerd("volume", "prune", "w")
@@ -111,17 +82,6 @@ def outputs():
     assert "stale_output" in [each["kind"] for each in listing("wait", "job")["losses"]]
     errors = said("submit", "--array", "1-3", "--output", "out", "/bin/sh", "-c", "mkdir out; touch out/$COVEY_TASK")
     assert "volume" not in "".join(line for line in errors.splitlines() if "warning" in line) and "replace" not in errors, errors
-
-
-def removed():
-    """A file that another has removed comes back only with a warning."""
-    start("a")
-    put("v", {"f": b"0"})
-    shell(f"echo ready; {gate('go')}; echo 1 >> v/f", "-d", "--id", "slow", "--volume", "v=v")
-    until(lambda: "ready" in peerd("logs", "slow"))
-    shell("mv v/f v/g", "--volume", "v=v")
-    Path("go").touch()
-    assert "v/f replaces" in said("wait", "slow")
 
 
 MAPPER = """import mmap

@@ -27,7 +27,8 @@ struct scene {
         const file_entry entry{entry_kind::file, 0644, file_time{++commits, 0}};
         const local_changes changes{{"db", {entry, folder.write("source", text), text.size(), local_change::source_state::copied}}};
         transfer_progress progress;
-        volume_upload upload(volume, changes, [](const std::string&) { return nullptr; }, progress);
+        volume_upload upload(
+            volume, changes, [](const std::string&) { return nullptr; }, progress);
         sync_wait(upload.stage());
         sync_wait(upload.publish());
         return progress.stored();
@@ -65,7 +66,7 @@ TEST_CASE_METHOD(scene, "a commit of a database stores about the pages that have
 }
 
 TEST_CASE_METHOD(scene, "any edits of a file, with prunes and restores between them, give its bytes back") {
-    const std::function<std::vector<volume_pin>()> no_pins = [] { return std::vector<volume_pin>(); };
+    const std::function<std::vector<std::uint64_t>()> no_pins = [] { return std::vector<std::uint64_t>(); };
     overwrite(0, 1 << 20);
     commit();
     for (int step = 0; step < 40; ++step) {

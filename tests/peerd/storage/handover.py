@@ -8,27 +8,19 @@ import threading
 import urllib.request
 from pathlib import Path
 
-from harness import PEERD, Process, peerd, run_case, until
+from harness import PEERD, need_state_directories, peerd, run_case, until
 from storage.disk import PYTHON
 from storage.manage import fetch, listing, put, start
 
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-# It opens its file only for a request. The arguments are the build's name, and a file for which it waits.
-SERVER = """import http.server, os, sys, time
+# It opens its file only for a request. The argument is the build's name.
+SERVER = """import http.server, os, sys
 assert sys.argv[1] != "broken"
-while sys.argv[2:] and not os.path.exists(sys.argv[2]):
-    open(sys.argv[2] + "-waits", "w").close()
-    time.sleep(0.05)
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if self.path == "/add":
             with open("v/rows", "a") as rows:
                 rows.write("x")
-        if self.path == "/slow":
-            open(os.environ["SIGNAL"] + "-waits", "w").close()
-            while not os.path.exists(os.environ["SIGNAL"]):
-                time.sleep(0.05)
-            open("v/slow", "w").close()
         self.send_response(200)
         self.end_headers()
         self.wfile.write(f"{sys.argv[1]} {os.path.getsize('v/rows') if os.path.exists('v/rows') else 0}".encode())
@@ -95,41 +87,6 @@ def writer():
         until(replicas, lambda found: all(state != "running" for _, state in found), pause=0.02)
         counts.append(ask(url, "add")[1])
     assert counts == list(range(1, len(counts) + 1))
-    assert "replaces" not in subprocess.getoutput(f"'{PEERD}' app logs web")
-
-
-def reader():
-    """The old replica serves until the new one is ready, unless it begins to write meanwhile."""
-    start("a")
-    peerd(*deployment("one", options=["--min", "1"]))  # creating a volume is no write
-    url = url_of_app()
-    for old, new, rows in (("one", "two", 0), ("two", "three", 1)):
-        rolling = Process(PEERD, *deployment(new, os.path.abspath(new), options=["--min", "1"]))
-        until(Path(new + "-waits").exists)
-        assert ask(url, "add" * rows) == (old, rows)
-        if rows:
-            until(lambda: subprocess.getoutput(f"'{PEERD}' app logs web"), lambda log: "so this one ends" in log)
-        Path(new).touch()
-        assert rolling.child.wait(240) == 0, rolling.output()
-        assert ask(url) == (new, rows)
-
-
-def late_writer():
-    """A request of the old replica makes the app's first write there after the new one has committed. Both writes stay."""
-    start("a")
-    options = ["--min", "1", "--drain-timeout", "1h", "--env", f"SIGNAL={os.path.abspath('go')}"]
-    peerd(*deployment("one", options=options))
-    url, answers = url_of_app(), []
-    slow = threading.Thread(target=lambda: answers.append(ask(url, "slow")), daemon=True)
-    slow.start()
-    until(Path("go-waits").exists)
-    peerd(*deployment("two", options=options, commit_every="1"))
-    assert ask(url, "add") == ("two", 1)
-    until(lambda: "rows" in peerd("volume", "list", "v"))
-    Path("go").touch()
-    slow.join()
-    until(lambda: "slow" in peerd("volume", "list", "v"))
-    assert answers == [("one", 0)] and ask(url, "add") == ("two", 2) and not listing("volume", "kept")
 
 
 def cut_off(builds=("one", "two")):

@@ -184,8 +184,7 @@ def jobs():
 
     shell("trap 'printf bye > some/data/h; exit' TERM; echo ready; set +e; " + gate("never"), *volume, "-d", "--id", "long", "--stop-grace", "2min")
     until(lambda: "ready" in peerd("logs", "long"))
-    for path in ([], ["h"]):
-        assert "used by job long" in peerd("volume", "remove", "v", *path, code=1)
+    assert "used by job long" in peerd("volume", "remove", "v", code=1)
     peerd("stop", "long")
     peerd("wait", "long", code=143)
     assert fetch("v")["h"] == b"bye"

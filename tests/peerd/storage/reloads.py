@@ -18,14 +18,15 @@ def in_place():
     for node, shown in (("a", "/covey-test/r" if has_views else "r"), ("c", "r")):
         put(node, {"d/changed": b"old", "d/same": b"same", "gone/f": b"1", "kind": b"file"})
         shell(f"printf own > w/own; echo ready; {gate('go' + node)}; for v in w {shown}; do (cd $v; grep -R . | sort | xargs); done; "
-              f"touch {shown}/x || echo refused", "-d", "--id", node, "--where", "node=" + node, "--volume", node + "=w",
+              f"touch {shown}/x || echo refused", "-d", "--id", node, "--where", "node=" + node, "--volume", node + "=w:shared",
               "--volume", f"{node}={shown}:ro", "--commit-every", "0")
         until(lambda node=node: "ready" in peerd("logs", node))
-        shell("cd v; rm -r gone kind; mkdir kind; echo 1 > kind/f; ln -s d/same link; echo 1 > d/changed", "--volume", node + "=v")
+        elsewhere = ["--volume", node + "=v:shared", "--where", "node=" + {"a": "c", "c": "a"}[node]]
+        shell("cd v; rm -r gone kind; mkdir kind; echo 1 > kind/f; ln -s d/same link; echo 1 > d/changed", *elsewhere)
         client().commit("job.reload", node)
-        put(node, {"d/changed": b"new"})
+        shell("printf new > v/d/changed", *elsewhere)
         assert client().commit("job.reload", node).versions == {node: 4}
-        put(node, {"d/changed": b"later", "gone/f": b"back"})
+        shell("printf later > v/d/changed; mkdir v/gone; echo back > v/gone/f", *elsewhere)
         Path("go" + node).touch()
         assert wait_for_job(node).losses == []
         assert peerd("logs", node).splitlines()[1:] == ["d/changed:new d/same:same kind/f:1 link:same own:own"] * 2 + ["refused"]
@@ -34,10 +35,11 @@ def in_place():
 
 def open_file():
     start("a")
+    start("b", "--worker")
     put("v", {"log": b"old", "other": b"old"})
-    shell(f"exec 3>> v/log; echo ready; {gate('go')}; ls -A v; cat v/other", "-d", "--id", "job", "--volume", "v=v")
+    shell(f"exec 3>> v/log; echo ready; {gate('go')}; ls -A v; cat v/other", "-d", "--id", "job", "--volume", "v=v:shared", "--where", "node=a")
     until(lambda: "ready" in peerd("logs", "job"))
-    put("v", {"log": b"new", "other": b"new"})
+    shell("printf new | tee v/log > v/other", "--volume", "v=v:shared", "--where", "node=b")
     try:
         cause = str(client().commit("job.reload", "job"))
     except control("_control_errors").ConflictError as error:

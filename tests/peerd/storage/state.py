@@ -69,16 +69,15 @@ def version_with(wanted):
 
 
 def restore():
-    """Both ways back give the app exactly that version, and it goes on from there."""
+    """It gives the app exactly that version, and it goes on from there."""
     start("a")
     put("v", {"model": b"1"})
     deploy("--commit-every", "1")
     ask("one")
     good = version_with("one")
     ask("bad")
-    deploy("--commit-every", "1", volume=f"v@{good}")
+    peerd("volume", "restore", f"v@{good}")
     assert ask("two") == "one two"
-    version_with("one two")
     deploy("--commit-every", "0")
     assert ask("late") == "one two late"
     peerd("volume", "restore", f"v@{good}")
@@ -90,29 +89,10 @@ def restore():
     put("w", {"f": b"new"})
     shell(f"echo ready; {gate('go')}; echo mine > w/f", "-d", "--id", "job", "--volume", "w=w")
     until(lambda: "ready" in peerd("logs", "job"))
-    peerd("volume", "restore", "w@1")
+    restoring = Process(PEERD, "volume", "restore", "w@1")
+    restoring.expect("(waits for the volume w)")
     Path("go").touch()
-    assert re.search("has been restored.*peerd volume kept", peerd("wait", "job", code=1)) and fetch("w") == {"f": b"old"}
-
-
-def migration():
-    """An app gets what a job has done to its database, also after a prune, and keeps its model otherwise."""
-    start("a")
-    put("v", {"model": b"old"})
-    deploy("--commit-every", "1")
-    ask("one")
-    deploy("--commit-every", "1", "--env", "STAYS_OPEN=1")
-    peerd("volume", "prune", "v")
-    write_tree("new", {"model": b"new"})
-    assert "warning: app web keeps version" in said("volume", "put", "v", "new")
-    until(lambda: "app.db-wal" in peerd("volume", "list", "v"))
-    assert "app web restarts" in said("submit", "--id", "job", "--volume", "v=v", "--commit-every", "0", PYTHON, "-c", MIGRATION)
-    assert "losses" not in listing("wait", "job") and ask("two") == "one migrated two"
-    version_with("one migrated two")
-    deploy("--commit-every", "1", "--env", "STAYS_OPEN=1", volume="v@latest")
-    assert "warning: app web is running" in said("submit", "--id", "beside", "--volume", "v=v", "--commit-every", "0", PYTHON, "-c", MIGRATION)
-    assert [each["kind"] for each in listing("wait", "beside")["losses"]] == ["unseen_commit"]
-    assert "replace each other's files" in said("app", "scale", "web", "--max", "2")
+    assert restoring.child.wait(240) == 0 and (fetch("w@3"), fetch("w")) == ({"f": b"mine\n"}, {"f": b"old"})
 
 
 def uploads():
@@ -125,14 +105,6 @@ def uploads():
     peerd("volume", "put", "v", "source", "--mirror")
     assert fetch("v") == {"db": b"2", "d": b"a file", "other/f": b"in a folder"}
     peerd("volume", "put", "v", "source/db", "--mirror", code=2)
-
-    # Two jobs on one database: the later one's files stay together.
-    shell(f"echo ready; {gate('go')}; echo log of 2 > v/db-wal", "-d", "--id", "slow", "--volume", "v=v")
-    until(lambda: "ready" in peerd("logs", "slow"))
-    shell("printf 3 > v/db; touch v/result", "--volume", "v=v")
-    Path("go").touch()
-    assert "v/db replaces" in said("wait", "slow")
-    assert [fetch("v")[name] for name in ("db", "db-wal", "result")] == [b"2", b"log of 2\n", b""]
 
 
 def retention():

@@ -1,26 +1,130 @@
-"""Jobs and uploads take turns with an app at its state: turns.py CASE"""
+"""Who writes a volume where and when, by the rules of docs/reference/volume-rules.md: turns.py CASE"""
 
 import json
+import os
 import subprocess
 import sys
 import threading
 from pathlib import Path
 
-from harness import PEERD, Process, client, peerd, run_case, until
+from harness import PEERD, Process, need_state_directories, peerd, run_case, until
 from shared_cluster import Cluster
-from storage.disk import PYTHON
+from storage.disk import PYTHON, start_unprivileged
 from storage.handover import OPENER
-from storage.manage import fetch, gate, listing, log_of, put, s3_servers, shell, start, use_s3, write_tree
+from storage.manage import fetch, gate, listing, put, s3_servers, shell, start, use_s3, write_tree
 from storage.state import MIGRATION, SERVER, ask, deploy, rows, said
 
 MIGRATE = f"'{PYTHON}' migration.py"
 
 
-def submit_gated(job, script, mount, *options):
+def submit_gated(job, script, mount, *options, every="0"):
     """Returns when it runs. It goes on once the file `job` exists."""
     Path("migration.py").write_text(MIGRATION)
-    shell(f"echo ready; {gate(job)}; {script}", "-d", "--id", job, "--files", "migration.py", "--volume", mount, "--commit-every", "0", *options)
+    shell(f"echo ready; {gate(job)}; {script}", "-d", "--id", job, "--files", "migration.py", "--volume", mount, "--commit-every", every, *options)
     until(lambda: "ready" in peerd("logs", job))
+
+
+def held(job):
+    """Returns why it waits."""
+    return until(lambda: listing("ps", job)[0]["reason"] or "", lambda reason: "volume" in reason)
+
+
+def one_folder():
+    """Jobs, the tasks of an array and an app write side by side, with and without root, and also beside a larger mount."""
+    start("a", "--no-jobs")
+    start("b", "--worker", "--cpus", "8")
+    start_unprivileged("c", "--cpus", "8", "--job-lease", "5min")
+    for node in "bc":
+        append = "flock v/d/lock sh -c 'echo $(wc -l < v/d/log) >> v/d/log'"
+        put(node, {"d/log": b""})
+        submit_gated(node + "1", append, node + "=v", "--where", "node=" + node)
+        shell(append, "--volume", node + "=v", "--array", "1-6")
+        shell("echo part > p/part", "--volume", node + "/d=p")
+        put(node, {"added": b"1"})
+        shell("test -e v/added -a -e v/d/part", "--volume", node + "=v")
+        Path(node + "1").touch()
+        peerd("wait", node + "1")
+        assert fetch(node)["d/log"].split() == [b"%d" % each for each in range(7)]
+    deploy("--commit-every", "1h", "--min", "2", "--max", "2")
+    ask("one")
+    shell(MIGRATE, "--files", "migration.py", "--volume", "v=v")
+    assert rows() == "one migrated" and {ask() for _ in range(6)} == {"one migrated"}
+
+
+def waits():
+    """A writer that cannot join holds later ones back, and one that would wait for ever is refused."""
+    start("a", "--cpus", "4")
+    start("b", "--worker", "--cpus", "4")
+    submit_gated("first", "echo first >> v/log", "v/x=v", "--where", "node=a")
+    shell("touch v/apart", "--volume", "v/y=v", "--where", "node=b")
+    shell("echo far >> v/log", "-d", "--id", "far", "--volume", "v/x=v", "--where", "node=b")
+    assert "job first writes on a daemon where this cannot run" in held("far")
+    shell("echo later >> v/log", "-d", "--id", "later", "--volume", "v/x=v")
+    assert "job far has waited longer" in held("later")
+    Path("first").touch()
+    for job in ("far", "later"):
+        peerd("wait", job)
+    assert sorted(fetch("v")["x/log"].split()) == [b"far", b"first", b"later"]
+
+    child = f"'{PEERD}' submit --volume v=v:exclusive true"
+    assert "the job that has started it" in shell(child, "--volume", "v=v", "--env", "COVEY_ADDRESS", "--env", "COVEY_KEY_FILE", code=1)
+    deploy("--where", "node=a")
+    ask("one")
+    shell(MIGRATE, "--files", "migration.py", "--volume", "v=v", "--where", "node=b")  # the idle replica stops for it
+    assert ask() == "one migrated"
+    deploy("--where", "node=a", "--min", "1")
+    assert "always runs" in shell("true", "--volume", "v=v", "--where", "node=b", code=1)
+    refusal = peerd("deploy", "--name", "wide", "--min", "2", "--cpus", "3", "--volume", "w=v", "/bin/true", code=1)
+    assert ":ro" in refusal and ":shared" in refusal
+
+
+def drain():
+    start("a", "--no-jobs")
+    workers = {name: start(name, "--worker", "--cpus", "4") for name in "bc"}
+    deploy("--min", "2", "--max", "2", "--commit-every", "1h")
+    ask("one")
+
+    def hosts():
+        return [each["machine"] for each in listing("app", "list")[0]["replicas"] if each["state"] == "running"]
+
+    [host] = set(until(hosts, lambda found: len(found) == 2))
+    peerd("drain", host)
+    assert workers.pop(host).child.wait(240) == 0
+    until(hosts, lambda found: found == [*workers] * 2)
+    assert ask() == "one"
+
+
+def shared():
+    start("a", "--cpus", "4")
+    start("b", "--worker", "--cpus", "4")
+    put("v", {"old": b"0"})
+    submit_gated("same", "echo blob > v/blob; touch v/a", "v=v:shared", "--where", "node=a")
+    shell("true", "-d", "--id", "attached", "--volume", "v=v")
+    assert "from several daemons" in held("attached")
+    peerd("stop", "attached")
+    shell("echo blob > v/blob; touch v/b", "--volume", "v=v:shared", "--where", "node=b")
+    Path("same").touch()
+    peerd("wait", "same")
+    assert sorted(fetch("v")) == ["a", "b", "blob", "old"]
+    submit_gated("loser", f"echo a > v/old; {gate('never')}", "v=v:shared", "--where", "node=a", every="1")
+    shell("echo b > v/old", "--volume", "v=v:shared", "--where", "node=b")
+    Path("loser").touch()
+    errors = peerd("wait", "loser", code=1)
+    assert "another host has changed" in errors and "peerd volume kept" in errors and fetch("v")["old"] == b"b\n"
+    ranks = ["--ranks", "2", "--ranks-per-host", "1", "--volume", "v=v"]
+    shell("echo equal > v/old; touch v/$RANK", *ranks)
+    assert "another host has changed" in shell("echo $RANK > v/old", *ranks, "--max-restarts", "0", code=1)
+
+
+def read_only():
+    start("a")
+    put("v", {"f": b"1"})
+    assert subprocess.run([PEERD, "submit", "--volume", "v=v:ro", "sh", "-ec", "echo 2 > v/f"], capture_output=True, check=False).returncode != 0
+    for mount in ("v@1=v", "v@1=v:exclusive", "v@1=v:shared"):
+        assert "only a read-only mount" in shell("true", "--volume", mount, code=1)
+    write_tree("source", {"f": b"2"})
+    os.symlink(os.path.abspath("a"), "source/elsewhere")
+    assert "elsewhere" in peerd("volume", "put", "v", "source", code=1) and fetch("v") == {"f": b"1"}
 
 
 def exclusive():
@@ -31,16 +135,14 @@ def exclusive():
     deploy("--commit-every", "0", "--where", "node=b")
     ask("one")
     submit_gated("first", MIGRATE, "v=v:exclusive")
-    assert "app web stops" in log_of("first")
     answers = []
     request = threading.Thread(target=lambda: answers.append(ask("two")), daemon=True)
     request.start()
     shell("test -e v/app.db; touch v/result", "-d", "--id", "second", "--volume", "v=v", "--where", "node=a")
-    write_tree("source", {"uploaded": b""})
+    write_tree("source", {"uploaded": b"", "model": b"2"})
     upload = Process(PEERD, "volume", "put", "v", "source")
-    upload.expect("(which job first has to itself)")
-    for command in ("logs second", "app logs web"):
-        until(lambda command=command: subprocess.getoutput(f"'{PEERD}' {command}"), lambda log: "which job first has to itself" in log)
+    upload.expect("(waits for the volume v)")
+    held("second")
     assert not answers and not {"result", "uploaded"} & set(fetch("v"))
     Path("first").touch()
     assert "losses" not in listing("wait", "first") and upload.child.wait(240) == 0
@@ -49,28 +151,6 @@ def exclusive():
     assert answers == ["one migrated two"] and {"result", "uploaded"} <= set(fetch("v")) and not listing("volume", "kept")
     assert "job first (exclusive)" in peerd("volume", "history", "v")
     assert "is for jobs" in peerd("deploy", "--name", "other", "--volume", "v=v:exclusive", "/bin/true", code=1)
-    assert "volume restore" in shell("true", "--volume", "v@1=v:exclusive", code=1)
-    assert "one process" in shell("true", "-n", "2", "--volume", "v=v:exclusive", code=1)
-
-
-def in_a_row():
-    """A replica is stopped while it still waits for a job."""
-    start("a", "--cpus", "4")
-    deploy("--min", "1")
-    ask("one")
-    submit_gated("first", "true", "v=v:exclusive")
-    answers = []
-    request = threading.Thread(target=lambda: answers.append(ask()), daemon=True)
-    request.start()
-    until(lambda: subprocess.getoutput(f"'{PEERD}' app logs web"), lambda log: "which job first has to itself" in log)
-    client().commit("app.reload", "web")  # as the next job would
-    until(lambda: subprocess.getoutput(f"'{PEERD}' app logs web"), lambda log: log.count("which job first has to itself") > 1)
-    Path("first").touch()
-    request.join()
-    assert answers == ["one"]
-    until(lambda: [each["state"] for each in listing("app", "list")[0]["replicas"]] == ["running"])
-    shell(MIGRATE, "--files", "migration.py", "--volume", "v=v:exclusive")
-    assert ask() == "one migrated"
 
 
 def uncommitted():
@@ -79,84 +159,7 @@ def uncommitted():
     deploy("--commit-every", "0")
     deploy("--commit-every", "0")
     ask("one")
-    assert "may lack the last writes of app web" in said("submit", "--volume", "v=v:ro", "/bin/true")
     until(lambda: said("volume", "get", "--force", "v", "/", "got"), lambda errors: "app web has last committed" in errors)
-
-
-def unwritten():
-    """An app that has only read so far gets what an exclusive job has changed, with a kept version or the latest."""
-    start("a")
-    Path("reader.py").write_text(SERVER.replace('db.executescript("pragma journal_mode=wal; create table if not exists t(text)")', ""))
-    peerd("submit", "--volume", "v=v", PYTHON, "-c", "import sqlite3; sqlite3.connect('v/app.db').execute('create table t(text)')")
-    for count, volume in enumerate(("v", "v@latest"), 1):
-        peerd("deploy", "--name", "web", "--volume", volume + "=v", "--health", "none", "--ready-limit", "4m", PYTHON, "reader.py")
-        assert ask().split() == ["migrated"] * (count - 1)
-        errors = said("submit", "--volume", "v=v:exclusive", PYTHON, "-c", MIGRATION)
-        assert "warning: app" not in errors and "warning: this job" not in errors, errors
-        assert ask().split() == ["migrated"] * count
-
-
-def expiry():
-    """The lock of a job whose daemon is gone for good ends by itself, and that of a job which is stopped ends at once."""
-    start("a", "--no-jobs")
-    worker = start("b", "--worker")
-    put("v", {"f": b"1"})
-    lock = Path("a/storage/volumes/v/lock")
-    submit_gated("stopped", "true", "v=v:exclusive")
-    assert lock.exists()
-    peerd("stop", "stopped")
-    peerd("wait", "stopped", code=143)
-    assert not lock.exists()
-    submit_gated("lost", "true", "v=v:exclusive")
-    first = lock.read_bytes()
-    until(lambda: lock.read_bytes() != first)
-    worker.kill()
-    put("v", {"f": b"2"})
-    assert not lock.exists() and fetch("v") == {"f": b"2"}
-
-
-def overrun():
-    """Without :exclusive, the app's rows stay, also those that it has not committed, and the job fails with the remedy."""
-    start("a")
-    deploy("--commit-every", "1h")
-    ask("one")
-    submit_gated("job", MIGRATE, "v=v")
-    ask("two")
-    Path("job").touch()
-    errors = peerd("wait", "job", code=1)
-    assert "app web has written v/app.db" in errors and ":exclusive" in errors and ask() == "one two"
-    [kept] = listing("volume", "kept")
-    peerd("volume", "kept", kept["id"], "kept")
-    peerd("volume", "put", "copy", "kept")
-    assert rows("copy") == "one migrated"
-
-
-def side_by_side():
-    """A job that reads the app's database, calls the app and writes its own files does not disturb it. One that then writes does."""
-    start("a")
-    deploy("--commit-every", "1h")
-    ask("one")
-    shell("grep -q one v/app.db-wal", "--volume", "v=v:ro")
-    [replica] = listing("app", "list")[0]["replicas"]
-    Path("report.py").write_text("""import sqlite3
-db = sqlite3.connect('v/app.db')
-open('v/report', 'a').write(' '.join(row[0] for row in db.execute('select text from t')) + ';')
-db.close()""")
-    script = f"'{PYTHON}' report.py"
-    shell(f"echo ready; {gate('go')}; {script}", "-d", "--id", "report", "--files", "report.py", "--volume", "v=v")
-    until(lambda: "ready" in peerd("logs", "report"))
-    assert ask("two") == "one two"
-    Path("go").touch()
-    assert "losses" not in listing("wait", "report") and fetch("v")["report"] == b"one;"
-    assert listing("app", "list")[0]["replicas"] == [replica] and rows() == "one"
-
-    Path("migration.py").write_text(MIGRATION)
-    shell(f"{script}; {gate('on')}; {MIGRATE}", "-d", "--id", "late", "--files", "report.py", "--files", "migration.py", "--volume", "v=v",
-          "--commit-every", "1")
-    until(lambda: fetch("v")["report"] == b"one;one two;")
-    peerd("app", "remove", "web")
-    Path("on").touch()
-    assert ":exclusive" in peerd("wait", "late", code=1) and rows() == "one two"
 
 
 def upload():
@@ -168,30 +171,33 @@ def upload():
     peerd("volume", "get", "v", "/", "saved")
     ask("two")
     errors = said("volume", "put", "v", "saved", "--mirror")
-    assert "app web restarts" in errors and "warning" not in errors and not Path("a/storage/volumes/v/lock").exists()
+    assert "warning" not in errors
     assert ask() == "one" and not listing("volume", "kept")
     assert "one two" in [rows(f"v@{each['version']}") for each in listing("volume", "history", "v", "--limit", "4")]
 
 
 def running_writer():
-    """An exclusive job and one that was running already are both told."""
+    """An exclusive job and a restore wait for a writer, and not for a reader. The hold of a killed command ends by itself."""
     start("a", "--cpus", "4")
     put("v", {"f": b"1"})
     submit_gated("reader", "true", "v=v:ro")
     submit_gated("writer", "touch v/tag", "v=v")
-    errors = said("submit", "--id", "cleanup", "--volume", "v=v:exclusive", "rm", "v/f")
-    assert "job writer was already running" in errors and "reader" not in errors, errors
+    shell("rm v/f v/tag", "-d", "--id", "cleanup", "--volume", "v=v:exclusive")
+    assert "job writer" in held("cleanup")
+    restore = Process(PEERD, "volume", "restore", "v@1")
+    restore.expect("(waits for the volume v)")
+    restore.kill()
     Path("writer").touch()
-    for job in ("cleanup", "writer"):
-        assert [each["kind"] for each in listing("wait", job)["losses"]] == ["unseen_commit"]
-    assert "warning" not in said("submit", "--volume", "v=v:exclusive", "touch", "v/next")
+    peerd("wait", "cleanup")
+    shell("touch v/next", "--volume", "v=v")
+    assert list(fetch("v")) == ["next"]
 
 
 def returning_daemon():
     """What a lost job has written is kept, and not added to the work of an exclusive job that runs or has run."""
     start("a", "--cpus", "4")
     for name in ("during", "after"):
-        worker = start("b", "--worker")
+        worker = start("b", "--worker", lease="5")
         put(name, {"folder/f": b"1"})
         shell(f"touch v/lost; echo ready; {gate('never')}", "-d", "--id", name + "-lost", "--where", "node=b", "--requeues", "0",
               "--commit-every", "0", "--volume", name + "/folder=v")
@@ -232,11 +238,11 @@ def other_owner():
     ask_app("two")
     bob("submit", "--volume", "alice~v=v:exclusive", "/usr/bin/python3", "-c", MIGRATION)
     assert ask_app() == "one two migrated"
+    bob("submit", "--volume", "alice~v=v", "touch", "v/theirs")  # the idle replica stops for it
     bob("volume", "get", "alice~v", "/", "saved")
     ask_app("three")
     errors = bob.result("volume", "put", "--mirror", "alice~v", "saved").stderr
-    assert "app alice~web restarts" in errors and "warning" not in errors, errors
-    assert not list(Path("storage").rglob("lock"))
+    assert "warning" not in errors, errors
     assert ask_app() == "one two migrated" and not alice.json("volume kept")
 
     # Each sees the cached files as their own.

@@ -1,416 +1,273 @@
-// Seeded histories of jobs, apps, functions, uploads, restores, prunes and kills on two volumes in memory.
-// histories.py draws such histories on real daemons.
+// Seeded histories of jobs, replicas and commands that append to the files of two volumes, on three daemons that are killed and cut off.
+// The scheduler, the fences and the rule for commits are the real ones. histories.py draws such histories on real daemons.
+#include <peerd/jobs/job_scheduler.hpp>
+#include <peerd/jobs/queued_job.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
+#include <peerd/volumes/attachment_records.hpp>
+
+#include <cluster/process.hpp>
+#include <support/seeds.hpp>
+
 #include <covey/core/random.hpp>
-#include <covey/durable/detail/joint_commit.hpp>
-#include <covey/durable/detail/volume_prune.hpp>
-#include <covey/sched/default_pool.hpp>
-#include <covey/storage/error.hpp>
 
 #include <catch2/catch.hpp>
 
-#include <cstdlib>
-#include <mutex>
+#include <fstream>
+#include <list>
 
 namespace covey_test_volume_model {
 
+using namespace peerd;
 using namespace covey::durable::detail;
-using covey::sync_wait;
 
-class memory_backend final : public covey::storage::backend {
-public:
-    bool write(const std::string& key, covey::bytes_view head, covey::bytes_view body, covey::storage::write_mode mode) override {
-        const std::lock_guard lock(m_mutex);
-        if (mode == covey::storage::write_mode::if_absent && m_blobs.contains(key)) return false;
-        covey::storage::bytes& blob = m_blobs[key] = covey::storage::bytes(head.begin(), head.end());
-        blob.insert(blob.end(), body.begin(), body.end());
-        return true;
-    }
-    std::optional<covey::storage::bytes> read(const std::string& key) override {
-        const std::lock_guard lock(m_mutex);
-        const auto found = m_blobs.find(key);
-        return found != m_blobs.end() ? std::optional(found->second) : std::nullopt;
-    }
-    bool exists(const std::string& key) override { return read(key).has_value(); }
-    std::vector<std::string> list(const std::string& prefix) override {
-        const std::lock_guard lock(m_mutex);
-        std::vector<std::string> keys;
-        for (auto at = m_blobs.lower_bound(prefix); at != m_blobs.end() && at->first.starts_with(prefix); ++at) keys.push_back(at->first);
-        return keys;
-    }
-    void remove(const std::string& key) override {
-        const std::lock_guard lock(m_mutex);
-        m_blobs.erase(key);
-    }
-    std::string location() const override { return "memory"; }
-
-private:
-    std::mutex m_mutex;
-    std::map<std::string, covey::storage::bytes> m_blobs;
-};
+constexpr std::array<const char*, 3> logs{"log", "x/log", "y/log"};
 
 /// A link has its contents in the manifest.
-file_entry holding(const std::string& text) { return {entry_kind::link, 0777, file_time{}, {}, text}; }
-
 std::string text_at(const file_set& files, const std::string& path) {
     const file_entry* const entry = find_file(files, path);
     return entry != nullptr ? entry->target : "";
 }
 
-/// A log begins with the contents of the database that it was written for.
-void require_whole_database(const file_set& files) {
-    if (files.contains("db-wal")) REQUIRE_THAT(text_at(files, "db-wal"), Catch::Matchers::StartsWith(text_at(files, "db") + "+"));
-}
-
-/// The database with its log counts as one part, under its own name.
-using file_part = std::pair<std::string, std::string>;
-
-file_part database_in(const file_set& files) { return {"db", text_at(files, "db") + " " + text_at(files, "db-wal")}; }
-
-std::set<file_part> parts_in(const file_set& files) {
-    std::set<file_part> parts{database_in(files)};
-    for (const auto& [path, entry] : files) {
-        if (!path.starts_with("db")) parts.emplace(path, entry.target);
-    }
-    return parts;
-}
-
-struct mount {
-    volume_store store;
-    mount_terms terms;
-    file_set base{}, folder{};
-    std::uint64_t seen = 0;
-    std::map<std::string, std::string> written{};  ///< the last state of each part that this start has changed
-
-    writer_base as_base() const {
-        return {[this](const std::string& path) { return find_file(base, path); }, [](const std::string&) { return true; }};
-    }
+struct folder {
+    volume_mount how;
+    std::uint64_t token = 0;
+    bool is_private = false;
+    file_set base{}, files{};
+    bool is_refused = false;
 };
 
-enum class role : std::uint8_t { app, function, job, other_job, exclusive_job };
+struct writer {
+    job_spec spec;
+    std::uint64_t token = 0;
+    std::vector<std::pair<volume_mount, std::shared_ptr<folder>>> mounts{};  ///< empty while it prepares
+    std::vector<std::tuple<std::string, std::string, std::string>> written{};
+    std::optional<int> exit_code{};
+};
+
+struct host {
+    host_report report;
+    std::list<writer> writers{};
+    bool is_cut_off = false;
+};
 
 class history {
 public:
-    history(std::uint64_t seed, std::map<std::string, int>& seen) : m_dice(seed), m_seen(seen) {
-        for (std::size_t i = 0; i < 2; ++i) {
-            m_volumes.emplace_back(m_storage.sub("volume-" + std::to_string(i)), volume_writer{.by = "person"});
-            upload(i, m_dice.chance(0.5) ? "model" : "db");
+    explicit history(std::uint64_t seed) : m_dice(seed) {
+        for (daemon_id id = 1; id <= 3; ++id)
+            m_hosts.push_back({{id, 1, "d" + std::to_string(id), 4000, false, {3, 0, 0, {}}, {}, {}, {}, {}, false, true}});
+    }
+
+    void run() {
+        for (int step = 0; step < 150; ++step) {
+            if (m_active.size() < 8 && m_dice.chance(0.3)) submit();
+            if (m_dice.chance(0.04)) ask_for_hold();
+            host& some = m_hosts[m_dice.below(3)];
+            if (m_dice.chance(some.is_cut_off ? 0.2 : 0.05)) some.is_cut_off = !some.is_cut_off;
+            if (m_dice.chance(0.02)) {
+                some.writers.clear();
+                ++some.report.boot;
+            }
+            advance();
         }
-        deploy();
+        for (host& each : m_hosts) each.is_cut_off = false;
+        for (int step = 0; step < 2000 && !m_active.empty(); ++step) advance();
+        for (const auto& each : m_active) FAIL(each.first << " never ends: " << decode_job(each.second.value).reason);
     }
 
-    void step() {
-        const auto who = static_cast<role>(m_dice.below(4));
-        const std::size_t which = m_dice.below(2);
-        const std::uint64_t choice = m_dice.below(100);
-        if (choice < 4) return upload(which, m_dice.chance(0.5) ? "model" : "db");
-        if (choice < 7) return restore(which);
-        if (choice < 11) return prune(which);
-        if (choice < 16) return deploy();
-        if (choice < 19) return roll_back();
-        if (choice < 22) return migrate(which);
-        if (!m_running.contains(who)) return start(who);
-        if (choice < 60) return write(who, which);
-        if (choice < 74) return static_cast<void>(commit(who, 2));
-        if (choice < 82) return static_cast<void>(commit(who, 1));  // the second volume's storage fails
-        if (choice < 90) return stop(who);
-        if (choice < 94) return kill_daemon(who);
-        commit(who, m_dice.below(2));  // its host is lost before its first or second part
-        m_running.erase(who);
-    }
-
-    void finish() {
-        while (!m_running.empty()) stop(m_running.begin()->first);
-    }
+    int successes = 0, joins = 0, refusals = 0;
 
 private:
-    std::string fresh_text() { return std::to_string(++m_serial); }
+    volume_mount draw_mount() { return {m_dice.chance(0.7) ? "a" : "b", {}, {}, {}, std::array{"", "", "x", "y"}[m_dice.below(4)]}; }
 
-    volume_store& current(std::size_t which) {
-        sync_wait(m_volumes[which].refresh());
-        require_whole_database(m_volumes[which].files());
-        return m_volumes[which];
-    }
-
-    void require_existed(std::size_t which, const file_set& files) const {
-        for (const file_part& each : parts_in(files)) REQUIRE((m_existed[which].contains(each) || each == database_in({})));
-    }
-
-    void note_version(std::size_t which, std::uint64_t version) {
-        const file_set& files = m_real[which][version] = sync_wait(current(which).files_at(version));
-        require_existed(which, files);
-        m_stored[which].merge(parts_in(files));
-    }
-    void note_version(std::size_t which) { note_version(which, current(which).version()); }
-
-    void upload(std::size_t which, const std::string& path) {
-        file_changes changes{{path, holding(fresh_text())}};
-        m_existed[which].merge(parts_in({{path, *changes[path]}}));
-        for (const std::string& each : find_stale_journals(current(which).files(), changes)) changes[each].reset();
-        sync_wait(m_volumes[which].commit(&changes));
-        note_version(which);
-    }
-
-    std::uint64_t draw_version(std::size_t which) {
-        return std::next(m_real[which].begin(), static_cast<std::ptrdiff_t>(m_dice.below(m_real[which].size())))->first;
-    }
-
-    void restore(std::size_t which) {
-        const std::uint64_t version = draw_version(which);
-        const std::size_t count = sync_wait(restore_version(&current(which), version));
-        REQUIRE(current(which).files() == m_real[which].at(version));
-        if (count != 0) note_version(which);
-        m_restored[which] = m_volumes[which].version();
-        m_has_pair = false;
-        ++m_seen["restores"];
-    }
-
-    void prune(std::size_t which) {
-        std::vector<volume_pin> pins;
-        for (const auto& build : m_builds) {
-            if (build[which].version) pins.push_back({"app web", *build[which].version, build[which].since});
+    void submit() {
+        job_spec spec;
+        const bool is_replica = m_dice.chance(0.25);
+        const std::string number = std::to_string(++m_count);
+        spec.id = is_replica ? "app:web" + number + ":0" : "job" + number;
+        spec.needs.cpus = 1 + static_cast<std::uint32_t>(m_dice.below(2));
+        if (!is_replica && m_dice.chance(0.2)) spec.peers = 2;
+        const char* const option = std::array{"", "", "", ":exclusive", ":shared"}[m_dice.below(5)];
+        for (const volume_mount& each : {draw_mount(), draw_mount()}) {
+            if (!spec.settings.volumes.empty() && (spec.settings.volumes.contains(each.name) || m_dice.chance(0.5))) continue;
+            add_volume_mount(spec.settings, each.name + (each.folder.empty() ? "" : "/" + each.folder) + "=" + each.name + option);
         }
-        const std::uint64_t keep = 1 + m_dice.below(3);
-        const std::function<std::vector<volume_pin>()> find_pins = [&pins] { return pins; };
-        m_app_database[which].reset();  // a prune forgets who has written what, unless that is pinned
-        sync_wait(prune_volume(&current(which), keep, &find_pins));
-        while (m_real[which].size() > keep) m_real[which].erase(m_real[which].begin());
-        for (const auto& [version, files] : m_real[which]) REQUIRE(sync_wait(m_volumes[which].files_at(version)) == files);
+        covey_test::add_queued_job(m_active, std::move(spec), m_now_ms);
     }
 
-    void deploy() {
-        std::array<mount_terms, 2> build;
-        for (std::size_t i = 0; i < 2; ++i) {
-            const std::uint64_t newest = current(i).version(), kind = m_dice.below(4);
-            build[i] = {"app web", kind == 0 ? draw_version(i) : newest, newest, kind == 0};
-            if (kind == 1) build[i].version.reset();
+    void ask_for_hold() {
+        const volume_mount how = draw_mount();
+        const volume_hold hold{how.name, how.folder, "an upload", "", ""};
+        m_attachments[volume_holds_prefix + ("/" + std::to_string(++m_count))] = {1, encode_volume_hold(hold)};
+    }
+
+    void advance() {
+        m_now_ms += 500;
+        const std::chrono::milliseconds now(m_now_ms);
+        for (host& each : m_hosts) {
+            for (writer& one : each.writers) act(each, one);
+            if (!each.is_cut_off) talk(each);
         }
-        m_builds.insert(m_builds.begin(), build);
-        m_builds.resize(std::min<std::size_t>(m_builds.size(), 2));
-        stop(role::app);  // its last commit comes after the version was chosen
-        start(role::app);
-        for (std::size_t i = 0; i < 2; ++i) {
-            if (!build[i].is_named) continue;
-            REQUIRE(m_running.at(role::app)[i].folder == sync_wait(current(i).files_at(*build[i].version)));
-            ++m_seen["named starts"];
+        use_holds();
+        m_scheduler.see_attachments(m_attachments, now);
+        for (const record_write& write : m_scheduler.plan(m_active, now, m_now_ms).writes) {
+            if (write.key.starts_with(ended_jobs_prefix)) continue;
+            record_map& to = write.key.starts_with(attachments_prefix) ? m_attachments : m_active;
+            to.erase(write.key);
+            if (write.value) to[write.key] = {write.expected_version + 1, *write.value};
         }
     }
 
-    void roll_back() {
-        std::ranges::reverse(m_builds);
-        stop(role::app);
-        start(role::app);
-    }
-
-    /// The apps get all that a job with exclusive mounts has written, whatever they keep, and whether or not they have written.
-    void migrate(std::size_t which) {
-        stop(role::app);
-        stop(role::function);
-        start(role::exclusive_job);
-        write(role::exclusive_job, which);
-        const file_set result = m_running.at(role::exclusive_job)[which].folder;
-        REQUIRE(commit(role::exclusive_job, 2));
-        m_other_wrote[which] = std::max(m_other_wrote[which], current(which).version());
-        stop(role::exclusive_job);
-        const std::uint64_t version = current(which).version();
-        start(role::app);
-        if (current(which).version() == version) REQUIRE(m_running.at(role::app)[which].folder == result);
-        ++m_seen["exclusive jobs"];
-    }
-
-    /// The daemon returns, and commits the folders unless another has gone on with their files.
-    void kill_daemon(role who) {
-        bool may_commit = true;
-        for (mount& each : m_running.at(who)) {
-            sync_wait(each.store.refresh());
-            may_commit = may_commit && find_contested(each, changes_between(each.base, each.folder), "").empty();
+    void talk(host& at) {
+        at.report.attempts.clear();
+        for (const writer& each : at.writers) {
+            using enum attempt_report::outcome;
+            const char* const reason = each.mounts.empty() && !each.exit_code ? attempt_report::preparing : "";
+            at.report.attempts.push_back(
+                {each.spec.id, each.token, each.exit_code ? exited : running, each.exit_code.value_or(0), reason, {}, {}});
         }
-        may_commit = may_commit && commit(who, 2);
-        m_seen["recovered folders"] += may_commit ? 1 : 0;
-        end(who, may_commit);
-    }
-
-    static std::vector<std::string> find_contested(const mount& from, const file_changes& changes, const std::string& sole_owner) {
-        std::vector<std::string> contested = find_replaced_files(from.store.files(), changes, from.as_base());
-        for (const std::string& each : find_missing_paths(from.store.latest(), changes, from.as_base(), sole_owner))
-            contested.push_back(each);
-        return contested;
-    }
-
-    void start(role who) {
-        std::string name = std::array{"app web", "app function", "job one", "job two", "job three"}.at(static_cast<std::size_t>(who));
-        if (who == role::exclusive_job) name += exclusive_suffix;
-        const std::uint64_t token = who == role::app ? ++m_serial : 0;
-        std::vector<mount>& mounts = m_running[who];
-        m_joint.erase(who);
-        for (std::size_t i = 0; i < 2; ++i) {
-            volume_store store(m_volumes[i].storage(), {token != 0 ? name : "", token, name.starts_with("app") ? name : "", name});
-            mounts.push_back({std::move(store), who == role::app ? m_builds[0][i] : mount_terms{name}});
-            sync_wait(mounts[i].store.refresh());
+        m_scheduler.hear(at.report, std::chrono::milliseconds(m_now_ms));
+        std::set<const writer*> wanted;
+        for (const job_assignment& each : m_scheduler.assignments(at.report.daemon, m_active)) {
+            auto found =
+                std::ranges::find_if(at.writers, [&](const writer& one) { return one.spec.id == each.spec.id && one.token == each.token; });
+            if (found == at.writers.end()) found = at.writers.insert(found, {each.spec, each.token});
+            if (!each.stopped_by.empty() && !found->exit_code) end(at, *found);
+            wanted.insert(&*found);
         }
-        const std::array before{current(0).version(), current(1).version()};
-        if (!sync_wait(complete_joint_commits({&mounts[0].store, &mounts[1].store})).empty()) m_has_pair = false;  // which is reported
-        for (std::size_t i = 0; i < 2; ++i) {
-            for (std::uint64_t version = before.at(i) + 1; version <= current(i).version(); ++version) {
-                note_version(i, version);
-                m_app_database[i].reset();
-                require_whole_database(m_real[i][version]);
-                ++m_seen["completed commits"];
+        at.writers.remove_if([&](const writer& each) { return !wanted.contains(&each); });
+    }
+
+    void act(host& at, writer& one) {
+        if (one.exit_code || m_dice.chance(0.3)) return;
+        if (one.mounts.empty()) return attach(at, one);
+        for (const auto& [how, files] : one.mounts) {
+            const std::string path = logs[m_dice.below(logs.size())];
+            if (is_within(path, how.folder)) one.written.emplace_back(how.name, path, append(*files, path));
+        }
+        if (m_dice.chance(0.15)) return end(at, one);
+        if (m_dice.chance(0.3) && !commit_all(at, one)) one.exit_code = 1;
+    }
+
+    std::string append(folder& to, const std::string& path) {
+        const std::string word = "(" + std::to_string(++m_count) + ")";
+        to.files[path] = {entry_kind::link, 0777, file_time{}, {}, text_at(to.files, path) + word};
+        return word;
+    }
+
+    std::shared_ptr<folder> fetch(const volume_mount& how, std::uint64_t token, bool is_private) {
+        manifest& volume = m_volumes[how.name];
+        const auto lost = m_attachments.find(lost_writers_prefix + how.name);
+        const std::vector<lost_writers> all = decode_lost_writers(lost != m_attachments.end() ? lost->second.value : "");
+        for (const volume_fence& each : fences_for(all, how.folder, how.mode == mount_mode::shared)) {
+            if (each.token < token) volume.admit(std::string(fence_prefix) + each.folder, each.token);
+        }
+        return std::make_shared<folder>(folder{how, token, is_private, volume.files, volume.files});
+    }
+
+    void attach(host& at, writer& next) {
+        const bool is_spread = next.spec.settings.progress.is_spread;
+        for (volume_mount how : mounts_of(next.spec)) {
+            if (is_spread && how.mode == mount_mode::attached) how.mode = mount_mode::shared;
+            std::shared_ptr<folder> found;
+            for (const writer& other : at.writers) {
+                for (const auto& [its, files] : other.mounts) {
+                    if (!is_spread && !other.exit_code && !files->is_private && !files->is_refused && its.name == how.name &&
+                        its.mode == how.mode && folders_overlap(its.folder, how.folder) && is_within(how.folder, files->how.folder))
+                        found = files;
+                }
             }
-        }
-        for (std::size_t i = 0; i < 2; ++i) fetch(mounts[i], i);
-        if (who == role::job && m_has_pair) REQUIRE(text_at(mounts[0].folder, "progress") == text_at(mounts[1].folder, "progress"));
-    }
-
-    void fetch(mount& to, std::size_t which) {
-        const std::function<void(manifest&)> record = [&to](manifest& next) { record_first_start(next, to.terms, to.store.version() + 1); };
-        if (lacks_first_start(to.store.latest(), to.terms)) sync_wait(to.store.amend(&record));
-        const manifest& latest = to.store.latest();
-        const file_set pinned = sync_wait(to.store.files_at(to.terms.version.value_or(to.store.version())));
-        to.base = to.folder = view_at_start(latest, pinned, to.terms);
-        to.seen = to.store.version();
-        require_whole_database(to.folder);
-        require_existed(which, to.folder);
-        if (!to.terms.version || to.terms.is_named) return;
-        // An app with a database has the latest one, and its model changes only together with that.
-        if (m_app_wrote[which] > to.terms.since) {
-            for (const char* const each : {"db", "db-wal"}) REQUIRE(text_at(to.folder, each) == text_at(latest.files, each));
-        }
-        if (m_restored[which] > to.terms.since) REQUIRE(to.folder == latest.files);
-        if (pinned.contains("model") && std::max(m_restored[which], m_other_wrote[which]) <= to.terms.since &&
-            text_at(pinned, "model") != text_at(latest.files, "model")) {
-            m_seen["kept models"] += to.folder != latest.files ? 1 : 0;
-            REQUIRE((text_at(to.folder, "model") == text_at(pinned, "model") || text_at(pinned, "db") != text_at(latest.files, "db") ||
-                     is_state_taken_after(latest, "app web", to.terms.since)));
+            joins += found != nullptr ? 1 : 0;
+            next.mounts.emplace_back(how, found ? found : fetch(how, next.token, is_spread || how.mode == mount_mode::exclusive));
         }
     }
 
-    void write(role who, std::size_t which) {
-        std::vector<mount>& mounts = m_running.at(who);
-        file_set& folder = mounts[which].folder;
-        const std::string text = fresh_text();
-        const std::uint64_t kind = m_dice.below(4);
-        const std::array before{parts_in(mounts[0].folder), parts_in(mounts[1].folder)};
-        if (who == role::job && kind < 2) {
-            for (mount& each : mounts) each.folder["progress"] = holding(text);
-        } else if (kind == 0) {
-            folder["own-" + std::to_string(static_cast<int>(who))] = holding(text);
-        } else if (kind % 2 == 1 && folder.contains("db")) {
-            folder["db-wal"] = holding(text_at(folder, "db") + "+" + text);
-        } else {
-            folder["db"] = holding(text);
-            folder.erase("db-wal");
-        }
-        for (std::size_t i = 0; i < 2; ++i) {
-            for (const file_part& each : parts_in(mounts[i].folder)) {
-                if (!before.at(i).contains(each)) mounts[i].written[each.first] = m_existed[i].insert(each).first->second;
-            }
-        }
-    }
-
-    /// Publishes the first `count` parts. Returns false if it is refused, so that its files would be kept.
-    bool commit(role who, std::size_t count) {
-        std::vector<mount>& mounts = m_running.at(who);
-        std::array<file_changes, 2> changes;
-        for (std::size_t i = 0; i < 2; ++i) {
-            mount& each = mounts[i];
-            sync_wait(each.store.refresh());
-            changes[i] = changes_between(each.base, each.folder);
-            if (changes[i].empty()) continue;
-            REQUIRE(is_restored_after(each.store.latest(), each.seen) == (m_restored[i] > each.seen));
-            if (m_restored[i] > each.seen) return false;
-            const auto is_database = [](const std::string& path) { return path == "db"; };
-            if (who >= role::job &&
-                !find_overrun_app(each.store.latest(), find_contested(each, changes[i], ""), each.seen, is_database).empty()) {
-                ++m_seen["refused jobs"];
-                return false;
-            }
-            for (const std::string& path :
-                 find_missing_paths(each.store.latest(), changes[i], each.as_base(), each.terms.version ? "app web" : "")) {
-                changes[i][path] = each.folder.contains(path) ? std::optional(each.folder.at(path)) : std::nullopt;
-                ++m_seen["completed states"];
-            }
-        }
-        joint_commits& together = m_joint[who];
-        sync_wait(together.announce({{&mounts[0].store, &changes[0]}, {&mounts[1].store, &changes[1]}}));
-        for (std::size_t i = 0; i < count; ++i) publish(who, i, changes[i]);
-        if (count == 2) sync_wait(together.finish());
-        if (count == 2 && changes[0].contains("progress") && changes[1].contains("progress")) m_has_pair = true;
-        if (count == 1 && !changes[0].empty() && (changes[1].contains("db") || changes[1].contains("db-wal")) && who != role::app)
-            m_other_wrote[1] = UINT64_MAX;  // at a time that the model does not follow
+    /// The invariant, first half: the files of each version begin with those of the one before, as on one disk.
+    bool commit(folder& from) {
+        manifest& volume = m_volumes[from.how.name];
+        const file_changes changes = changes_between(from.base, from.files);
+        const auto base_of = [&from](const std::string& path) { return find_file(from.base, path); };
+        from.is_refused = from.is_refused || !find_conflicts(volume.files, changes, base_of).empty() ||
+                          std::ranges::any_of(changes, [&](const auto& each) { return is_fenced(volume, each.first, from.token); });
+        if (from.is_refused) return false;
+        for (const auto& [path, entry] : changes) REQUIRE(entry.value().target.starts_with(text_at(volume.files, path)));
+        volume.apply(changes, {}, {}, ++m_count);
+        from.base = from.files;
         return true;
     }
 
-    void publish(role who, std::size_t which, const file_changes& changes) {
-        if (changes.empty()) return;
-        mount& from = m_running.at(who)[which];
-        const file_set before = from.store.files();
-        const std::vector<std::string> told = find_replaced_files(before, changes, from.as_base());
-        sync_wait(from.store.commit(&changes));
-        note_version(which);
-        for (const auto& [path, entry] : before) {
-            const bool is_replaced = text_at(from.store.files(), path) != entry.target && text_at(from.base, path) != entry.target;
-            REQUIRE(is_replaced == (std::ranges::count(told, path) != 0));
-        }
-        // No job replaces an app's database that it has not seen.
-        if (who >= role::job && m_app_database[which] == database_in(before) && m_app_wrote[which] > from.seen &&
-            database_in(before) != database_in(from.base))
-            REQUIRE(database_in(from.store.files()) == database_in(before));
-        if (database_in(from.store.files()) != database_in(before)) {
-            m_app_database[which].reset();
-            if (who == role::app) m_app_database[which] = database_in(from.store.files());
-        }
-        for (const auto& each : changes_between(from.base, from.folder))
-            REQUIRE(text_at(from.store.files(), each.first) == text_at(from.folder, each.first));
-        from.base = from.folder;
-        m_seen["replaced files"] += static_cast<int>(told.size());
-        std::uint64_t& wrote = (who == role::app ? m_app_wrote : m_other_wrote)[which];
-        if (changes.contains("db") || changes.contains("db-wal")) wrote = std::max(wrote, from.store.version());
+    bool commit_all(const host& at, const writer& one) {
+        const auto found = m_active.find(active_jobs_prefix + one.spec.id);
+        const job_record job = found != m_active.end() ? decode_job(found->second.value) : job_record();
+        const bool is_lost = job.phase != job_phase::running || job.token != one.token;
+        return std::ranges::all_of(one.mounts, [&](const auto& each) {
+            if (commit(*each.second)) return true;
+            ++refusals;
+            INFO(one.spec.id << " on " << at.report.name << " is refused, although its folder was not to be written elsewhere");
+            REQUIRE((is_lost || each.first.mode == mount_mode::shared || one.spec.settings.progress.is_spread));
+            return false;
+        });
     }
 
-    void stop(role who) {
-        if (m_running.contains(who)) end(who, commit(who, 2));
+    /// The second half: the volume has all that a successful writer wrote.
+    void end(const host& at, writer& one) {
+        one.exit_code = commit_all(at, one) ? 0 : 1;
+        if (one.exit_code != 0) return;
+        ++successes;
+        for (const auto& [volume, path, word] : one.written)
+            REQUIRE(text_at(m_volumes[volume].files, path).find(word) != std::string::npos);
     }
 
-    /// What it has last written is in a version, unless its folders are kept.
-    void end(role who, bool has_committed) {
-        for (std::size_t i = 0; has_committed && i < 2; ++i) {
-            for (const auto& each : m_running.at(who)[i].written) REQUIRE(m_stored[i].contains(each));
-        }
-        m_seen["kept folders"] += has_committed ? 0 : 1;
-        m_running.erase(who);
+    /// A command fetches at one step and commits at the next.
+    void use_holds() {
+        std::erase_if(m_attachments, [this](const auto& each) {
+            if (!each.first.starts_with(volume_holds_prefix)) return false;
+            const volume_hold hold = decode_volume_hold(each.second.value);
+            if (!hold.is_granted) return hold.is_refused;
+            std::shared_ptr<folder>& files = m_uploads[each.first];
+            if (!files) {
+                files = fetch({hold.volume, {}, mount_mode::exclusive, {}, hold.folder}, UINT64_MAX, true);
+                append(*files, hold.folder.empty() ? "x/log" : hold.folder + "/log");
+                return false;
+            }
+            REQUIRE(commit(*files));
+            return true;
+        });
     }
 
     covey::random_source m_dice;
-    std::map<std::string, int>& m_seen;
-    covey::storage::store m_storage{std::make_shared<memory_backend>()};
-    std::vector<volume_store> m_volumes;
-    std::array<std::map<std::uint64_t, file_set>, 2> m_real;  // the versions that have changed files, and must be there
-    std::array<std::set<file_part>, 2> m_existed, m_stored;   // in any writer's folder, and in any version
-    std::array<std::optional<file_part>, 2> m_app_database;   // if the latest one is the app's
-    std::array<std::uint64_t, 2> m_restored{}, m_app_wrote{}, m_other_wrote{};
-    std::vector<std::array<mount_terms, 2>> m_builds;  // the current one first
-    std::map<role, std::vector<mount>> m_running;
-    std::map<role, joint_commits> m_joint;
-    bool m_has_pair = true;  // nobody was told that the volumes are of different moments
-    unsigned m_serial = 0;
+    job_scheduler m_scheduler{std::chrono::milliseconds(0)};
+    record_map m_active, m_attachments;
+    std::vector<host> m_hosts;
+    std::map<std::string, manifest> m_volumes;
+    std::map<std::string, std::shared_ptr<folder>> m_uploads;
+    std::int64_t m_now_ms = 1'000'000;
+    std::uint64_t m_count = 0;
 };
 
-TEST_CASE("every start sees a state that existed, no last state is lost, and every replaced file is named") {
-    const char *const one = std::getenv("COVEY_SIM_SEED"), *const many = std::getenv("COVEY_SIM_SEEDS");
-    const std::uint64_t first = one != nullptr ? std::stoull(one) : 0;
-    const std::uint64_t count = many != nullptr ? std::stoull(many) : one != nullptr ? 1 : 40;
-    std::map<std::string, int> seen;
-    for (std::uint64_t seed = first; seed < first + count; ++seed) {
+TEST_CASE("the writes of successful writers are in the history, in an order that one disk could have had") {
+    int successes = 0;
+    covey_test::run_seeds(50, [&](std::uint64_t seed) {
         INFO("COVEY_SIM_SEED=" << seed);
-        history drawn(seed, seen);
-        for (int step = 0; step < 100; ++step) drawn.step();
-        drawn.finish();
+        history drawn(seed);
+        drawn.run();
+        successes += drawn.successes;
+        if (std::getenv("STATS")) std::printf("%d %d %d\n", drawn.successes, drawn.joins, drawn.refusals);
+    });
+    CHECK(successes > 0);
+}
+
+TEST_CASE("frozen records of attachments are read") {
+    const std::string samples = COVEY_TESTS_DIR "/peerd/storage/samples/";
+    if (std::getenv("WRITE")) {
+        std::ofstream(samples + "lost-writers-1") << encode_lost_writers({{"", false, 7}, {"x", true, 300}});
+        std::ofstream(samples + "volume-hold-1")
+            << encode_volume_hold({"v", "x", "an upload", "alice", "alice~job", 3, 1000, true, false, "why"});
     }
-    for (const char* const each : {"restores", "named starts", "completed commits", "completed states", "kept models", "replaced files",
-                                   "kept folders", "exclusive jobs", "refused jobs", "recovered folders"}) {
-        INFO(each);
-        CHECK((count < 40 || seen[each] > 0));
-    }
+    CHECK(decode_lost_writers(covey_test::read_file(samples + "lost-writers-1")) ==
+          std::vector<lost_writers>{{"", false, 7}, {"x", true, 300}});
+    const volume_hold hold = decode_volume_hold(covey_test::read_file(samples + "volume-hold-1"));
+    CHECK(std::tie(hold.volume, hold.folder, hold.parent, hold.is_granted, hold.reason) == std::tuple("v", "x", "alice~job", true, "why"));
+    CHECK_THROWS(decode_volume_hold("covey-volume-hold 2\n"));
 }
 
 }  // namespace covey_test_volume_model

@@ -3,7 +3,6 @@
 import contextlib
 import os
 import random
-import re
 import shutil
 import sqlite3
 import subprocess
@@ -42,16 +41,14 @@ def versions():
     assert peerd("volume", "get", "v@3", "text", "-") == "3" and peerd("volume", "list", "v@1") == "text\n"
     assert shell("cat old/text new/text", "--volume", "v@2=old:ro", "--volume", "v=new") == "25\n"
     for command, cause in ((["volume", "get", "v@9"], "the latest is 5"), (["volume", "put", "v@3", "key"], "cannot be changed"),
-                           (["volume", "remove", "v@3"], "prune"), (["submit", "--volume", "v@9=v", "true"], "the latest is 5"),
-                           (["submit", "--volume", "v@2=a", "--volume", "v=b", "true"], "given twice")):
+                           (["volume", "remove", "v@3"], "prune"), (["submit", "--volume", "v@9=v:ro", "true"], "the latest is 5"),
+                           (["submit", "--volume", "v=a", "--volume", "v=b", "true"], "given twice")):
         assert cause in peerd(*command, code=1)
     put("plain@1", {"f": b"a name of its own"})
     put("plain", {"f": b"other"})
     assert fetch("plain@1") == {"f": b"a name of its own"}
 
-    # A job that starts from an old version finds its own checkpoint after a restart.
-    assert shell("cat v/text; [ -e v/step ] || { touch v/step; exit 1; }", "--volume", "v@2=v", "--max-restarts", "1").split() == ["2", "2"]
-    peerd("schedule", "add", "--name", "rare", "--cron", "0 0 29 2 *", "--volume", "v@3=v", "cat", "v/text")
+    peerd("schedule", "add", "--name", "rare", "--cron", "0 0 29 2 *", "--volume", "v@3=v:ro", "cat", "v/text")
     assert len(chunks("v")) == 9
     for _ in range(2):
         peerd("volume", "prune", "v")
@@ -74,8 +71,8 @@ def builds():
     start("a")
     Path("server.py").write_text(SERVER)
 
-    def deploy(volume="v"):
-        peerd("deploy", "--name", "web", "--idle", "1", "--volume", volume + "=v", "--files", "server.py", sys.executable, "server.py")
+    def deploy(mount):
+        peerd("deploy", "--name", "web", "--idle", "1", "--volume", mount, "--files", "server.py", sys.executable, "server.py")
 
     def ask(path=""):
         """Also waits until the replica has ended, so that the next request starts another."""
@@ -83,23 +80,21 @@ def builds():
         until(lambda: listing("app", "list")[0]["state"] != "running" and not os.listdir("a/programs/workspaces"))
         return answer
 
-    put("v", {"model": b"old", "stale": b""})
-    deploy()
-    ask("add/note")
-    ask("remove/stale")
-    put("v", {"model": b"new", "extra": b""})
+    put("v", {"model": b"old"})
+    deploy("v=v:ro")
+    put("v", {"model": b"new"})
     peerd("volume", "prune", "v")
-    assert ask() == "old note" and fetch("v") == {"model": b"new", "extra": b"", "note": b""}
-    deploy()
-    assert ask("add/later") == "new extra later note"
+    assert ask() == "old"
+    deploy("v=v:ro")
+    assert ask() == "new"
     peerd("volume", "prune", "v")
     peerd("app", "rollback", "web")
-    assert ask() == "old later note"
-    deploy("v@1")
-    assert ask() == "old stale"
-    deploy("v@latest")
+    assert ask() == "old"
+    deploy("v=v")
+    assert ask("add/note") == "new note"
+    deploy("v@latest=v:ro")
     put("v", {"model": b"newest"})
-    assert ask("other").startswith(("new ", "newest")) and ask().startswith("newest")
+    assert ask("other").startswith(("new ", "newest")) and ask() == "newest note"
 
 
 def check_isolation(*where):
@@ -109,7 +104,7 @@ def check_isolation(*where):
     shell(f"stat -c %i v/big; echo changed > v/0; chmod 600 v/1; rm v/2; echo 1 > new; mv new v/new; echo ready; {gate(name)}; rm v/new",
           *options, "-d", "--id", name)
     until(lambda: "ready" in peerd("logs", name))
-    seen = shell("stat -c %i v/big; cat v/0 v/2; echo; stat -c %a v/1", *options).split()
+    seen = shell("stat -c %i v/big; cat v/0 v/2; echo; stat -c %a v/1", "--volume", "model=v:ro", *where).split()
     assert seen[1:] == ["02", "644"]
     Path(name).touch()
     peerd("wait", name)
@@ -200,7 +195,7 @@ for i in range(4800):
 
 
 def writers():
-    """A new build begins with the writes of the old one, and a lost update is named."""
+    """A new build begins with the writes of the old one."""
     start("a")
     Path("server.py").write_text(SERVER)
     put("v", {"model": b"model"})
@@ -208,14 +203,7 @@ def writers():
         peerd("deploy", "--name", "web", "--min", "1", "--commit-every", "1h", "--volume", "v=v", "--files", "server.py", sys.executable, "server.py", name)
         answer = http_get(listing("app", "list")[0]["url"] + "/add/" + name)
     assert answer == "model one two"
-    shell(f"echo mine > v/model; touch v/pyvenv.cfg; echo ready; {gate('go')}", "-d", "--id", "job", "--volume", "v=v", "--commit-every", "0")
-    until(lambda: "ready" in peerd("logs", "job"))
-    put("v", {"model": b"theirs"})
-    Path("go").touch()
-    peerd("wait", "job")
-    log = log_of("job")
-    version = re.search(r"v/model replaces what another has committed meanwhile, which remains in (v@\d+)", log)
-    assert version and fetch(version[1])["model"] == b"theirs" and fetch("v@latest")["model"] == b"mine\n" and "virtual environment" in log
+    assert "virtual environment" in shell("touch v/pyvenv.cfg; exit 1", "--volume", "v=v", code=1)
 
 
 def outputs():

@@ -1,6 +1,8 @@
 #include <peerd/apps/app_controller.hpp>
 
 #include <peerd/apps/replica_host.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
+#include <peerd/jobs/volume_queue.hpp>
 
 #include <algorithm>
 
@@ -17,14 +19,14 @@ replica_policy::goal app_controller::goal_of(const app_definition& app) const {
     const auto& [build, options] = app.versions.front();
     const std::uint32_t max = m_home != 0 ? 1 : options.max;  // a local replica gives way to the first scheduled one
     const job_settings settings = decode_settings(options.extras);
-    const bool may_have_state = options.max == 1 && settings.volumes.size() > settings.read_only_volumes.size();
+    const bool may_have_state = options.max == 1 && writes_volumes(settings);
     return {app.version_id,
             std::min(options.min, max),
             max,
             options.concurrency,
             std::chrono::seconds(build.idle_s),
             std::chrono::seconds(build.ready_limit_s),
-            app.is_local(),
+            app.is_plain(),
             may_have_state};
 }
 
@@ -32,7 +34,7 @@ replica_policy::replica app_controller::replica_of(const job_record& job, const 
     replica_policy::replica seen{job.spec.id, job.spec.settings.replica.version.value_or(0)};
     const job_resources& needs = job.spec.needs;
     seen.holds_resources = needs.cpus != 0 || needs.gpus != 0 || needs.memory_mib != 0 || !needs.custom.empty();
-    seen.reason = job.reason;
+    if (!waits_for_volume(job)) seen.reason = job.reason;  // no replica of its own must make room for that
     seen.is_wanted = job.spec.settings.replica.is_wanted;
     if (kind_of_reason(job) == reason_kind::waits_for_node) seen.waits_for = replica_policy::obstacle::new_node;
     if (kind_of_reason(job) == reason_kind::fits_nowhere) seen.waits_for = replica_policy::obstacle::no_such_machine;
@@ -124,8 +126,13 @@ app_controller::changes app_controller::step(const app_entry& entry, const std::
         const bool may_change = before == stopped_by_app || (before == stopped_by_scaling && !is_steady(seen.replicas[i]));
         if (may_change && before != replaced_by(seen.replicas[i])) made.stops[jobs[i].spec.id] = replaced_by(seen.replicas[i]);
         const job_spec& spec = jobs[i].spec;
-        const setting spare = spec.needs.gpus != 0 && decided.spare.contains(i) ? setting(decided.spare.at(i)) : std::nullopt;
-        if (spare != spec.settings.replica.spare && before.empty() && !made.stops.contains(spec.id)) made.spare[spec.id] = spare;
+        const bool writes = writes_volumes(spec.settings);
+        const setting spare = (spec.needs.gpus != 0 || writes) && decided.spare.contains(i) ? setting(decided.spare.at(i)) : std::nullopt;
+        if (!before.empty() || made.stops.contains(spec.id)) continue;
+        const bool is_scaled = writes && seen.current && seen.current->version == seen.replicas[i].version &&
+                               (seen.current->min != 0 || seen.current->idle == time()) != spec.settings.replica.is_permanent;
+        if (is_scaled) made.permanent[spec.id] = !spec.settings.replica.is_permanent;
+        if (!is_scaled && spare != spec.settings.replica.spare) made.spare[spec.id] = spare;
     }
     // The lowest free slots are used again, which bounds the number of logs.
     const std::string stem = std::string(app_job_prefix) + m_name + (m_home != 0 ? ":local" : ":");

@@ -18,6 +18,7 @@ public:
         std::vector<job_spec> starts;
         std::map<std::string, const char*> stops;  ///< job_record::stopped_by, by id
         std::map<std::string, setting> spare;      ///< replica_settings::spare, for others
+        std::map<std::string, bool> permanent;     ///< replica_settings::is_permanent, for yet others
     };
 
     /// `home`: the daemon whose local replicas it controls, or 0 for the scheduled ones.

@@ -2,6 +2,7 @@
 
 #include <peerd/apps/app_service.hpp>
 #include <peerd/apps/user_apps.hpp>
+#include <peerd/apps/volume_fit.hpp>
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
@@ -103,6 +104,7 @@ covey::task<void> check_shared_ports(record_store& records, const std::string& n
 covey::task<void> check_definition(record_store& records, const std::string& name, const app_definition& app) {
     co_await check_app_of_user(records, name, app);
     co_await check_gateways(records, app);
+    co_await check_volume_fit(records, name, app);
     co_await check_shared_ports(records, name, app);
 }
 
@@ -221,7 +223,7 @@ covey::task<std::string> wait_for_rollout(record_store& records, const std::stri
         app_entry entry;
         try {
             entry = co_await read_app(records, name);
-            if (rollout.app.is_local()) member_of_gateway(records, rollout.app.gateways[0]);
+            if (rollout.app.is_plain()) member_of_gateway(records, rollout.app.gateways[0]);
         } catch (const std::exception& e) {
             throw_failure(failure_code::timed_out, words_of(e), "the deployment is recorded, and continues when it can");
         }
@@ -257,7 +259,7 @@ covey::task<void> roll(const std::string& name, app_entry& entry, const app_roll
 /// Returns the current version, marked so that its replicas keep the GPUs of a local process if they are scheduled.
 app_version with_gateway_gpus(const record_store& records, const app_definition& app) {
     app_version version = app.versions.at(0);
-    if (!app.is_local()) return version;
+    if (!app.is_plain()) return version;
     const bool is_here = app.gateways[0].daemon == records.id();
     job_settings settings = decode_settings(version.options.extras);
     settings.replica.shares_gateway_gpus =
@@ -349,9 +351,10 @@ covey::task<app_definition> scale_app(covey::context& ctx, std::string name, app
             throw_failure(failure_code::conflict, "the app is rolling to another build", "try again when that has ended");
         app_rollout rollout{random_id(), {}, with_limits(records, *entry.current, limits)};
         co_await check_gateways(records, rollout.app);
+        co_await check_volume_fit(records, name, rollout.app);
         const replica_options& wanted = rollout.app.versions[0].options;
         audit(who, "app scale", name, std::to_string(wanted.min) + " to " + std::to_string(wanted.max) + " replicas", i != 0);
-        if (rollout.app.is_local() != entry.current->is_local()) {
+        if (rollout.app.is_plain() != entry.current->is_plain()) {
             co_await roll(name, entry, rollout);
             co_return std::move(rollout.app);
         }

@@ -42,18 +42,16 @@ void add_replica_writes(std::vector<record_write>& writes, app_controller::chang
         job.submitted_ms = wall_clock_ms();
         writes.push_back({active_jobs_prefix + job.spec.id, 0, encode_job(job)});
     }
-    for (const auto& [id, spare] : made.spare) {
+    const auto change = [&](const std::string& id, const std::function<void(job_record&)>& edit) {
         const record& stored = records.at(active_jobs_prefix + id);
         job_record job = decode_job(stored.value);
-        job.spec.settings.replica.spare = spare;
+        edit(job);
         writes.push_back({active_jobs_prefix + id, stored.version, encode_job(job)});
-    }
-    for (const auto& [id, by] : made.stops) {
-        const record& stored = records.at(active_jobs_prefix + id);
-        job_record job = decode_job(stored.value);
-        job.stopped_by = by;
-        writes.push_back({active_jobs_prefix + id, stored.version, encode_job(job)});
-    }
+    };
+    for (const auto& each : made.spare) change(each.first, [&each](job_record& job) { job.spec.settings.replica.spare = each.second; });
+    for (const auto& each : made.permanent)
+        change(each.first, [&each](job_record& job) { job.spec.settings.replica.is_permanent = each.second; });
+    for (const auto& each : made.stops) change(each.first, [&each](job_record& job) { job.stopped_by = each.second; });
 }
 
 }  // namespace
@@ -265,7 +263,7 @@ std::vector<std::string> app_service::prefix_warnings(const std::string& name) c
     const app_entry& own_entry = entry_of(name);
     if (!own_entry.current) return all;
     const app_version& version = own_entry.current->versions.front();
-    const bool may_move = !own_entry.current->is_local();
+    const bool may_move = !own_entry.current->is_plain();
     const bool scales_down = version.options.min < version.options.max && (version.options.max > 1 || version.build.idle_s != 0);
     for (const std::string& each : relaying::response_warnings(name, scales_down || may_move)) all.push_back(each);
     return all;

@@ -4,6 +4,8 @@
 #include <peerd/apps/replica_ports.hpp>
 #include <peerd/bundles/exclusions.hpp>
 #include <peerd/bundles/workspace.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
+#include <peerd/jobs/volume_queue.hpp>
 #include <peerd/relay/forced_stops.hpp>
 #include <peerd/relay/open_streams.hpp>
 
@@ -50,7 +52,7 @@ std::string with_last_errors(const std::string& cause, std::string errors) {
 /// Returns true if the app's only machine serves it to anyone at all addresses, so that a replica's own port adds nothing.
 bool is_open_to_all(const app_definition& app) {
     const app_version& version = app.versions.at(0);
-    return app.is_local() && !version.has_token() && covey::endpoint::parse(app.gateways[0].listen).is_unspecified() &&
+    return app.is_plain() && !version.has_token() && covey::endpoint::parse(app.gateways[0].listen).is_unspecified() &&
            decode_settings(version.options.extras).gateway == gateway_settings();
 }
 
@@ -75,7 +77,7 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     spec.settings.secrets = build.secrets;
     replica_settings& own = spec.settings.replica;
     const bool has_engine = options.route_by == "model" || options.route_by == "prompt" || !spec.settings.gateway.models.empty();
-    const bool need_only_listen = app.is_local() && !has_engine && !own.health_timeout_s;
+    const bool need_only_listen = app.is_plain() && !has_engine && !own.health_timeout_s;
     if (need_only_listen || !options.health.empty()) own.health_path = options.health == no_health_check ? "" : options.health;
     own.is_watched = own.health_timeout_s || options.health_timeout_s != replica_options().health_timeout_s;
     own.waits_for_loading = options.health.empty();
@@ -93,7 +95,9 @@ job_spec replica_spec(std::string id, const app_definition& app, std::uint64_t r
     }
     own.has_sessions = route_key_has_sessions(options.route_by);
     if (own.shares_gateway_gpus) own.home = app.gateways.at(0).daemon;
-    own.is_sole = options.max == 1 && !spec.settings.volumes.empty();
+    if (app.is_plain() && !app.is_local()) own.gateway = app.gateways.at(0).daemon;
+    own.is_sole = options.max == 1 && writes_volumes(spec.settings);
+    own.is_permanent = (options.min != 0 || build.idle_s == 0) && writes_volumes(spec.settings);
     return spec;
 }
 
@@ -119,7 +123,7 @@ std::shared_ptr<replica_host::replica> replica_host::replica_for(const job_spec&
     each->health = replica_health(own, gateway);
     each->has_sessions = own.has_sessions;
     each->may_linger = !own.is_sole;
-    each->cuts_streams = own.is_sole && !own.drain_timeout_s;
+    each->cuts_streams = writes_volumes(spec.settings) && !own.drain_timeout_s;
     const bool has_token = !find_token_secret(spec.settings.secrets, gateway.token_secret.value_or(token_secret)).empty();
     if (!own.is_open) each->guard = std::make_unique<port_guard>(has_token);
     return each;
@@ -132,7 +136,7 @@ void replica_host::add_port(const job_spec& spec, job_order& order, launch_optio
     const std::string port = std::to_string(each.health.check().port);
     std::vector<std::string> given = spec.environment;
     for (std::vector<std::string>* const texts : {&order.argv, &order.environment, &given}) fill_in_port(*texts, port);
-    if (each.report.is_local) {
+    if (each.report.is_local || spec.settings.replica.gateway) {
         order.job = spec.id.substr(0, spec.id.rfind(':'));
         std::erase(order.environment, "COVEY_CLUSTER=job-" + std::to_string(each.report.token));
         // It has no share of the machine and no workers, so it sees all GPUs, and its mesh stays on loopback.
@@ -390,6 +394,8 @@ void replica_host::follow(const std::shared_ptr<replica>& followed, const replic
     if (attempt.is_over) return enter(each, replica_state::ended);
     if (report.state == replica_state::unhealthy) serves_sessions(each, each.health_timeout, false);
     if (report.state != replica_state::stopping || !report.has_main || each.is_ending) return;
+    if (!each.retired_at && (attempt.stopped_by == stopped_for_volume || (!each.may_linger && attempt.stopped_by != stopped_by_scaling)))
+        each.retired_at = now;
     const bool is_surplus = attempt.stopped_by == stopped_by_scaling;
     if (is_surplus && !each.has_calls && !each.health.is_opaque()) {
         each.has_calls = true;
@@ -425,7 +431,7 @@ std::vector<replica_report> replica_host::update(const app_catalog& apps, bool i
         follow(replica_for(job.spec, job.token, job.share.first == 0), attempt, is_leaving,
                apps.contains(std::string(app_of_replica(job.spec.id))));
     }
-    // The launch steps of a start go on after it was ended, as while it waited for a volume, and add it again.
+    // The launch steps of a start go on after it was ended, as while it fetched a volume, and add it again.
     for (const auto& [key, each] : m_replicas) {
         if (!polled.contains(key)) enter(*each, replica_state::ended);
     }

@@ -159,14 +159,21 @@ std::string app_version::secret_of_token() const {
 void app_version::keep_scheduled() { options.extras[scheduled_extra] = "1"; }
 
 bool app_definition::is_local() const {
+    const std::map<std::string, std::string>& extras = versions.front().options.extras;
+    return is_plain() && std::ranges::none_of(extras, [&extras](const auto& each) {
+               return each.first.starts_with("volume/") && !extras.contains("volume-read-only" + each.first.substr(each.first.find('/')));
+           });
+}
+
+bool app_definition::is_plain() const {
     const replica_options& options = versions.front().options;
     return gateways.size() == 1 && options.max == 1 && options.peers == 1 && options.cpus == 0 && options.gpus == 0 &&
            options.memory_mib == 0 && options.resources.empty() && options.where.empty() && !options.extras.contains(scheduled_extra);
 }
 
 void app_definition::keep_version_id() {
-    versions.at(0).options.extras[first_id_extra] = std::to_string(version_id ^ (is_local() ? gateways[0].daemon : 0));
-    if (!is_local()) versions[0].keep_scheduled();
+    versions.at(0).options.extras[first_id_extra] = std::to_string(version_id ^ (is_plain() ? gateways[0].daemon : 0));
+    if (!is_plain()) versions[0].keep_scheduled();
 }
 
 const gateway_address* app_definition::gateway_on(daemon_id daemon) const {
@@ -221,7 +228,7 @@ app_definition decode_app_definition(std::string_view value) {
         const std::map<std::string, std::string>& extras = app.versions[0].options.extras;
         const auto first_id = extras.find(first_id_extra);
         app.version_id = first_id != extras.end() ? std::stoull(first_id->second) : covey::fnv1a(nlohmann::json(app.versions[0]).dump());
-        if (app.is_local()) app.version_id ^= app.gateways[0].daemon;
+        if (app.is_plain()) app.version_id ^= app.gateways[0].daemon;
         return app;
     } catch (const std::exception&) {
         reject_damaged("app");

@@ -105,7 +105,9 @@ struct app_definition {
     std::vector<app_version> versions;  ///< the current one, then the previous one if there is any
     std::uint64_t version_id = 0;       ///< identifies the current one; computed by decoding
 
-    /// Returns true if there is nothing to schedule: one process that reserves nothing runs on the only gateway.
+    /// Returns true if it is one process that reserves nothing, and belongs on the only gateway.
+    bool is_plain() const;
+    /// Returns true if there is nothing to schedule: it is plain, and writes no volume.
     bool is_local() const;
     /// Call it before changing the first version's limits, so that its replicas continue. It needs a `version_id`.
     void keep_version_id();

@@ -7,8 +7,8 @@
 #include <peerd/client/forwarding.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/secrets.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_changes.hpp>
-#include <peerd/storage/volume_mounts.hpp>
 
 #include <array>
 #include <future>

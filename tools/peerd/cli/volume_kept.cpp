@@ -2,9 +2,9 @@
 #include <peerd/cli/storage_commands.hpp>
 #include <peerd/client/volume_client.hpp>
 #include <peerd/common/text.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_store.hpp>
-#include <peerd/storage/kept_files.hpp>
-#include <peerd/storage/volume_mounts.hpp>
+#include <peerd/storage/kept_access.hpp>
 
 #include <nlohmann/json.hpp>
 

@@ -1,6 +1,6 @@
 // The options --volume and --output.
 #include <peerd/cli/submit.hpp>
-#include <peerd/storage/volume_mounts.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 
 namespace peerd {
 
@@ -16,8 +16,9 @@ void add_volume_options(CLI::App& command, job_settings& settings) {
     CLI::Option* const volume =
         command
             .add_option("--volume", CLI::callback_t(add),
-                        "Volume, NAME@VERSION or NAME/FOLDER, to provide as the folder PATH, whose changes are committed; "
-                        "PATH:ro is read-only; with PATH:exclusive, apps and other writers wait for the job; may be repeated")
+                        "Volume, NAME/FOLDER, or with :ro NAME@VERSION, to provide as the folder PATH, whose changes are committed; "
+                        "writers share one folder on one daemon; PATH:ro is read-only, PATH:exclusive has no other writer, "
+                        "and PATH:shared is written from many daemons; may be repeated")
             ->type_name("NAME=PATH")
             ->take_all();
     const auto keep = [&settings](unsigned seconds) { settings.commit_every_s = seconds; };

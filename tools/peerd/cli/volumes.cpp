@@ -2,7 +2,8 @@
 #include <peerd/cli/json_results.hpp>
 #include <peerd/cli/storage_commands.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/storage/volume_mounts.hpp>
+#include <peerd/daemon/upgrade_notes.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/storage/volume_retention.hpp>
 
 #include <nlohmann/json.hpp>
@@ -160,6 +161,16 @@ void add_volumes(command_line& line) {
         return std::string(text.empty() ? "it is empty" : "");
     });
     erase.syntax.add_flag("--forget", erase.options.forgets, "Delete no file, but forget which lost daemon had the volume")->excludes(part);
+    const auto check = line.add<storage_options>(group, "check-upgrade",
+                                                 "Name the stored apps, schedules and jobs whose mounts would change their meaning",
+                                                 [](const storage_options& options) {
+                                                     for (const std::string& each : read_upgrade_notes(options.local))
+                                                         std::puts(each.c_str());
+                                                     return worked;
+                                                 });
+    check.syntax.add_option("STATE_DIR", check.options.local, "The --state-dir of a daemon that is stopped; it stays unchanged")
+        ->required()
+        ->type_name("PATH");
     add_share_commands(line, group);
 }
 

@@ -33,7 +33,7 @@ std::string describe_deployment(app_directory& mesh, covey::peer_id gateway, con
     for (const replica_status& each : details.replicas) {
         if (each.state > replica_state::starting || !text.empty()) continue;
         text = each.state == replica_state::queued ? "a replica is queued: " + each.reason
-               : each.pid == 0                     ? each.machine + " prepares a replica: it fetches its files, and waits for any volumes"
+               : each.pid == 0                     ? each.machine + " prepares a replica: it fetches its files and volumes"
                                                    : "a replica on " + each.machine + " has started, and is not ready yet";
         for (const covey::member& daemon : mesh.daemons) {
             if (daemon.name() == each.machine)

@@ -119,12 +119,17 @@ void carry_volumes(setting_carrier& carry, job_settings& now, const job_settings
     for (const auto& [path, name] : before.volumes) {
         const auto folder = before.volume_folders.find(path);
         const bool has_folder = folder != before.volume_folders.end(), is_read_only = before.read_only_volumes.contains(path);
+        const bool is_shared = before.shared_volumes.contains(path);
         std::string text = "--volume " + name;
         if (has_folder) text.append("/").append(folder->second);
-        if (now.volumes.contains(path) || !carry.take(text.append("=").append(path).append(is_read_only ? ":ro" : ""))) continue;
+        if (now.volumes.contains(path) || !carry.take(text.append("=").append(path).append(is_read_only ? ":ro"
+                                                                                           : is_shared  ? ":shared"
+                                                                                                        : "")))
+            continue;
         now.volumes[path] = name + "@latest";  // so that no version is chosen
         if (has_folder) now.volume_folders.insert(*folder);
         if (is_read_only) now.read_only_volumes[path] = 1;
+        if (is_shared) now.shared_volumes[path] = 1;
     }
     carry.value("--commit-every", now.commit_every_s, before.commit_every_s);
 }
@@ -133,7 +138,7 @@ void carry_volumes(setting_carrier& carry, job_settings& now, const job_settings
 void carry_gateway_gpus(setting_carrier& carry, app_options& options, std::size_t gateways) {
     app_definition app{std::vector<gateway_address>(gateways), {{{}, options.replicas}}};
     const bool is_placed = !options.job.where.empty() || !options.job.resources.empty();
-    if (options.replicas.gpus != 0 || (app.is_local() && !is_placed)) return;
+    if (options.replicas.gpus != 0 || (app.is_plain() && !is_placed)) return;
     const bool can_keep = carry.keeps && gateways == 1 && options.replicas.peers == 1 && !is_placed;
     options.job.spec.settings.replica.shares_gateway_gpus = can_keep;
     if (!can_keep) carry.dropped.emplace_back("the use of its gateway's GPUs (--gpus reserves some)");
@@ -163,13 +168,7 @@ std::vector<std::string> carry_over(app_options& options, const app_version& pre
 void keep_volume_versions(job_settings& settings, const job_settings& given, const app_version& previous) {
     const job_settings before = decode_settings(previous.options.extras);
     for (const auto& [path, version] : before.volume_versions) {
-        if (!given.volumes.contains(path)) settings.volume_versions[path] = version;
-    }
-    for (const auto& [path, version] : before.own_writes_since) {
-        if (!given.volumes.contains(path)) settings.own_writes_since[path] = version;
-    }
-    for (const auto& each : before.named_volumes) {
-        if (!given.volumes.contains(each.first)) settings.named_volumes.insert(each);
+        if (!given.volumes.contains(path) && before.read_only_volumes.contains(path)) settings.volume_versions[path] = version;
     }
 }
 

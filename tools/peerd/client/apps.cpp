@@ -20,11 +20,8 @@ std::vector<app_view> view_apps(observer& looking, const std::string& only) {
 app_view scale(observer& looking, const std::string& name, const app_limits& limits) {
     app_directory mesh(looking);
     const covey::peer_id daemon = mesh.require_gateway(mesh.app(name).gateways);
-    const bool stays_local = mesh.app(name).is_local() && limits.max.value_or(limits.min.value_or(1)) <= 1;
+    const bool stays_local = mesh.app(name).is_plain() && limits.max.value_or(limits.min.value_or(1)) <= 1;
     if (!stays_local) warn_of_written_files(mesh, daemon, name);
-    const replica_options& before = mesh.app(name).versions.at(0).options;
-    if (before.max == 1 && std::max(limits.max.value_or(1), limits.min.value_or(1)) > 1)
-        warn_of_several_writers(name, decode_settings(before.extras));
     app_definition app;
     show_deployment(mesh, daemon, name, [&] { app = looking.call(covey::on(daemon), scale_app, name, limits); });
     return {name, app, survey_app(mesh, name, {})};

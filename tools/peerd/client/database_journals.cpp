@@ -1,7 +1,5 @@
 #include <peerd/client/database_journals.hpp>
 
-#include <peerd/storage/database_files.hpp>
-
 #include <covey/durable/detail/volume_rules.hpp>
 
 #include <filesystem>
@@ -11,6 +9,12 @@
 namespace peerd::client {
 
 namespace {
+
+bool begins_database(covey::bytes_view contents) {
+    constexpr std::string_view sqlite_magic{"SQLite format 3\0", 16};
+    const std::string_view head = covey::as_text(contents);
+    return head.size() >= sqlite_magic.size() && (head.starts_with(sqlite_magic) || head.substr(8, 4) == "DUCK");
+}
 
 /// Returns those that it could have.
 std::vector<std::string> journal_paths_of(const std::string& path) {
@@ -42,13 +46,27 @@ std::vector<std::string> find_journals(storage_client& client, const volumes::vo
 std::vector<std::string> find_local_journals(const std::string& path) {
     std::vector<std::string> found;
     const covey::util::descriptor file(open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
-    if (!file || !is_database_file(file.get())) return found;
+    std::array<std::byte, 16> head{};
+    if (!file || covey::util::read_all(file.get(), head, 0) < 0 || !begins_database(head)) return found;
     for (const std::string& each : journal_paths_of(path)) {
         std::error_code absent;
         const std::uintmax_t size = std::filesystem::file_size(each, absent);
         if (!absent && size != 0 && !each.ends_with("-shm")) found.push_back(each.substr(path.size()));
     }
     return found;
+}
+
+std::vector<std::string> find_stale_journals(const volumes::file_set& latest, const volumes::file_changes& changes) {
+    std::vector<std::string> stale;
+    for (const auto& [path, entry] : changes) {
+        const volumes::file_entry* const before = volumes::find_file(latest, path);
+        if (before == nullptr || !entry || volumes::have_same_contents(before, &*entry)) continue;
+        for (std::string& each : journal_paths_of(path)) {
+            if (!changes.contains(each) && !volumes::have_same_contents(volumes::find_file(latest, each), nullptr))
+                stale.push_back(std::move(each));
+        }
+    }
+    return stale;
 }
 
 std::vector<std::string> find_stale_local_journals(storage_client& client, const volumes::volume_store& volume,

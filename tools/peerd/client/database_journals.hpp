@@ -10,6 +10,9 @@ std::vector<std::string> find_journals(storage_client& client, const volumes::vo
                                        const std::string& path);
 /// Returns the suffixes of the journals that have transactions of a local file, if that is such a database.
 std::vector<std::string> find_local_journals(const std::string& path);
+/// Returns the journals that an upload would leave beside a file that it replaces.
+std::vector<std::string> find_stale_journals(const volumes::file_set& latest, const volumes::file_changes& changes);
+
 /// Returns the local journals that would stay beside the databases among `files`, if those were fetched into the folder.
 std::vector<std::string> find_stale_local_journals(storage_client& client, const volumes::volume_store& volume,
                                                    const volumes::file_set& files, const std::string& folder);

@@ -8,11 +8,10 @@
 #include <peerd/client/roll_warnings.hpp>
 #include <peerd/client/running_volumes.hpp>
 #include <peerd/client/secrets.hpp>
-#include <peerd/client/version_warnings.hpp>
 #include <peerd/client/volume_client.hpp>
 #include <peerd/client/volume_warnings.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/relay/relay.hpp>
-#include <peerd/storage/volume_mounts.hpp>
 
 #include <array>
 #include <atomic>
@@ -175,14 +174,9 @@ public:
         m_previous = previous_version(m_mesh, m_daemon, m_options);
         if (m_previous) take_previous_options(m_options, hooks, *m_previous, m_mesh.app(name).gateways, m_gateways);
         if (m_previous) warn_of_changed_prefix(*m_previous, m_options.job.spec.settings.gateway);
-        if (m_previous) warn_of_repeated_version(name, m_given, decode_settings(m_previous->options.extras));
-        if (!m_previous || decode_settings(m_previous->options.extras).volumes != m_given.volumes)
-            warn_of_other_apps(looking, name, m_given);
         if (m_previous && m_options.keeps_options)
             warn_of_kept_versions(looking, name, m_given, decode_settings(m_previous->options.extras));
         if (m_previous) warn_of_written_files(m_mesh, m_daemon, name);
-        if (m_previous && m_previous->options.max == 1 && m_options.replicas.max > 1)
-            warn_of_several_writers(name, m_options.job.spec.settings);
         if (!m_previous && m_options.keeps_options)
             std::fprintf(stderr, "peerd: warning: there is no app %s yet, so --keep-options keeps nothing\n", name.c_str());
         if (m_options.keeps_options) check_deploy_options(m_options);
@@ -269,7 +263,7 @@ std::set<std::string> written_volumes(const std::vector<app_options>& all) {
     std::set<std::string> names;
     for (const app_options& app : all) {
         for (const volume_mount& each : volume_mounts(app.job.spec.settings)) {
-            if (!each.is_read_only) names.insert(each.name.substr(0, each.name.rfind('@')));
+            if (!each.is_read_only()) names.insert(each.name.substr(0, each.name.rfind('@')));
         }
     }
     return names;
@@ -322,7 +316,6 @@ deployment roll_back(observer& looking, const std::string& name) {
     warn_of_written_files(mesh, gateway, name);
     deployment done = roll(mesh, gateway, {name, {}, {}, {}});
     warn_of_exchanged_options(done.now.app);
-    warn_of_lost_inputs(looking, name, decode_settings(done.now.app.versions.at(0).options.extras));
     return done;
 }
 

@@ -20,13 +20,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// Returns the job in which this command runs.
-std::optional<std::string> enclosing_job() {
-    const char* const id = std::getenv("COVEY_JOB_ID");
-    if (id == nullptr || std::getenv("COVEY_JOB_LOGIN") == nullptr) return std::nullopt;
-    return id;
-}
-
 job_spec completed(job_spec spec) {
     job_settings& settings = spec.settings;
     std::erase_if(settings.after_any, [&settings](const std::string& each) { return std::ranges::count(settings.after, each) != 0; });
@@ -80,14 +73,7 @@ void commit_parent(observer& looking, const job_settings& child) {
     const std::optional<job_record> parent = id ? find_submitted(looking, *id) : std::nullopt;
     if (!parent || parent->has_ended()) return;
     const job_settings& own = parent->spec.settings;
-    const std::set<std::string> mounted = mounted_names(own, false), written = mounted_names(own, true);
-    for (const std::string& each : mounted_names(child, true)) {
-        if (mounted.contains(each))
-            std::fprintf(
-                stderr,
-                "peerd: this job's folder of the volume %s will not show what the new job writes; `peerd volume get` fetches that\n",
-                printable(each).c_str());
-    }
+    const std::set<std::string> written = mounted_names(own, true);
     if (std::ranges::none_of(mounted_names(child, false), [&written](const std::string& each) { return written.contains(each); })) return;
     std::string obstacle = "it has --commit-every 0";
     try {
@@ -128,6 +114,12 @@ void warn_of_dropped_options(const job_spec& earlier, const job_spec& resumed) {
 }
 
 }  // namespace
+
+std::optional<std::string> enclosing_job() {
+    const char* const id = std::getenv("COVEY_JOB_ID");
+    if (id == nullptr || std::getenv("COVEY_JOB_LOGIN") == nullptr) return std::nullopt;
+    return id;
+}
 
 std::optional<job_record> find_resumable(observer& looking, const std::string& id) {
     std::optional<job_record> job = find_submitted(looking, id);

@@ -6,6 +6,9 @@
 
 namespace peerd::client {
 
+/// Returns the job in which this command runs.
+std::optional<std::string> enclosing_job();
+
 struct job_request {
     submit_options job;
     std::vector<std::string> argv;

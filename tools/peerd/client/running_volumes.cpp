@@ -2,6 +2,7 @@
 
 #include <peerd/client/apps.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/launch/job_monitor.hpp>
 
 #include <thread>
@@ -27,10 +28,7 @@ std::map<daemon_id, covey::member> daemons_by_id(observer& looking) {
 }  // namespace
 
 bool may_write_volumes(const app_definition& app) {
-    return std::ranges::any_of(app.versions, [](const app_version& each) {
-        const job_settings settings = decode_settings(each.options.extras);
-        return settings.volumes.size() > settings.read_only_volumes.size();
-    });
+    return std::ranges::any_of(app.versions, [](const app_version& each) { return writes_volumes(decode_settings(each.options.extras)); });
 }
 
 running_volumes::running_volumes(observer& looking, const job_record& job)

@@ -1,8 +1,8 @@
 #include <peerd/client/volume_client.hpp>
 
 #include <peerd/common/text.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/launch/job_monitor.hpp>
-#include <peerd/storage/volume_mounts.hpp>
 
 #include <algorithm>
 #include <array>
@@ -76,29 +76,6 @@ std::string utc_time_of(std::int64_t seconds) {
 
 void throw_no_volume(const std::string& name) {
     throw_failure(failure_code::not_found, "there is no volume " + printable(name), "`peerd volume list` lists them");
-}
-
-std::vector<volume_app> list_volume_apps(storage_client& client, const std::string& name) try {
-    return client.ask(find_volume_apps, name);
-} catch (const std::runtime_error&) {
-    return {};  // the daemon is old, or the volume is another person's
-}
-
-void warn_of_unseen_commit(storage_client& client, const named_volume& volume, const volumes::file_changes& changes) {
-    if (changes.empty()) return;
-    const std::vector<volume_app> apps = list_volume_apps(client, volume.name);
-    for (const unseen_commit& each : client.self().run(find_unseen_commits(&volume.store.value(), &apps, &changes)))
-        std::fprintf(stderr, "peerd: %s%s\n", each.is_warning ? "warning: " : "", printable(each.text).c_str());
-}
-
-void warn_of_several_writers(const std::string& app, const job_settings& settings) {
-    for (const volume_mount& each : volume_mounts(settings)) {
-        if (each.is_read_only) continue;
-        std::fprintf(stderr,
-                     "peerd: warning: each replica of app %s gets its own copy of the volume %s, and they replace each other's files; keep "
-                     "--max 1 for a database, or add :ro if it only reads\n",
-                     printable(app).c_str(), printable(each.name).c_str());
-    }
 }
 
 std::vector<volume_state> read_volume_states(observer& looking, const covey::member& daemon) try {

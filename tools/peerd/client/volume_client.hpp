@@ -3,7 +3,6 @@
 
 #include <peerd/apps/stored_formats.hpp>
 #include <peerd/client/storage_client.hpp>
-#include <peerd/storage/volume_apps.hpp>
 #include <peerd/storage/volume_states.hpp>
 
 #include <covey/durable/detail/volume_transfer.hpp>
@@ -41,24 +40,17 @@ std::size_t count_files(const volumes::file_set& files);
 [[noreturn]] void throw_no_volume(const std::string& name);
 void warn_of_default_storage(observer& looking, const storage_site& site, const std::string& name);
 
-/// Returns the caller's apps that may write the volume; none if the daemon does not tell them.
-std::vector<volume_app> list_volume_apps(storage_client& client, const std::string& name);
-/// Prints which of those go on without the changes that were just committed.
-void warn_of_unseen_commit(storage_client& client, const named_volume& volume, const volumes::file_changes& changes);
-/// Warns that several replicas of a build would each write their own copy of its volumes.
-void warn_of_several_writers(const std::string& app, const job_settings& settings);
-
 /// Returns none if the daemon does not tell them.
 std::vector<volume_state> read_volume_states(observer& looking, const covey::member& daemon);
 /// Returns an empty text if all is well.
 std::string describe_volume_state(const volume_state& state);
-/// Prints the failed commits and lost updates of their replicas, and the `lines` that are known already, each once.
+/// Prints the failed commits and warnings of their replicas, and the `lines` that are known already, each once.
 void warn_of_app_volumes(observer& looking, const std::map<std::string, app_definition>& apps, std::set<std::string> lines = {});
 /// Returns "2026-03-29T01:00:00Z".
 std::string utc_time_of(std::int64_t seconds);
 
-/// Resolves the names of versions, and creates the new volumes. `keeps_versions`: the others get their latest. Throws if one is out of
-/// reach, or a daemon is too old for them. With `promised`, it changes and prints nothing, and takes those volumes to exist.
+/// Resolves the names of versions, and creates the new volumes. `keeps_versions`: the other read-only ones get their latest.
+/// Throws if one is out of reach. With `promised`, it changes and prints nothing, and takes those volumes to exist.
 void prepare_volumes(observer& looking, job_settings& settings, bool keeps_versions, const std::set<std::string>* promised = nullptr);
 
 }  // namespace peerd

@@ -1,17 +1,17 @@
 // Stores and fetches the files of a volume.
-#include <peerd/client/app_turns.hpp>
 #include <peerd/client/database_journals.hpp>
-#include <peerd/client/version_warnings.hpp>
+#include <peerd/client/held_folder.hpp>
 #include <peerd/client/volumes.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/text.hpp>
-#include <peerd/storage/dangling_links.hpp>
+#include <peerd/volumes/dangling_links.hpp>
 
 #include <cstdio>
 #include <ctime>
 #include <filesystem>
 #include <list>
 
+#include <covey/durable/error.hpp>
 #include <sys/stat.h>
 
 namespace peerd::client {
@@ -35,12 +35,12 @@ volumes::local_change change_for(const std::string& source) {
 }
 
 /// A link to a file outside the folder, as in a model cache, is stored as that file.
-volumes::local_changes collect_folder(const std::string& source, const std::string& path) {
+volumes::local_changes collect_folder(const std::string& source, const std::string& path, bool is_quiet) {
     const volumes::folder_listing listed = volumes::list_folder(volumes::open_folder(source).get());
     if (!listed.is_whole) throw_failure(failure_code::conflict, "cannot store " + printable(source) + ": it is being written");
     for (const auto& [name, why] : listed.left_out)
         throw_failure(failure_code::bad_argument, printable("cannot store " + path_below(source, name) + ": " + why));
-    for (const std::string& name : listed.simplified)
+    for (const std::string& name : is_quiet ? std::set<std::string>() : listed.simplified)
         std::fprintf(stderr, "peerd: warning: %s loses its setuid, setgid or sticky bit\n", printable(name).c_str());
     volumes::local_changes changes;
     if (!path.empty()) changes[path] = change_for(source);
@@ -49,7 +49,8 @@ volumes::local_changes collect_folder(const std::string& source, const std::stri
         std::error_code leads_nowhere;
         const bool leaves = file.entry.kind == entry_kind::link && volumes::leaves_its_tree(name, file.entry);
         if (leaves && std::filesystem::is_directory(local, leads_nowhere))
-            std::fprintf(stderr, "peerd: warning: %s is stored as a link, without the folder that it leads to\n", printable(name).c_str());
+            throw_failure(failure_code::bad_argument, "cannot store " + printable(local) + ": it is a link to a folder elsewhere",
+                          "store a copy made with `cp -rL`, or the folder around both, or remove the link");
         const bool is_followed = leaves && std::filesystem::is_regular_file(local, leads_nowhere);
         changes.emplace_hint(changes.end(), stored,
                              is_followed ? change_for(local) : volumes::local_change{file.entry, local, file.size()});
@@ -177,16 +178,6 @@ std::vector<std::string> find_leftovers(const volumes::file_set& files, const st
     return found;
 }
 
-/// A journal of the file that an upload replaces would damage the new one. `given`: all paths of the upload, also unchanged ones.
-void remove_stale_journals(const volumes::volume_store& volume, volumes::volume_upload& upload, const std::set<std::string>& given) {
-    for (const std::string& each : volumes::find_stale_journals(volume.files(), upload.staged())) {
-        if (given.contains(each)) continue;
-        upload.add_removal(each);
-        std::fprintf(stderr, "peerd: warning: %s is removed, because it belongs to the file that this replaces; version %s has both\n",
-                     printable(each).c_str(), std::to_string(volume.version()).c_str());
-    }
-}
-
 /// `leftovers`: of a folder.
 void warn_of_leftovers(const volumes::volume_store& volume, const volumes::file_changes& staged, std::vector<std::string> leftovers) {
     const std::string& by = volume.latest().note.by;
@@ -206,77 +197,153 @@ void warn_of_leftovers(const volumes::volume_store& volume, const volumes::file_
         leftovers.size(), printable(leftovers[0]).c_str());
 }
 
+/// One `put`. It stores the contents first, so that it has a folder to itself only for a moment.
+class file_upload {
+public:
+    file_upload(storage_client& client, const storage_options& options)
+        : m_client(client), m_options(options), m_source(std::filesystem::canonical(options.local)), m_path(path_in_volume(options.item)) {
+        if (options.mirrors && !m_is_folder) throw_misuse("--mirror needs a folder, and " + printable(options.local) + " is a file");
+        m_local = collect(false);
+        m_found = find_named_volume(client, options, true);
+        if (m_found.version)
+            throw_failure(failure_code::bad_argument, "a version cannot be changed",
+                          "write " + printable(m_found.name) + " to add a new one");
+        if (!m_found.exists()) create_volume(client, options, m_found);
+        if (m_is_folder || !(m_path.empty() || options.item.ends_with('/') || is_folder_in(volume().files(), m_path))) return;
+        m_path = path_in_volume(path_below(m_path, std::filesystem::path(options.local).filename()));
+        m_local = collect(true);
+    }
+
+    file_count run() {
+        constexpr int max_attempts = 20;
+        const bool is_first = volume().version() == 0;
+        check_obstacles();
+        volumes::local_changes changes = m_local;
+        // Some programs refuse a folder that others may enter.
+        if (const volumes::local_change top = change_for(m_source);
+            is_first && m_is_folder && m_path.empty() && (top.entry.value().mode & 055) != 055)
+            changes[""] = top;
+        volumes::transfer_progress progress(progress_printer("stored"));
+        volumes::volume_upload upload(
+            volume(), std::move(changes), [](const std::string&) { return nullptr; }, progress);
+        for (int attempt = 1;; ++attempt) {
+            m_client.self().run(upload.stage());
+            require_unchanged();
+            if (is_first ? publish(upload.staged()) : add(upload.staged()) || replace(upload.staged())) break;
+            if (attempt == max_attempts)
+                throw_failure(failure_code::conflict, "the volume is pruned more often than this upload takes", "repeat it later");
+        }
+        const volumes::file_changes none;
+        if (volume().version() == 0) m_client.self().run(volume().commit(&none, true));
+        if (is_first) m_client.self().run(volume().storage().remove(volumes::uploading_key));
+        const auto is_counted = [](const auto& each) { return each.second.entry.value().kind != entry_kind::folder; };
+        return {m_found.name, volume().version(), static_cast<std::size_t>(std::ranges::count_if(m_local, is_counted))};
+    }
+
+private:
+    volumes::volume_store& volume() { return m_found.store.value(); }
+
+    volumes::local_changes collect(bool is_quiet) const {
+        if (m_is_folder) return collect_folder(m_source, m_path, is_quiet);
+        volumes::local_changes changes{{m_path, change_for(m_source)}};
+        for (const std::string& suffix : find_local_journals(m_source))
+            changes[path_in_volume(m_path + suffix)] = change_for(m_source + suffix);
+        return changes;
+    }
+
+    /// Each file was whole when it was read, but together they may never have existed.
+    void require_unchanged() const {
+        const auto is_same = [](const auto& one, const auto& other) {
+            const bool is_folder = one.second.entry.value().kind == entry_kind::folder;
+            return one.first == other.first &&
+                   (is_folder || (one.second.size == other.second.size && one.second.entry == other.second.entry));
+        };
+        if (!std::ranges::equal(m_local, collect(true), is_same))
+            throw_failure(failure_code::conflict, "cannot store " + printable(m_options.local) + ": it has changed while it was read",
+                          "stop the program that writes it, or store a copy");
+    }
+
+    void check_obstacles() {
+        for (const auto& [name, change] : m_local) {
+            if (!m_options.mirrors || name == m_path) check_nothing_in_the_way(volume().files(), name, change.entry.value().kind);
+        }
+    }
+
+    /// Returns false if a prune has come between.
+    bool publish(volumes::file_changes changes, const std::function<void()>* inspect = nullptr) {
+        std::erase_if(changes, [this](const auto& each) {
+            const volumes::file_entry* const stored = volumes::find_file(volume().files(), each.first);
+            return each.second && stored != nullptr && stored->is_same_as(*each.second);
+        });
+        return m_client.self().run(volume().commit(&changes, false, inspect));
+    }
+
+    bool replaces_files(const volumes::file_changes& staged) {
+        return !volumes::find_conflicts(volume().files(), staged, [](const std::string&) { return nullptr; }).empty();
+    }
+
+    /// Returns false unless it only adds files, and has done so.
+    bool add(const volumes::file_changes& staged) {
+        if (m_options.mirrors || m_hold || replaces_files(staged)) return false;
+        const covey::byte_buffer delta = volumes::manifest::encode_delta(staged, {}, {0, volume().writer().by, 0});
+        const addition done = m_client.ask(add_to_volume, m_found.name, std::string(covey::as_text(delta.view())));
+        if (done == addition::replaces) return false;
+        const std::function<void()> inspect = [&] {
+            if (replaces_files(staged)) throw covey::durable::fenced("another has created the same files");
+        };
+        try {
+            if (done == addition::unattached && !publish(staged, &inspect)) return false;
+        } catch (const covey::durable::fenced&) {
+            return false;
+        }
+        m_client.ask(add_to_volume, m_found.name, std::string());
+        m_client.self().run(volume().refresh());
+        return true;
+    }
+
+    /// Returns false if a prune has come between.
+    bool replace(volumes::file_changes changes) {
+        if (!m_hold) m_hold.emplace(m_client, m_found, m_path, "an upload");
+        check_obstacles();
+        const std::string version = std::to_string(volume().version());
+        const std::vector<std::string> leftovers =
+            m_is_folder ? find_leftovers(volume().files(), m_path, m_local) : std::vector<std::string>();
+        if (m_options.mirrors && !leftovers.empty())
+            std::fprintf(stderr, "peerd: --mirror removes %zu files or folders, such as %s; version %s has them\n", leftovers.size(),
+                         printable(leftovers[0]).c_str(), version.c_str());
+        for (const std::string& each : m_options.mirrors ? leftovers : find_stale_journals(volume().files(), changes)) {
+            changes[each].reset();
+            if (!m_options.mirrors)
+                std::fprintf(stderr,
+                             "peerd: warning: %s is removed, because it belongs to the file that this replaces; version %s has both\n",
+                             printable(each).c_str(), version.c_str());
+        }
+        if (!m_options.mirrors) warn_of_leftovers(volume(), changes, leftovers);
+        m_hold->confirm();
+        return publish(std::move(changes));
+    }
+
+    storage_client& m_client;
+    const storage_options& m_options;
+    const std::string m_source;
+    const bool m_is_folder = std::filesystem::is_directory(m_source);
+    std::string m_path;
+    volumes::local_changes m_local;
+    named_volume m_found;
+    std::optional<held_folder> m_hold;
+};
+
 }  // namespace
 
 file_count put_files(storage_client& client, const storage_options& options) {
     if (!std::filesystem::exists(options.local)) throw_misuse("there is no file or folder " + printable(options.local));
-    const std::string source = std::filesystem::canonical(options.local);
-    std::string path = path_in_volume(options.item);
-    const bool is_folder = std::filesystem::is_directory(source);
-    if (options.mirrors && !is_folder) throw_misuse("--mirror needs a folder, and " + printable(options.local) + " is a file");
-    volumes::local_changes changes = is_folder ? collect_folder(source, path) : volumes::local_changes();
-    const volumes::local_change single = change_for(source);
-    named_volume found = find_named_volume(client, options, true);
-    if (found.version)
-        throw_failure(failure_code::bad_argument, "a version cannot be changed", "write " + printable(found.name) + " to add a new one");
-    if (!found.exists()) create_volume(client, options, found);
-    volumes::volume_store& volume = found.store.value();
-    if (!is_folder && (path.empty() || options.item.ends_with('/') || is_folder_in(volume.files(), path)))
-        path = path_in_volume(path_below(path, std::filesystem::path(options.local).filename()));
-    if (!is_folder) changes[path] = single;
-    for (const std::string& suffix : find_local_journals(source)) changes[path_in_volume(path + suffix)] = change_for(source + suffix);
-    volume_turn turn(client, found);
-    const auto list_paths = [&] {
-        std::vector<std::string> paths = options.mirrors ? find_leftovers(volume.files(), path, changes) : std::vector<std::string>();
-        for (const auto& each : changes) paths.push_back(each.first);
-        return paths;
-    };
-    if (found.exists()) turn.take_for_paths(list_paths);
-    std::size_t count = 0;
-    std::set<std::string> given;
-    for (const auto& [name, change] : changes) {
-        if (!options.mirrors || name == path) check_nothing_in_the_way(volume.files(), name, change.entry.value().kind);
-        given.insert(given.end(), name);
-        count += change.entry.value().kind != entry_kind::folder ? 1U : 0U;
-    }
-    // Some programs refuse a folder that others may enter.
-    const bool is_first = volume.version() == 0;
-    const std::vector<std::string> leftovers = is_folder ? find_leftovers(volume.files(), path, changes) : std::vector<std::string>();
-    if (is_first && is_folder && path.empty() && (single.entry.value().mode & 055) != 055) changes[""] = single;
-    const volumes::file_set seen = volume.files();
-    volumes::transfer_progress progress(progress_printer("stored"));
-    const auto stored = [&volume](const std::string& name) { return volumes::find_file(volume.files(), name); };
-    volumes::volume_upload upload(volume, std::move(changes), stored, progress);
-    client.self().run(upload.stage());
-    if (options.mirrors) {
-        for (const std::string& each : leftovers) upload.add_removal(each);
-        if (!leftovers.empty())
-            std::fprintf(stderr, "peerd: --mirror removes %zu files or folders, such as %s; version %s has them\n", leftovers.size(),
-                         printable(leftovers[0]).c_str(), std::to_string(volume.version()).c_str());
-    } else {
-        remove_stale_journals(volume, upload, given);
-        warn_of_leftovers(volume, upload.staged(), leftovers);
-    }
-    std::vector<std::string> replaced;
-    const volumes::writer_base base{[&seen](const std::string& name) { return volumes::find_file(seen, name); },
-                                    [](const std::string&) { return true; }};
-    const std::function<void()> inspect = [&] { replaced = volumes::find_replaced_files(volume.files(), upload.staged(), base); };
-    client.self().run(upload.publish(&inspect));
-    if (!replaced.empty())
-        std::fprintf(stderr, "peerd: warning: %s replaces what another has committed during this upload, which remains in %s@%s\n",
-                     printable(replaced[0]).c_str(), printable(found.name).c_str(), std::to_string(volume.version() - 1).c_str());
-    const volumes::file_changes none;
-    if (volume.version() == 0) client.self().run(volume.commit(&none, true));
-    if (is_first) client.self().run(volume.storage().remove(volumes::uploading_key));
-    warn_of_unseen_commit(client, found, upload.staged());
-    return {found.name, volume.version(), count};
+    return file_upload(client, options).run();
 }
 
 file_count get_files(storage_client& client, const storage_options& options, std::FILE* stream) {
     const named_volume found = find_named_volume(client, options);
     const volumes::volume_store& volume = found.store.value();
     const volumes::file_set files = client.self().run(volume.files_at(found.version.value_or(volume.version())));
-    if (!found.version) warn_of_old_commits(client.looking(), volume);
     const std::string given = path_in_volume(options.item);
     std::string path = volumes::resolve_links(files, given).value_or(given);
     if (!path.empty() && !files.contains(path) && !volumes::has_files_below(files, path)) path = given;
@@ -299,7 +366,7 @@ file_count get_files(storage_client& client, const storage_options& options, std
     if (is_single && (!target.has_filename() || std::filesystem::is_directory(options.local))) target /= name;
     const bool is_new = !exists(target) && target.has_filename();
     if (!is_single && fetch_into(client, volume, contents, target, options.overwrites)) warn_of_local_leftovers(contents, target);
-    if (const auto mode = volume.latest().top_mode(); mode && path.empty() && is_new) chmod(target.c_str(), *mode | S_IRWXU);
+    if (const auto mode = volume.latest().top_mode; mode && path.empty() && is_new) chmod(target.c_str(), *mode | S_IRWXU);
     if (!is_single && (entry == nullptr || !is_new)) return fetched;
     volumes::file_set own{{target.filename(), *entry}};
     for (const std::string& each : journals) own[target.filename().string() + each.substr(path.size())] = files.at(each);

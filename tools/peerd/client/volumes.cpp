@@ -1,11 +1,11 @@
 #include <peerd/client/volumes.hpp>
 
-#include <peerd/client/app_turns.hpp>
 #include <peerd/client/database_journals.hpp>
-#include <peerd/storage/counted_storage.hpp>
-#include <peerd/storage/volume_mounts.hpp>
+#include <peerd/client/held_folder.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/storage/volume_retention.hpp>
 #include <peerd/storage/volume_users.hpp>
+#include <peerd/volumes/counted_storage.hpp>
 
 namespace peerd::client {
 
@@ -54,11 +54,10 @@ volume_retention retention_for_prune(storage_client& client, const std::string& 
 
 /// Only a rollback would start such a build.
 void warn_of_earlier_builds(storage_client& client, const std::string& name) {
-    for (const volumes::volume_pin& each : client.ask(find_volume_pins, name)) {
-        if (!each.owner.starts_with("app ")) continue;
+    for (const std::uint64_t each : client.ask(find_volume_pins, name)) {
         std::fprintf(
             stderr, "peerd: warning: an earlier build of an app has version %s of this volume; a rollback to it cannot get that any more\n",
-            std::to_string(each.version).c_str());
+            std::to_string(each).c_str());
     }
 }
 
@@ -115,17 +114,12 @@ file_count remove_files(storage_client& client, const storage_options& options) 
         for (const std::string& each : find_journals(client, volume, volume.files(), path)) chosen.insert(*volume.files().find(each));
         return chosen;
     };
-    volume_turn turn(client, found);
-    turn.take_for_paths([&choose] {
-        std::vector<std::string> paths;
-        for (const auto& each : choose()) paths.push_back(each.first);
-        return paths;
-    });
+    held_folder hold(client, found, path, "a removal of files");
     const volumes::file_set chosen = choose();
     volumes::file_changes removals;
     for (const auto& each : chosen) removals[each.first] = std::nullopt;
+    hold.confirm();
     client.self().run(volume.commit(&removals));
-    warn_of_unseen_commit(client, found, removals);
     return {options.name, volume.version(), count_files(chosen)};
 }
 
@@ -136,9 +130,7 @@ file_count restore_files(storage_client& client, const storage_options& options)
                       "write " + printable(found.name) + "@VERSION, as `peerd volume history` lists them");
     volumes::volume_store& volume = found.store.value();
     client.self().run(volume.files_at(*found.version));
-    // A replica whose daemon misses the order to stop still cannot commit over a restore, and ends at its next commit.
-    volume_turn turn(client, found);
-    turn.take_for_restore();
+    const held_folder hold(client, found, {}, "a restore");
     const std::size_t count = client.self().run(volumes::restore_version(&volume, *found.version));
     return {found.name, volume.version(), count};
 }
@@ -148,7 +140,7 @@ pruned_volume prune_versions(storage_client& client, const storage_options& opti
     if (found.version)
         throw_failure(failure_code::bad_argument, "a whole volume is pruned",
                       "write " + printable(found.name) + ", and choose with --keep");
-    const std::function<std::vector<volumes::volume_pin>()> find_pins = [&] { return client.ask(find_volume_pins, found.name); };
+    const std::function<std::vector<std::uint64_t>()> find_pins = [&] { return client.ask(find_volume_pins, found.name); };
     const volume_retention rule = options.count != 0 ? volume_retention{options.count} : retention_for_prune(client, found.name);
     const auto age_ms = static_cast<std::int64_t>(std::min<std::uint64_t>(rule.age_s, UINT32_MAX) * 1000);
     const std::int64_t since_ms = age_ms != 0 ? wall_clock_ms() - age_ms : INT64_MAX;

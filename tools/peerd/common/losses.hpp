@@ -11,8 +11,7 @@ namespace peerd {
 /// These are stored and printed.
 namespace loss_kind {
 inline constexpr const char* failed_commit = "failed_commit";
-inline constexpr const char* replaced_file = "replaced_file";
-inline constexpr const char* unseen_commit = "unseen_commit";  ///< an app that may write the same files goes on without it
+inline constexpr const char* replaced_file = "replaced_file";  ///< of --output
 inline constexpr const char* dropped_output = "dropped_output";
 inline constexpr const char* discarded_files = "discarded_files";  ///< a job has changed or added them in its private folder
 inline constexpr const char* unconfirmed = "unconfirmed";          ///< a daemon has not said whether its last commit has succeeded

@@ -18,6 +18,7 @@
 #include <peerd/daemon/membership_log.hpp>
 #include <peerd/daemon/restore.hpp>
 #include <peerd/daemon/sharing_services.hpp>
+#include <peerd/daemon/upgrade_notes.hpp>
 #include <peerd/hosting/bundle_transfer.hpp>
 #include <peerd/hosting/demand.hpp>
 #include <peerd/hosting/gpu_device_files.hpp>
@@ -346,6 +347,7 @@ int run_up(const up_options& options) {
     set_drain_timeout(options.drain_timeout_s);
     const bool has_state = !options.state.directory.empty();
     if (has_state) make_state_directory(options.state.directory);
+    if (has_state && !options.state.recovers) print_upgrade_notes(options.state.directory);
     if (options.state.recovers) prepare_restore(options.state.directory, !config.key_file.empty(), !config.certificate_files().empty());
     const std::unique_ptr<job_host> host = make_job_host(deploy_options_of(options), config);
     if (host) create_gpu_device_files();

@@ -84,6 +84,10 @@ process_plan make_plan(job_order order, const launch_options& launch, const job_
     if (launch.confined) confine_program(base, *launch.confined);
     plan.order = std::move(order);
     prepare_for_gpus(plan, launch);
+    if (const std::shared_ptr<common_namespaces> common = launch.confined ? launch.confined->common : nullptr) {
+        plan.namespace_holder.emplace(describe_namespace_holder(*launch.confined, common->scratch)).within = plan.base.within;
+        plan.common_namespaces = {common, &common->made};
+    }
     return plan;
 }
 

@@ -14,12 +14,19 @@ namespace peerd {
 
 class job_companion;
 
+/// The PID and IPC namespaces of those jobs of a user that write volumes here, whose lock files have process ids.
+struct common_namespaces {
+    scratch_folder scratch = launching::make_temporary_folder();
+    std::shared_ptr<shared_namespaces> made;  ///< as in process_plan
+};
+
 /// What keeps the processes of a user from the daemon's files and from others.
 struct confinement_options {
     launching::confinement identity;
     launching::mount_table mounts;
     std::vector<std::string> shared_paths;  ///< only the mounts below these apply in an image
-    scratch_folder shared_memory;           ///< may be null
+    scratch_folder shared_memory;           ///< may be null, as may the next
+    std::shared_ptr<common_namespaces> common{};
 };
 
 struct launch_options {

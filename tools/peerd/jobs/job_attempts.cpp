@@ -245,7 +245,7 @@ covey::task<void> job_runner::launch(attempt& each) {
     options.token = each.assignment.token;
     if (spec.settings.stop_grace_s) options.stop_grace = as_limit(*spec.settings.stop_grace_s);
     if (each.policy.is_scheduled) grant_resources(options, spec.needs, each.assignment.share);
-    if (spec.settings.replica.home) share_all_gpus(options, m_setup.identity.gpus);
+    if (spec.settings.replica.home || spec.settings.replica.gateway) share_all_gpus(options, m_setup.identity.gpus);
     options.log = [this, &each](const std::string& line) { append_own_line(each, line); };
     options.layout.is_confined = !owner_in(spec.id).empty();
     if (options.layout.is_confined || is_batch_id(spec.id)) options.layout.program_name = spec.argv.at(0);

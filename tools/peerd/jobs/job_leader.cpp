@@ -2,6 +2,7 @@
 
 #include <peerd/jobs/job_agent.hpp>
 #include <peerd/jobs/job_service.hpp>
+#include <peerd/volumes/attachment_records.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -69,6 +70,7 @@ covey::task<void> job_leader::schedule() {
     const auto plan = [&] {
         m_before_plan(*m_scheduler);
         m_scheduler->see_quotas(m_records.local_copy(quotas_prefix));
+        m_scheduler->see_attachments(m_records.local_copy(attachments_prefix), steady_ms());
         if (std::exchange(m_may_have_ended_jobs, false)) m_scheduler->see_ended_jobs(m_records.local_copy(ended_jobs_prefix));
         active = m_records.local_copy(active_jobs_prefix);
         decided = m_scheduler->plan(active, steady_ms(), wall_clock_ms());

@@ -3,6 +3,7 @@
 #include <peerd/hosting/rank_spread.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 
 #include <covey/util/assert.hpp>
 
@@ -207,7 +208,7 @@ void mark_crowded_replicas(std::vector<job_record>& jobs, const std::vector<host
     constexpr std::int64_t settling_ms = 10'000;
     std::map<std::string_view, std::vector<job_record*>> apps;
     for (job_record& job : jobs) {
-        if (is_replica_id(job.spec.id)) apps[app_of_replica(job.spec.id)].push_back(&job);
+        if (is_replica_id(job.spec.id) && !attaches_volumes(job.spec.settings)) apps[app_of_replica(job.spec.id)].push_back(&job);
     }
     for (const auto& app : apps) {
         const auto is_settled = [&](const job_record* job) {

@@ -3,6 +3,7 @@
 #include <peerd/jobs/job_arrays.hpp>
 #include <peerd/jobs/job_growth.hpp>
 #include <peerd/jobs/job_ranks.hpp>
+#include <peerd/jobs/volume_queue.hpp>
 
 #include <algorithm>
 #include <csignal>
@@ -16,6 +17,7 @@ namespace peerd {
 namespace {
 
 constexpr std::size_t max_new_batches = 256;  // in one plan
+constexpr std::chrono::seconds volume_hold_lease{30};
 constexpr const char* suspension_note = "; that job is suspended, and only `peerd rerun` releases it";
 
 std::string cannot_start_reason(const job_share& share, const std::string& cause) {
@@ -125,6 +127,21 @@ void job_scheduler::hear(host_report report, time now) {
     if (report.boot == known.report.boot && known.report.is_closing && !report.is_closing) return;  // it was overtaken
     known.report = std::move(report);
     known.heard = now;
+}
+
+void job_scheduler::see_attachments(record_map records, time now) {
+    m_attachments = std::move(records);
+    std::erase_if(m_renewals, [this](const auto& each) { return !m_attachments.contains(each.first); });
+    for (const auto& [key, stored] : m_attachments) {
+        if (!key.starts_with(volume_holds_prefix)) continue;
+        auto& [count, since] = m_renewals.try_emplace(key, 0, now).first->second;
+        try {
+            if (const std::uint64_t renewals = decode_volume_hold(stored.value).renewals; std::exchange(count, renewals) != renewals)
+                since = now;
+        } catch (const std::exception&) {
+            // It expires.
+        }
+    }
 }
 
 const attempt_report* job_scheduler::attempt_on(daemon_id daemon, const job_record& job) const {
@@ -374,9 +391,21 @@ void job_scheduler::follow_awaited(std::vector<job_record>& jobs, std::int64_t w
 job_scheduler::decision job_scheduler::plan(const record_map& active, time now, std::int64_t wall_ms) const {
     std::vector<job_record> jobs = decode_jobs(active);
     jobs.reserve(jobs.size() + max_new_batches);
+    std::set<std::string> expired;
+    for (const auto& [key, renewal] : m_renewals) {
+        if (now - renewal.second > volume_hold_lease) expired.insert(key);
+    }
+    volume_queue volumes(m_attachments, expired, wall_ms);
     for (job_record& job : jobs) {
         if (is_array(job.spec)) continue;
+        const auto is_lost = [&](const job_share& share) {
+            const attempt_report* const attempt = attempt_on(share.daemon, job);
+            return (attempt == nullptr || !attempt->is_refused()) && !why_lost(job, share, now).empty();
+        };
+        const bool may_be_lost =
+            job.phase == job_phase::running && !job.spec.settings.volumes.empty() && std::ranges::any_of(job.shares, is_lost);
         follow(job, now, wall_ms);
+        if (may_be_lost && job.phase != job_phase::running) volumes.give_up(job);
         explain_slow_start(job, wall_ms);
     }
     follow_arrays(jobs, wall_ms);
@@ -384,14 +413,14 @@ job_scheduler::decision job_scheduler::plan(const record_map& active, time now, 
     for (job_record& job : jobs) {
         if (may_grow(job.spec)) remove_ended_workers(job, now);
     }
-    start_queued(jobs, now, wall_ms);
+    start_queued(jobs, volumes, now, wall_ms);
     for (job_record& job : jobs) {
         if (!is_array(job.spec) || job.spec.settings.array.running.value_or(0) == 0) continue;
         job.phase = job_phase::running;
         if (kind_of_reason(job) != reason_kind::held) clear_array_reason(job);
     }
     add_extra_workers(jobs, now);
-    decision decided;
+    decision decided{volumes.finish()};
     for (job_record& job : jobs) {
         meter(job, now, wall_ms);
         const std::string key = active_jobs_prefix + job.spec.id;

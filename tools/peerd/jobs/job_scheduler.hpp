@@ -85,6 +85,7 @@ struct job_assignment {
 };
 
 struct host_capacity;
+class volume_queue;
 
 class job_scheduler {
 public:
@@ -108,8 +109,9 @@ public:
     /// `wall_ms` counts from 1970, and may jump.
     decision plan(const record_map& active, time now, std::int64_t wall_ms) const;
 
-    /// Call them before `plan`; the second only if a job may have ended since its last call. @{
+    /// Call them before `plan`; the last only if a job may have ended since its last call. @{
     void see_quotas(const record_map& records) { m_quotas = decode_quotas(records); }
+    void see_attachments(record_map records, time now);
     void see_ended_jobs(const record_map& records) { update_ended_jobs(m_ended, records); }
     /// @}
     const ended_jobs& ended() const noexcept { return m_ended; }
@@ -153,7 +155,7 @@ private:
     std::string explain_wait(const job_record& job, const job_record* ahead, placement_round& round) const;
     void start(job_record& job, std::vector<job_share> shares, placement_round& round) const;
     /// May add batches, for which `jobs` must have the capacity.
-    void start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const;
+    void start_queued(std::vector<job_record>& jobs, volume_queue& volumes, time now, std::int64_t wall_ms) const;
 
     // In job_scheduler_scaling.cpp.
     static bool is_answering(const host& daemon, time now);
@@ -177,6 +179,8 @@ private:
     std::map<daemon_id, host> m_hosts;
     quota_table m_quotas;
     ended_jobs m_ended;
+    record_map m_attachments;
+    std::map<std::string, std::pair<std::uint64_t, time>> m_renewals;  // of each hold, and since when it has that number
     autoscaler_wishes m_wishes;
     std::uint64_t m_wishes_version = 0;
     time m_wishes_until{};

@@ -8,6 +8,7 @@
 #include <peerd/jobs/job_placement.hpp>
 #include <peerd/jobs/job_ranks.hpp>
 #include <peerd/jobs/parent_jobs.hpp>
+#include <peerd/jobs/volume_queue.hpp>
 
 #include <covey/util/assert.hpp>
 
@@ -22,6 +23,7 @@ struct job_scheduler::placement_round {
     time now;
     std::int64_t wall_ms;
     fair_queue queue;
+    volume_queue& volumes;
     std::vector<host_capacity> idle{}, hosts{};  ///< the same daemons, without and with what runs there
     std::optional<backfill> earlier{};
     std::optional<std::map<daemon_id, host_load>> beside_apps{};  ///< empty without apps
@@ -94,6 +96,7 @@ bool job_scheduler::would_fit_faulty_daemon(const job_spec& spec) const {
 
 bool job_scheduler::may_use(const job_record& job, const host_capacity& daemon) const {
     const job_spec& spec = job.spec;
+    if (spec.settings.progress.attached_to.value_or(daemon.host->daemon) != daemon.host->daemon) return false;
     if (!daemon.host->confines && !owner_in(spec.id).empty()) return false;
     return !spec.settings.progress.refused_at_ms.contains(daemon.host->daemon) && daemon.fits(spec);
 }
@@ -136,6 +139,7 @@ std::vector<job_share> job_scheduler::place(job_record& job, placement_round& ro
     std::uint64_t allowed = limits.room_for(spec.needs, round.queue.held_by_owner(spec));
     const job_record* ahead = allowed < spec.peers ? nullptr : round.earlier->limit_quota(spec, allowed);
     if (allowed < spec.peers) {
+        round.volumes.withdraw(job);
         job.reason = make_reason(reason_kind::held, "by the quota of " + owner_of(spec) + ": " + limits.text());
         if (ahead != nullptr) job.reason += "; job " + ahead->spec.id + " is ahead";
         if (limits.room_for(spec.needs, {}) < spec.peers || is_blocked_by_apps(spec, round)) return {};
@@ -146,19 +150,30 @@ std::vector<job_share> job_scheduler::place(job_record& job, placement_round& ro
         }
         return {};
     }
+    const volume_queue::answer of_volumes = round.volumes.judge(job);
+    if (of_volumes == volume_queue::answer::held) return {};
     std::vector<host_capacity> open;
-    std::ranges::copy_if(round.hosts, std::back_inserter(open), [&](const host_capacity& each) { return may_use(job, each); });
+    if (of_volumes == volume_queue::answer::may_start)
+        std::ranges::copy_if(round.hosts, std::back_inserter(open), [&](const host_capacity& each) { return may_use(job, each); });
+    if (const setting& gateway = spec.settings.replica.gateway) {
+        const auto is_other = [&gateway](const host_capacity& each) { return each.host->daemon != *gateway; };
+        const bool may_report = !m_hosts.contains(*gateway) && round.now - m_since < first_reports_time;
+        if (may_report || !std::ranges::all_of(open, is_other)) std::erase_if(open, is_other);
+    }
     ahead = round.earlier->limit_hosts(spec, open);
     if (is_replica_id(spec.id)) note_crowding(open, spec, round.jobs);
     const std::optional<rank_range> ranks = spec.settings.ranks;
     if (ranks) spec.settings.ranks = {ranks->min, static_cast<unsigned>(std::min<std::uint64_t>(ranks->max, allowed))};
-    std::vector<job_share> shares = place_job(open, job);
+    std::vector<job_share> shares = place_writer(open, job);
     const bool is_small = !shares.empty() && count_peers(shares) < rank_range_of(spec).max;
     spec.settings.ranks = ranks;
     if (shares.empty() && was_refused && kind_of_reason(job) == reason_kind::cannot_start) return {};
     if (is_small && round.now - m_since < first_reports_time) shares.clear();  // more daemons may be about to report
     if (!shares.empty()) return shares;
     job.reason = explain_wait(job, ahead, round);
+    if (const setting& daemon = spec.settings.progress.attached_to;
+        daemon && kind_of_reason(job) == reason_kind::other && !waits_for_apps(job))
+        job.reason += " on daemon " + m_hosts.at(*daemon).report.name + ", to which its volumes are attached";
     return {};
 }
 
@@ -207,7 +222,7 @@ void job_scheduler::start(job_record& job, std::vector<job_share> shares, placem
     job.spec.peers = count_peers(shares);
     job.shares = std::move(shares);
     // The clock keeps tokens growing when an id is used again after its record is gone.
-    job.token = std::max(job.token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(round.wall_ms, 0)));
+    job.token = std::max({job.token + 1, static_cast<std::uint64_t>(std::max<std::int64_t>(round.wall_ms, 0)), round.volumes.min_token()});
     job.started_ms = round.wall_ms;
     job.reason.clear();
     job.spec.settings.progress.withdrawn.reset();
@@ -217,14 +232,24 @@ void job_scheduler::start(job_record& job, std::vector<job_share> shares, placem
     round.queue.charge(job, nodes);
 }
 
-void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::int64_t wall_ms) const {
+void job_scheduler::start_queued(std::vector<job_record>& jobs, volume_queue& volumes, time now, std::int64_t wall_ms) const {
     constexpr std::int64_t longest_backoff_ms = restart_backoff.max / time(1);
-    placement_round round{jobs, now, wall_ms, fair_queue(jobs, m_ended, wall_ms)};
+    placement_round round{jobs, now, wall_ms, fair_queue(jobs, m_ended, wall_ms), volumes};
     for (const auto& [id, each] : m_hosts) {
         if (takes_jobs(each, now)) round.idle.push_back(capacity_beside_loans(each));
     }
     round.hosts = round.idle;
     round.earlier.emplace(round.idle, jobs, m_quotas, wall_ms);
+    const auto state_of = [this, now](daemon_id daemon) {
+        const auto found = m_hosts.find(daemon);
+        if (found == m_hosts.end() || !is_answering(found->second, now)) return daemon_oracle::state::silent;
+        return takes_jobs(found->second, now) ? daemon_oracle::state::open : daemon_oracle::state::leaving;
+    };
+    const auto is_preparing = [this](const job_record& job) {
+        const attempt_report* const attempt = attempt_on(job.shares[0].daemon, job);
+        return attempt == nullptr || attempt->reason == attempt_report::preparing;
+    };
+    volumes.begin(jobs, {&round.idle, state_of, [this](const auto& job, const auto& each) { return may_use(job, each); }, is_preparing});
     for (job_record& job : jobs) {
         if (job.phase == job_phase::running) reserve_shares(round.hosts, job);
         const bool backs_off = job.not_before_ms > wall_ms && job.not_before_ms - wall_ms <= longest_backoff_ms;
@@ -235,16 +260,18 @@ void job_scheduler::start_queued(std::vector<job_record>& jobs, time now, std::i
         if (is_array(job->spec) && (startable_tasks(*job) == 0 || jobs.size() == jobs.capacity())) continue;
         std::vector<job_share> shares = place(*job, round);
         if (shares.empty()) {
-            waiting.push_back(job);
+            if (!job->has_ended() && !waits_for_volume(*job)) waiting.push_back(job);
             continue;
         }
         if (!is_array(job->spec)) {
             start(*job, std::move(shares), round);
+            volumes.add_started(*job, *job);
             continue;
         }
         job_record& batch = jobs.emplace_back(make_batch(*job));
         note_earlier_daemon(job->spec, shares[0]);
         start(batch, std::move(shares), round);
+        volumes.add_started(batch, *job);
         job->spec.settings.history.storage = batch.spec.settings.history.storage;
         job->token = batch.token;
         if (job->started_ms == 0) job->started_ms = wall_ms;

@@ -133,7 +133,7 @@ bool job_scheduler::could_run_beside(const job_spec& spec, const std::map<daemon
 }
 
 std::string job_scheduler::types_for(const job_record& job) const {
-    if (!may_use_storage(job, m_node_storage)) return "";
+    if (!may_use_storage(job, m_node_storage) || job.spec.settings.progress.attached_to) return "";
     const request_shape shape = shape_of_job(job.spec);
     std::string names;
     for (const covey::node_type& type : m_wishes.types) {
@@ -223,7 +223,7 @@ std::vector<job_need> job_scheduler::needs_of(const std::vector<job_record>& job
     std::sort(all.begin(), all.end(), is_ahead_in_queue);
     std::vector<job_need> needs;
     for (const job_record* const job : all) {
-        if (kind_of_reason(*job) == reason_kind::held) continue;
+        if (kind_of_reason(*job) == reason_kind::held || job->spec.settings.progress.attached_to) continue;
         // It must not keep new nodes from later jobs.
         if (waits_for_apps(*job) && !is_replica_id(job->spec.id)) continue;
         if (is_array(job->spec)) {

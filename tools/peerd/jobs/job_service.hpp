@@ -31,6 +31,8 @@ public:
 
     record_store& records() const noexcept { return m_files.records(); }
     job_files& files() const noexcept { return m_files; }
+    /// Makes the scheduler look at the records now.
+    void note_change() const { m_on_change(); }
     const state_options& options() const noexcept { return m_options; }
 
     /// Returns when the job and its files are durable. `resume` queues a job again that has ended without success.

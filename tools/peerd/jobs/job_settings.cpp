@@ -19,8 +19,7 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("volume/", all.volumes);
     visit("volume-read-only/", all.read_only_volumes);
     visit("volume-version/", all.volume_versions);
-    visit("volume-since/", all.own_writes_since);
-    visit("volume-named/", all.named_volumes);
+    visit("volume-shared/", all.shared_volumes);
     visit("volume-exclusive/", all.exclusive_volumes);
     visit("volume-folder/", all.volume_folders);
     visit("output/", all.outputs);
@@ -63,6 +62,8 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("app/sessions", all.replica.has_sessions);
     visit("app/local", all.replica.is_local);
     visit("app/sole", all.replica.is_sole);
+    visit("app/permanent", all.replica.is_permanent);
+    visit("app/gateway", all.replica.gateway);
     visit("app/crowded", all.replica.is_crowded);
     visit("app/spare", all.replica.spare);
     visit("app/wanted", all.replica.is_wanted);
@@ -98,6 +99,9 @@ void for_each_setting(Settings& all, const Visitor& visit) {
     visit("failed_workers", all.progress.failed_workers);
     visit("share.", all.progress.extra_workers);
     visit("loss/", all.progress.losses);
+    visit("volume-wait", all.progress.waits_for_volume_ms);
+    visit("attached-to", all.progress.attached_to);
+    visit("spread", all.progress.is_spread);
     visit("node_types", all.progress.growth_types);
 }
 

@@ -53,13 +53,15 @@ struct replica_settings {
     bool waits_for_loading = false;          ///< although it need only listen, it gets no requests while it answers 503 at its start
     bool needs_protocol = false;             ///< its gateways must know whether it speaks HTTP
     bool is_local = false;
-    bool is_sole = false;     ///< its build has at most one replica
-    bool is_crowded = false;  ///< a successor would run on a daemon that has none of its app
+    bool is_sole = false;       ///< its build has at most one replica, which can write a volume
+    bool is_permanent = false;  ///< it can write a volume, and its app always has a replica
+    setting gateway;            ///< it runs there like a local one, unless its volumes are attached elsewhere
+    bool is_crowded = false;    ///< a successor would run on a daemon that has none of its app
 
     bool is_open = false;                ///< its port needs no guard; see is_open_to_all
     std::optional<std::string> address;  ///< "IP:PORT" of a gateway that listens at one address other than loopback
 
-    setting spare;           ///< it has GPUs, and its app could do without so many such replicas now
+    setting spare;           ///< it has GPUs or writable volumes, and its app could do without so many such replicas now
     bool is_wanted = false;  ///< it is spare, and a waiting job would start in its place
 };
 
@@ -123,7 +125,10 @@ struct job_progress {
     std::optional<std::uint32_t> peak_peers, failed_workers;    ///< of a job that grows
     std::map<std::uint64_t, job_resources> extra_workers;       ///< what each has reserved, by its number
     std::optional<std::vector<covey::node_type>> growth_types;  ///< only in assignments: where the job could get an extra worker
-    std::map<std::string, std::string> losses;                  ///< a loss_kind for each cause; the job's daemons add them
+    setting waits_for_volume_ms;                                ///< since when, which gives it its turn
+    setting attached_to;                                        ///< the daemon that has its volumes, while it waits for room there
+    bool is_spread = false;                     ///< this start writes its volumes from several daemons, or beside such a job
+    std::map<std::string, std::string> losses;  ///< a loss_kind for each cause; the job's daemons add them
 };
 
 struct job_settings {
@@ -132,7 +137,7 @@ struct job_settings {
     setting commit_every_s;                      ///< 0: only at the end
     std::map<std::string, std::string> volumes;  ///< their names, by normalized path
     /// By the same paths; see volume_mount.
-    std::map<std::string, std::uint64_t> read_only_volumes, volume_versions, own_writes_since, named_volumes, exclusive_volumes;
+    std::map<std::string, std::uint64_t> read_only_volumes, volume_versions, exclusive_volumes, shared_volumes;
     std::map<std::string, std::string> volume_folders;
     std::map<std::string, std::uint64_t> outputs;  ///< 1 for each path
     std::vector<std::string> secrets;

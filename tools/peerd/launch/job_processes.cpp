@@ -34,12 +34,16 @@ void job_processes::warn(const std::string& text) {
     add(happening::what::error_output, m_plan->order.first, 0, "peerd: warning: " + text + "\n");
 }
 
-/// Many programs need none, so they start anyway.
+/// Many programs need none for their GPUs, so they start anyway. Those that write one folder do.
 void job_processes::share_namespaces() try {
+    if (m_plan->common_namespaces) m_namespaces = *m_plan->common_namespaces;
+    if (m_namespaces) return;
     program holder = m_plan->namespace_holder.value();
     if (m_plan->cgroups != nullptr) holder.cgroup = m_plan->cgroups->add(m_plan->order.job + "-namespaces", 0, holder.limits);
-    m_namespaces.emplace(std::move(holder));
+    m_namespaces = std::make_shared<shared_namespaces>(std::move(holder));
+    if (m_plan->common_namespaces) *m_plan->common_namespaces = m_namespaces;
 } catch (const std::runtime_error& failure) {
+    if (m_plan->common_namespaces) throw;
     warn(std::string("the job's processes cannot exchange CUDA's IPC handles: ") + failure.what());
 }
 

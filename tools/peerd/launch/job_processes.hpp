@@ -78,7 +78,7 @@ private:
 
     const std::shared_ptr<const process_plan> m_plan;
     std::atomic<bool>* const m_is_starting;
-    std::optional<shared_namespaces> m_namespaces;
+    std::shared_ptr<shared_namespaces> m_namespaces;
     std::list<process> m_processes;
     std::optional<attached_main> m_attached;
     std::optional<rendezvous_port> m_rendezvous;

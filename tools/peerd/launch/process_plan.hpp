@@ -30,6 +30,8 @@ enum class process_kind : std::uint8_t {
     ranks,             ///< they start at once. The host of rank 0 reports the rendezvous address as `listening`
 };
 
+class shared_namespaces;
+
 struct process_plan {
     job_order order;  ///< its `argv` only names the peers, and its `environment` and `key` are not used
     process_kind kind = process_kind::workers;
@@ -49,7 +51,9 @@ struct process_plan {
     cgroup_source* cgroups = nullptr;
     std::vector<std::shared_ptr<const void>> resources{};  ///< the files and descriptors that the rest names
     std::optional<program> namespace_holder{};             ///< for shared_namespaces
-    std::vector<std::string> warnings{};                   ///< for the job's log
+    /// Not null: it has those in common with other jobs, and the first fills this. Only the thread that starts processes may use it.
+    std::shared_ptr<std::shared_ptr<shared_namespaces>> common_namespaces{};
+    std::vector<std::string> warnings{};  ///< for the job's log
 
     bool has_main() const noexcept { return kind == process_kind::main_and_workers || kind == process_kind::standalone; }
     bool is_main(std::uint32_t number) const noexcept { return has_main() && number == 0; }

@@ -1,7 +1,7 @@
 #include <peerd/observe/volume_reader.hpp>
 
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/storage/storage_access.hpp>
-#include <peerd/storage/volume_mounts.hpp>
 
 #include <covey/call/remote.hpp>
 #include <covey/durable/detail/volume_store.hpp>

@@ -8,6 +8,7 @@
 #include <peerd/jobs/task_set.hpp>
 #include <peerd/storage/journals.hpp>
 #include <peerd/storage/volume_catalog.hpp>
+#include <peerd/storage/volume_changes.hpp>
 #include <peerd/storage/volume_share.hpp>
 
 #include <covey/call/expose.hpp>
@@ -46,6 +47,7 @@ job_volumes::job_volumes(job_service& jobs, job_host& host, own_storage& storage
       m_storage(storage),
       m_cache(jobs.options().directory + "/volume-cache"),
       m_kept(host.programs().directory() + "/kept"),
+      m_folders(m_kept, host.programs().workspaces()),
       m_left(keep_left_folders(records_folder(), host.programs().workspaces(), m_kept)) {}
 
 covey::task<storage_site> job_volumes::locate_patiently(std::string name, bool creates, const mounted_volume::logger* tell_cause) {
@@ -73,9 +75,7 @@ job_volumes::share::share(job_volumes& owner, covey::scope& tasks, const job_spe
       m_tasks(tasks),
       m_interval(std::min<std::uint64_t>(spec.settings.commit_every_s.value_or(default_commit_seconds), INT32_MAX)),
       m_token(token),
-      m_writer(owner_of_volumes(spec)),
-      m_replica(spec.settings.replica),
-      m_mounts(volume_mounts(spec.settings)),
+      m_mounts(mounts_of(spec)),
       m_has_main(order.first == 0),
       m_leads(m_has_main && !has_fellow_writers(spec)),
       m_is_alone(max_peers_of(spec) <= order.count),
@@ -83,66 +83,129 @@ job_volumes::share::share(job_volumes& owner, covey::scope& tasks, const job_spe
       m_committed_at(steady_ms()) {
     m_result->job = m_state.job = spec.id;
     m_result->token = has_fellow_writers(spec) ? 0 : token;
+    m_writer->job = spec.id;
+    m_writer->author = is_replica_id(spec.id) ? "app " + std::string(app_of_replica(spec.id)) : "job " + array_of_batch(spec.id);
+    if (!spec.settings.exclusive_volumes.empty()) m_writer->author += " (exclusive)";
+    m_writer->owner = owner_in(spec.id);
+    m_writer->is_spread = spec.settings.progress.is_spread;
 }
 
 covey::task<void> job_volumes::share::mount(const job_spec& spec, launch_options& launch) {
+    volume_mounts(spec.settings);  // which checks them
     m_early_log = launch.log;
     std::vector<volume_mount> mounts = m_mounts;
-    std::vector<std::string> folders;
-    std::string stable_path;
+    std::map<std::string, std::string> folders;
     const std::function<void()> make = [&] {
         program_store& programs = m_owner.m_host.programs();
         fill_spare_file(m_owner.spare_file());
         m_workspace = std::make_shared<workspace>(programs, spec.program, launch.layout);
         for (volume_mount& each : mounts) {
             if (each.is_in_home()) resolve_home(each, m_workspace->home(spec.environment), std::span(mounts).first(folders.size()));
-            folders.push_back(m_workspace->add_folder(programs, each.path));
+            folders[each.path] = m_workspace->add_folder(programs, each.path);
         }
         for (const auto& each : spec.settings.outputs) m_workspace->keep(programs, each.first);
         m_folder = m_workspace->path();
-        if (!is_batch_id(spec.id)) stable_path = find_stable_path(*m_workspace, mounts);
+        connect_writer(mounts);
+        if (launch.confined && !m_writer->mounts.empty()) launch.confined->common = m_owner.namespaces_of(m_writer->owner);
     };
-    co_await covey::blocking(make);
-    co_await fetch_all(spec, std::move(mounts));
-    const mounted_volume::logger to_log = [this](const std::string& line) { log(line); };
-    m_placed = co_await place_volumes(&m_volumes, folders, m_workspace.get(), &m_owner.m_cache, launch.other_user, stable_path, to_log);
-    m_workspace->show_at(m_placed.plan.second_path);
+    std::exception_ptr failure;
+    try {
+        co_await covey::blocking(make);
+        co_await fetch_all(spec, mounts);
+        co_await place_all(spec, std::move(folders), launch);
+        if (!spec.settings.outputs.empty()) co_await add_outputs(spec);
+    } catch (const covey::error& e) {
+        if (e.code() == covey::errc::unreachable) log("a volume is out of reach, so this start is given up: " + words_of(e));
+        failure = std::current_exception();
+    } catch (...) {
+        failure = std::current_exception();
+    }
+    launch.within = m_placed ? m_placed->mounts : nullptr;
+    launch.folder = m_workspace;
+    const std::lock_guard lock(m_state_mutex);
+    m_state.waits_for.clear();
+    m_early_log = nullptr;
+    if (failure) std::rethrow_exception(failure);
+}
+
+/// Its folders may outlast it.
+void job_volumes::share::connect_writer(const std::vector<volume_mount>& mounts) {
+    const std::weak_ptr<share> weak = weak_from_this();
+    for (const volume_mount& each : mounts) {
+        if (!each.is_read_only()) m_writer->mounts.push_back({each});
+    }
+    m_writer->roots = [weak] {
+        const std::shared_ptr<share> self = weak.lock();
+        return self && self->m_has_started ? std::optional(self->roots()) : std::nullopt;
+    };
+    m_writer->log = [weak](const std::string& line) {
+        if (const std::shared_ptr<share> self = weak.lock()) self->log(line);
+    };
+    m_writer->stop = [weak](const std::string& cause) {
+        if (const std::shared_ptr<share> self = weak.lock()) self->end_for(cause);
+    };
+}
+
+covey::task<void> job_volumes::share::place_all(const job_spec& spec, std::map<std::string, std::string> folders, launch_options& launch) {
+    placement_request request;
+    request.other_user = launch.other_user;
+    request.needs_namespace = launch.confined && launch.confined->common && launch.other_user == 0;
+    request.log = m_writer->log;
+    std::vector<volume_mount> all;
+    for (const folder_writer::mount& each : m_writer->mounts) all.push_back(each.how);
+    for (std::optional<mounted_volume>& each : m_read_only) {
+        request.fetched.emplace_back(&each.value(), folders.at(all.emplace_back(each.value().how()).path));
+    }
+    const std::function<void()> find_path = [&] { request.stable_path = find_stable_path(*m_workspace, all); };
+    if (!is_batch_id(spec.id)) co_await covey::blocking(find_path);
+    for (folder_writer::mount& each : m_writer->mounts) {
+        const std::string& folder = folders.at(each.how.path);
+        if (!each.is_joined) {
+            request.fetched.emplace_back(&each.folder->files.value(), folder);
+            continue;
+        }
+        std::vector<std::string> paths;
+        if (!each.how.path.starts_with('/') && !m_workspace->has_fixed_path())
+            paths.push_back(request.stable_path.empty() ? folder : request.stable_path + folder.substr(m_folder.size()));
+        set_waiting("a commit of the volume " + each.how.name);
+        joined_folder joined = co_await m_owner.m_folders.enter(&each, launch.other_user, std::move(paths));
+        request.joined[folder] = std::move(joined);
+    }
+    placed_volumes placed = co_await place_volumes(&request, m_workspace.get(), &m_owner.m_cache);
+    m_placed = std::make_shared<const placed_volumes>(std::move(placed));
+    m_workspace->show_at(m_placed->plan.second_path);
     const std::function<void()> record = [this] { keep_records(); };
     co_await covey::blocking(record);
-    if (!spec.settings.outputs.empty()) co_await add_outputs(spec);
-    launch.within = m_placed.mounts;
-    launch.folder = m_workspace;
-    set_waiting({});
-    m_early_log = nullptr;
+    m_owner.m_folders.open(m_writer, m_workspace, m_placed);
 }
 
 void job_volumes::share::keep_records() {
     mount_facts facts;
     facts.job = m_result->job;
     facts.workspace = std::filesystem::path(m_folder).filename();
-    for (const auto& [folder, layers] : m_placed.plan.overlays) {
+    for (const auto& [folder, layers] : m_placed->plan.overlays) {
         const auto shows_it = [&source = folder](const auto& each) { return each.second == source; };
-        if (std::ranges::none_of(m_placed.plan.read_only, shows_it)) facts.overlays[folder.substr(m_folder.size() + 1)] = layers;
+        if (std::ranges::none_of(m_placed->plan.read_only, shows_it)) facts.overlays[folder.substr(m_folder.size() + 1)] = layers;
     }
-    facts.privilege = m_placed.privilege;
+    facts.privilege = m_placed->privilege;
     facts.boot = boot_of_machine();
     facts.began_ns = wall_clock_ms() * 1'000'000;
     facts.may_commit = !m_commits_jointly;
     int count = 0;
-    for (mounted_volume& each : m_volumes) {
-        if (each.tracker() != nullptr)
-            each.keep_record(m_owner.records_folder() + "/" + facts.workspace + "-" + std::to_string(++count), facts);
+    for (const folder_writer::mount& each : m_writer->mounts) {
+        if (!each.is_joined)
+            each.folder->files.value().keep_record(m_owner.records_folder() + "/" + facts.workspace + "-" + std::to_string(++count), facts);
     }
 }
 
 /// Brings the stores to versions that no joint commit has reached only in part, and fetches those.
-covey::task<void> job_volumes::share::fetch_together() {
+covey::task<void> job_volumes::share::fetch_together(std::vector<mounted_volume*> all) {
     constexpr int max_rounds = 5;
     std::vector<volumes::volume_store*> written;
-    for (mounted_volume& each : m_volumes) {
-        if (!each.how().is_read_only) written.push_back(&each.store());
+    for (mounted_volume* const each : all) {
+        if (!each->how().is_read_only()) written.push_back(&each->store());
     }
-    bool has_moved = m_volumes.size() > 1;
+    bool has_moved = all.size() > 1;
     for (int round = 0; has_moved && round < max_rounds; ++round) {
         std::vector<std::string> incomplete;
         if (written.size() > 1) incomplete = co_await volumes::complete_joint_commits(written);
@@ -153,91 +216,92 @@ covey::task<void> job_volumes::share::fetch_together() {
             warn(cause);
         }
         has_moved = false;
-        for (mounted_volume& each : m_volumes) {
-            const std::uint64_t before = each.store().version();
-            co_await each.store().refresh();
-            has_moved = has_moved || each.store().version() != before;
+        for (mounted_volume* const each : all) {
+            const std::uint64_t before = each->store().version();
+            co_await each->store().refresh();
+            has_moved = has_moved || each->store().version() != before;
         }
     }
-    for (mounted_volume& each : m_volumes) {
-        if (m_volumes.size() > 1) set_waiting("the volume " + each.how().name);
-        co_await each.fetch(&m_owner.m_cache);
+    for (mounted_volume* const each : all) {
+        set_waiting(each->source());
+        co_await each->fetch(&m_owner.m_cache);
     }
 }
 
-/// A replica fetches before its predecessor stops, so that requests wait only for what that writes last.
-covey::task<void> job_volumes::share::fetch_all(const job_spec& spec, std::vector<volume_mount> mounts) {
-    const bool is_replica = is_replica_id(spec.id);
+covey::task<void> job_volumes::share::fetch_all(const job_spec& spec, const std::vector<volume_mount>& mounts) {
     const bool is_restart = m_leads && !spec.settings.history.daemons.empty();
     std::set<std::string> names;
     for (const volume_mount& each : mounts) names.insert(each.name);
     if (!names.empty()) co_await m_owner.recover(names);
-    if (is_replica && !m_replica.is_sole) co_await commit_other_replicas();
-    try {
-        for (const volume_mount& each : mounts) co_await add_volume(m_volumes, each, spec);
-        co_await await_turn(spec);
-        for (mounted_volume& each : m_volumes) {
-            set_waiting(each.source());
-            co_await each.open(is_restart);
-        }
-        co_await fetch_together();
-    } catch (const covey::error& e) {
-        if (e.code() == covey::errc::unreachable) log("a volume is out of reach, so this start is given up: " + words_of(e));
-        throw;
+    if (m_leads) co_await catch_up_with_apps();
+    if (!m_writer->mounts.empty()) set_waiting("another job to fetch or commit the volume " + m_writer->mounts[0].how.name);
+    co_await m_owner.m_folders.attach(m_writer);
+    std::vector<mounted_volume*> all;
+    for (const folder_writer::mount& each : m_writer->mounts) {
+        if (each.is_joined) continue;
+        co_await make_volume(&each.folder->files, each.how, &spec, each.folder.get());
+        const std::vector<lost_writers> lost = co_await read_lost_writers(each.how.name);
+        const bool is_shared = each.how.mode == mount_mode::shared || (m_writer->is_spread && each.how.mode == mount_mode::attached);
+        std::vector<volumes::volume_fence> fences = fences_for(lost, each.how.folder, is_shared);
+        std::erase_if(fences, [this](const volumes::volume_fence& fence) { return fence.token >= m_token; });  // it is lost itself
+        co_await all.emplace_back(&each.folder->files.value())->open(std::move(fences), is_restart && m_writer->is_spread);
     }
-    if (is_replica && m_has_main) co_await take_over();
-    for (mounted_volume& each : m_volumes) {
-        const bool has_state = m_replica.is_sole && each.store().latest().own_writes.contains(m_writer);
-        if (each.how().is_read_only || !(is_restart || has_state)) continue;
-        std::string line = co_await each.describe_start();
+    const std::size_t written = all.size();
+    for (const volume_mount& each : mounts) {
+        if (!each.is_read_only()) continue;
+        co_await make_volume(&m_read_only.emplace_back(), each, &spec, nullptr);
+        std::vector<volumes::volume_fence> none;
+        co_await all.emplace_back(&m_read_only.back().value())->open(std::move(none), false);
+    }
+    for (const std::string& each : names) m_result->volumes.push_back(each);
+    co_await fetch_together(all);
+    for (std::size_t i = 0; i < written && (is_restart || spec.settings.replica.is_sole); ++i) {
+        if (!is_restart && !all[i]->tree()) continue;
+        std::string line = co_await all[i]->describe_start();
         log(std::move(line));
     }
 }
 
-covey::task<void> job_volumes::share::add_volume(std::list<mounted_volume>& to, const volume_mount& how, const job_spec& spec) {
+covey::task<void> job_volumes::share::make_volume(std::optional<mounted_volume>* to, volume_mount how, const job_spec* spec,
+                                                  const host_folder* folder) {
     const mounted_volume::logger tell_cause = [&](const std::string& cause) {
         set_waiting("the volume " + how.name + ": " + cause);
         log("waits for the volume " + how.name + ": " + cause);
     };
     set_waiting("the volume " + how.name);
-    const storage_site site = co_await locate_patiently(how.name, !how.is_read_only, &tell_cause);
+    const storage_site site = co_await locate_patiently(how.name, !how.is_read_only(), &tell_cause);
     if (site.daemon == 0) throw_failure(failure_code::not_found, "there is no volume " + how.name, "`peerd volume list` lists them");
     record_store& records = m_owner.m_jobs.records();
-    const bool is_own = site.daemon == records.id();
-    const std::string source = "the volume " + how.name + (is_own ? "" : " from daemon " + site.name);
-    set_waiting(source);
-    const bool is_replica = is_replica_id(spec.id);
-    // The next build may keep a version although this one does not, and must find the app's writes all the same.
-    const bool has_own_writes = how.version || is_replica;
-    const std::string job_name = ("job " + array_of_batch(spec.id)).append(how.is_exclusive ? volumes::exclusive_suffix : "");
-    volumes::volume_store store =
-        m_owner.open_volume(site, how.name,
-                            {m_replica.is_sole ? m_writer : journal_name(spec), m_replica.is_sole ? m_token : m_result->token,
-                             has_own_writes ? m_writer : "", is_replica ? m_writer : job_name});
-    mounted_volume::surroundings around{[this](const std::string& line) { log(line); },
-                                        [this](const std::string& line) {
-                                            m_result->add_loss(loss_kind::replaced_file, line);
-                                            warn(line);
-                                        },
-                                        {},
-                                        is_own && m_owner.m_storage.is_directory() ? m_owner.m_storage.location() : "",
-                                        m_replica.is_sole ? m_writer : "",
-                                        m_writer,
-                                        {},
-                                        !m_commits_jointly,
-                                        source};
-    around.warn_of_link = [this](const std::string& line) { warn_of_link(line); };
-    if (const std::string user = owner_in(spec.id); user != owner_in(how.name)) around.guest = user.empty() ? cluster_owner : user;
-    if (m_replica.is_sole) around.alert = [this](const std::string& line) { warn(line); };
+    const bool is_own = site.daemon == records.id(), is_output = folder == nullptr && !how.is_read_only();
+
+    mounted_volume::surroundings around;
+    around.source = "the volume " + how.name + (is_own ? "" : " from daemon " + site.name);
+    set_waiting(around.source);
+    around.log = m_writer->log;
+    if (folder != nullptr) around.log = [&all = m_owner.m_folders, folder](const std::string& line) { all.log(*folder, line); };
+    around.warn_of_link = [weak = weak_from_this()](const std::string& line) {
+        if (const std::shared_ptr<share> self = weak.lock()) self->warn_of_link(line);
+    };
+    if (spec->settings.replica.is_sole) {
+        around.alert = [weak = weak_from_this()](const std::string& line) {
+            if (const std::shared_ptr<share> self = weak.lock()) self->warn(line);
+        };
+    }
+    if (is_output) around.on_replaced = [this, name = how.name] { m_replaced_outputs.insert(name); };
     around.find_pins = [&records, name = how.name] { return records.self().run(read_volume_pins(&records, name)); };
-    mounted_volume& added = to.emplace_back(how, std::move(store), std::move(around));
-    if (m_replica.is_sole)
-        added.set_veto([this, &added](const std::vector<std::string>& conflicts) { return find_objection(added, conflicts); });
-    if (is_batch_id(spec.id))
-        added.set_veto([this](const std::vector<std::string>& conflicts) { return find_objection_to_batch(conflicts); });
-    if (!is_replica && !how.is_exclusive)
-        added.set_borrower([this, &added](std::set<std::string> holders) { return borrow_state(&added, std::move(holders)); });
-    m_result->volumes.push_back(how.name);
+    if (!m_is_alone) {
+        around.is_own_work = [&records](const volumes::volume_store& volume, std::set<std::string> paths) {
+            return records.self().run(volumes::are_last_changed_by(&volume, std::move(paths), volume.writer().by));
+        };
+    }
+    if (is_own && m_owner.m_storage.is_directory()) around.storage_directory = m_owner.m_storage.location();
+    if (m_writer->owner != owner_in(how.name)) around.guest = m_writer->owner.empty() ? cluster_owner : m_writer->owner;
+    if (!is_output) around.token = m_token;
+
+    volumes::volume_writer writer{.by = m_writer->author};
+    if ((m_writer->is_spread || is_output) && m_result->token != 0) writer = {journal_name(*spec), m_token, m_writer->author};
+    volumes::volume_store store = m_owner.open_volume(site, how.name, std::move(writer));
+    to->emplace(std::move(how), std::move(store), std::move(around));
 }
 
 /// The outputs are a volume on the working directory that starts empty, and is committed once. A batch with outputs runs one task,
@@ -246,13 +310,15 @@ covey::task<void> job_volumes::share::add_outputs(const job_spec& spec) {
     if (const std::optional<std::string>& tasks = spec.settings.array.batch) {
         volume_mount own{task_volume_of(spec.id), "."};
         own.folder = task_set::parse(*tasks).take(1).text();
-        co_await add_volume(m_outputs, own, spec);
+        co_await make_volume(&m_outputs.emplace_back(), own, &spec, nullptr);
+        m_result->volumes.push_back(own.name);
     }
     const volume_mount how{output_volume_of(spec.id), "."};
-    co_await add_volume(m_outputs, how, spec);
+    co_await make_volume(&m_outputs.emplace_back(), how, &spec, nullptr);
+    m_result->volumes.push_back(how.name);
     m_output_paths = spec.settings.outputs;
     if (m_has_main) {
-        mounted_volume& own = m_outputs.front();
+        mounted_volume& own = m_outputs.front().value();
         co_await own.store().refresh();
         const std::string prefix = own.how().folder.empty() ? "" : own.how().folder + "/";
         const volumes::file_set& files = own.store().files();
@@ -267,8 +333,8 @@ covey::task<void> job_volumes::share::add_outputs(const job_spec& spec) {
     };
     std::vector<std::string> paths;
     if (!m_workspace->has_fixed_path()) paths.push_back(m_workspace->path() + "/work");
-    if (!m_placed.plan.second_path.empty()) paths.push_back(m_placed.plan.second_path + "/work");
-    for (mounted_volume& each : m_outputs) each.track({m_placed.top_as_seen(), "work", "", wants}, paths);
+    if (!m_placed->plan.second_path.empty()) paths.push_back(m_placed->plan.second_path + "/work");
+    for (std::optional<mounted_volume>& each : m_outputs) each.value().track({m_placed->top_as_seen(), "work", "", wants}, paths);
 }
 
 void job_volumes::share::start(const std::shared_ptr<hosted_job>& processes) {
@@ -287,7 +353,7 @@ void job_volumes::share::start(const std::shared_ptr<hosted_job>& processes) {
     }
     m_has_started = true;
     m_tasks.spawn(run(shared_from_this()));
-    if (m_follows_reader) m_tasks.spawn(watch_predecessors(shared_from_this()));
+    if (const std::lock_guard lock(m_state_mutex); !m_end_cause.empty()) m_owner.m_host.end(*processes, true, true);
 }
 
 std::vector<std::string> job_volumes::share::take_log_lines() {
@@ -309,12 +375,23 @@ job_roots job_volumes::share::roots() const {
 }
 
 void job_volumes::share::log(std::string line) {
-    if (m_early_log) return m_early_log(line);
     {
         const std::lock_guard lock(m_state_mutex);
+        if (m_early_log) return m_early_log(line);
         m_lines.push_back(std::move(line));
     }
+    if (!m_has_started) return;
     if (const std::shared_ptr<hosted_job> processes = m_result->processes.lock()) processes->changed().set();
+}
+
+void job_volumes::share::end_for(const std::string& cause) {
+    {
+        const std::lock_guard lock(m_state_mutex);
+        m_end_cause = cause;
+    }
+    log(cause);
+    const std::shared_ptr<hosted_job> processes = m_has_started ? m_result->processes.lock() : nullptr;
+    if (processes) m_owner.m_host.end(*processes, true, true);
 }
 
 void job_volumes::share::warn(const std::string& line) {
@@ -336,6 +413,8 @@ void job_volumes::share::set_waiting(std::string what) {
 volume_state job_volumes::share::state() const {
     const std::lock_guard lock(m_state_mutex);
     volume_state now = m_state;
+    now.pauses = m_writer->pauses;
+    now.paused_us = m_writer->paused_us;
     now.commit_age_ms = (steady_ms() - m_committed_at).count();
     return now;
 }
@@ -373,6 +452,13 @@ covey::task<void> job_volumes::mount(const job_spec& spec, const job_order& orde
     }
     if (is_lasting) std::rethrow_exception(of_storage);
     throw host_fault(cause);
+}
+
+std::shared_ptr<common_namespaces> job_volumes::namespaces_of(const std::string& user) {
+    const std::lock_guard lock(m_mutex);
+    std::shared_ptr<common_namespaces> found = m_namespaces[user].lock();
+    if (!found) m_namespaces[user] = found = std::make_shared<common_namespaces>();
+    return found;
 }
 
 std::vector<std::shared_ptr<job_volumes::share>> job_volumes::shares() const {

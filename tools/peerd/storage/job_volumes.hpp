@@ -3,14 +3,14 @@
 
 #include <peerd/hosting/job_host.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/storage/kept_files.hpp>
-#include <peerd/storage/left_folders.hpp>
 #include <peerd/storage/storage_access.hpp>
-#include <peerd/storage/tree_cache.hpp>
 #include <peerd/storage/volume_catalog.hpp>
 #include <peerd/storage/volume_control.hpp>
 #include <peerd/storage/volume_retention.hpp>
 #include <peerd/storage/volume_states.hpp>
+#include <peerd/volumes/host_folders.hpp>
+#include <peerd/volumes/left_folders.hpp>
+#include <peerd/volumes/tree_cache.hpp>
 
 #include <covey/task/scope.hpp>
 
@@ -20,7 +20,6 @@ namespace peerd {
 
 /// Ranks on several hosts commit jointly, because a checkpoint may have files on each. The host of rank 0 lets all stage their changes at
 /// the same time, and publish them only if all could. Once a host is lost, the others commit nothing more, unless they succeed.
-/// Values are part of the wire format: never renumber.
 enum class rank_commit_step : std::uint8_t {
     stage,
     publish,
@@ -28,21 +27,6 @@ enum class rank_commit_step : std::uint8_t {
     allow_last,  ///< all have answered, so each commits once its ranks have ended
     await_end,   ///< ends the ranks, and returns after their last commit; the others ask this of the host of rank 0
 };
-
-/// A new replica asks the daemons of the earlier ones to release the volumes. Both are sent in calls. @{
-struct release_request {
-    std::string app;
-    std::uint64_t token = 0, version = 0;  ///< of the new replica
-    std::vector<std::string> volumes;
-    bool is_sole = false;      ///< otherwise it follows only the sole replica of another version
-    bool has_written = false;  ///< the app is known to write
-};
-struct release_answer {
-    bool has_reader = false;  ///< one that has not written goes on
-    bool has_writer = false;  ///< one has not yet made its last commit
-    std::string failure;      ///< of such a commit
-};
-/// @}
 
 /// Thread-safe.
 class job_volumes {
@@ -58,10 +42,9 @@ public:
     covey::task<std::string> finish_workers(std::string job, std::uint64_t token);
     /// Returns why that has failed, or an empty text. `boot`: of this daemon when the ranks were assigned.
     covey::task<std::string> take_step(std::string job, std::uint64_t token, std::uint64_t boot, rank_commit_step step);
-    /// Stops the earlier replicas here that write.
-    covey::task<release_answer> release(release_request request);
     covey::task<volume_answer> control(volume_order order);
     std::vector<volume_state> states() const;
+    host_folders& folders() noexcept { return m_folders; }
     const kept_files& kept() const noexcept { return m_kept; }
     /// Returns the size of the largest volume that would fit here now. Blocks.
     std::uint64_t room() { return m_cache.room(); }
@@ -94,6 +77,8 @@ private:
         data_losses losses_within(std::int64_t max_age_ms) const;
     };
     std::vector<std::shared_ptr<share>> shares() const;
+    /// Blocks.
+    std::shared_ptr<common_namespaces> namespaces_of(const std::string& user);
     std::string spare_file() const { return m_jobs.options().directory + "/spare"; }
     /// Throws for a start that has found no room: a host_fault if another daemon might have that.
     covey::task<void> refuse_start(const job_spec& spec, no_room cause);
@@ -114,12 +99,14 @@ private:
     own_storage& m_storage;
     tree_cache m_cache;
     const kept_files m_kept;
+    host_folders m_folders;
     covey::async_mutex m_recovering;  // guards the next
     std::vector<left_start> m_left;
-    std::chrono::milliseconds m_next_retention{};  // only trim_cache uses it
-    mutable std::mutex m_mutex;                    // guards the lists
-    std::list<std::weak_ptr<share>> m_shares;      // also those that have not started
-    std::list<std::shared_ptr<result>> m_results;  // of the running shares, and the latest failed ones
+    std::chrono::milliseconds m_next_retention{};                          // only trim_cache uses it
+    mutable std::mutex m_mutex;                                            // guards the rest
+    std::map<std::string, std::weak_ptr<common_namespaces>> m_namespaces;  // by user
+    std::list<std::weak_ptr<share>> m_shares;                              // also those that have not started
+    std::list<std::shared_ptr<result>> m_results;                          // of the running shares, and the latest failed ones
 };
 
 }  // namespace peerd

@@ -3,8 +3,8 @@
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/jobs/job_service.hpp>
-#include <peerd/storage/counted_storage.hpp>
 #include <peerd/storage/user_storage.hpp>
+#include <peerd/volumes/counted_storage.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>

@@ -6,7 +6,6 @@
 #include <peerd/jobs/shares.hpp>
 #include <peerd/launch/process.hpp>
 #include <peerd/storage/untrusted_write.hpp>
-#include <peerd/storage/volume_lock.hpp>
 
 #include <covey/durable/detail/folder.hpp>
 #include <covey/durable/detail/volume_store.hpp>
@@ -39,7 +38,7 @@ public:
         return write_untrusted(m_folder.get(), key, head, body, mode);
     }
     std::optional<covey::storage::bytes> read(const std::string& key) override {
-        struct stat info{};
+        struct stat info {};
         const descriptor file = open_file(key, info);
         if (!file) return std::nullopt;
         if (info.st_size > m_max_bytes)
@@ -50,7 +49,7 @@ public:
         return value;
     }
     bool exists(const std::string& key) override {
-        struct stat info{};
+        struct stat info {};
         return static_cast<bool>(open_file(key, info));
     }
     std::vector<std::string> list(const std::string& prefix) override {
@@ -101,8 +100,7 @@ covey::task<std::vector<std::string>> check_storage_rights(caller who, storage_k
     if (key.is_volume && what == folders && key.name == with_owner(who.name, ""))
         shared = co_await shared_with(records, who.name, shared_kind::volume);
     if (who.owns(key.name)) co_return shared;
-    const bool deletes =
-        (what == remove && key.rest != "/" + std::string(volume_lock_key)) || key.rest == "/" + std::string(stored::deleting_key);
+    const bool deletes = what == remove || key.rest == "/" + std::string(stored::deleting_key);
     const bool writes = what == put || what == create || what == remove;
     // Without a slash, a prefix also matches other names.
     if (!key.is_volume || key.rest.empty() || (writes && deletes)) who.own(who.shown(key.name));
@@ -130,7 +128,7 @@ remote_storage::reply apply_to_user_journals(own_storage& storage, remote_storag
 std::shared_ptr<covey::storage::backend> open_user_folder(const own_storage& storage, const std::string& user, std::size_t max_bytes) {
     check_user_name(user);
     const std::string path = storage.location() + "/users/" + user;
-    struct stat info{};
+    struct stat info {};
     if (!storage.exists() || !storage.is_directory() || ::stat(path.c_str(), &info) != 0) return nullptr;
     return std::make_shared<untrusted_folder>(path, static_cast<off_t>(max_bytes), std::optional<uid_t>(info.st_uid));
 }

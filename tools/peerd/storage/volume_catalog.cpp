@@ -7,12 +7,13 @@
 #include <peerd/hosting/host_faults.hpp>
 #include <peerd/jobs/job_service.hpp>
 #include <peerd/jobs/shares.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_changes.hpp>
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/journals.hpp>
 #include <peerd/storage/storage_identity.hpp>
-#include <peerd/storage/volume_mounts.hpp>
 #include <peerd/storage/volume_users.hpp>
+#include <peerd/volumes/attachment_records.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/call/remote.hpp>
@@ -139,7 +140,7 @@ bool names_volume(const job_settings& settings, const std::string& name) {
 }
 
 struct volume_user {
-    std::string description, owner;
+    std::string description;
     job_settings settings;
     bool is_current = true;     ///< false for a build that only a rollback would start
     std::string unique_name{};  ///< of a job
@@ -160,13 +161,12 @@ covey::task<std::vector<volume_user>> read_volume_users(record_store& records) {
         if (is_app || key.starts_with(rollouts_prefix)) {
             const app_definition app = is_app ? decode_app_definition(stored.value) : decode_rollout(stored.value).app;
             for (const app_version& each : app.versions)
-                users.push_back(
-                    {"app " + name, owner_for_app(name), decode_settings(each.options.extras), is_app && &each == app.versions.data()});
+                users.push_back({"app " + name, decode_settings(each.options.extras), is_app && &each == app.versions.data()});
         } else if (key.starts_with(schedules_prefix)) {
-            users.push_back({"schedule " + name, "", decode_job(decode_schedule(stored.value).job).spec.settings});
+            users.push_back({"schedule " + name, decode_job(decode_schedule(stored.value).job).spec.settings});
         } else {
             const job_spec spec = decode_job(stored.value).spec;
-            users.push_back({"job " + spec.id, owner_of_volumes(spec), spec.settings, true, journal_name(spec)});
+            users.push_back({"job " + spec.id, spec.settings, true, journal_name(spec)});
         }
     }
     co_return users;
@@ -255,17 +255,17 @@ covey::task<storage_site> find_volume(covey::context& ctx, std::string name, boo
     co_return site;
 }
 
-covey::task<std::vector<covey::durable::detail::volume_pin>> find_volume_pins(covey::context& ctx, std::string name) {
+covey::task<std::vector<std::uint64_t>> find_volume_pins(covey::context& ctx, std::string name) {
     name = require_submitter(ctx).own(name);
     co_return co_await read_volume_pins(&state_service<record_store>(), std::move(name));
 }
 
-covey::task<std::vector<covey::durable::detail::volume_pin>> read_volume_pins(record_store* records, std::string name) {
+covey::task<std::vector<std::uint64_t>> read_volume_pins(record_store* records, std::string name) {
     const std::vector<volume_user> users = co_await read_volume_users(*records);
-    std::vector<covey::durable::detail::volume_pin> pins;
+    std::vector<std::uint64_t> pins;
     for (const volume_user& user : users) {
         for (const volume_mount& each : volume_mounts(user.settings)) {
-            if (each.name == name && each.version) pins.push_back({user.owner, *each.version, each.own_writes_since});
+            if (each.name == name && each.version) pins.push_back(*each.version);
         }
     }
     co_return pins;
@@ -277,7 +277,7 @@ covey::task<void> refuse_volume_users(caller who, std::string name, std::vector<
     name = who.own(name);
     const std::vector<volume_user> users = co_await read_volume_users(state_service<record_store>());
     for (const volume_user& each : users) {
-        if (!each.is_current || (only_jobs && (each.unique_name.empty() || each.owner.starts_with(owner_for_app(""))))) continue;
+        if (!each.is_current || (only_jobs && (each.unique_name.empty() || is_replica_id(each.unique_name)))) continue;
         if (std::count(mounted_by.begin(), mounted_by.end(), each.unique_name) != 0) refuse_deletion(who, name, each.description);
         if (!names_volume(each.settings, name)) continue;
         // What has lost its share cannot start any more.
@@ -318,6 +318,7 @@ covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id
     if (forgets || (daemon != 0 && stored.version == 0)) {
         changes[share_key(shared_kind::volume, name)] = std::nullopt;
         changes[std::string(retention_records) + name] = std::nullopt;
+        changes[lost_writers_prefix + name] = std::nullopt;
     }
     if (!changes.empty()) co_await overwrite_records(records, changes);
     if (forgets && daemon == 0) audit(who, "volume forget", name);

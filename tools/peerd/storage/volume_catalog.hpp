@@ -35,7 +35,7 @@ covey::task<storage_site> locate_volume(std::string name, bool creates);
 /// On a daemon: returns the jobs and replicas that have the volume on any daemon that answers.
 covey::task<std::vector<std::string>> find_running_users(std::string name);
 /// On a daemon: as find_volume_pins.
-covey::task<std::vector<covey::durable::detail::volume_pin>> read_volume_pins(record_store* records, std::string name);
+covey::task<std::vector<std::uint64_t>> read_volume_pins(record_store* records, std::string name);
 
 // ---- Remote functions. They need the deploy role, or are limited to a user's own and shared volumes.
 
@@ -45,7 +45,7 @@ covey::task<storage_site> find_volume(covey::context& ctx, std::string name, boo
 /// Throws std::runtime_error if a job, schedule or app uses the volume. `mounted_by`: the jobs that its storage names.
 covey::task<void> require_unused_volume(covey::context& ctx, std::string name, std::vector<std::string> mounted_by);
 /// Returns the versions that jobs, schedules and the builds of apps mount.
-covey::task<std::vector<covey::durable::detail::volume_pin>> find_volume_pins(covey::context& ctx, std::string name);
+covey::task<std::vector<std::uint64_t>> find_volume_pins(covey::context& ctx, std::string name);
 /// Removes the record of a volume if it names that daemon; with 0, any daemon. Returns whether it did. Its shares end too.
 covey::task<bool> forget_volume(covey::context& ctx, std::string name, daemon_id daemon);
 

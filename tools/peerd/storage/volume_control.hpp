@@ -16,7 +16,7 @@ enum class volume_action : std::uint8_t {
     refresh,   ///< restarts the replicas that lack a version, or have files open for writing
     reload,    ///< restarts all replicas. Each finishes its requests and commits first
     update,    ///< brings the latest versions into the folders of the running processes
-    catch_up,  ///< for daemons: `commit`, except with --commit-every 0
+    catch_up,  ///< for daemons: `commit` for the replicas that write the named volume, except with --commit-every 0
 };
 
 /// Sent in calls, as is the next.
@@ -35,8 +35,10 @@ struct volume_answer {
     std::uint32_t ending = 0;   ///< those that are about to make their last commit
 };
 
-/// A remote function that needs the deploy role, or is limited to a user's own jobs and apps. A user may also reload an app that
-/// writes a volume which the user may write. It returns when the action is complete.
+/// A remote function that needs the deploy role, or is limited to a user's own jobs and apps.
+/// It returns when the action is complete.
 covey::task<volume_answer> control_volumes(covey::context& ctx, volume_order order);
+/// The same for daemons.
+covey::task<volume_answer> order_app_volumes(covey::context& ctx, volume_order order);
 
 }  // namespace peerd

@@ -27,21 +27,14 @@ covey::task<bool> job_volumes::recover_start(left_start* start, bool is_last_try
     try {
         const std::function<void()> compare = [&] { has_changes = has_left_changes(*start); };
         co_await covey::blocking(compare);
-        if (has_changes && is_batch_id(job)) {
-            const std::optional<job_record> array = co_await m_jobs.find(array_of_batch(job));
-            if (array && array->phase == job_phase::succeeded) obstacle = "its tasks have run again without them";
-        }
         std::vector<volumes::volume_store> stores;
         for (std::size_t i = 0; has_changes && obstacle.empty() && i < start->size(); ++i) {
             const mount_facts& facts = (*start)[i].facts;
             const mounted_volume::logger silence = [](const std::string&) {};
             const storage_site site = co_await locate_patiently(facts.volume, false, &silence);
             if (site.daemon == 0) obstacle = "the volume " + facts.volume + " has been removed";
-            if (site.daemon != 0) stores.push_back(open_volume(site, facts.volume, facts.writer));
-            const std::vector<writing_job> writers = co_await find_writing_jobs(facts.volume);
-            for (const writing_job& each : writers) {
-                if (each.is_exclusive) obstacle = "job " + without_owner(each.id) + " has the volume to itself";
-            }
+            const volumes::volume_writer writer = facts.writer.job.empty() ? volumes::volume_writer{.by = facts.writer.by} : facts.writer;
+            if (site.daemon != 0) stores.push_back(open_volume(site, facts.volume, writer));
         }
         if (has_changes && obstacle.empty()) obstacle = co_await commit_left_start(start, &stores);
     } catch (const std::exception& e) {

@@ -3,10 +3,10 @@
 #include <peerd/common/audit_log.hpp>
 #include <peerd/common/failure.hpp>
 #include <peerd/common/observer.hpp>
+#include <peerd/jobs/volume_mounts.hpp>
 #include <peerd/records/record_changes.hpp>
 #include <peerd/storage/job_volumes.hpp>
 #include <peerd/storage/volume_catalog.hpp>
-#include <peerd/storage/volume_mounts.hpp>
 
 #include <covey/call/expose.hpp>
 #include <covey/task/schedule.hpp>
@@ -49,13 +49,11 @@ covey::task<void> job_volumes::apply_retention(std::string name, volume_retentio
     const std::int64_t since_ms = rule.age_s != 0 ? wall_clock_ms() - age_ms : INT64_MAX;
     // A prune adds a version, and makes uploads begin again, so it must have something to remove.
     const std::vector<std::uint64_t> kept = co_await volumes::latest_real_versions(&volume, rule.keep, since_ms);
-    const std::vector<volumes::volume_pin> pins = co_await read_volume_pins(&records, name);
+    const std::vector<std::uint64_t> pins = co_await read_volume_pins(&records, name);
     const std::vector<std::uint64_t> present = co_await volumes::latest_real_versions(&volume, kept.size() + pins.size() + 1, INT64_MAX);
-    const auto is_pinned = [&pins](std::uint64_t version) { return std::ranges::count(pins, version, &volumes::volume_pin::version) != 0; };
+    const auto is_pinned = [&pins](std::uint64_t version) { return std::ranges::count(pins, version) != 0; };
     if (std::ranges::all_of(std::span(present).subspan(std::min(kept.size(), present.size())), is_pinned)) co_return;
-    const std::function<std::vector<volumes::volume_pin>()> find_pins = [&] {
-        return records.self().run(read_volume_pins(&records, name));
-    };
+    const std::function<std::vector<std::uint64_t>()> find_pins = [&] { return records.self().run(read_volume_pins(&records, name)); };
     co_await volumes::prune_volume(&volume, rule.keep, &find_pins, nullptr, since_ms);
 }
 

@@ -43,16 +43,11 @@ covey::task<void> job_volumes::refuse_start(const job_spec& spec, no_room cause)
                   "no other daemon for this job has room either, so free some, or mount a part with NAME/FOLDER");
 }
 
-void job_volumes::share::drop_copies() {
-    if (!m_has_started || !m_committing.try_lock()) return;
-    const covey::async_mutex::guard alone(m_committing, std::adopt_lock);
-    for (mounted_volume& each : m_volumes) {
-        if (each.tracker() != nullptr && !each.is_staged()) each.tracker()->drop_copies();
-    }
-}
-
-std::string job_volumes::share::folder_for(const hosted_job& processes) const {
-    return m_has_started && m_result->processes.lock().get() == &processes ? m_folder : std::string();
+std::vector<std::string> job_volumes::share::folders_for(const hosted_job& processes) const {
+    if (!m_has_started || m_result->processes.lock().get() != &processes) return {};
+    std::vector<std::string> all = m_owner.m_folders.homes_of(*m_writer);
+    all.push_back(m_folder);
+    return all;
 }
 
 namespace {
@@ -82,7 +77,7 @@ void add_written_files(const std::string& workspace, std::int64_t started_ms, jo
         if (fs::is_symlink(workspace + part, failure)) continue;
         for (fs::recursive_directory_iterator at(workspace + part, fs::directory_options::skip_permission_denied, failure), end; at != end;
              at.increment(failure)) {
-            struct stat status{};
+            struct stat status {};
             if (lstat(at->path().c_str(), &status) != 0) continue;
             // A program can set the other times back.
             const std::int64_t changed_ms = status.st_ctim.tv_sec * 1000 + status.st_ctim.tv_nsec / 1'000'000;
@@ -102,16 +97,7 @@ bool fills_disk(const job_disk_use& used, const disk_space& disk) {
 
 }  // namespace
 
-void job_volumes::share::end_for_space(const std::string& cause) {
-    {
-        const std::lock_guard lock(m_state_mutex);
-        m_end_cause = cause;
-    }
-    log(cause);
-    if (const std::shared_ptr<hosted_job> processes = m_result->processes.lock()) m_owner.m_host.end(*processes, true, true);
-}
-
-/// A job can fill the disk between two calls. Once it has ended, `commit_last` frees the spare file for the records.
+/// A job can fill the disk between two calls. Once it has ended, its last commit frees the spare file for the records.
 covey::task<void> job_volumes::guard_disk() {
     const std::vector<std::shared_ptr<share>> all = shares();
     std::vector<std::shared_ptr<hosted_job>> jobs = m_host.jobs();
@@ -123,23 +109,21 @@ covey::task<void> job_volumes::guard_disk() {
         };
         if (!find_shortage()) return;
         m_cache.trim(true);
-        for (const auto& each : all) {
-            if (find_shortage()) each->drop_copies();
-        }
+        if (find_shortage()) m_folders.drop_copies();
         const std::optional<disk_space> disk = find_shortage();
         if (!disk) return;
         std::function<void(const std::string&)> end_largest;
         std::uint64_t max_bytes = disk->reserve() / 4;
         for (const std::shared_ptr<hosted_job>& job : jobs) {
             std::set<std::string> folders = workspaces_of_job(*job, m_host.programs().workspaces());
-            const auto own = std::ranges::find_if(all, [&job](const auto& each) { return !each->folder_for(*job).empty(); });
-            if (own != all.end()) folders.insert((*own)->folder_for(*job));
+            const auto own = std::ranges::find_if(all, [&job](const auto& each) { return !each->folders_for(*job).empty(); });
+            for (const std::string& each : own != all.end() ? (*own)->folders_for(*job) : std::vector<std::string>()) folders.insert(each);
             job_disk_use used;
             for (const std::string& each : folders) add_written_files(each, job->describe().since * 1000, used);
             if (!fills_disk(used, *disk) || used.bytes <= max_bytes) continue;
             max_bytes = used.bytes;
             end_largest = [this, job, with = own != all.end() ? *own : nullptr](const std::string& cause) {
-                with ? with->end_for_space(cause) : m_host.kill_for(*job, cause);
+                with ? with->end_for(cause) : m_host.kill_for(*job, cause);
             };
         }
         if (!end_largest) return;

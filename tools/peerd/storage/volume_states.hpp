@@ -14,7 +14,7 @@ struct volume_state {
     bool has_ended = false;
     std::string waits_for;           ///< before its processes start
     std::string failure;             ///< of the latest commit
-    std::string warning;             ///< the latest one of a lost update
+    std::string warning;             ///< the latest one
     std::int64_t commit_age_ms = 0;  ///< since the volumes last had all of its writes
     std::uint64_t pauses = 0;
     std::int64_t paused_us = 0;

@@ -92,7 +92,6 @@ bool is_contained(std::string_view path);
 struct volume_writer {
     std::string job{};
     std::uint64_t token = 0;  ///< 0 is never fenced
-    std::string owner{};      ///< an app or job that mounts an old version, and must find its own writes there; may be empty
     std::string by{};         ///< for the history
 };
 
@@ -103,11 +102,6 @@ struct version_note {
     std::uint64_t changes = 0;
 };
 
-struct own_write {
-    std::uint64_t version = 0;
-    std::optional<file_entry> entry;
-};
-
 /// What one commit has changed.
 struct version_delta {
     version_note note;
@@ -115,23 +109,21 @@ struct version_delta {
     file_changes changes;
 };
 
-/// The owner whose first write is the volume's own folder. The others are the marks of volume_rules.hpp. Earlier releases ignore them.
-inline constexpr const char* owner_of_top = "/";
+/// The `job` of a commit that restores a version.
+inline constexpr const char* restoring_job = "/restore";
 
 enum class version_kind : std::uint8_t { whole = 1, delta, pruned };
 
 /// Functions that read throw storage::corrupt or storage::unsupported_version, with `name` in the message.
 struct manifest {
     file_set files;
-    /// The jobs that have committed most recently, the oldest first, with their fencing tokens.
+    /// The jobs that have committed most recently, the oldest first, with their fencing tokens; and the fences of volume_rules.hpp.
     std::vector<std::pair<std::string, std::uint64_t>> writers;
-    /// The latest write of each owner to each path.
-    std::map<std::string, std::map<std::string, own_write>> own_writes;
+    std::optional<std::uint32_t> top_mode;  ///< of the volume's own folder, if a commit has set one
+    std::uint64_t restored_at = 0;          ///< the latest version that a restore has made
     std::uint64_t epoch = 0;
     version_note note;
 
-    /// Returns the mode of the volume's own folder, if a commit has set one.
-    std::optional<std::uint32_t> top_mode() const;
     /// Returns the token with which the job has last committed, or 0.
     std::uint64_t token_of(const std::string& job) const;
     /// Returns false if the job has committed with a higher token.
@@ -140,8 +132,6 @@ struct manifest {
     bool admit(const std::string& job, std::uint64_t token);
     /// Makes this the version `number`.
     void apply(const file_changes& changes, const volume_writer& writer, version_note next_note, std::uint64_t number);
-    /// Applies to `view` what the owner has written after that version.
-    void add_own_writes(file_set& view, const std::string& owner, std::uint64_t after) const;
     void add_chunks_to(std::set<chunk_name>& used) const;
 
     byte_buffer encode() const;

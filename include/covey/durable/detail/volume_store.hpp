@@ -1,7 +1,7 @@
 // The versions and chunks of one volume in storage.
 #pragma once
 
-#include <covey/durable/detail/manifest.hpp>
+#include <covey/durable/detail/volume_rules.hpp>
 #include <covey/storage/store.hpp>
 
 #include <cstdint>
@@ -45,14 +45,13 @@ public:
 
     const storage::store& storage() const noexcept { return m_store; }
     const volume_writer& writer() const noexcept { return m_writer; }
+    /// Names the author of the next commits.
+    void set_author(std::string by) { m_writer.by = std::move(by); }
     /// The latest version that was read or written; 0: none. @{
     std::uint64_t version() const noexcept { return m_version; }
     const manifest& latest() const noexcept { return m_latest; }
     const file_set& files() const noexcept { return m_latest.files; }
     /// @}
-
-    /// The commits of the later start with this token do not fence this writer off, which then uses that token too.
-    void overlap_with(std::uint64_t token) noexcept { m_overlapping_token = token; }
 
     /// Finds the latest version with a number of requests that is logarithmic in the number of new ones.
     task<void> refresh();
@@ -69,12 +68,12 @@ public:
     /// prune may remove those chunks: store them again. `inspect` may be null. It runs when `latest()` is the version that the changes
     /// would follow, and may block or throw.
     task<bool> commit(const file_changes* changes, bool always = false, const std::function<void()>* inspect = nullptr);
-    /// Commits a version with the same files, which `edit` gets before it is stored.
-    task<void> amend(const std::function<void(manifest&)>* edit);
-    /// Commits a new epoch. `edit` may remove own writes.
-    task<void> begin_epoch(const std::function<void(manifest&)>* edit);
+    /// Commits those of the fences that the volume lacks, if any, in a version with the same files. It must be refreshed.
+    task<void> add_fences(std::vector<volume_fence> fences);
+    /// Commits a new epoch.
+    task<void> begin_epoch();
     /// Throws `fenced` if a later start of the writer has committed. It must be refreshed.
-    void require_admission();
+    void require_admission() const;
     task<void> register_user() const;
 
     /// Returns verified contents. `path` is for messages.
@@ -90,11 +89,11 @@ private:
     void advance(version_chain chain, std::uint64_t version);
     bool has_safe_chunks(const file_changes& changes) const;
     task<bool> publish(const file_changes* changes, const std::function<void(manifest&)>* edit);
+    task<void> amend(const std::function<void(manifest&)>* edit);
     task<void> wait_for_turn(unsigned attempt) const;
 
     storage::store m_store;
     volume_writer m_writer;
-    std::uint64_t m_overlapping_token = 0;
     manifest m_latest;
     std::uint64_t m_version = 0;
     std::uint64_t m_whole_bytes = 0;  // of the last whole manifest

@@ -58,9 +58,8 @@ void accept_listing(const folder_listing& listed, file_stamps& known);
 /// A commit in two steps: `stage` stores the contents, and `publish` is quick.
 class volume_upload {
 public:
-    /// `base_of` returns an entry as the writer has last read or committed it, or null. A change that equals it is none.
-    volume_upload(volume_store& volume, local_changes changes, std::function<const file_entry*(const std::string&)> base_of,
-                  transfer_progress& progress)
+    /// A change that equals its base is none.
+    volume_upload(volume_store& volume, local_changes changes, base_finder base_of, transfer_progress& progress)
         : m_volume(volume), m_local(std::move(changes)), m_base_of(std::move(base_of)), m_progress(progress) {}
 
     /// Throws storage::storage_error, also if a file changes meanwhile.
@@ -77,7 +76,7 @@ public:
 private:
     volume_store& m_volume;
     local_changes m_local;
-    const std::function<const file_entry*(const std::string&)> m_base_of;
+    const base_finder m_base_of;
     transfer_progress& m_progress;
     file_changes m_staged;
 };

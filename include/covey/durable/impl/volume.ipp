@@ -12,7 +12,6 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <cstdio>
 #include <cstdlib>
 #include <ctime>
 #include <filesystem>
@@ -60,26 +59,19 @@ public:
         co_await blocking(look);
         if (!listed.left_out.empty())
             throw error(errc::bad_argument, "cannot commit " + listed.left_out.begin()->first + ": " + listed.left_out.begin()->second);
-        const writer_base base{[&self](const std::string& path) { return find_file(self->m_base, path); },
-                               [](const std::string&) { return true; }};
-        if (!changes.empty()) co_await self->m_store.refresh();
-        const std::set<std::string> forced = self->add_companions(changes, listed, base);
-        volume_upload upload(
-            self->m_store, std::move(changes), [&](const std::string& path) { return forced.contains(path) ? nullptr : base.find(path); },
-            self->m_progress);
+        const base_finder base_of = [&self](const std::string& path) { return find_file(self->m_base, path); };
+        volume_upload upload(self->m_store, std::move(changes), base_of, self->m_progress);
         co_await upload.stage();
-        std::vector<std::string> replaced;
         const std::function<void()> inspect = [&] {
-            if (is_restored_after(self->m_store.latest(), self->m_seen_version))
-                throw fenced("cannot commit to the volume " + self->m_name + ": another version has been restored; reload it first");
-            replaced = find_replaced_files(self->m_store.files(), upload.staged(), base);
+            const std::string failure = "cannot commit to the volume " + self->m_name + ": ";
+            if (self->m_store.latest().restored_at > self->m_seen_version)
+                throw fenced(failure + "another version has been restored; reload it first");
+            const std::vector<std::string> conflicts = find_conflicts(self->m_store.files(), upload.staged(), base_of);
+            if (!conflicts.empty())
+                throw fenced(failure + "another writer has changed " + util::printable(conflicts[0]) +
+                             " meanwhile; mount the volume again and repeat the change, or give each writer its own files");
         };
         co_await upload.publish(&inspect);
-        if (!replaced.empty())
-            std::fprintf(
-                stderr,
-                "covey: warning: a commit to the volume %s replaces %s, which another has committed meanwhile; version %s has that\n",
-                self->m_name.c_str(), util::printable(replaced[0]).c_str(), std::to_string(self->m_store.version() - 1).c_str());
         for (const auto& [path, entry] : upload.staged()) apply_change(self->m_base, path, entry);
         accept_listing(listed, self->m_stamps);
         co_return self->m_store.version();
@@ -99,21 +91,8 @@ private:
         std::vector<std::string> removed;
     };
 
-    /// Adds what `find_missing_paths` asks for, and returns that.
-    std::set<std::string> add_companions(local_changes& changes, const folder_listing& listed, const writer_base& base) const {
-        file_changes entries;
-        for (const auto& [path, change] : changes) entries.emplace_hint(entries.end(), path, change.entry);
-        std::set<std::string> missing = find_missing_paths(m_store.latest(), entries, base, "");
-        for (const std::string& path : missing) {
-            const auto own = listed.files.find(path);
-            changes[path] = own != listed.files.end() ? local_change{own->second.entry, (m_path + '/').append(path), own->second.size()}
-                                                      : local_change();
-        }
-        return missing;
-    }
-
     volume_store store_of(std::string_view name) const {
-        return volume_store(m_job.cluster.sub(folder_of("volumes", name)), {m_job.unique_name, m_job.token, {}, m_job.id});
+        return volume_store(m_job.cluster.sub(folder_of("volumes", name)), {m_job.unique_name, m_job.token, m_job.id});
     }
 
     static void remove_all(const std::filesystem::path& path) noexcept {

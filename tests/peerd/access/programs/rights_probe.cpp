@@ -15,10 +15,10 @@
 #include <peerd/jobs/shares.hpp>
 #include <peerd/observe/job_relay.hpp>
 #include <peerd/observe/view_service.hpp>
-#include <peerd/storage/kept_files.hpp>
+#include <peerd/storage/kept_access.hpp>
 #include <peerd/storage/storage_access.hpp>
-#include <peerd/storage/volume_apps.hpp>
 #include <peerd/storage/volume_catalog.hpp>
+#include <peerd/storage/volume_changes.hpp>
 #include <peerd/storage/volume_control.hpp>
 #include <peerd/storage/volume_retention.hpp>
 #include <peerd/storage/volume_states.hpp>
@@ -137,7 +137,8 @@ struct probe {
         use("peerd::failed_calls_of_job", failed_calls_of_job, mine);
         use("peerd::find_job", find_job, mine);
         use("peerd::find_volume", find_volume, mine, false);
-        use("peerd::find_volume_apps", find_volume_apps, mine);
+        use("peerd::add_to_volume", add_to_volume, mine, std::string());
+        use("peerd::hold_volume", hold_volume, std::uint64_t{1}, volume_hold{mine, "", "a probe", "", ""}, hold_action::release);
         use("peerd::retain_volume", retain_volume, mine, std::optional<volume_retention>(), true);
         use("peerd::find_volume_pins", find_volume_pins, mine);
         use("peerd::inspect_job", inspect_job, mine);

@@ -244,7 +244,8 @@ class App:
             memory_mib: The memory that each replica reserves.
             resources: Custom resources that each replica reserves.
             where: Labels that the daemons of its replicas must have.
-            volumes: Maps each folder to a volume. A folder with ":ro" at its end is read-only.
+            volumes: Maps each folder to a volume. Its writers share one folder on one machine. A folder with ":shared" at its
+                end is written from many machines, and one with ":ro" is read-only.
             secrets: The secrets that it gets as variables.
             env: Other variables, which are stored in plain text.
             files: Files and folders for its working directory, relative to its own file. The modules that it imports are sent anyway.

@@ -167,10 +167,10 @@ def _create_volume(cluster: Cluster, name: str, definitions: Sequence[Definition
 
 
 def _shared_volumes(definitions: Sequence[Definition]) -> dict[str, Definition]:
-    """Warns of each volume that one function writes and another mounts, and returns those with a reader."""
+    """Warns of each volume that one function writes and another has a copy of, and returns those with a reader."""
     shared = {}
     for reader in definitions:
-        for name in sorted(reader.needs.latest_volumes()):
+        for name in sorted(reader.needs.latest_volumes() - reader.needs.attached_volumes()):
             if writers := [each.name for each in definitions if each is not reader and name in each.needs.written_volumes()]:
                 advice = f"after {writers[0]} has written, use {writers[0]}.commit() and then {reader.name}.reload()"
                 warn(f"{reader.place}: a running {reader.name} does not see what {writers[0]} writes to the volume {name}; {advice}")

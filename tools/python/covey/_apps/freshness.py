@@ -1,4 +1,4 @@
-"""Warns when a replica has answered from a copy of a volume that is older than what this process has written to it.
+"""Warns when a replica has answered from a read-only copy of a volume that is older than what this process has written to it.
 
 An outcome names the copies that the call and its nested calls have used. Their times are those of the hosts' clocks.
 """
@@ -40,6 +40,6 @@ def check_copies(outcome: Mapping[str, Any], sent_at: float) -> None:
             _nested[app, volume, loaded_at, is_writable] = time.monotonic()
             if len(_nested) > _MAX_NESTED:
                 _nested.pop(next(iter(_nested.copy())), None)
-        elif max(loaded_at, _reloaded_at.get(app, 0)) < _written_at.get(volume, 0) < sent_at:
+        elif not is_writable and max(loaded_at, _reloaded_at.get(app, 0)) < _written_at.get(volume, 0) < sent_at:
             advice = "call the function's reload() after writing"
             warn_once([f"app {app} has answered without what this script has written to the volume {volume}; {advice}"])

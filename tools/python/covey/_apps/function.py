@@ -298,7 +298,7 @@ class Function(Generic[P, R]):
         return spawned
 
     def commit(self, *, restart: bool = True) -> None:
-        """Returns when its volumes have all that its calls have written, or raises `covey.CommitError`. Warns of replaced files.
+        """Returns when its volumes have all that its calls have written, or raises `covey.CommitError`.
 
         Inside the function itself, it is `Volume.commit`. Another function cannot use it.
 

@@ -109,7 +109,7 @@ def submit(
         resources: Custom resources to reserve.
         where: Labels that its daemon must have.
         volumes: Maps each folder to a volume. A folder with ":ro" at its end is read-only. With ":exclusive", apps and
-            other writers of the volume wait for the job.
+            other writers of the volume wait for the job. With ":shared", writers run on any machines.
         secrets: The secrets that it gets as variables.
         env: Other variables, which are stored in plain text.
         files: Files and folders for its working directory.

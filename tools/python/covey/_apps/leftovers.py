@@ -20,7 +20,7 @@ class Leftovers:
 
     def __init__(self, folder: str, mounts: Collection[str]) -> None:
         self._folder = folder
-        self._mounts = {os.path.normpath(os.path.join(folder, each.removesuffix(":ro"))) for each in mounts}
+        self._mounts = {os.path.normpath(os.path.join(folder, each.removesuffix(":ro").removesuffix(":shared"))) for each in mounts}
         self._sent = self._list()
 
     def _list(self) -> set[tuple[str, int]]:

@@ -86,6 +86,10 @@ class Needs:
     def written_volumes(self) -> set[str]:
         return {each.partition("/")[0].partition("@")[0] for path, each in self.volumes.items() if not path.endswith(":ro")}
 
+    def attached_volumes(self) -> set[str]:
+        """Returns those of which all writers use one folder."""
+        return {each.partition("/")[0].partition("@")[0] for path, each in self.volumes.items() if not path.endswith((":ro", ":shared"))}
+
     def options(self, is_app: bool) -> Options:
         """Returns all but that for the files."""
         options = self.image._options() | {name.replace("_", "-"): count for name, count in self.counts.items() if count}

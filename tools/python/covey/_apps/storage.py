@@ -43,7 +43,7 @@ class Volume:
     def commit(self) -> None:
         """Inside a function that mounts it: flushes open files, and returns when the replica's volumes have all that it has written.
 
-        Raises `covey.CommitError`. The function's caller is warned of replaced files.
+        Raises `covey.CommitError`.
         """
         self._order("commit")
 
@@ -88,7 +88,7 @@ class Volume:
         return self._cluster().files(self.name, path)
 
     def remove(self, path: str) -> None:
-        """Deletes a file or folder, unless a queued or running job uses the volume."""
+        """Deletes a file or folder. It waits for the jobs that write the volume, and apps stop meanwhile."""
         if not path.strip("/."):
             raise ValueError("remove needs the path of a file or folder; delete() deletes the whole volume")
         self._cluster().remove_files(self.name, path)

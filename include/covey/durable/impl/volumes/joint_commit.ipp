@@ -19,7 +19,7 @@ struct announced_part {
     volume_store* volume = nullptr;
     std::uint64_t base = 0;  ///< the latest version at the time
     version_delta wanted;
-    file_changes before;  ///< at those paths and their companions
+    file_changes before;  ///< at those paths
     bool is_published = false;
 };
 
@@ -27,10 +27,8 @@ byte_buffer encode_part(const joint_commits::part& part) {
     file_changes wanted = *part.changes, before;
     wanted.erase("");
     for (const auto& each : wanted) {
-        for (const std::string& path : companions_of(each.first)) {
-            const file_entry* const entry = find_file(part.volume->files(), path);
-            if (is_contained(path)) before[path] = entry != nullptr ? std::optional(*entry) : std::nullopt;
-        }
+        const file_entry* const entry = find_file(part.volume->files(), each.first);
+        before[each.first] = entry != nullptr ? std::optional(*entry) : std::nullopt;
     }
     byte_buffer stored;
     byte_writer out(stored);
@@ -84,10 +82,9 @@ task<bool> publish_part(const announced_part* part) {
         if (!is_untouched && number > part->base && note.changes != 0 && note.by == part->wanted.note.by) co_return true;
     }
     // Without a token, because the start that does this has fenced the writer off.
-    volume_store helper(part->volume->storage(), {.owner = part->wanted.writer.owner, .by = part->wanted.note.by});
+    volume_store helper(part->volume->storage(), {.by = part->wanted.note.by});
     const std::function<void()> inspect = [&] {
-        if (is_restored_after(helper.latest(), part->base) || !has_all_changes(helper.files(), part->before))
-            throw fenced("it has changed");
+        if (helper.latest().restored_at > part->base || !has_all_changes(helper.files(), part->before)) throw fenced("it has changed");
     };
     bool is_published = false;
     try {

@@ -121,13 +121,6 @@ bool is_contained(std::string_view path) {
     return true;
 }
 
-std::optional<std::uint32_t> manifest::top_mode() const {
-    const auto found = own_writes.find(owner_of_top);
-    if (found == own_writes.end() || found->second.empty()) return std::nullopt;
-    const std::optional<file_entry>& entry = found->second.begin()->second.entry;
-    return entry ? std::optional(entry->mode) : std::nullopt;
-}
-
 std::uint64_t manifest::token_of(const std::string& job) const {
     std::uint64_t token = 0;
     for (const auto& each : writers) token = each.first == job ? std::max(token, each.second) : token;
@@ -140,7 +133,8 @@ bool manifest::admit(const std::string& job, std::uint64_t token) {
     constexpr std::size_t max_writers = 256;
     if (token == 0 || !admits(job, token)) return token == 0;
     std::erase_if(writers, [&job](const auto& each) { return each.first == job; });
-    if (writers.size() >= max_writers) writers.erase(writers.begin());
+    const auto oldest_job = std::ranges::find_if(writers, [](const auto& each) { return !each.first.starts_with(fence_prefix); });
+    if (writers.size() >= max_writers) writers.erase(oldest_job != writers.end() ? oldest_job : writers.begin());
     writers.emplace_back(job, token);
     return true;
 }
@@ -148,36 +142,16 @@ bool manifest::admit(const std::string& job, std::uint64_t token) {
 void manifest::apply(const file_changes& changes, const volume_writer& writer, version_note next_note, std::uint64_t number) {
     admit(writer.job, writer.token);
     note = std::move(next_note);
-    note_effects(*this, changes, writer, number);
+    if (writer.job == restoring_job) restored_at = number;
     for (const auto& [path, entry] : changes) {
-        if (path.empty()) {
-            own_writes[owner_of_top]["top"] = {number, entry};
-            continue;
-        }
-        apply_change(files, path, entry);
-        if (!writer.owner.empty()) own_writes[writer.owner][path] = {number, entry};
+        if (path.empty()) top_mode = entry ? std::optional(entry->mode) : std::nullopt;
+        if (!path.empty()) apply_change(files, path, entry);
     }
-}
-
-void manifest::add_own_writes(file_set& view, const std::string& owner, std::uint64_t after) const {
-    const auto found = own_writes.find(owner);
-    if (found == own_writes.end()) return;
-    std::multimap<std::uint64_t, const std::pair<const std::string, own_write>*> in_order;
-    for (const auto& each : found->second) {
-        if (each.second.version > after) in_order.emplace(each.second.version, &each);
-    }
-    for (const auto& each : in_order) apply_change(view, each.second->first, each.second->second.entry);
 }
 
 void manifest::add_chunks_to(std::set<chunk_name>& used) const {
-    const auto add = [&used](const file_entry& entry) {
-        for (const file_piece& each : entry.pieces) used.insert(each.chunk);
-    };
-    for (const auto& each : files) add(each.second);
-    for (const auto& owner : own_writes) {
-        for (const auto& each : owner.second) {
-            if (const std::optional<file_entry>& entry = each.second.entry) add(*entry);
-        }
+    for (const auto& each : files) {
+        for (const file_piece& piece : each.second.pieces) used.insert(piece.chunk);
     }
 }
 

@@ -16,6 +16,11 @@ constexpr std::size_t max_stored_path_bytes = 4095;
 constexpr unsigned has_time_flag = 4, removal_tag = 8;
 /// In a piece's first byte.
 constexpr unsigned same_chunk_flag = 1, is_part_flag = 2;
+/// A whole version has lists of marks, each with an owner. Only these two marks of this owner are read. Releases up to 0.6 also listed
+/// what each app had written, which its versions have too.
+constexpr std::string_view owner_of_marks = "/";
+constexpr const char* top_mark = "top";
+constexpr const char* restored_mark = "v/restored";
 
 void require_valid(bool holds, const char* what) {
     if (!holds) throw error(errc::bad_message, what);
@@ -184,15 +189,14 @@ byte_buffer manifest::encode() const {
         to.out.text(job);
         to.out.number(token);
     }
-    to.out.varint(own_writes.size());
-    for (const auto& [owner, writes] : own_writes) {
-        to.out.text(owner);
-        to.out.varint(writes.size());
-        for (const auto& [path, write] : writes) {
-            to.out.varint(write.version);
-            to.add_entry(path, write.entry ? &*write.entry : nullptr);
-        }
-    }
+    const file_entry top{entry_kind::folder, top_mode.value_or(0)};
+    to.out.varint(1);
+    to.out.text(owner_of_marks);
+    to.out.varint(2);
+    to.out.varint(0);
+    to.add_entry(top_mark, top_mode ? &top : nullptr);
+    to.out.varint(restored_at);
+    to.add_entry(restored_mark, nullptr);
     to.add_files(files);
     return std::move(to.stored);
 }
@@ -201,7 +205,7 @@ byte_buffer manifest::encode_delta(const file_changes& changes, const volume_wri
     version_writer to(version_kind::delta, note);
     to.out.text(writer.job);
     to.out.number(writer.token);
-    to.out.text(writer.owner);
+    to.out.text("");  // once the owner of its writes
     to.out.varint(changes.size());
     for (const auto& [path, entry] : changes) to.add_entry(path, entry ? &*entry : nullptr);
     return std::move(to.stored);
@@ -236,11 +240,13 @@ manifest manifest::decode(bytes_view stored, const std::string& name) try {
     result.epoch = from.in.varint();
     from.read_writers(result);
     for (std::uint64_t owners = from.in.varint(); owners > 0; --owners) {
-        auto& writes = result.own_writes[from.text()];
+        const bool has_marks = from.text() == owner_of_marks;
         for (std::uint64_t count = from.in.varint(); count > 0; --count) {
             const std::uint64_t version = from.in.varint();
-            own_write& write = writes[from.path()];
-            write = {version, from.entry()};
+            const std::string mark = from.path();
+            const std::optional<file_entry> entry = from.entry();
+            if (has_marks && mark == top_mark && entry) result.top_mode = entry->mode;
+            if (has_marks && mark == restored_mark) result.restored_at = version;
         }
     }
     for (std::uint64_t count = from.in.varint(); count > 0; --count) {
@@ -259,7 +265,8 @@ version_delta manifest::decode_delta(bytes_view stored, const std::string& name)
     version_reader from(stored);
     version_delta delta;
     delta.note = from.note(version_kind::delta);
-    delta.writer = volume_writer{from.text(), from.in.number<std::uint64_t>(), from.text()};
+    delta.writer = volume_writer{from.text(), from.in.number<std::uint64_t>()};
+    from.text();
     for (std::uint64_t count = from.in.varint(); count > 0; --count) {
         std::string path = from.path();
         delta.changes.emplace_hint(delta.changes.end(), std::move(path), from.entry());

@@ -40,7 +40,6 @@ task<void> secure_versions(const volume_store* volume, std::set<std::uint64_t>* 
             const byte_buffer whole = found->encode();
             co_await volume->storage().put(numbered_key(version_prefix, *at), whole.view());
         }
-        if (*at != volume->version()) found->own_writes.clear();  // only the latest count
         found->add_chunks_to(*used);
         ++at;
     }
@@ -57,6 +56,20 @@ task<std::vector<std::pair<std::uint64_t, version_note>>> read_history(const vol
         if (stored && manifest::kind_of(*stored) != version_kind::pruned) found.emplace_back(each, manifest::note_of(*stored, key));
     }
     co_return found;
+}
+
+task<bool> are_last_changed_by(const volume_store* volume, std::set<std::string> paths, std::string by) {
+    std::optional<manifest> later = volume->latest();
+    for (std::uint64_t at = volume->version(); at > 0 && !paths.empty(); --at) {
+        std::optional<manifest> earlier = co_await volume->read_version(at - 1);
+        if (!earlier) co_return false;
+        const auto differs = [&](const std::string& path) {
+            return !have_same_contents(find_file(earlier->files, path), find_file(later->files, path));
+        };
+        if (std::erase_if(paths, differs) != 0 && later->note.by != by) co_return false;
+        later = std::move(earlier);
+    }
+    co_return true;
 }
 
 task<std::vector<std::uint64_t>> latest_real_versions(const volume_store* volume, std::uint64_t keep, std::int64_t since_ms) {
@@ -77,16 +90,12 @@ task<std::vector<std::uint64_t>> latest_real_versions(const volume_store* volume
     co_return found;
 }
 
-task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const std::function<std::vector<volume_pin>()>* find_pins,
+task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const std::function<std::vector<std::uint64_t>()>* find_pins,
                                 const std::set<std::uint64_t>* only, std::int64_t since_ms) {
     const storage::store& store = volume->storage();
-    co_await volume->refresh();
-    const std::uint64_t known = volume->version();
-    std::vector<volume_pin> pins;
+    std::vector<std::uint64_t> pins;
     const std::function<void()> ask = [&] { pins = (*find_pins)(); };
-    co_await blocking(ask);
-    const std::function<void(manifest&)> forget = [&](manifest& latest) { forget_own_writes(latest, pins, known); };
-    co_await volume->begin_epoch(&forget);
+    co_await volume->begin_epoch();
     co_await blocking(ask);
 
     std::vector<std::uint64_t> dropped = co_await unpruned_versions(&store, volume->version(), SIZE_MAX);
@@ -96,8 +105,8 @@ task<prune_result> prune_volume(volume_store* volume, std::uint64_t keep, const 
     for (const std::uint64_t each : dropped) {
         if (only != nullptr && !only->contains(each)) kept.insert(each);
     }
-    for (const volume_pin& each : pins) {
-        if (each.version != 0 && each.version < volume->version()) kept.insert(each.version);
+    for (const std::uint64_t each : pins) {
+        if (each != 0 && each < volume->version()) kept.insert(each);
     }
     std::set<chunk_name> used;
     co_await secure_versions(volume, &kept, &used);

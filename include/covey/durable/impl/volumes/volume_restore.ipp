@@ -38,7 +38,7 @@ task<std::size_t> restore_version(volume_store* volume, std::uint64_t number) {
         const std::optional<manifest> earlier = co_await restorer.read_version(number);
         file_changes changes = changes_between(restorer.files(), wanted);
         const std::size_t count = changes.size();
-        if (const std::optional<std::uint32_t> mode = earlier ? earlier->top_mode() : std::nullopt; mode != restorer.latest().top_mode())
+        if (const std::optional<std::uint32_t> mode = earlier ? earlier->top_mode : std::nullopt; mode != restorer.latest().top_mode)
             changes[""] = mode ? std::optional(file_entry{entry_kind::folder, *mode}) : std::nullopt;
         co_await renew_chunks(&restorer, &changes);
         // A commit that came between is undone too.

@@ -197,9 +197,7 @@ task<void> volume_store::wait_for_turn(unsigned attempt) const {
     co_await schedule_after(std::chrono::microseconds(sortable_at(random_bytes(8)) % (std::uint64_t{5000} * attempt)));
 }
 
-void volume_store::require_admission() {
-    if (m_overlapping_token > m_writer.token && m_latest.token_of(m_writer.job) == m_overlapping_token)
-        m_writer.token = m_overlapping_token;
+void volume_store::require_admission() const {
     if (!m_latest.admits(m_writer.job, m_writer.token))
         throw fenced("cannot commit to " + m_store.location() + ": a later start of this job has committed");
 }
@@ -217,12 +215,17 @@ task<bool> volume_store::commit(const file_changes* changes, bool always, const 
     }
 }
 
-task<void> volume_store::begin_epoch(const std::function<void(manifest&)>* edit) {
-    const std::function<void(manifest&)> begin = [edit](manifest& next) {
-        ++next.epoch;
-        (*edit)(next);
-    };
+task<void> volume_store::begin_epoch() {
+    const std::function<void(manifest&)> begin = [](manifest& next) { ++next.epoch; };
     co_await amend(&begin);
+}
+
+task<void> volume_store::add_fences(std::vector<volume_fence> fences) {
+    std::erase_if(fences, [this](const volume_fence& each) { return is_fenced(m_latest, each.folder, each.token); });
+    const std::function<void(manifest&)> add = [&fences](manifest& next) {
+        for (const volume_fence& each : fences) next.admit(std::string(fence_prefix) + each.folder, each.token);
+    };
+    if (!fences.empty()) co_await amend(&add);
 }
 
 task<void> volume_store::amend(const std::function<void(manifest&)>* edit) {
