@@ -34,6 +34,13 @@ py_options make_options(const nb::dict& given) {
     return made;
 }
 
+/// Returns the same code. Whatever keeps that available also keeps the others.
+py_code code_keeping(const py_code& self, const nb::list& others) {
+    const auto all = std::make_shared<std::vector<payload_ptr>>(1, self.self.get());
+    for (const nb::handle each : others) all->push_back(nb::cast<const py_code&>(each).self.get());
+    return py_code{owned<const payload>(payload_ptr(all, all->front().get())), self.key};
+}
+
 bool poll_call(const py_call& self) {
     if (self.self->is_done()) return true;
     self.self->want();
@@ -77,7 +84,7 @@ void cancel_group(const py_group& self, const py_session& home, std::size_t spar
 
 void bind_calls(nb::module_& m) {
     nb::class_<py_options>(m, "Options").def(nb::new_(&make_options)).def_ro("given", &py_options::given);
-    nb::class_<py_code>(m, "Code").def_ro("key", &py_code::key);
+    nb::class_<py_code>(m, "Code").def_ro("key", &py_code::key).def("keeping", &code_keeping);
     nb::class_<py_call>(m, "Call")
         .def("wait", &wait_for_call, "seconds"_a.none(), "frees_worker"_a)
         .def("result", &result_to_python)

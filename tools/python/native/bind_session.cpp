@@ -224,6 +224,12 @@ void bind_session(nb::module_& m) {
         .def("collective", &submit_collective, "gang"_a, "rank"_a, "signature"_a, "numbers"_a, "size"_a, "data"_a.none())
         .def("reserve", &reserve_slots)
         .def("rescue_results", [](const py_session& self) { return self.wrap(self.self->rescue_results()); })
+        .def("survey_work", [](const py_session& self, bool cancels_idle) { return self.wrap(self.self->run(survey_work(cancels_idle))); })
+        .def("send_to_script",
+             [](const py_session& self, int kind, nb::handle bytes) {
+                 return self.wrap(self.self->run(send_to_script(kind, std::string(borrowed_bytes(bytes).text()))));
+             })
+        .def("note_sent_files", [](const py_session& self) { self.self->news()->has_sent_files.set(); })
         .def("wind_down", [](const py_session& self) { return self.wrap(self.self->run(wind_down(self.self->news()))); })
         .def("name", [](const py_session& self) { return self.self->name(); })
         .def("call_cpp", &submit_to_cpp)

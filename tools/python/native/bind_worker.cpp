@@ -62,6 +62,7 @@ void bind_worker(nb::module_& m) {
         .def("note_poll", [](const py_job& self, const py_call& other) { self.self->note_poll(other.self.get()); })
         .def("note_watch", [](const py_job& self, const py_call& other) { self.self->note_watch(other.self.get()); })
         .def("count_watched", [](const py_job& self, bool as_polled) { self.self->count_watched(as_polled); })
+        .def("set_state", [](const py_job& self, std::uint8_t now) { self.self->set_state(static_cast<job::state>(now)); })
         .def("wait_for_slot", &wait_for_slot)
         .def("count_waits", [](const py_job& self, int change) { self.self->count_waits(change); })
         .def(

@@ -142,6 +142,7 @@ public:
     /// For a call of a pool, the peer of its instance.
     std::atomic<covey::peer_id> runs_at{};
     std::uint64_t id = 0;  ///< see order::id
+    std::string title;     ///< see terms::title
 
 private:
     const std::shared_ptr<group> m_group;

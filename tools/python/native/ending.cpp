@@ -2,34 +2,51 @@
 #include <python/native/instance.hpp>
 #include <python/native/session.hpp>
 
-#include <covey/task/timeout.hpp>
+#include <covey/mesh/view.hpp>
 #include <covey/task/when_all.hpp>
-
-#include <numeric>
 
 namespace pycovey {
 
 using covey::task;
 
-/// Of the calls that a worker's tasks and actors have made.
-struct loose_ends {
-    std::uint64_t unfinished = 0;
-    std::vector<outcome> failures;
+/// Of one peer, or of all.
+struct activity {
+    std::uint64_t working = 0;
+    std::uint64_t idle = 0;
+    std::uint64_t started = 0;
+    std::map<std::string, std::uint64_t> unfinished;  ///< the calls that it has made, by title
+
+    void add_calls(const weak_calls& made) {
+        for (const std::weak_ptr<call>& each : made.all()) {
+            const call_ptr alive = each.lock();
+            if (alive == nullptr || alive->is_done()) continue;
+            alive->want();
+            ++unfinished[alive->title];
+        }
+    }
 };
 
-task<loose_ends> find_loose_ends() {
+task<activity> find_activity(bool cancels_idle) {
+    covey::service_host& host = covey::service_host::of(co_await covey::get_context());
+    activity found;
+    for (const interpreter_ptr& process : host.get<interpreter_pool>()->interpreters()) {
+        for (const job_ptr& work : process->jobs()) {
+            const job::state now = work->current_state();
+            if (now == job::state::working) ++found.working;
+            if (now != job::state::idle) continue;
+            ++found.idle;
+            if (cancels_idle) process->stop(work, outcome_of(status::cancelled));
+        }
+    }
+    found.started = job::count();
+    found.add_calls(host.get<session>()->made_calls());
+    co_return found;
+}
+
+task<std::vector<outcome>> find_unseen_failures() {
     const std::shared_ptr<session> own = covey::service_host::of(co_await covey::get_context()).get<session>();
-    try {
-        task<void> waiting = wait_for_calls(own->nested_calls());
-        co_await covey::timeout(std::move(waiting), std::chrono::seconds(2));
-    } catch (const covey::error&) {
-        // They are counted next.
-    }
-    loose_ends found;
-    for (const std::weak_ptr<call>& each : own->nested_calls().take()) {
-        if (const call_ptr alive = each.lock(); alive != nullptr && !alive->is_done()) ++found.unfinished;
-    }
-    for (const result_ptr& each : own->news()->take_unseen_failures(true)) found.failures.push_back(*each);
+    std::vector<outcome> found;
+    for (const result_ptr& each : own->news()->take_unseen_failures(true)) found.push_back(*each);
     co_return found;
 }
 
@@ -38,21 +55,31 @@ task<void> end_interpreters() {
     retire_residents(host);
     const std::shared_ptr<interpreter_pool> pool = host.get<interpreter_pool>();
     co_await pool->close_unused();
+    const std::shared_ptr<mailbox> news = host.get<session>()->news();
+    co_await send_output(covey::peer_id(), static_cast<int>(output_kind::last_files), std::string());
+    co_await news->has_sent_files.wait();
 }
 
 namespace {
 
-task<std::uint64_t> count_unfinished_on(covey::peer_id worker, mailbox* news) {
+task<activity> activity_on(covey::peer_id worker, bool cancels_idle) {
     try {
-        loose_ends found = co_await covey::remote(covey::on(worker, {.retries = 0}), covey::control_fn<find_loose_ends>());
-        for (outcome& each : found.failures) {
+        co_return co_await covey::remote(covey::on(worker, {.retries = 0}), covey::control_fn<find_activity>(), cancels_idle);
+    } catch (const covey::error&) {
+        co_return activity();  // the launcher reports the loss of a worker
+    }
+}
+
+task<void> collect_failures_on(covey::peer_id worker, mailbox* news) {
+    try {
+        std::vector<outcome> found = co_await covey::remote(covey::on(worker, {.retries = 0}), covey::control_fn<find_unseen_failures>());
+        for (outcome& each : found) {
             const auto failure = std::make_shared<result>(std::move(each));
             failure->is_seen = std::make_shared<std::atomic<bool>>(false);
             news->add_failure(failure);
         }
-        co_return found.unfinished;
     } catch (const covey::error&) {
-        co_return 0;  // the launcher reports the loss of a worker
+        // The launcher reports the loss of a worker.
     }
 }
 
@@ -66,21 +93,40 @@ task<void> end_interpreters_on(covey::peer_id worker) {
 
 }  // namespace
 
+task<result> survey_work(bool cancels_idle) {
+    covey::service_host& host = covey::service_host::of(co_await covey::get_context());
+    activity all;
+    all.add_calls(host.get<session>()->made_calls());  // first, because a call that ends meanwhile may have made others
+    std::vector<task<activity>> asking;
+    for (const covey::peer_id each : worker_peers(host.calls())) asking.push_back(activity_on(each, cancels_idle));
+    const std::vector<activity> answers = co_await covey::when_all(std::move(asking));
+    for (const activity& each : answers) {
+        all.working += each.working;
+        all.idle += each.idle;
+        all.started += each.started;
+        for (const auto& [title, count] : each.unfinished) all.unfinished[title] += count;
+    }
+    std::string text = std::to_string(all.working) + " " + std::to_string(all.idle) + " " + std::to_string(all.started);
+    for (const auto& [title, count] : all.unfinished) text += "\n" + std::to_string(count) + " " + title;
+    co_return result(outcome_of(status::returned, std::move(text)));
+}
+
+task<result> send_to_script(int kind, std::string text) {
+    const std::shared_ptr<const covey::mesh::view> view = (co_await own_calls())->members();
+    const auto script = std::ranges::find(view->members, covey::member_role::main, &covey::member::role);
+    if (script != view->members.end()) co_await send_output(script->id(), kind, std::move(text));
+    co_return result();
+}
+
 task<result> wind_down(std::shared_ptr<mailbox> news) {
     const std::vector<covey::peer_id> workers = worker_peers(*co_await own_calls());
-    std::vector<task<std::uint64_t>> counting;
+    std::vector<task<void>> collecting;
     std::vector<task<void>> ending;
     for (const covey::peer_id each : workers) {
-        counting.push_back(count_unfinished_on(each, news.get()));
+        collecting.push_back(collect_failures_on(each, news.get()));
         ending.push_back(end_interpreters_on(each));
     }
-    const std::vector<std::uint64_t> counts = co_await covey::when_all(std::move(counting));
-    if (const std::uint64_t unfinished = std::reduce(counts.begin(), counts.end()); unfinished != 0) {
-        std::string text =
-            "the workers end while calls that tasks or actors have made are unfinished, and drop them: " + std::to_string(unfinished) +
-            "; wait for their futures there, or return them";
-        co_await send_warning(covey::peer_id(), std::move(text));
-    }
+    co_await covey::when_all(std::move(collecting));
     news->ignore_later_failures();
     co_await covey::when_all(std::move(ending));
     co_return result();

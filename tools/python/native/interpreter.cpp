@@ -43,7 +43,9 @@ struct readiness::state {
 
 readiness::readiness(covey::scheduler& workers, int file) {
     auto& threads = dynamic_cast<covey::pool&>(workers);
-    m_state.reset(new state{threads, {threads.io(), ::fcntl(file, F_DUPFD_CLOEXEC, 0)}});
+    const int copy = ::fcntl(file, F_DUPFD_CLOEXEC, 0);
+    if (copy < 0) throw covey::error(covey::errc::overloaded, "its worker has too many open files; raise ulimit -n");
+    m_state.reset(new state{threads, {threads.io(), copy}});
     threads.add_io();
 }
 
@@ -186,6 +188,14 @@ job_ptr interpreter::find(std::uint64_t job_number) {
     const std::lock_guard lock(m_mutex);
     const auto found = m_jobs.find(job_number);
     return found != m_jobs.end() ? found->second : nullptr;
+}
+
+std::vector<job_ptr> interpreter::jobs() {
+    const std::lock_guard lock(m_mutex);
+    std::vector<job_ptr> all;
+    all.reserve(m_jobs.size());
+    for (const auto& [job_number, work] : m_jobs) all.push_back(work);
+    return all;
 }
 
 void interpreter::stop(const job_ptr& work, outcome answer) {

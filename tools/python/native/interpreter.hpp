@@ -50,6 +50,8 @@ public:
     std::size_t run_batch(const std::vector<job_ptr>& jobs);
     /// Returns a job that it has not finished, or null.
     job_ptr find(std::uint64_t job_number);
+    /// Returns all those.
+    std::vector<job_ptr> jobs();
     /// Gives a job its outcome now, and stops it: a task by killing the process, and a method by an exception.
     void stop(const job_ptr& work, outcome answer);
     /// Raises an exception in the job if it runs, and skips it otherwise.

@@ -38,6 +38,13 @@ job::job(order work, std::uint64_t for_target, const covey::task_context& here, 
     context.ancestry = here.ancestry;
 }
 
+std::uint64_t job::count() noexcept { return job_count; }
+
+job::state job::current_state() {
+    const std::lock_guard lock(m_mutex);
+    return m_answer || m_awaited != nullptr ? state::blocked : m_state.load();
+}
+
 bool job::settle(outcome answer) {
     {
         const std::lock_guard lock(m_mutex);

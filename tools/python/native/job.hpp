@@ -15,6 +15,13 @@ class worker_slot;
 /// Thread-safe, once its public fields are set.
 class job {
 public:
+    /// The same numbers are in _protocol.py.
+    enum class state : std::uint8_t {
+        working,
+        blocked,  ///< it cannot go on without another call
+        idle,     ///< it is a queue's, and waits without a limit for an item
+    };
+
     /// `here` is the context of the call that it serves.
     job(order work, std::uint64_t for_target, const covey::task_context& here, fetched_objects objects = {});
 
@@ -27,6 +34,12 @@ public:
     covey::event ended;             ///< set when the interpreter is done with it, which may be long after it was abandoned
     std::atomic<bool> has_printed{false};
     std::function<void()> replace_instance;  ///< in a pool, for a method that does not stop
+
+    /// Returns how many this process has made.
+    static std::uint64_t count() noexcept;
+    /// For the waits that `set_awaited` does not name.
+    void set_state(state now) noexcept { m_state = now; }
+    state current_state();
 
     /// Gives it its outcome. Returns false if it has one.
     bool settle(outcome answer);
@@ -68,6 +81,7 @@ private:
     void update_calls(const std::function<void()>& change);
     void let_resume();
 
+    std::atomic<state> m_state{state::working};
     covey::event m_changed;
     std::mutex m_mutex;  // guards the rest
     std::optional<outcome> m_answer;

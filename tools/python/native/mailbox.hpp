@@ -73,6 +73,9 @@ public:
     /// Returns each text, once, whose calls have waited for five seconds without one of them starting.
     std::vector<std::string> take_long_waits();
 
+    /// On a worker, set when Python has sent the last files of its calls.
+    covey::event has_sent_files;
+
 private:
     struct waiters {
         std::vector<std::weak_ptr<call>> calls;

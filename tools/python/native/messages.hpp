@@ -105,7 +105,7 @@ enum class status : std::uint8_t {
     lost,  ///< it has not run, because results that it needs are gone
 };
 /// What output is, besides the files 1 and 2.
-enum class output_kind : std::uint8_t { log_record = 3, warning, observed };
+enum class output_kind : std::uint8_t { log_record = 3, warning, drawn, file_part, last_files, failure };
 /// @}
 
 /// How a call or actor uses its interpreter.

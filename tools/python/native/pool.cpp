@@ -245,6 +245,14 @@ interpreter_ptr interpreter_pool::find(std::uint64_t number) {
     return found != m_all.end() ? found->second : nullptr;
 }
 
+std::vector<interpreter_ptr> interpreter_pool::interpreters() {
+    const std::lock_guard lock(m_mutex);
+    std::vector<interpreter_ptr> all;
+    all.reserve(m_all.size());
+    for (const auto& [number, each] : m_all) all.push_back(each);
+    return all;
+}
+
 void interpreter_pool::count_actor(int change, std::int64_t kib) noexcept {
     m_actors += change;
     m_actor_kib += kib;

@@ -60,6 +60,8 @@ public:
     covey::task<void> close_unused();
     /// Returns null once it has ended.
     interpreter_ptr find(std::uint64_t number);
+    /// Returns those that have not ended.
+    std::vector<interpreter_ptr> interpreters();
 
     /// Tasks of the script that wait for other calls keep their interpreters, so further ones start slowly.
     throttle script_tasks;

@@ -157,9 +157,9 @@ std::string session::name() {
     return self != nullptr ? std::string(self->name()) : std::string();
 }
 
-weak_calls session::nested_calls() {
+weak_calls session::made_calls() {
     const std::lock_guard lock(m_mutex);
-    return m_nested;
+    return m_made;
 }
 
 call_ptr session::start_with(call_ptr made, covey::function_ref<task<result>(const covey::task_context&)> make_body) {
@@ -176,7 +176,7 @@ call_ptr session::start_with(call_ptr made, covey::function_ref<task<result>(con
         caller.job = parent->context.job;
         caller.ancestry = parent->context.ancestry;
     }
-    if (!m_idle->are_used && made->owner() != nullptr) m_nested.add(made);
+    if (made->owner() != nullptr) m_made.add(made);
     task<result> body = make_body(caller);
     task<void> running = in_flight::run(std::move(counted), std::move(body), m_news.get());
     made->running = extension::begin_beside(m_host->calls(), caller, std::move(running), true, true);
@@ -191,6 +191,7 @@ call_ptr session::sign(submission& what) {
     call_ptr made = std::make_shared<call>(what.owner);
     const job_ptr& parent = parent_job();
     what.what.id = made->id = ++m_signed;
+    made->title = what.what.how.title;
     what.what.origin = m_self;
     what.what.printer = parent != nullptr ? parent->what.printer : m_idle->are_used ? m_self : covey::peer_id();
     what.what.start = made->start_claim();

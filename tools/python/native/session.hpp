@@ -29,8 +29,8 @@ public:
     /// Returns this peer's name.
     std::string name();
 
-    /// On a worker, returns the calls of functions and methods that its tasks and actors have made.
-    weak_calls nested_calls();
+    /// Returns the calls of functions and methods that the script has made, or on a worker its tasks and actors.
+    weak_calls made_calls();
 
     call_ptr call_function(submission what);
     /// `link` is null for a function.
@@ -99,7 +99,7 @@ private:
     covey::service_host* m_host;
     std::unordered_map<std::uint64_t, std::weak_ptr<const payload>> m_code;
     std::size_t m_code_sweep_at = 64;
-    weak_calls m_nested;
+    weak_calls m_made;
 };
 
 }  // namespace pycovey
