@@ -38,7 +38,7 @@ def in_empty_folder(tmp_path, monkeypatch):
 def two_workers():
     covey.init(2, resources={"licence": 1}, labels={"zone": "a"})
     yield
-    covey.shutdown()
+    covey.shutdown(wait=False)
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ enum { success, not_initialized = 3, invalid_context = 201, not_ready = 600, cap
 
 static _Atomic int references, lasting_error;
 static _Thread_local void* current;
+static _Thread_local void* below;
 static _Thread_local int capture_mode;
 
 // Stands for a library that creates a context, which is slow, and runs a kernel. Queries then return `result`, unless it is 0.
@@ -17,6 +18,19 @@ int fake_launch(int result) {
     }
     if (lasting_error == 0) lasting_error = result;
     return lasting_error;
+}
+
+// Stands for cudaGetDevice.
+int fake_current_device(void) { return current == &references ? used_device : 0; }
+
+int cuInit(unsigned flags) {
+    references += flags == 0;
+    return success;
+}
+
+int cuCtxSetCurrent(void* context) {
+    current = context;
+    return success;
 }
 
 int cuDeviceGetCount(int* count) {
@@ -49,13 +63,14 @@ int cuDevicePrimaryCtxRelease_v2(int device) {
 }
 
 int cuCtxPushCurrent_v2(void* context) {
+    below = current;
     current = context;
     return success;
 }
 
 int cuCtxPopCurrent_v2(void** context) {
     *context = current;
-    current = NULL;
+    current = below;
     return success;
 }
 

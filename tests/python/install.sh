@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# usage: install.sh wheel|git [PYTHON]
+# usage: install.sh wheel|git|state [PYTHON]
 # Installs the package into a new virtual environment outside the checkout, and runs the README's example and peerd there.
 # With `wheel` it uses that of tools/wheel, without a compiler in PATH, and with the default Python also runs CPython's executor tests.
-# `git` builds HEAD.
+# `git` builds HEAD. `state` runs the tests of globals and modules on the wheel instead, because they depend on Python's version.
 set -euo pipefail
 top=$(cd "$(dirname "$0")/../.." && pwd)
 work=$(mktemp -d)
@@ -11,7 +11,11 @@ cd "$work"
 unset PYTHONPATH
 "${2:-/usr/bin/python3}" -m venv env
 
-if [[ $1 == wheel ]]; then
+if [[ $1 == state ]]; then
+    env/bin/pip install --quiet --only-binary :all: "$top"/build/dist/covey-*.whl pytest numpy
+    env/bin/python -B -m pytest -q -p no:cacheprovider "$top"/tests/python/test_{state,pickling,module_variables,random_numbers,random_scripts}.py
+    exit
+elif [[ $1 == wheel ]]; then
     PATH=$work/env/bin env/bin/pip install --quiet --only-binary :all: "$top"/build/dist/covey-*.whl
     "$top/build/tools/python/bin/auditwheel" show "$top"/build/dist/covey-*.whl | xargs | grep 'consistent with the following platform tag: manylinux_2_34_'
     env/bin/python -B "$top/tests/python/wheel_contents.py"

@@ -62,9 +62,9 @@ def test_a_function_sees_the_current_values_of_its_variables():
             return -x
         assert scaled.remote(1).result() == -3
         closures()
-        assert covey.remote(lambda x: table.append(x) or len(table)).map(range(5)) == [len(table) + 1] * 5
+        assert covey.remote(lambda x: table.append(x) or len(table)).map(range(5)) == [len(table) + each for each in range(1, 6)]
     """)
-    assert done.stderr.startswith("covey: warning: a task has changed the global 'table'") and done.stderr.count("\n") == 1
+    assert not done.stderr
 
 
 def test_a_function_is_sent_once():

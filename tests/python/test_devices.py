@@ -4,6 +4,7 @@ CUresult in CUDA's cuda.h says after which errors a process must be started agai
 """
 
 import json
+import os
 import sys
 
 import pytest
@@ -163,25 +164,39 @@ GANG = """
 """
 
 
-@pytest.mark.parametrize(("gpus", "size", "own"), [(1, 3, [[0], [1], [2]]), (2, 2, [[0, 1], [2, 3]])])
-def test_the_ranks_of_a_host_see_each_others_gpus(gpus, size, own):
+@pytest.mark.parametrize(("gpus", "size", "own", "option"), [(1, 3, [[0], [1], [2]], None), (2, 2, [[0, 1], [2, 3]], "host")])
+def test_the_ranks_of_a_host_see_each_others_gpus(gpus, size, own, option):
     """As under torchrun; see PyTorch's torch/distributed/elastic/agent/server/local_elastic_agent.py."""
-    done = script(GANG % (gpus, size, "host"), **FOUR_GPUS)
+    done = script(GANG % (gpus, size, option), **FOUR_GPUS)
     seen = json.loads(done.stdout)
     visible = seen[0][3]
     assert seen == [[str(rank), str(size), "0", visible, own[rank]] for rank in range(size)]
     assert sorted(visible.split(",")) == list("4567")[: gpus * size] and "share a host" not in done.stderr
 
 
-@pytest.mark.parametrize("option", [None, "own"])
-def test_the_first_device_stays_a_ranks_own_without_the_option(option):
-    done = script(GANG % (1, 2, option), **FOUR_GPUS)
+@pytest.mark.usefixtures("driver")
+def test_each_thread_of_a_rank_has_its_own_gpu_as_the_current_one():
+    text = """
+        import ctypes, covey
+        class Rank:
+            def __init__(self): self.first = self.current()
+            def current(self): return ctypes.CDLL("libcuda.so.1").fake_current_device()
+            def both(self): return self.first, self.current()
+        covey.init(2)
+        with covey.Gang(covey.remote(gpus=1, cores=0.25, max_concurrency=2)(Rank), 2) as gang:
+            assert gang.both.remote().result() == [(0, 0), (1, 1)]
+    """
+    assert not script(text, LD_LIBRARY_PATH=os.getcwd(), **FOUR_GPUS).stderr
+
+
+def test_a_rank_can_see_only_its_own_gpu():
+    done = script(GANG % (1, 2, "own"), **FOUR_GPUS)
     seen = json.loads(done.stdout)
     assert sorted(each.pop(3) for each in seen) == ["4", "5"] and seen == [["0", "1", rank, [0]] for rank in "01"]
-    assert done.stderr.count('visible_gpus="host"') == (option is None)
+    assert not done.stderr
 
 
-@pytest.mark.parametrize("option", ["host", "own"])
+@pytest.mark.parametrize("option", ["host", "own", None])
 def test_a_rank_that_sees_several_mig_devices_is_reported(option):
     """CUDA may show it only one: NVIDIA's MIG User Guide, "CUDA Device Enumeration"."""
     done = script(GANG % (1, 2, option), CUDA_VISIBLE_DEVICES="MIG-a,MIG-b")

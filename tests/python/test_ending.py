@@ -114,18 +114,75 @@ def test_a_destructor_that_a_daemon_thread_prevents_is_reported():
     assert "without running Poller.__del__" in done.stderr and len(done.stderr.splitlines()) == 1
 
 
-def test_the_queued_calls_of_an_actor_pool_are_reported():
+@pytest.mark.parametrize(("ending", "launcher"), [("", []), ("", [*RUN, "-n", "2"]), ("covey.shutdown()", [])], ids=["exit", "peerd", "shutdown"])
+def test_the_end_waits_for_every_call_and_says_for_which(ending, launcher):
+    done = script(
+        f"""
+        import os, time, covey
+        covey.init(2)
+        def save(name, seconds=0.1):
+            time.sleep(seconds)
+            os.mkdir(f"{{name}}.saved")
+        class Saver:
+            def save(self, name): save(name)
+        covey.remote(save).remote("task", 3)
+        covey.remote(lambda: covey.remote(save).remote("nested") and None).remote()
+        covey.remote(Saver).remote().save.remote("actor")
+        covey.Executor().submit(save, "executor").add_done_callback(lambda _: covey.remote(save).remote("callback"))
+        covey.ActorPool([covey.remote(Saver).remote()]).map(lambda actor, name: actor.save.remote(name), "abc")
+        {ending}
+        """,
+        *launcher,
+    )
+    assert {each.stem for each in Path().glob("*.saved")} == {"task", "nested", "actor", "executor", "callback", *"abc"}
+    assert done.stderr.startswith("covey: waiting for unfinished calls: ") and "1 of save" in done.stderr and done.stderr.count("\n") == 1
+
+
+def test_a_call_that_only_waits_on_an_empty_queue_is_cancelled_when_no_item_can_come():
     done = script("""
-        import threading, covey
-        covey.init(1)
-        gate = covey.remote(max_concurrency=4)(threading.Event).remote()
-        pools = [covey.ActorPool([gate]) for _ in range(3)]
-        results = [pool.map(lambda actor, _: actor.wait.remote(), range(count)) for pool, count in zip(pools, (3, 4, 5))]
-        del pools[0], results[0]
-        gate.set.remote()
-        assert all(results[1])
+        import os, time, covey
+        covey.init(2)
+        items = covey.Queue()
+        def consume():
+            try:
+                while True: os.mkdir(f"{items.get()}.saved")
+            finally:
+                os.mkdir(f"{os.getpid()}.ended")
+        class Plain:
+            def run(self): consume()
+            def flush(self): os.mkdir("flushed.saved")
+        class Concurrent:
+            async def run(self):
+                while True: os.mkdir(f"{await items.get_async()}.saved")
+        plain = covey.remote(Plain).remote()
+        plain.run.remote(), plain.flush.remote()
+        covey.remote(Concurrent).remote().run.remote()
+        covey.remote(max_concurrency=2)(Plain).remote().run.remote()
+        covey.remote(lambda: covey.remote(consume).remote().result()).remote()
+        covey.remote(lambda: time.sleep(2) or items.put("late")).remote()
     """)
-    assert [line.partition("drops them: ")[2][:2] for line in done.stderr.splitlines()] == ["2;", "3;"]
+    assert {each.stem for each in Path().glob("*.saved")} == {"late", "flushed"} and len(list(Path().glob("*.ended"))) == 3
+    assert "error" not in done.stderr and "warning" not in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("text", "code"),
+    [
+        ("fail.remote(0)", 1),
+        ("fail.remote(0); sys.exit(3)", 3),
+        ("covey.remote(lambda: fail.remote(0) and None).remote().result()", 1),
+        ("covey.remote(lambda: fail.remote(0) and None).remote().result(); time.sleep(2.5)", 1),
+        ("covey.Executor().submit(abs, type('Unsendable', (), {'__reduce__': lambda _: 1 / 0})())", 1),
+        ("covey.cancel(covey.remote(time.sleep).remote(600))", 0),
+        ("try: fail.map([0] * 9)\nexcept ZeroDivisionError: pass", 0),
+        ("covey.remote(time.sleep).remote(600); covey.shutdown(wait=False)", 0),
+    ],
+    ids=["unread", "own_code", "nested", "nested_earlier", "unsent", "cancelled", "map", "no_wait"],
+)
+def test_a_failure_that_nobody_has_read_fails_the_script(text, code):
+    start = "import sys, time, covey\ncovey.init(1)\nfail = covey.remote(lambda x: 1 / x)\nlog = open('log', 'w')\nlog.write('flushed')\n"
+    done = script(start + text, code=code)
+    assert ("ZeroDivisionError" in done.stderr) == bool(code) and Path("log").read_text() == "flushed"
 
 
 def test_a_process_that_does_not_exit_is_killed_and_reported():
@@ -143,8 +200,8 @@ def test_a_process_that_does_not_exit_is_killed_and_reported():
 
 
 def test_what_tasks_and_actors_leave_unfinished_is_reported():
-    done = script("""
-        import asyncio, os, subprocess, time, covey
+    text = """
+        import asyncio, os, subprocess, covey
         covey.init(2)
         class Server:
             async def upload(self):
@@ -158,9 +215,9 @@ def test_what_tasks_and_actors_leave_unfinished_is_reported():
                 await asyncio.wait([self.failed])
         server = covey.remote(Server).remote()
         server.start.remote().result()
-        covey.remote(lambda: covey.remote(time.sleep).remote(600) and None).remote().result()
-    """)
-    for text in ("are unfinished, and drop them: 1", "background tasks: Server.upload", "kills the program sleep", "ZeroDivisionError"):
+    """
+    done = script(text, code=1)
+    for text in ("background tasks: Server.upload", "kills the program sleep", "ZeroDivisionError"):
         assert text in done.stderr
     assert Path("closed").exists()
 

@@ -86,7 +86,7 @@ def test_a_broken_collective_names_the_gangs_own_ranks_and_operation(size, named
         *others, last = gang
         waiting = [each.run.remote(lambda: covey.collective.all_reduce(numpy.ones(2))) for each in others]
         covey.kill(last)
-        print(waiting[0].exception())
+        print([each.exception() for each in waiting][0])
         """,
         *ON_THREE_PEERS,
         PYTHONPATH=str(Path(__file__).parent),

@@ -48,29 +48,39 @@ def test_calls_carry_registrations():
     assert not done.stderr
 
 
-def test_a_module_s_log_is_kept_and_an_emptied_file_is_reported():
-    write("logs.py", "import logging\nlogging.basicConfig(filename='log', filemode='w')\nout = open('out', 'w')\ndef say(x): logging.error(x)")
+def test_a_worker_s_import_empties_no_file():
+    write("logs.py", "import logging\nlogging.basicConfig(filename='log', filemode='w')\ndef say(x): logging.error(x)")
+    write("report.py", "out = open('out', 'w')\ndef add(x): print(x, file=out, flush=True)")
     done = script("""
-        import logs, covey
-        logs.say("a")
-        with covey.Executor(1) as pool: pool.submit(logs.say, "b").result()
+        import logs, report, covey
+        logs.say("a"), report.add("kept")
+        with covey.Executor(1) as pool:
+            pool.submit(logs.say, "b").result()
+            assert "mode 'a'" in str(pool.submit(report.add, "b").exception())
+            with open("both", "w+") as file:
+                assert "pass its path" in str(pool.submit(print, "lost", file=file).exception())
         logs.say("c")
-        assert open("log").read().split() == ["ERROR:root:" + each for each in "abc"]
+        assert open("log").read().split() == ["ERROR:root:" + each for each in "abc"] and open("out").read() == "kept\\n"
     """)
-    assert done.stderr.count("warning") == 1 and "has emptied out" in done.stderr
+    assert not done.stderr
 
 
-def test_an_assignment_on_a_handle_is_reported():
-    done = script("""
+def test_an_assignment_on_a_handle_is_refused():
+    script("""
         import covey
         covey.init(2)
         @covey.remote
         class Model:
-            def __init__(self): self.a = self.b = self.c = 1
-        actor, pool, gang = Model.remote(), covey.Pool(Model, 1), covey.Gang(Model, 1)
-        actor.a = pool.b = gang.c = actor.note = 2
+            def __init__(self): self.rate = 1
+        for handle in Model.remote(), covey.Pool(Model, 1), covey.Gang(Model, 1):
+            handle.note = 2
+            try:
+                handle.rate = 2
+            except AttributeError as error:
+                assert "Model.rate on a handle" in str(error)
+            else:
+                assert False
     """)
-    assert [f"Model.{name} on a handle" in done.stderr for name in ("a", "b", "c", "note")] == [True, True, True, False]
 
 
 def test_views_and_the_offsets_of_files_are_kept():

@@ -41,6 +41,7 @@ def test_an_actor_has_its_own_state_on_its_main_thread():
         while not busy.running():
             time.sleep(0.01)
         assert actors[1].step.remote().result()[1] == [1, 2] and Actor.remote(0).step.remote().result()[1] == [1]
+        covey.cancel(busy)
     """)
 
 

@@ -10,7 +10,7 @@ from support import first_time, is_running, script, until
 
 
 def test_joblib_streams_results_and_reports_errors(two_workers):
-    parallel = joblib.Parallel(backend="covey", return_as="generator")
+    parallel = joblib.Parallel(-1, backend="covey", return_as="generator")
     assert list(parallel(joblib.delayed(pow)(i, 2) for i in range(500))) == [i * i for i in range(500)]
     with pytest.raises(ZeroDivisionError):
         list(parallel(joblib.delayed(divmod)(1, i) for i in range(-50, 50)))
@@ -36,29 +36,36 @@ def test_the_initializer_runs(two_workers):
     assert joblib.Parallel(2, backend="covey")(joblib.delayed(os.getenv)("READY") for _ in range(4)) == [None] * 4
 
 
-def test_code_without_n_jobs_keeps_its_result_or_is_warned():
+def test_the_script_runs_what_it_would_with_loky():
     done = script("""
-        import covey.joblib, joblib, os, sys
+        import covey.joblib, joblib, os
         from joblib import Parallel, delayed
         covey.init(2)
-
-        def fill(**options):
-            out = [0] * 4
-            Parallel(**options)(delayed(out.__setitem__)(i, 1) for i in range(4))
-            return out
-
+        def places():
+            loops = {}, {"n_jobs": 1}, {"n_jobs": 2}, {"prefer": "threads"}, {"n_jobs": 2, "prefer": "threads"}, {"n_jobs": 2, "require": "sharedmem"}
+            return [os.getpid() in Parallel(**each)(delayed(os.getpid)() for _ in range(2)) for each in loops], joblib.effective_n_jobs(None)
+        with joblib.parallel_config(backend="loky"):
+            expected = places()
         with joblib.parallel_config(backend="covey"):
-            assert os.getpid() not in Parallel(-1, prefer="threads")(delayed(os.getpid)() for _ in range(4))
-            assert Parallel(2, prefer="threads")(delayed(sum)([1, 2]) for _ in range(4)) == [3] * 4
-            assert fill(n_jobs=2, require="sharedmem") == [1] * 4 and joblib.effective_n_jobs(-1) == 2
-            assert os.getpid() not in Parallel()(delayed(os.getpid)() for _ in range(4))
-            print("no warning so far", file=sys.stderr, flush=True)
-            assert joblib.effective_n_jobs(None) == joblib.effective_n_jobs(None) == 2
-            assert fill(prefer="threads") == [0] * 4
+            assert places() == expected and joblib.effective_n_jobs(-1) == 2
     """)
-    assert done.stderr.startswith("no warning so far")
-    assert done.stderr.count("may differ from the serial one") == 1
-    assert "has changed an array or container on a worker" in done.stderr
+    assert not done.stderr
+
+
+def test_each_loop_has_the_script_s_settings_and_values():
+    script("""
+        import decimal, covey.joblib, joblib
+        covey.init(2)
+        model = None
+        def predict():
+            global model
+            model = model or decimal.Decimal(open("model").read())
+            return str(model / 3)
+        with joblib.Parallel(2, backend="covey") as parallel:
+            for decimal.getcontext().prec, text in (2, "1"), (3, "2"):
+                with open("model", "w") as file: file.write(text)
+                assert set(parallel(joblib.delayed(predict)() for _ in range(50))) == {str(decimal.Decimal(text) / 3)}
+    """)
 
 
 def test_writes_to_a_mapped_file_arrive():

@@ -122,17 +122,29 @@ def test_a_shuffle_on_disk_is_refused_on_several_hosts():
     text = "import covey.dask, dask.bag; dask.bag.range(9, 3).groupby(str, shuffle='disk').compute(scheduler=covey.dask.get)"
     assert "would lose the rows" in script(text, *RUN, "-n", "3", "--threads", "1", code=1).stderr
     text = text.replace("scheduler=covey.dask.get", "scheduler=covey.Executor()")
-    assert "loses rows unless" in script(text, *RUN, "-n", "3", "--threads", "1").stderr
+    assert "would lose the rows" in script(text, *RUN, "-n", "3", "--threads", "1", code=1).stderr
 
 
-def test_a_seeded_estimator_without_n_jobs_gets_a_warning():
-    done = script("""
+def test_a_seeded_estimator_without_n_jobs_has_its_serial_result():
+    script("""
         import covey.joblib, joblib, numpy
         from sklearn.decomposition import LatentDirichletAllocation
+        fit = lambda: LatentDirichletAllocation(3, random_state=0, max_iter=1).fit(numpy.ones((8, 4))).components_.tolist()
         with joblib.parallel_config(backend="covey"):
-            LatentDirichletAllocation(3, random_state=0, max_iter=1).fit(numpy.ones((8, 4)))
+            found = fit()
+        assert found == fit()
     """)
-    assert "may differ from the serial one" in done.stderr
+
+
+def test_calls_get_dask_s_configuration():
+    script("""
+        import covey, dask
+        read = covey.remote(lambda: (dask.config.get("array.chunk-size"), dask.config.get("own.key", None)))
+        before = read.remote().result()
+        with dask.config.set({"array.chunk-size": "1MiB", "own.key": 2}):
+            assert read.remote().result() == ("1MiB", 2)
+        assert read.remote().result() == before
+    """)
 
 
 def test_a_grid_search_gives_the_serial_result_while_a_worker_is_killed(tmp_path, two_workers):

@@ -42,3 +42,27 @@ def test_dispatchers_enumerations_modules_exceptions_and_executors_are_sent():
             assert "only in the process" in str(executor.submit(lambda: tools["map"](abs, [1])).exception())
     """)
     assert not done.stderr
+
+
+def test_annotations_arrive():
+    """Python 3.14 computes them lazily."""
+    script("""
+        import dataclasses, sys, typing, covey
+        from decimal import Decimal
+        class Order:
+            price: Decimal
+        def hints():
+            class Plain:
+                price: Decimal
+            @dataclasses.dataclass
+            class Row:
+                price: Decimal
+            return [typing.get_type_hints(each) for each in (Order, Plain, Row)], dataclasses.fields(Row)[0].type
+        assert covey.remote(hints).remote().result() == hints()
+        if sys.version_info >= (3, 14):
+            class Typed:
+                rows: list[OnlyForCheckers]
+            def typed(x: OnlyForCheckers, y: Decimal = 0) -> int:
+                return list(typed.__annotations__), typed.__annotations__["y"], list(Typed.__annotations__)
+            assert covey.remote(typed).remote(1).result() == (["x", "y", "return"], Decimal, ["rows"])
+    """)

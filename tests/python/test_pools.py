@@ -250,3 +250,19 @@ def test_a_task_gets_the_futures_of_a_map():
     assert gathered.result() == (values, (2, 3), []) and covey.get(covey.Pool(Model, 1).add.map_futures([1, 2])) == [1, 2]
     assert covey.remote(covey.get).remote(covey.remote(lambda: [covey.put(5)]).remote()).result() == [5]
     assert isinstance(covey.remote(covey.get).remote([1]).exception(), TypeError)
+
+
+def test_an_actor_pool_takes_its_arguments_at_submit(two_workers):
+    import numpy
+
+    gate = covey.remote(max_concurrency=2)(threading.Event).remote()
+    pool, given = covey.ActorPool([gate]), []
+    pool.submit(lambda actor, _: actor.wait.remote(), None)
+    changed, same = {"depth": 0, "rows": numpy.zeros(100_000), "actor": gate}, [threading.Lock]
+    for changed["depth"] in range(3):
+        changed["rows"][0] = changed["depth"]
+        pool.submit(lambda actor, value: given.append(value) or actor.is_set.remote(), changed)
+    pool.submit(lambda actor, value: given.append(value) or actor.is_set.remote(), same)
+    gate.set.remote()
+    assert [pool.get_next() for _ in range(5)] == [True] * 5 and given[3] is same
+    assert [(each["depth"], each["rows"][0], each["actor"]) for each in given[:3]] == [(each, each, gate) for each in range(3)]

@@ -119,7 +119,7 @@ def test_a_worker_with_several_threads_and_gpus():
 @pytest.mark.parametrize("repetition", range(3))
 def test_exit_while_threads_are_inside_the_module(repetition):
     done = script("""
-        import threading, time, covey
+        import concurrent.futures, threading, time, covey
         covey.init(2)
         sleep, ref = covey.remote(time.sleep), covey.put(bytes(100_000))
 
@@ -127,15 +127,15 @@ def test_exit_while_threads_are_inside_the_module(repetition):
             while True:
                 try:
                     action()
-                except RuntimeError:
-                    time.sleep(0)
+                except (RuntimeError, concurrent.futures.CancelledError):
+                    time.sleep(0.001)
 
-        forever = sleep.remote(600)
+        forever = covey.remote(covey.Queue().get).remote()
         for action in (forever.result, lambda: sleep.remote(0).result(), lambda: covey.put(bytes(1 << 20)), ref.get):
             threading.Thread(target=repeat, args=[action], daemon=True).start()
         time.sleep(0.2)
     """)
-    assert re.fullmatch(r"covey: warning: the program ends while calls of functions are unfinished.*\n", done.stderr)
+    assert re.fullmatch(r"(covey: waiting for unfinished calls.*\n)?", done.stderr)
 
 
 def test_exit_waits_for_the_calls_of_actors():
@@ -246,7 +246,7 @@ def test_workers_start_again_after_a_shutdown():
     done = script("""
         import time, covey
         ref, pending = covey.put(1), covey.remote(time.sleep).remote(600)
-        covey.shutdown()
+        covey.shutdown(wait=False)
         print(pending.exception().code, covey.remote(abs).remote(-1).result())
         try:
             covey.remote(abs).remote(ref)

@@ -1,4 +1,4 @@
-"""Generated scripts print what their serial runs print. COVEY_PYTHON_SEEDS gives the seeds: a number of them, or FIRST-LAST."""
+"""Generated scripts print what they print with a forked pool. COVEY_PYTHON_SEEDS gives the seeds: a number of them, or FIRST-LAST."""
 
 import os
 import random
@@ -8,15 +8,66 @@ from pathlib import Path
 import pytest
 from support import PEERD, TOP, daemons, run, write
 
+SHOP = """\
+import functools, os, threading
+RATE, VERSION, LIMITS, LARGE = 1, 1, {"items": [1]}, dict.fromkeys(range(4000), 0)
+LOCK, _model, _lock, sold = threading.Lock(), None, None, []
+
+class Ledger:
+    fee = 1
+    def __init__(self):
+        self.lock, self.discount = threading.RLock(), 0
+    def charge(self, x):
+        with self.lock:
+            return x * self.fee - self.discount
+
+ledger = Ledger()
+
+def configure(rate):
+    global RATE
+    RATE = rate
+
+def rounded(x):
+    return x
+
+def lock():
+    global _lock
+    _lock = _lock or threading.Lock()
+    return _lock
+
+@functools.cache
+def currency():
+    return {"name": "euro"}
+
+def price(x, limits=LIMITS):
+    with LOCK, lock():
+        return rounded(ledger.charge(x) * RATE), limits, currency()
+
+def stock(_):
+    return sum(LARGE.values())
+
+def predict(x):
+    global _model
+    _model = _model or [VERSION]
+    return _model[0] * x
+
+def sell(x):
+    sold.append(x)
+    return os.getpid(), len(sold)
+"""
+
 START = """\
 import atexit, functools, os, random, signal, sys, time
+{early}
 covey = __import__(sys.argv[1])
-IS_SERIAL = hasattr(covey, "IS_SERIAL")
+import shop
+from shop import LOCK, rounded
+IS_ORACLE = hasattr(covey, "IS_ORACLE")
 covey.init({workers})
 import numpy
 FOLDER = sys.argv[2]
 MAPPED = numpy.memmap(f"{{FOLDER}}/mapped", "i8", "w+", shape=40)
-OPTIONS, SEEN, MODELS, FEE = {{"rate": 1}}, [], {{}}, 1
+SEEN, MODELS, FEE, WEIGHT, weights, trained = [], {{}}, 1, 1, None, None
 RATE, TABLE, model, results = 1, [1], None, []
 ALIAS = {{"table": TABLE}}
 
@@ -48,7 +99,7 @@ def first_time(name):
 
 def endless(name):
     first_time(name)
-    if IS_SERIAL:
+    if IS_ORACLE:
         raise covey.Endless
     time.sleep(600)
 
@@ -66,7 +117,7 @@ def refuse(x):
     raise Refused(x, RATE)
 
 def killed_once(name):
-    if first_time(name) and not IS_SERIAL:
+    if first_time(name) and not IS_ORACLE:
         os.kill(os.getpid(), signal.SIGKILL)
     return compute(1)
 
@@ -83,10 +134,36 @@ def charge(x):
     return fee(x), len(MODELS[x])
 
 def change(x):
-    OPTIONS[f"option {{x}}"] = x
     SEEN.append(x)
-    TABLE.append(x)
-    return OPTIONS, SEEN, compute(x)
+    return os.getpid(), len(SEEN)
+
+def first_counts(function, count):
+    \"""Returns the first count of each process, whose later calls must go on from there.\"""
+    with covey.Executor(2) as executor:
+        found = list(executor.map(function, range(count)))
+    counts = [sorted(each for other, each in found if other == pid) for pid in dict(found)]
+    return {{each[0] if each == list(range(each[0], each[0] + len(each))) else None for each in counts}}
+
+def weigh(x):
+    global weights
+    factor = WEIGHT or 1
+    if weights is None:
+        weights = [factor, shop.RATE]
+    with LOCK:
+        return rounded(weights[0] * weights[1] * x)
+
+def score(x):
+    global trained
+    if trained is None:
+        with open(f"{{FOLDER}}/trained") as file:
+            trained = int(file.read())
+    return trained * x
+
+def train_and_score(weight):
+    with open(f"{{FOLDER}}/trained", "w") as file:
+        file.write(str(weight))
+    with covey.Executor(2) as executor:
+        return list(executor.map(score, range(4)))
 
 def fill(view, x):
     view += x
@@ -114,7 +191,7 @@ class Walker:
         return function(*args)
     def crash_once(self, name):
         if first_time(name):
-            raise covey.Crash if IS_SERIAL else os._exit(1)
+            raise covey.Crash if IS_ORACLE else os._exit(1)
         return self.step()
 
 class AsyncWalker(Walker):
@@ -123,7 +200,7 @@ class AsyncWalker(Walker):
         return Walker.step(self, extra)
     def crash_once(self, name):
         if first_time(name):
-            raise covey.Crash if IS_SERIAL else os._exit(1)
+            raise covey.Crash if IS_ORACLE else os._exit(1)
         return Walker.step(self)
 
 def cancel_running(future, name):
@@ -145,7 +222,7 @@ def show():
     print(Item.bonus, Walker.steps, random.random())
 
 savers = []
-atexit.register(savers.clear if IS_SERIAL else int)  # before Python takes the modules apart
+atexit.register(savers.clear if IS_ORACLE else int)  # before Python takes the modules apart
 random.seed(0)
 actors = [covey.remote(Walker).remote(0)]
 """
@@ -182,9 +259,25 @@ STEPS = [
     "show(); covey.kill({actor})",
     "FEE = {n}; fee.cache_clear(); MODELS.clear()",
     "print(covey.remote(charge).map([1, 2, {n}] * 2))",
-    "OPTIONS['rate'] = {n}; SEEN.append({n})",
-    "results.append(covey.remote(change).remote({n}))",
-    "print(covey.remote(change).map(range({n})))",
+    "SEEN.append({n})",
+    "print(first_counts(change, {n}))",
+    "WEIGHT = {n}",
+    "results.append(covey.remote(weigh).remote({n}))",
+    "print(covey.remote(weigh).map(range({n})))",
+    "print(train_and_score({n}))",
+    "shop.RATE = {n}",
+    "shop.configure({n}); shop.VERSION = {n} + 1",
+    "shop.LIMITS['items'].append({n}); shop.ledger.discount = {n}",
+    "shop.Ledger.fee = {n}; shop.currency()['name'] = {n}",
+    "shop.rounded = lambda x: rounded(x) + {n} * RATE",
+    "shop.rounded = rounded; shop.currency.cache_clear()",
+    "print(shop.price({n})); shop.sold.append({n})",
+    "results.append(covey.remote(shop.price).remote({n}))",
+    "results.append(covey.remote(lambda: covey.remote(shop.price).remote({n}).result()).remote())",
+    "results.append({actor}.run.remote(shop.price, {n}))",
+    "results.append(covey.remote(shop.predict).remote({n}))",
+    "shop.LARGE[{i}] = {n}; print(covey.remote(shop.stock).map([0]))",
+    "print(first_counts(shop.sell, {n}))",
     "covey.remote(fill).remote(MAPPED[{i} :: -{n}], {n}).result(); print(MAPPED.tolist())",
     "covey.remote(lambda at: fill(MAPPED[at : at + 1], {n})).map(range({n})); print(MAPPED.tolist())",
     "print(sorted(sum(covey.remote(partition).map(range(6)), [])))",
@@ -198,9 +291,9 @@ def generate(seed):
     choose = random.Random(seed)
     lines = [
         choose.choice(STEPS).format(n=choose.randrange(1, 6), i=index, actor=f"actors[{choose.randrange(9)} % len(actors)]")
-        for index in range(50)
+        for index in range(40)
     ]
-    return START.format(workers=choose.randrange(1, 4)) + "\n".join([*lines, "show()"])
+    return START.format(workers=choose.randrange(1, 4), early=choose.choice(["", "import shop"])) + "\n".join([*lines, "show()"])
 
 
 def seeds():
@@ -209,19 +302,20 @@ def seeds():
 
 
 def compare(seed, *launcher):
-    script = os.path.abspath(write("script.py", generate(seed)))
-    folders = Path("serial").resolve(), Path("parallel").resolve()
+    script = os.path.abspath(write("project/script.py", generate(seed)))
+    write("project/shop.py", SHOP)
+    folders = Path("forked").resolve(), Path("parallel").resolve()
     for each in folders:
         each.mkdir()
-    serial = run(sys.executable, script, "serial_covey", folders[0], PYTHONPATH=str(TOP / "tests/python"), PYTHONDONTWRITEBYTECODE="1")
-    parallel = run(*launcher, sys.executable, script, "covey", folders[1])
-    assert parallel.stdout == serial.stdout, parallel.stderr
+    forked = run(sys.executable, script, "forked_covey", folders[0], PYTHONPATH=str(TOP / "tests/python"), PYTHONDONTWRITEBYTECODE="1")
+    parallel = run(*launcher, sys.executable, "script.py" if launcher else script, "covey", folders[1])
+    assert parallel.stdout == forked.stdout, parallel.stderr
     expected, saved = ({each.name for each in folder.glob("*.saved")} for folder in folders)
     assert saved == expected, parallel.stderr
 
 
 @pytest.mark.parametrize("seed", seeds())
-def test_a_script_prints_what_its_serial_run_prints(seed):
+def test_a_script_prints_what_it_prints_with_a_forked_pool(seed):
     compare(seed)
 
 
@@ -229,4 +323,4 @@ def test_a_script_prints_what_its_serial_run_prints(seed):
 @pytest.mark.parametrize("seed", seeds() if "COVEY_PYTHON_SEEDS" in os.environ else range(10, 12))
 def test_a_script_prints_the_same_on_three_daemons(seed, monkeypatch, tmp_path):
     with daemons({name: {} for name in "abc"}, monkeypatch, tmp_path) as address:
-        compare(seed, PEERD, "run", "--address", address, "-n", "4", "--threads", "1")
+        compare(seed, PEERD, "run", "--address", address, "-n", "4", "--threads", "1", "--working-dir", "project")

@@ -33,13 +33,13 @@ def test_what_a_task_loads_into_a_global_stays_loaded():
             return model, models.setdefault("a", os.urandom(8)), state["model"], holder.model, Holder.shared, cached()
 
         seen = set(covey.remote(predict).map([numpy.arange(2)] * 5))
-        for threshold in range(3):
+        for _ in range(3):
             seen.add(covey.remote(predict).remote(numpy.arange(2)).result())
-            seen.add(covey.Executor().submit(lambda: predict(0)).result())
+            seen.add(covey.remote(lambda: predict(0)).remote().result())
         assert len(seen) == 1, seen
         model, models = "new", {}
         (old,), new = seen, covey.remote(predict).remote(0).result()
-        assert new[0] == "new" and new[1] != old[1] and new[2:] == old[2:]
+        assert new[0] == "new" and not set(new[:5]) & set(old) and new[5] == old[5]
     """)
     assert done.stderr == ""
 
@@ -81,22 +81,6 @@ def test_globals_keep_their_identities_and_load_in_order():
         assert covey.remote(lambda: weights).remote().result() == [1]
         assert [covey.remote(check).remote(helper, Pair(1)).result() for _ in range(2)] == [(6, 6, 3, Pair(1))] * 2
     """)
-
-
-@pytest.mark.parametrize(
-    "draw",
-    [
-        "generator = numpy.random.default_rng(); draw = lambda _: generator.random()",
-        "draw = (lambda own: lambda _: own.random())(random.Random(1))",
-        "box = {'rng': numpy.random.RandomState(1)}; draw = lambda _: box['rng'].rand()",
-        "from library import draw",
-    ],
-)
-def test_a_generator_that_repeats_its_numbers_is_reported(draw):
-    write("library.py", "import random\ngenerator = random.Random(1)\ndef draw(_): return generator.random()")
-    done = script(f"import random, numpy, covey\n{draw}\ncovey.remote(draw).map(range(4))")
-    assert "script.py:3: RuntimeWarning: covey copies the random generator" in done.stderr
-    assert done.stderr.count("Warning") == 1
 
 
 def test_the_generators_of_random_and_numpy_are_each_process_s_own():
@@ -286,9 +270,9 @@ def test_a_traceback_has_the_lines_of_a_script_that_the_worker_cannot_read():
     )
 
 
-def test_failures_that_nobody_has_seen_and_dropped_work_are_reported():
-    done = script("""
-        import concurrent.futures, sys, time, covey
+def test_failures_that_nobody_has_seen_fail_the_script():
+    text = """
+        import concurrent.futures, sys, covey
         covey.init(2)
         @covey.remote
         def fail(text):
@@ -310,13 +294,13 @@ def test_failures_that_nobody_has_seen_and_dropped_work_are_reported():
             late = executor.submit(fail, "seen")
         late.exception()
         broken._native.creation.wait(None, False)
-        covey.remote(time.sleep).remote(600)
         covey.remote(sys.exit).remote(0).result()
-    """)
+    """
+    done = script(text, code=1)
     assert sorted(line for line in done.stderr.splitlines() if line.startswith("KeyError")) == [
         f"KeyError: {each!r}" for each in ("constructor", "dropped", "kept")
     ]
-    assert "a task has called sys.exit(0)" in done.stderr and "calls of functions are unfinished, and drops them: 1" in done.stderr
+    assert "a task has called sys.exit(0)" in done.stderr and "has not handled 3 failures" in done.stderr
 
 
 @pytest.mark.parametrize(("theirs", "works"), [("1.0+cu128", True), ("1.1+cpu", False)])
@@ -352,5 +336,5 @@ def test_the_public_names_have_docstrings_whose_examples_work():
                 if not test.name.startswith(f"{name}.") or test.name.split(".")[1] in getattr(value, "__all__", dir(value)):
                     runner.run(test)  # not those of what a module has imported
     finally:
-        covey.shutdown()
+        covey.shutdown(wait=False)
     assert runner.failures == 0 and runner.tries > 25

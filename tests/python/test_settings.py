@@ -1,6 +1,5 @@
-"""Calls get the script's command line, library settings and log filters, and are warned about the state of its modules."""
+"""Calls get the script's command line, library settings and log filters."""
 
-from lazy_pytest import pytest
 from support import script, write
 
 
@@ -45,33 +44,19 @@ def test_calls_follow_the_settings_of_libraries():
     assert not done.stderr
 
 
-@pytest.mark.parametrize("changed", [[], ["options.rate", "Limits.size", "TABLE['a'][0]", "COMPUTED", "REGISTRY['new']"]])
-def test_the_changed_state_of_a_module_is_reported(changed):
-    write(
-        "config.py",
-        """
-        class Options:
-            def __init__(self): self.rate, self.model, self.seen = 1, None, {}
-            def load(self):
-                self.model = self.seen["a"] = "model"
-        class Limits:
-            size = 1
-        options, TABLE, COMPUTED, REGISTRY, cache = Options(), dict(a=[1]), int("1"), {}, {}
-        def read():
-            cache[1] = options.load()
-            return options.rate, Limits.size, TABLE, COMPUTED, REGISTRY
-        """,
-    )
-    done = script(f"""
-        import config, covey
+def test_the_umask_and_the_temporary_folder_are_the_script_s():
+    script("""
+        import os, tempfile, covey
         covey.init(1)
-        config.read()
-        call = covey.remote(lambda function: function())
-        call.remote(config.read).result()
-        {"; ".join(f"config.{each} = 5" for each in changed)}
-        call.remote(config.read).result()
+        @covey.remote
+        def create(name):
+            open(name, "w").close()
+            return os.stat(name).st_mode & 0o777, tempfile.gettempdir()
+        for mask, name in (0o077, "a"), (0o002, "b"):
+            os.umask(mask), os.mkdir(f"for {name}")
+            tempfile.tempdir = os.path.abspath(f"for {name}")
+            assert create.remote(name).result() == (0o666 & ~mask, tempfile.tempdir)
     """)
-    assert sorted(line.split()[2] for line in done.stderr.splitlines()) == sorted(f"config.{each}" for each in changed)
 
 
 def test_the_filters_of_a_logger_see_each_record_once():

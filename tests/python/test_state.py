@@ -4,97 +4,133 @@ from lazy_pytest import pytest
 from support import PYTHON_FOR_CPP, RUN, script, write
 
 
-def test_each_call_starts_from_the_script_s_values_and_keeps_its_model():
+def test_what_a_call_changes_stays_until_the_script_changes_a_value_or_the_executor_ends():
     done = script("""
-        import collections, os, types, numpy, covey
+        import functools, os, numpy, covey
         covey.init(1)
-        rows, seen, counts, groups, settings = [], set(), collections.Counter(), {}, {"rate": 0.1}
-        small, large, config, nested = numpy.zeros(2), numpy.zeros(100_000), types.SimpleNamespace(seed=None), ({"inner": [0]},)
-        model, models = None, {}
+        rows, total, large, rate, other = [], 0, numpy.zeros(100_000), 1, 1
         class Registry:
-            names, total = [], 0
+            names = []
         def remember(item, items=[]):
             items.append(item)
             return len(items)
-
-        def work(number):
-            global model
-            if model is None:
-                model = os.urandom(8)
-            if "a" not in models:
-                models["a"] = os.urandom(8)
-            before = repr((rows, seen, counts, groups, settings, small, large.sum(), config, nested, Registry.names, Registry.total))
-            before += repr((hasattr(Registry, "extra"), remember(number)))
-            rows.append(number), seen.add(number), counts.update("ab"), groups.setdefault(number, []).append(1)
-            if number % 3 == 2:
-                settings.update(momentum=0.9)
-            small[0] = large[5] = config.seed = nested[0]["inner"][0] = Registry.total = Registry.extra = number + 1
-            Registry.names.append(number)
-            return before, model, models["a"]
-
-        def items():
-            for number in range(2):
-                rows.append(number)
-                yield len(rows)
-
-        assert covey.remote(lambda: rows.append(1) or 1 / 0).remote().exception()
-        assert [list(covey.remote(items).remote()) for _ in range(2)] == [[1, 2]] * 2
-        found = {*covey.remote(work).map(range(9)), *(covey.remote(work).remote(each).result() for each in range(4))}
-        assert [each[0] for each in found] == [work(0)[0]], found
-    """)
-    assert "the global 'settings' in place, which neither" in done.stderr and "the class 'Registry'" in done.stderr
-    assert "model" not in done.stderr
-
-
-def test_what_is_filled_along_with_a_model_stays_or_goes_with_it():
-    done = script("""
-        import functools, os, covey
-        covey.init(1)
-        is_ready, model, words, labels, units = False, None, [], {}, []
-        def fill():
-            labels[0] = "cat"
-        def load():
-            global model
-            if model is not None:
-                return
-            model = object()
-            fill()
         @functools.cache
-        def prepare():
-            units.append("m")
-        class Lazy:
-            def __init__(self):
-                self.is_loaded = False
-            def get(self):
-                if not self.is_loaded:
-                    self.weights, self.is_loaded = os.urandom(8), True
-                return self.weights
-        lazy = Lazy()
-        def work(_):
-            global is_ready
-            if not is_ready:
-                words.append("a")
-                is_ready = True
-            load(), prepare()
-            return words, labels, units, lazy.get()
-        found = covey.remote(work).map(range(4))
-        assert found == [(["a"], {0: "cat"}, ["m"], found[0][3])] * 4, found
+        def load():
+            return os.urandom(8)
+        def work(_=0):
+            global total
+            total += 1
+            large[5] += 1
+            rows.append(rate), Registry.names.append(1)
+            Registry.extra = getattr(Registry, "extra", 0) + 1
+            (count,) = {total, large[5], len(rows), len(Registry.names), Registry.extra, remember(0)}
+            return count, load()
+        remote = covey.remote(work)
+        mark = remote.remote().result()[1]
+        counts = lambda results: [count for count, each in results if each == mark]
+        assert counts([remote.remote().result(), *remote.map([0]), covey.remote(lambda: work()).remote().result()]) == [2, 3, 4]
+        for other in 2, 3:
+            assert covey.remote(lambda: other).remote().result() == other
+            with covey.Executor() as executor:
+                executor.submit(abs, 1).result()
+        assert counts([remote.remote().result()]) == [5]
+        rate = 2
+        assert covey.remote(lambda: rate).remote().result() == 2 and counts(remote.map([0])) == [1]
+        rate = 3
+        for _ in range(2):
+            with covey.Executor(1) as executor:
+                assert counts(executor.map(work, range(2))) == [1, 2]
+                with covey.Executor() as inner:
+                    inner.submit(abs, 1).result()
+                assert counts([executor.submit(work).result()]) == [3]
+        assert rows == Registry.names == [] and not large.any()
     """)
-    assert "so they load 'model' again too" in done.stderr and "lazy" not in done.stderr
+    assert not done.stderr
 
 
-def test_a_change_that_later_tasks_may_see_is_reported():
-    done = script("""
+def test_what_a_cached_function_has_set_up_stays_or_goes_with_its_cache():
+    script("""
+        import functools, covey
+        covey.init(1)
+        units, table = [], None
+        @functools.cache
+        def append():
+            units.append("m")
+        @functools.cache
+        def assign():
+            global table
+            table = [1]
+        for _ in range(2):
+            with covey.Executor() as executor:
+                assert list(executor.map(lambda _: (append(), assign(), units, table)[2:], range(2))) == [(["m"], [1])] * 2
+    """)
+
+
+def test_a_cache_arrives_with_its_entries():
+    script("""
+        import functools, os, random, threading, covey
+        covey.init(1)
+        call = lambda function: covey.remote(function).remote().result()
+        def draw(*args, **kwargs): return os.urandom(8)
+        choose = random.Random(1)
+        for size, typed in (None, False), (None, True), (5, False), (5, True):
+            cached = functools.lru_cache(size, typed)(draw)
+            values = [0, 1, "a", None, 2.5, (1, 2)]
+            keys = [(choose.sample(values, choose.randrange(3)), dict(zip("xy", choose.sample(values, choose.randrange(3))))) for _ in range(4)]
+            read = lambda: [cached(*args, **kwargs) for args, kwargs in [*keys, ([1], {})]]
+            assert read() == call(read) == call(lambda: call(read)) and call(lambda: cached("new") == cached("new") != cached("other"))
+        def enclosing(size):
+            return functools.cache(lambda: os.urandom(size))
+        lock, split = functools.cache(lambda: threading.Lock()), enclosing(1 << 20)
+        @functools.cache
+        def fibonacci(n): return n if n < 2 else fibonacci(n - 1) + fibonacci(n - 2)
+        lock().acquire(), fibonacci(20), split()
+        assert call(lambda: (lock().locked(), fibonacci(30), split())) == (False, 832040, split())
+    """)
+
+
+def test_an_unchanged_global_is_not_sent_again():
+    script("""
         import covey
         covey.init(1)
-        state, large = {"model": None, "calls": 0}, bytearray(1 << 20)
-        def work(number):
-            state["model"] = state["model"] or object()
-            state["calls"] += 1
-            large[0] |= number == 9
-        covey.remote(work).map(range(40))
+        TABLE, rate, sizes = {str(each): [each] for each in range(20_000)}, 0, []
+        native = covey._session.kept().native
+        class Counting:
+            def __getattr__(self, name):
+                return lambda *args: sizes.extend(len(each) for each in args if type(each) is bytes) or getattr(native, name)(*args)
+        def look(key): return TABLE[key][0] + rate
+        session, remote = covey._session.kept(), covey.remote(look)
+        assert remote.remote("1").result() == 1
+        session.native = session.code._session = Counting()
+        for rate in range(3):
+            assert remote.remote("1").result() == covey.remote(lambda each: each("1")).remote(look).result() == 1 + rate
+        assert max(sizes) < 5000, sizes
+        TABLE["1"][0] = True
+        assert remote.remote("1").result() == 3 and covey.remote(lambda: TABLE["1"][0]).remote().result() is True
     """)
-    assert "'state' in place, which later tasks in its process see" in done.stderr and "'large' in place" in done.stderr
+
+
+def test_removed_methods_initializers_and_unpickled_classes():
+    done = script("""
+        import cloudpickle, dataclasses, covey
+        from unittest import mock
+        covey.init(1)
+        class Base:
+            def value(self): return 1
+        class Derived(Base): pass
+        read = covey.remote(lambda: Derived().value())
+        with mock.patch.object(Derived, "value", lambda self: 2):
+            assert read.remote().result() == 2
+        assert read.remote().result() == 1
+        RATE = None
+        with covey.Executor(1, initializer=lambda given: globals().update(given), initargs=({"RATE": 5},)) as executor:
+            assert [executor.submit(lambda: RATE).result() for _ in range(2)] == [5, 5]
+        @dataclasses.dataclass(frozen=True)
+        class Key:
+            number: int
+        assert covey.remote(lambda each: cloudpickle.loads(cloudpickle.dumps(Key(each)))).map(range(2)) == [Key(0), Key(1)]
+    """)
+    assert not done.stderr
 
 
 def test_tasks_can_be_threads_that_share_their_modules():
@@ -145,7 +181,7 @@ def test_what_the_script_clears_is_cleared():
     done = script("""
         import functools, os, types, covey
         covey.init(1)
-        rate, threshold, model, models = 1, 0, None, {}
+        rate, model, models = 1, None, {}
         def load():
             return types.SimpleNamespace(rate=rate, mark=os.urandom(8))
         cached = functools.cache(load)
@@ -163,11 +199,10 @@ def test_what_the_script_clears_is_cleared():
                 other = models["a"]
             except KeyError:
                 other = models["a"] = load()
-            return [cached(), Shop.prices(), model, other][threshold * 0 :]
+            return [cached(), Shop.prices(), model, other]
         for rate in (1, 2, 3):
             cached.cache_clear(), Shop.prices.cache_clear(), models.clear()
             model, first = None, work.remote().result()
-            threshold += 1
             assert [each.rate for each in first] == [rate] * 4 and work.remote().result() == first
         assert cached() is cached() and not cached.cache_clear() and cached.cache_info().currsize == 0
     """)
@@ -205,7 +240,7 @@ def test_the_methods_of_an_object_keep_their_model():
         embed = covey.remote(lambda corpus: corpus.embed())
         assert len(set(embed.map([covey.put(Corpus()), covey.put(Corpus())] * 3))) == 1
         rate = 2
-        assert embed.remote(covey.put(Corpus())).result()[1] == 2 and embed.map([covey.put(Table())] * 3) == [[3]] * 3
+        assert embed.remote(covey.put(Corpus())).result()[1] == 2 and embed.map([covey.put(Table())] * 3) == [[3], [3, 4], [3, 4, 5]]
     """)
 
 
@@ -284,7 +319,7 @@ def test_a_mapped_file_stays_mapped_or_is_read_only():
         assert "deleted or replaced" in str(late.exception()) and "read-only" in str(remote.remote(output, -1).exception())
         assert covey.remote(numpy.sum).remote(output).result() == expected.sum() and not numpy.load("out put.npy").any()
     """)
-    assert "read-only copy of the mapped file" in done.stderr and "in place" not in done.stderr
+    assert "read-only copy of the mapped file" in done.stderr
 
 
 @pytest.mark.parametrize("width", [2, 100_000])
@@ -341,20 +376,6 @@ def test_the_script_clears_the_cache_of_a_module():
     """)
 
 
-@pytest.mark.parametrize("is_compared", [False, True])
-def test_a_script_that_hashes_as_its_tasks_do_is_warned(is_compared):
-    text = f"""
-        import covey
-        def part(word):
-            return hash(word) % 4
-        @covey.remote
-        def work(word):
-            return part(word)
-        work.remote("a").result() == {"part('a')" if is_compared else 0}
-    """
-    assert ("PYTHONHASHSEED=1" in script(text, PYTHONHASHSEED="random").stderr) == is_compared
-
-
 def test_lasting_state_is_replaced_only_when_the_script_changes_it():
     done = script("""
         import covey
@@ -380,35 +401,7 @@ def test_lasting_state_is_replaced_only_when_the_script_changes_it():
         Order.count = 10
         assert store.add.remote(Order()).result() == 11
     """)
-    assert "have changed 'Order'" in done.stderr and done.stderr.count("warning") == 1
-
-
-def test_an_array_in_an_empty_place_is_undone_or_its_changes_are_reported():
-    done = script("""
-        import numpy, covey
-        covey.init(1)
-        small, large = {}, {}
-        def step(_):
-            small.setdefault(0, numpy.zeros(2))[0] += 1
-            large.setdefault(0, numpy.zeros(5000))[0] += 1
-            return small[0][0]
-        assert covey.remote(step).map(range(4)) == [1] * 4
-    """)
-    assert "'small' in place, which neither" in done.stderr and "'large' in place, which later tasks" in done.stderr
-
-
-def test_undoing_a_change_rewinds_no_generator():
-    script("""
-        import random, types, numpy, covey
-        covey.init(1)
-        env = types.SimpleNamespace(last=None, sources=[random.Random(1), numpy.random.default_rng(2), numpy.random.RandomState(3)])
-        def play(_):
-            env.last = [each.random() for each in env.sources]
-            return env.last
-        for seed in (4, 5):
-            env.sources[0].seed(seed)
-            assert sorted(covey.remote(play).map(range(6))) == sorted(map(play, range(6)))
-    """)
+    assert not done.stderr
 
 
 def test_an_imported_object_is_the_module_s_unless_the_script_has_changed_it():
@@ -435,39 +428,22 @@ def test_a_model_goes_when_its_loader_or_its_inputs_change():
         covey.init(1)
         class Config:
             path = 0
-        model, folder, name, limit = None, 0, 0, 0
+        model, folder, name = None, 0, 0
         def get(given):
             global model
-            path = folder + given
+            path = (folder or 0) + given
             if model is None:
                 model = path + Config.path, os.urandom(8)
             return model
-        work = covey.remote(lambda: get(name)[limit * 0 :])
+        work = covey.remote(lambda: get(name))
         for total, (Config.path, folder, name) in enumerate([(0, 0, 0), (1, 0, 0), (1, 1, 0), (1, 1, 1)]):
             first = work.remote().result()
-            limit += 1
             assert first[0] == total and work.remote().result() == first
         for version in "12":
             exec(f"other = None\\n@covey.remote\\ndef cell():\\n global other\\n if other is None: other = {version}\\n return other")
             assert cell.remote().result() == int(version)
     """)
     assert done.stderr == ""
-
-
-def test_scratch_data_is_reported_and_a_cache_is_not():
-    done = script("""
-        import covey
-        covey.init(1)
-        parts, options, cache = {}, {"rate": 1, "step": None}, {}
-        def scratch(key):
-            parts[key] = object()
-            options.update([{"rate": 9, "step": object()}, {}, {}][key])
-        def load(key):
-            if key not in cache:
-                cache[key] = object()
-        covey.remote(scratch).map(range(3)), covey.remote(load).map(range(3))
-    """)
-    assert "'parts' in place, which later" in done.stderr and "'options' in place" in done.stderr and "cache" not in done.stderr
 
 
 def test_slots_aliases_and_registered_formats_are_as_in_the_script():

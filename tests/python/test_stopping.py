@@ -91,6 +91,19 @@ def test_a_method_is_stopped_and_its_actor_lives_on(tmp_path, kind, options):
     until(lambda: actor.read.remote().result() == ["left"] * 2)
 
 
+def test_a_cancelled_generator_frees_its_actor(tmp_path):
+    class Producer(Actor):
+        def items(self, marker):
+            yield 1
+            self.spin(marker)
+
+    actor = covey.remote(Producer).remote()
+    stream = actor.items.remote(tmp_path / "started")
+    assert next(stream) == 1
+    until((tmp_path / "started").exists)
+    assert covey.cancel(stream) and actor.read.remote().result() == ["left"] and list(stream) == []
+
+
 def test_a_cancelled_method_that_is_queued_never_runs(tmp_path):
     actor = covey.remote(Actor).remote()
     calls = [actor.spin.remote(tmp_path / str(number)) for number in range(20)]

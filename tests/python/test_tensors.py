@@ -13,7 +13,7 @@ import torch
 from app_support import home  # noqa: F401
 from covey._apps.values import dump_pickle, load_pickle
 from hosts import on_hosts
-from support import PEERD, TOP, script
+from support import PEERD, TOP, script, write
 from test_cluster import EIGHT_ACTORS, EIGHT_DEVICES, FOUR_GPUS_EACH, address  # noqa: F401
 from test_objects import apply, is_shared
 
@@ -150,18 +150,17 @@ def test_hybrid_sharding_shards_within_hosts_and_replicates_across_them():
     ]
 
 
-def test_the_gradients_of_a_global_model_do_not_add_up():
-    done = script("""
-        import torch, covey
+def test_each_task_process_has_its_own_stream_of_pytorch_s_generators():
+    write("seeded.py", "import torch\ntorch.manual_seed(1)\ndef draw(_): return torch.rand(1).item()")
+    script("""
+        import torch, covey, seeded
         covey.init(1)
-        model = torch.nn.Linear(1, 1)
-        @covey.remote
-        def gradient(x):
-            model(torch.tensor([x])).sum().backward()
-            return model.weight.grad.item()
-        assert [gradient.remote(1.0).result() for _ in range(3)] + gradient.map([1.0] * 3) == [1.0] * 6
+        rng = torch.Generator().manual_seed(1)
+        for draw in seeded.draw, lambda _: torch.rand(1, generator=rng).item():
+            assert len(set(covey.remote(draw).options(max_calls=1).map(range(2)))) == 2
+        assert covey._pickling.dump_value(torch.ones(3)) == covey._pickling.dump_value(kept := torch.ones(3)) and kept is not None
+        assert covey.remote(lambda each: each + 1).remote(torch.arange(4)[1:]).result().tolist() == [2, 3, 4]
     """)
-    assert "'model' in place" in done.stderr
 
 
 @pytest.mark.usefixtures("home")

@@ -2,29 +2,70 @@
 
 import collections
 import concurrent.futures
+import io
+import pickle
 import time
-import weakref
+import types
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from . import _channel, _native
+from . import _mapped, _session
 from ._actors import ActorHandle
+from ._protocol import ATOMS
 from ._waiting import wait
 
 Submit = Callable[[Any, Any], concurrent.futures.Future[Any]]
 _MAX_QUEUED = 1 << 22
+_MIN_SHARED_BYTES = 64 << 10
 
 
-def _report_dropped(queued: collections.deque[tuple[Submit, Any]]) -> None:
-    if queued and not _native.is_forked():
-        _channel.warn(f"an ActorPool ends while calls are queued, and drops them: {len(queued)}; take their results with get_next")
+class _Reader(pickle.Unpickler):
+    kept: list[Any]
+
+    def persistent_load(self, index: int) -> Any:
+        return self.kept[index]
+
+
+class _Snapshot(pickle.Pickler):
+    """A value as it was at `submit`. Code, handles, futures and mapped files stay themselves."""
+
+    def __init__(self, value: Any, earlier: "_Snapshot | None" = None) -> None:
+        """It shares the large pieces that `earlier` has too, so that queued calls hold one copy of a common argument."""
+        self._value, self._kept, buffers, file = value, list[Any](), list[pickle.PickleBuffer](), io.BytesIO()
+        super().__init__(file, 5, buffer_callback=buffers.append)
+        try:
+            self.dump(value)
+            pieces = [file.getvalue(), *(bytes(each.raw()) for each in buffers)]
+        except Exception:  # noqa: BLE001  # the function may pass on only a part of it
+            pieces = []
+        self.clear_memo()
+        known = {each: each for each in earlier.pieces if len(each) >= _MIN_SHARED_BYTES} if earlier else {}
+        self.pieces: list[bytes] = [known.get(each, each) for each in pieces]
+        file.close()
+        buffers.clear()
+
+    def persistent_id(self, value: Any) -> int | None:
+        kind = type(value)
+        is_shared = issubclass(kind, (type, types.FunctionType, concurrent.futures.Future)) or kind.__module__.startswith("covey.")
+        if not is_shared and kind is not object and not (kind in (str, bytes) and len(value) > 256) and not _mapped.file_of(value):
+            return None
+        self._kept.append(value)
+        return len(self._kept) - 1
+
+    def value(self) -> Any:
+        """Returns the value itself unless it has changed."""
+        now = _Snapshot(self._value)
+        if not self.pieces or (now.pieces == self.pieces and list(map(id, now._kept)) == list(map(id, self._kept))):
+            return self._value
+        reader = _Reader(io.BytesIO(self.pieces[0]), buffers=map(bytearray, self.pieces[1:]))
+        reader.kept = self._kept
+        return reader.load()
 
 
 class ActorPool:
     """Gives each call to a free one of some actors. Unlike a `Pool`, it replaces no actor and repeats no call.
 
-    Queued calls start while the program submits or takes results. A warning counts those that are left when the pool is dropped or the
-    program ends. Use it from one thread at a time.
+    Queued calls start while the program submits or takes results. The end of the script runs those that are left. Use it from one thread at a time.
 
     Args:
         actors: Their handles.
@@ -41,14 +82,18 @@ class ActorPool:
         self._queued: collections.deque[tuple[Submit, Any]] = collections.deque()
         self._running: dict[concurrent.futures.Future[Any], ActorHandle[Any]] = {}
         self._unread: collections.OrderedDict[concurrent.futures.Future[Any], None] = collections.OrderedDict()
-        weakref.finalize(self, _report_dropped, self._queued)
+        self._session: _session.Session | None = None  # which keeps this pool while it has queued calls
 
     def submit(self, function: Submit, value: Any) -> None:
-        """Calls `function(actor, value)` once an actor is free. The function returns the future of a method."""
+        """Calls `function(actor, value)` once an actor is free. It gets the value as it is now, and returns the future of a method."""
         if len(self._queued) >= _MAX_QUEUED:
             raise RuntimeError(f"the pool has {_MAX_QUEUED} queued calls; take some results first")
-        self._queued.append((function, value))
-        self._dispatch()
+        if self.has_free():
+            return self._start(function, value)
+        earlier = self._queued[-1][1] if self._queued and type(self._queued[-1][1]) is _Snapshot else None
+        self._queued.append((function, value if type(value) in ATOMS else _Snapshot(value, earlier)))
+        self._session = self._session or _session.kept()
+        self._session.queued.add(self)
 
     def has_next(self) -> bool:
         """Returns whether there are calls whose results have not been taken."""
@@ -94,10 +139,15 @@ class ActorPool:
             self._idle.append(self._running.pop(future))
         while self._idle and self._queued:
             function, value = self._queued.popleft()
-            future = function(self._idle[0], value)
-            if not isinstance(future, concurrent.futures.Future):
-                raise TypeError(f"the function must return a future, as actor.method.remote(value) does, not {type(future).__name__}")
-            self._running[future], self._unread[future] = self._idle.popleft(), None
+            self._start(function, value.value() if type(value) is _Snapshot else value)
+        if self._session is not None and not self._queued:
+            self._session.queued.discard(self)
+
+    def _start(self, function: Submit, value: Any) -> None:
+        future = function(self._idle[0], value)
+        if not isinstance(future, concurrent.futures.Future):
+            raise TypeError(f"the function must return a future, as actor.method.remote(value) does, not {type(future).__name__}")
+        self._running[future], self._unread[future] = self._idle.popleft(), None
 
     def _take(self, timeout: float | None, is_ordered: bool) -> Any:
         if not self.has_next():

@@ -2,6 +2,7 @@
 
 import builtins
 import contextlib
+import dis
 import functools
 import inspect
 import os
@@ -13,8 +14,8 @@ import types
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
-from . import _assignments, _channel, _globals, _guards, _kept, _native, _pickling, _session
-from ._calls import dump_call, futures_of
+from . import _channel, _code, _kept, _native, _pickling, _session
+from ._calls import dump_call, futures_of, prepare
 from ._code import Wrapper
 from ._errors import error
 from ._exceptions import ActorNotFoundError, NameTakenError, ShutdownError
@@ -49,17 +50,16 @@ class Description(NamedTuple):
 
 
 def check_assignment(description: Description, name: str) -> None:
-    """A program may keep its own notes on a handle, so only the names that the actor uses get a warning."""
+    """A program may keep its own notes on a handle, so only the names that the actor uses are refused."""
     if name in description.attributes:
-        title = f"{description.title}.{name}"
-        _globals.warn_once(title, f"assigning {title} on a handle does not change the actor; call a method that sets it")
+        raise AttributeError(f"assigning {description.title}.{name} on a handle would not change the actor; call a method that sets it")
 
 
 def _attributes_of(kind: type) -> tuple[str, ...]:
     names = {name for base in kind.__mro__ for name, each in vars(base).items() if not callable(each)}
     for base in kind.__mro__:
         if code := getattr(vars(base).get("__init__"), "__code__", None):
-            names.update(each[1:] for each in _guards.names_in(code) if each.startswith("."))
+            names.update(each.argval for each in dis.get_instructions(code) if each.opname == "STORE_ATTR")
     return tuple(sorted(name for name in names if not name.startswith("_")))
 
 
@@ -145,11 +145,10 @@ class ActorMethod:
         actor = self._actor
         session, description = actor._session, actor._description
         session.require_workers()
-        data, links = dump_call(session, self._name, args, kwargs, sets_globals=not _session.is_interpreter())
-        options, target = self._options.native, (actor._native, description.is_concurrent, session.code.context())
+        options, target = self._options.native, (actor._native, description.is_concurrent, *prepare(session, self._name, args, kwargs))
         if description.methods[self._name] and not self._options.returns:
-            return Stream(session.native.generate(options, *target, data, links), session)
-        call = session.native.call_method(options, session.actor_calls, *target, data, links)
+            return Stream(session.native.generate(options, *target), session)
+        call = session.native.call_method(options, session.actor_calls, *target)
         caller = _running_actor()
         if caller is None or caller.description.identity != description.identity or self._options.returns:
             return futures_of(call, session, self._options)
@@ -325,8 +324,8 @@ def dump_constructor(
     session: _session.Session, kind: ActorClass[Any], args: tuple[Any, ...], kwargs: dict[str, Any], gang: str = "", visible_gpus: str = ""
 ) -> tuple[Description, bytes, _pickling.Links | None]:
     may_outlive_caller = kind._options.given.get("name") or kind._options.given.get("restarts")
-    _assignments.check(kind._original)
-    data, links = dump_call(None if may_outlive_caller else session, kind._original, args, kwargs)
+    _code.refresh(is_thorough=True)
+    data, links, _ = dump_call(None if may_outlive_caller else session, kind._original, args, kwargs, is_constructor=True)
     description = _describe(kind.__wrapped__, kind._options, gang)._replace(visible_gpus=visible_gpus, attributes=_attributes_of(kind.__wrapped__))
     return description, pickle.dumps((description, session.code.pickled_context(), data), _pickling.PROTOCOL), links
 

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from . import _native
+from . import _native, _new_files
 from ._future import finish
 from ._proxy import NUMBER, Location, receive_message, send_message
 from ._session import Session
@@ -167,6 +167,14 @@ class _Connection:
         if self._job is not None:
             self._job.set_awaited(call)
 
+    def set_state(self, state: int) -> None:
+        if self._job is not None:
+            self._job.set_state(state)
+
+    def deliver_files(self) -> None:
+        assert _new_files.outbox is not None
+        _new_files.outbox.deliver(self._session.native)
+
     def code(self, key: int) -> Any:
         assert self._job is not None
         return finish(self._job.fetch_code(key), self._session)
@@ -280,15 +288,17 @@ def serve(session: Session, listener: socket.socket, forker: socket.socket) -> N
                 clients.pop(anchors.pop(file)).objects.clear()
                 os.close(file)
                 continue
-            data, files, _, _ = socket.recv_fds(listener, NUMBER.size, 1, socket.MSG_CMSG_CLOEXEC)
+            data, files, _, _ = socket.recv_fds(listener, NUMBER.size + 1, 1, socket.MSG_CMSG_CLOEXEC)
             if not data:
                 return
-            (number,) = NUMBER.unpack(data)
+            (number,) = NUMBER.unpack_from(data)
             for each in files:
                 os.set_inheritable(each, False)
-                if number not in clients:
+                if data[-1]:
                     clients[number], anchors[each] = _Client(number), number
                     events.register(each, select.EPOLLRDHUP)
+                elif number not in clients:
+                    os.close(each)
                 else:
                     connection = _Connection(session, clients[number], socket.socket(fileno=each))
                     threading.Thread(target=connection.serve, name=f"covey-interpreter-{number}", daemon=True).start()

@@ -2,53 +2,48 @@
 
 import functools
 import gc
-import pickle
-import sys
 import types
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any
 
 Entry = tuple[tuple[Any, ...], dict[str, Any], Any]  # the arguments, keywords and result
 
-_MAX_ENTRIES = 1000
-_MAX_BYTES = 256 << 10
-_WITH_DATA = frozenset({"argparse", "collections", "datetime", "decimal", "fractions", "numpy", "pandas", "pathlib", "types", "uuid"})
-
-# By module and name, how often the caches that workers import for themselves were cleared. It is replaced, and never changed.
-imported: Mapping[tuple[str, str], int] = {}
+_CACHE = type(functools.cache(int))
 
 
 class _CountedClear:
     """Takes the place of a cache's `cache_clear`."""
 
-    def __init__(self, cache: Any, count: int, is_imported: bool) -> None:
-        self._cache, self.count, self._is_imported = weakref.ref(cache), count, is_imported
-        self.received: list[Entry] | None = None  # in a worker
-        self.refused: set[int] = set()  # the ids of the results that are not sent
+    def __init__(self, cache: Any) -> None:
+        self._cache, self.count = weakref.ref(cache), 0
+        self.received: list[Entry] | None = None  # in a worker, which passes on only these, so that the pickle stays the same
 
     def __call__(self) -> None:
-        global imported
         self.count += 1
-        self.received, self.refused = None if self.received is None else [], set()
+        self.received = None if self.received is None else []
         if (cache := self._cache()) is not None:
             type(cache).cache_clear(cache)
-            if self._is_imported:
-                key = cache.__module__, cache.__qualname__
-                imported = {**imported, key: imported.get(key, 0) + 1}
 
 
-def count_clearings(cache: Any, is_imported: bool = False) -> int:
+def is_cache(value: Any) -> bool:
+    return type(value) is _CACHE
+
+
+def count_clearings(cache: Any) -> int:
     """Returns their number since the first call of this function."""
-    return getattr(vars(cache).setdefault("cache_clear", _CountedClear(cache, 0, is_imported)), "count", 0)
+    if "cache_clear" not in vars(cache):
+        cache.cache_clear = _CountedClear(cache)
+    return getattr(cache.cache_clear, "count", 0)
 
 
-def entries_of(cache: Any) -> list[Entry] | None:
-    """Returns None if there are too many. Only the garbage collector can list them."""
-    size, parameters = cache.cache_info().currsize, cache.cache_parameters()
-    if not 0 < size <= _MAX_ENTRIES:
-        return None if size else []
-    held = gc.get_referents(cache)
+def _is_plain(key: Any) -> bool:
+    return all(map(_is_plain, key)) if type(key) in (tuple, frozenset) else key is None or type(key) in (bool, int, float, str, bytes)
+
+
+def _all_entries(cache: Any) -> list[Entry]:
+    """Only the garbage collector can list them."""
+    parameters, held = cache.cache_parameters(), gc.get_referents(cache)
     table = next(each for each in reversed(held) if type(each) is dict and each is not vars(cache)).copy()
     mark = next(each for each in reversed(held) if type(each) is object)  # which precedes the keywords in a key
     if parameters["maxsize"] is not None:  # each key is followed by its result
@@ -67,96 +62,44 @@ def entries_of(cache: Any) -> list[Entry] | None:
     return entries
 
 
-class _Scale:
-    """A file that takes a limited number of bytes."""
-
-    size = 0
-
-    def write(self, data: Any) -> None:
-        self.size += memoryview(data).nbytes
-        if self.size > _MAX_BYTES:
-            raise OverflowError
+def entries_of(cache: Any) -> list[Entry]:
+    """Returns those with plain arguments and a result. A function that returns None sets its process up, so each process runs it."""
+    if (received := getattr(cache.cache_clear, "received", None)) is not None:
+        return received  # type: ignore[no-any-return]
+    if not cache.cache_info().currsize or type(cache.__wrapped__) is not types.FunctionType:
+        return []
+    return [each for each in _all_entries(cache) if each[2] is not None and _is_plain((*each[0], *each[1].values()))]
 
 
-class _DataPickler(pickle.Pickler):
-    """Refuses what may belong to one process, such as a connection, a random generator or a library's model."""
-
-    def reducer_override(self, value: Any) -> Any:
-        if value is int:
-            return NotImplemented
-        if isinstance(value, type):
-            return int, ()
-        if isinstance(value, (types.FunctionType, types.BuiltinFunctionType)) or type(value).__name__.startswith("cython_func"):
-            if value.__module__ == "__main__":  # it would bring its globals
-                raise TypeError
-            return NotImplemented
-        module = str(type(value).__module__)
-        package, file = module.partition(".")[0], str(getattr(sys.modules.get(module), "__file__", ""))
-        is_users = package not in sys.stdlib_module_names and package != __package__ and "-packages/" not in file
-        is_data = type(value) in (complex, range, slice) or package in _WITH_DATA or module == "__main__" or is_users
-        if not is_data or module.startswith("numpy.random") or hasattr(type(value), "__del__"):
-            raise TypeError
-        return NotImplemented
-
-
-def _is_plain(key: Any) -> bool:
-    return all(map(_is_plain, key)) if type(key) in (tuple, frozenset) else key is None or type(key) in (bool, int, float, str, bytes)
-
-
-def entries_to_send(cache: Any) -> tuple[list[Entry], bool]:
-    """Also returns whether those are all. A worker passes on only what it has received, so that the pickle stays the same."""
-    state = vars(cache).get("cache_clear")
-    if type(state) is not _CountedClear:
-        return [], True
-    if state.received is not None:
-        return state.received, True
-    entries, chosen, scale = entries_of(cache), [], _Scale()
-    for args, kwargs, result in entries or ():
-        if id(result) not in state.refused and _is_plain((*args, *kwargs.values())):
-            before = scale.size
-            try:
-                _DataPickler(scale, 5).dump(result)
-                chosen.append((args, kwargs, result))
-            except Exception:  # noqa: BLE001
-                scale.size = before
-                state.refused = {id(result), *(state.refused if len(state.refused) < _MAX_ENTRIES else ())}
-    return chosen, entries is not None and len(chosen) == len(entries)
-
-
-def make_fillable(function: Callable[..., Any], parameters: dict[str, Any], clearings: int) -> Any:
-    """As `make`. The cache calls a `partial`, whose function `fill` can replace for a moment."""
-    cache = make(target := functools.partial(function), parameters, clearings)
-    vars(cache)["_target"] = target, function
-    return cache
+def _next_result(*args: Any, _covey_next: Callable[[], Any], **kwargs: Any) -> Any:
+    return _covey_next()
 
 
 def fill(cache: Any, entries: list[Entry]) -> None:
-    target, function = vars(cache).pop("_target")
-    results = (each[2] for each in entries)
-    state = target.__reduce__()[2]
-    target.__setstate__((lambda *args, **kwargs: next(results), (), {}, None))
-    for args, kwargs, _ in entries:
-        cache(*args, **kwargs)
-    target.__setstate__(state)
-    functools.update_wrapper(cache, function).cache_clear.received = entries
+    """Replaces its entries. A cache takes them only from its function, so that returns them for a moment."""
+    type(cache).cache_clear(cache)
+    if not entries:
+        return
+    function = cache.__wrapped__
+    own = function.__code__, function.__kwdefaults__
+    function.__code__ = _next_result.__code__.replace(co_freevars=own[0].co_freevars)
+    function.__kwdefaults__ = {"_covey_next": (each[2] for each in entries).__next__}
+    try:
+        for args, kwargs, _ in entries:
+            cache(*args, **kwargs)
+    finally:
+        function.__code__, function.__kwdefaults__ = own
 
 
 def make(function: Callable[..., Any], parameters: dict[str, Any], clearings: int) -> Any:
     """Loads a cache of the script. `clearings` changes its pickle, so that a worker replaces its copy."""
     cache: Any = functools.lru_cache(**parameters)(function)
-    cache.cache_clear = _CountedClear(cache, clearings, is_imported=False)
-    cache.cache_clear.received = []
+    cache.cache_clear = _CountedClear(cache)
+    cache.cache_clear.count, cache.cache_clear.received = clearings, []
     return cache
 
 
-def clear_imported(theirs: Mapping[tuple[str, str], int]) -> None:
-    """Takes a caller's `imported`."""
-    global imported
-    for (module, name), count in theirs.items():
-        if count > imported.get((module, name), 0):
-            imported = {**imported, (module, name): count}
-            cache: Any = sys.modules.get(module)
-            for part in name.split("."):
-                cache = getattr(cache, part, None)
-            if hasattr(type(cache), "cache_clear"):
-                type(cache).cache_clear(cache)
+def receive(cache: Any, entries: list[Entry]) -> None:
+    """Fills what `make` has returned."""
+    fill(cache, entries)
+    cache.cache_clear.received = entries

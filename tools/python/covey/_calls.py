@@ -4,14 +4,16 @@ import pickle
 from collections.abc import Callable
 from typing import Any
 
-from . import _globals, _libraries, _native, _pickling, _set_order, _sharing
+from . import _code, _native, _pickling, _sharing
 from ._code import Published
+from ._draws import ArgumentPickler
 from ._future import Future
+from ._globals import Dumped
 from ._objects import Ref
 from ._options import DEFAULT, Options
 from ._pickling import PROTOCOL, Links
 from ._protocol import ATOMS
-from ._session import Session, kept
+from ._session import Session, is_interpreter, kept
 
 _are_atoms = ATOMS.issuperset
 
@@ -36,31 +38,43 @@ def dump_call(
     kwargs: dict[str, Any],
     retry_on: tuple[Any, ...] = (),
     sets_globals: bool = True,
-) -> tuple[bytes, Links | None]:
+    is_refreshed: bool = False,
+    is_constructor: bool = False,
+) -> tuple[bytes, Links | None, list[_native.Code]]:
     """`target` is a function, a class or the name of a method. None stands for a function that is published.
 
-    With a session, large arguments become its objects. Without `sets_globals`, the receiver's globals and classes stay as they are.
+    With a session, large arguments become its objects, and large globals the codes that it returns. A constructor, which may run
+    again, has its globals itself. Without `sets_globals`, the receiver's globals and classes stay as they are.
     """
     links: Links | None = None
-    if not kwargs and not retry_on and type(target) in ATOMS and _are_atoms(map(type, args)):
+    codes: list[_native.Code] = []
+    is_plain = not kwargs and not retry_on and type(target) in ATOMS and _are_atoms(map(type, args))
+    if not is_refreshed and (target is not None or not is_plain):
+        _code.refresh()
+    if is_plain:
         data = pickle.dumps((target, args, None, ()), PROTOCOL)
-        if target is not None:
-            _libraries.refresh()
     else:
-        _libraries.refresh()
         args = tuple(_ValueOf(each) if type(each) is Ref else each for each in args)
         kwargs = {name: _ValueOf(each) if type(each) is Ref else each for name, each in kwargs.items()}
         links = [], [], []
         call = target, args, kwargs, retry_on
         outer = _pickling.swap_array_reducer(None if session is None else _sharing.arguments_of(session).reduce_array)
         try:
-            data = _globals.dump(call, links) if sets_globals else _pickling.dump(call, links)
+            dumped = Dumped(call, links, None if session is None or is_constructor else session.code.parts) if sets_globals else None
+            data, codes = (dumped.data, dumped.codes) if dumped else (_pickling.dump(call, links, ArgumentPickler), [])
         finally:
             _pickling.swap_array_reducer(outer)
     if len(data) < _sharing.MIN_ARGUMENT_BYTES or session is None:
-        return data, links
+        return data, links, codes
     links = links or ([], [], [])
-    return _sharing.arguments_of(session).shorten(data, links), links
+    return _sharing.arguments_of(session).shorten(data, links), links, codes
+
+
+def prepare(session: Session, target: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[_native.Code, bytes, Links | None]:
+    """Returns the context, pickle and links for a generator function, or for a method of that name."""
+    data, links, codes = dump_call(session, target, args, kwargs, sets_globals=type(target) is not str or not is_interpreter())
+    context = session.code.context()
+    return context.keeping(codes) if codes else context, data, links
 
 
 def futures_of(call: _native.Call, session: Session, options: Options) -> Any:
@@ -76,14 +90,15 @@ def start(
     args: tuple[Any, ...],
     kwargs: dict[str, Any],
     initializer: _native.Code | None = None,
+    scope: int | _native.Code = 0,
 ) -> _native.Call:
-    if type(function) is Published and function.instances:
-        function = function.for_arguments(args)
-    code = session.code.code_of(function)
-    data, links = dump_call(session, function if code is None else None, args, kwargs, options.retry_on)
-    if links is not None and (links[2] or _set_order.may_have_sets(data)):  # large arguments are in objects
-        _set_order.check(function.function if type(function) is Published else function, args, kwargs)
-    return session.native.call(options.native, group, code, session.code.context(), initializer, data, links)
+    """In place of a scope's number, it takes the context that the call is to have."""
+    published = function if type(function) is Published else session.code.published(function)  # type: ignore[arg-type]
+    target = function.function if type(function) is Published else function
+    code = published.code if published is not None and published.suits((*args, *kwargs.values())) else None
+    data, links, codes = dump_call(session, target if code is None else None, args, kwargs, options.retry_on, is_refreshed=published is None)
+    context = session.code.context(scope) if isinstance(scope, int) else scope
+    return session.native.call(options.native, group, code, context.keeping(codes) if codes else context, initializer, data, links)
 
 
 def _first(values: list[Any]) -> Any:

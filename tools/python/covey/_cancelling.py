@@ -15,7 +15,7 @@ def cancel(what: "Future[Any] | Stream[Any] | Iterable[Future[Any] | Stream[Any]
     Ctrl-C, or at its next `await`, and its actor lives on. The futures then raise `concurrent.futures.CancelledError`.
 
     Args:
-        what: A future of covey, or several. A stream is closed.
+        what: A future of covey, or several. A stream is closed, and the item that it is computing is stopped.
 
     Returns:
         Whether all are cancelled. A call that has finished keeps its result.
@@ -29,7 +29,7 @@ def cancel(what: "Future[Any] | Stream[Any] | Iterable[Future[Any] | Stream[Any]
     futures = [each for each in given if not isinstance(each, Stream)]
     for stream in given:
         if isinstance(stream, Stream):
-            stream.close()
+            stream._interrupt()
     for each in futures:
         if not isinstance(each, Future) and not (isinstance(each, concurrent.futures.Future) and each.done()):
             raise TypeError(f"covey.cancel takes futures of covey, not {type(each).__name__}")

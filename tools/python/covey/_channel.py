@@ -29,7 +29,7 @@ class Job:
     task: Any = None  # of asyncio, once it is a coroutine
     thread: int | None = None  # while a function runs on it
     unsent: dict[int, str] | None = None  # the unfinished line of each file
-    files: dict[str, tuple[str, int, str, float]] | None = None  # see _observations.py
+    generators: list[Any] | None = None  # see _draws.py
     inputs: dict[int, Any] | None = None  # by id, the values that have arrived in place of futures
     is_cancelled = False
     is_interrupted = False

@@ -1,25 +1,26 @@
-"""Sends a function once, instead of with every call, where that cannot change a result."""
+"""Publishes what calls have in common, so that it is sent once: functions, and the caller's modules and settings."""
 
-import dis
 import functools
-import importlib.util
-import logging
+import itertools
 import os
 import pickle
-import sys
+import time
 import types
 import weakref
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable
+from typing import Any, NamedTuple
 
-from . import _assignments, _globals, _guards, _libraries, _modules, _native, _pickling, _set_order, _settings
-from ._pickling import is_by_value, is_importable
+from . import _kept, _libraries, _mapped, _module_variables, _modules, _native, _parts, _pickling, _settings
+from ._captured import Captured
+from ._contents import hash_of
+from ._globals import Dumped
+from ._pickling import is_importable
 from ._protocol import ATOMS
 
 REUSABLE = 1  # this bit of a key says that a worker may keep the loaded function, and not only its pickle
-_MISSING = object()
 _MAX_FUNCTIONS = 512
-_MAX_REPEATED_BYTES = 16 << 10
+
+_scope_numbers = itertools.count(1)
 
 
 class Wrapper:
@@ -31,166 +32,150 @@ class Wrapper:
         return is_importable(self, self.__wrapped__)
 
 
-def _global_names(code: types.CodeType) -> Iterator[str]:
-    yield from (each.argval for each in dis.get_instructions(code) if each.opname.endswith(("_GLOBAL", "_NAME")))
-    for constant in code.co_consts:
-        if isinstance(constant, types.CodeType):
-            yield from _global_names(constant)
+def refresh(is_thorough: bool = False) -> None:
+    """Looks at the settings and the modules of this process. An executor, a loop, a map and an actor start with a thorough look."""
+    _libraries.refresh()
+    _module_variables.refresh(is_thorough)
 
 
-def _is_self_contained(function: Any) -> bool:
-    """Returns whether it can reach only its arguments, so that no module or library matters while those are numbers and text."""
-    function = function.__wrapped__ if isinstance(function, Wrapper) else function
-    if type(function) is not types.FunctionType or function.__closure__ or function.__defaults__ or function.__kwdefaults__:
-        return False
-    return not any(each.co_names for each in _guards.with_inner_code(function.__code__))
+def _for_workers(state: _module_variables.State) -> _module_variables.State:
+    return state if _mapped.are_workers_local else state.only_certain()
 
 
-class _Captured:
-    """The variables that a function's pickle contains. Their values cannot change, so it stays right until one is assigned."""
+class Published(NamedTuple):
+    """A function as it was pickled once, for many calls."""
 
-    def __init__(self, root: Any = None) -> None:
-        """It does not keep `root` alive, unless that refers to itself."""
-        self._root = id(root)
-        self.is_self_contained = _is_self_contained(root)
-        self._variables: list[tuple[dict[str, Any], str, Any]] = []
-        self._attributes: list[tuple[Any, str, Any]] = []
-        self._seen: set[int] = set()
+    code: _native.Code
+    instances: dict[int, Any]  # see `Dumped.instances`
+    function: Any = None  # in a map
 
-    def is_current(self) -> bool:
-        for variables, name, value in self._variables:
-            if variables.get(name, _MISSING) is not value:
-                return False
-        try:
-            for owner, name, value in self._attributes:
-                if getattr(owner, name) is not value:
-                    return False
-        except ValueError:  # an emptied cell
-            return False
-        return True
-
-    def add(self, value: Any) -> bool:
-        """Returns False if the value could change unnoticed."""
-        kind = type(value)
-        if kind in ATOMS or kind is logging.Logger or value is _MISSING or id(value) in self._seen:
+    def suits(self, args: tuple[Any, ...]) -> bool:
+        """Returns False if an argument may be among its instances, which only a common pickle preserves."""
+        if not self.instances:
             return True
-        self._seen.add(id(value))
-        if kind is tuple or kind is frozenset:
-            return all(map(self.add, value))
-        if kind is types.ModuleType:
-            return sys.modules.get(value.__name__) is value and not is_by_value(value.__name__)
-        if isinstance(value, Wrapper):
-            return value._is_importable() or self.add(value.__wrapped__)
-        return is_importable(value, value) or (kind is types.FunctionType and self._add_function(value))
-
-    def _add_function(self, function: types.FunctionType) -> bool:
-        if _globals.lists_subclasses(function.__code__):
-            return False
-        names = {*_global_names(function.__code__), *(_globals.names_in_queries(function.__code__) or ())}
-        variables = [(function.__globals__, name) for name in names]
-        variables += [(each, name) for each in (function.__kwdefaults__ or {}, function.__dict__) for name in each]
-        attributes = [(cell, "cell_contents") for cell in function.__closure__ or ()]
-        same = weakref.proxy(function) if id(function) == self._root else function
-        if function.__defaults__ is not None:
-            attributes.append((same, "__defaults__"))  # type: ignore[arg-type]
-        try:
-            new_attributes = [(owner, name, getattr(owner, name)) for owner, name in attributes]
-        except ValueError:
-            return False
-        new_variables = [(owner, name, owner.get(name, _MISSING)) for owner, name in variables]
-        self._attributes += [(same, "__code__", function.__code__), *new_attributes]
-        self._variables += new_variables
-        return all(self.add(each[2]) for each in [*new_attributes, *new_variables])
+        return self.instances.keys().isdisjoint(map(id, args)) if self.function is not None else ATOMS.issuperset(map(type, args))
 
 
-class Published:
-    """A function as it was pickled once, for all calls of a map."""
+class _Known(NamedTuple):
+    reference: Any  # a weak one, which removes the entry, so that it keeps neither data nor actors alive
+    captured: Captured | None  # None: it has been used once
+    published: Published | None  # None: it goes with each call
+    expires_at: list[float]  # empty unless it holds mutable values, which the script may want to free
 
-    def __init__(self, code: _native.Code, function: Any, instances: dict[int, Any] | None = None, is_small: bool = False) -> None:
-        """`instances` are as for `_globals.dump`. A small function can be sent with each call."""
-        self.code, self.function, self.instances, self._is_small = code, function, instances or {}, is_small
 
-    def for_arguments(self, args: tuple[Any, ...]) -> Any:
-        """Returns the function itself if it has captured one of the arguments, which only a common pickle preserves."""
-        if self.instances.keys().isdisjoint(map(id, args)):
-            return self
-        if not self._is_small:
-            _globals.warn_once(
-                "map()",
-                "an argument of this map is also in the function's globals, and arrives as a copy that does not equal the one there; "
-                "pass an index or key instead",
-            )
-        return self.function if self._is_small else self
+class _Context(NamedTuple):
+    parts: tuple[Any, ...]  # from which it was made
+    code: _native.Code
 
 
 class Publisher:
     """Keeps the code that the workers of one session fetch from this process."""
 
-    def __init__(self, session: _native.Session) -> None:
-        self._session = session
-        self._functions: dict[int, tuple[Any, _Captured | None, _native.Code | None]] = {}
-        self._context: tuple[int, _settings.Settings, _native.Code, bytes] | None = None
+    def __init__(self, session: _native.Session, is_script: bool) -> None:
+        self._session, self._is_script = session, is_script
+        self.parts = _parts.Parts(lambda digest, data: session.publish(digest | 2, data, None))
+        self._functions: dict[int, _Known] = {}
+        self._contexts: dict[int, _Context] = {}  # by scope
+        self._running: frozenset[int] = frozenset()  # scopes
+        self._newest = 0
+        self._variables: tuple[Any, Any, list[_native.Code]] = None, None, []  # as they are, as they are sent, and the large ones
 
-    def context(self) -> _native.Code:
-        """Returns the modules and settings of this process."""
-        generation, settings, known = _modules.generation(), _settings.current(), self._context
-        if known is None or known[0] != generation or known[1] is not settings:
-            data = pickle.dumps((_modules.listing(), settings), _pickling.PROTOCOL)
-            known = self._context = generation, settings, self._publish(data, None, REUSABLE), data
-        return known[2]
+    def begin_scope(self) -> int:
+        """Returns the number of a new executor or loop. In a task, it belongs to the scope of that task."""
+        refresh(is_thorough=True)
+        number = next(_scope_numbers) if self._is_script else 0
+        self._running, self._newest = self._running | {number}, max(self._newest, number)
+        return number
 
-    def pickled_context(self) -> tuple[int, bytes]:
-        """Returns the same with its key, for an actor, which may restart when this process has gone."""
-        self.context()
-        assert self._context is not None
-        return self._context[2].key, self._context[3]
+    def end_scope(self, number: int) -> None:
+        self._running -= {number}
+        self._contexts.pop(number, None)
 
-    def code_of(self, function: Callable[..., Any] | Published) -> _native.Code | None:
-        """Returns None if the function is to be pickled with the arguments, as a lambda or closure is when it is used for the first time."""
-        if isinstance(function, Published):
-            return function.code
-        known = self._functions.get(id(function))
-        is_current = known is not None and known[1] is not None and known[1].is_current()
-        if not is_current or not known[1].is_self_contained:  # type: ignore[index, union-attr]
-            if _assignments.check(function):
-                return None
-            _libraries.refresh()
-        if known is not None and is_current:
-            return known[2]
-        if not isinstance(function, (types.FunctionType, types.BuiltinFunctionType, type, Wrapper)):
-            return None
-        if len(self._functions) >= _MAX_FUNCTIONS:
-            self._functions.clear()
-        captured = _Captured(function)
-        is_transient = not isinstance(function, Wrapper) and "<" in getattr(function, "__qualname__", "<")
-        if (known is None and is_transient) or not captured.add(function):
-            self._remember(function, None, None)
-            return None
-        code = self._publish(*_globals.dump_code(function), REUSABLE)
-        self._remember(function, captured, code)
+    def _context_parts(self, scope: int) -> tuple[Any, ...]:
+        place = _kept.Scope(scope, self._running, self._newest) if self._is_script else _kept.scope
+        return _modules.generation(), _settings.current(), _module_variables.state, place
+
+    def context(self, scope: int = 0) -> _native.Code:
+        """Returns the modules, variables and settings of this process."""
+        known = self._contexts.get(scope)
+        if known is not None:
+            generation, settings, variables, place = known.parts
+            is_placed = place.running is self._running if self._is_script else place is _kept.scope
+            if is_placed and variables is _module_variables.state and generation == _modules.generation() and settings is _settings.current():
+                return known.code
+        parts = self._context_parts(scope)
+        variables, large = self._with_large_parts(parts[2])
+        code = self._publish(pickle.dumps((_modules.listing(), parts[1], variables, parts[3]), _pickling.PROTOCOL), None, large, REUSABLE)
+        if scope == 0 or scope in self._running:
+            self._contexts[scope] = _Context(parts, code)
         return code
 
-    def _remember(self, function: Any, captured: _Captured | None, code: _native.Code | None) -> None:
-        """The entry ends with the function, so that it keeps neither data nor actors alive."""
-        self._functions[id(function)] = weakref.ref(function, functools.partial(self._functions.pop, id(function))), captured, code
+    def _with_large_parts(self, state: _module_variables.State) -> tuple[_module_variables.State, list[_native.Code]]:
+        known = self._variables
+        if known[0] is not state:
+            sent = _for_workers(state).values
+            large = {key: self.parts.publish(each.data).code for key, each in sent.items() if len(each.data) >= _parts.MIN_BYTES}
+            values = {**sent, **{key: sent[key]._replace(data=each.key) for key, each in large.items()}}
+            known = self._variables = state, state._replace(values=values), list(large.values())
+        return known[1:]
+
+    def pickled_context(self) -> tuple[int, bytes]:
+        """Returns a complete one with its key, for an actor, which may restart when this process has gone."""
+        _, settings, variables, place = self._context_parts(0)
+        data = pickle.dumps((_modules.listing(), settings, _for_workers(variables), place), _pickling.PROTOCOL)
+        return hash_of(data), data
+
+    def published(self, function: Callable[..., Any]) -> Published | None:
+        """Returns None if the function is to be pickled with the arguments, as a lambda or closure is when it is used for the first time."""
+        known = self._functions.get(id(function))
+        if known is not None and known.captured is not None and (known.published is None or known.captured.is_current()):
+            if not known.captured.is_self_contained or known.published is None:
+                refresh()
+            if known.expires_at and known.published is not None:
+                known.expires_at[0] = time.monotonic() + _parts.MAX_AGE_S
+            return known.published
+        refresh()
+        if not isinstance(function, (types.FunctionType, types.BuiltinFunctionType, type, Wrapper)):
+            return None
+        if known is None and not isinstance(function, Wrapper) and "<" in getattr(function, "__qualname__", "<"):
+            return self._remember(function, None, None)
+        captured = Captured(function)
+        return self._remember(function, captured, self._publish_function(function, captured) if captured.is_complete else None)
+
+    def _remember(self, function: Any, captured: Captured | None, published: Published | None) -> Published | None:
+        if len(self._functions) >= _MAX_FUNCTIONS:
+            self._functions.clear()
+        expires_at = [time.monotonic() + _parts.MAX_AGE_S] if captured is not None and (captured.mutable or published is None) else []
+        reference = weakref.ref(function, functools.partial(self._functions.pop, id(function)))
+        self._functions[id(function)] = _Known(reference, captured and (captured if published else Captured(None)), published, expires_at)
+        return published
+
+    def forget(self, is_idle: bool = False) -> None:
+        """Lets go of the values that no call has used for a while."""
+        self.parts.forget(0 if is_idle else _parts.MAX_AGE_S)
+        for key, known in self._functions.copy().items():
+            if known.expires_at and (is_idle or known.expires_at[0] < time.monotonic()):
+                self._functions.pop(key, None)
+
+    def _publish_function(self, function: Any, captured: Captured | None) -> Published:
+        handles: list[Any] = []
+        dumped = Dumped(function, (handles, None, []), self.parts)
+        is_reusable = captured is not None and captured.is_complete and not captured.has_own_state
+        return Published(self._publish(dumped.data, handles or None, dumped.codes, REUSABLE if is_reusable else 0), dumped.instances())
 
     def for_map(self, function: Callable[..., Any]) -> Published:
-        _set_order.check(function)
+        refresh(is_thorough=True)
         # Pickling takes a millisecond, and a program may map the same function in each of its steps.
-        if "<" not in getattr(function, "__qualname__", "<") and (code := self.code_of(function)) is not None:
-            return Published(code, function)
-        has_entries = _assignments.check(function)
-        _libraries.refresh()
-        instances: dict[int, Any] = {}
-        data, handles = _globals.dump_code(function, instances)
-        code = self._publish(data, handles, REUSABLE if not has_entries and _Captured().add(function) else 0)
-        return Published(code, function, instances, len(data) < _MAX_REPEATED_BYTES)
+        known = self.published(function) if "<" not in getattr(function, "__qualname__", "<") else None
+        published = known or self._publish_function(function, Captured(function) if type(function) is types.FunctionType else None)
+        return published._replace(function=function)
 
     def initializer(self, function: Callable[..., Any], args: tuple[Any, ...]) -> _native.Code:
         """Its key is new, so the interpreters that have run it serve no other executor."""
-        _assignments.note_initializer(function)
-        return self._publish(*_globals.dump_code((function, args, os.urandom(8)), named=args), 0)
+        handles: list[Any] = []
+        dumped = Dumped((function, args, os.urandom(8)), (handles, None, []), self.parts, initargs=args)
+        return self._publish(dumped.data, handles or None, dumped.codes, 0)
 
-    def _publish(self, data: bytes, handles: list[Any] | None, reusable: int) -> _native.Code:
-        identity = os.urandom(8) if handles else importlib.util.source_hash(data)
-        return self._session.publish(int.from_bytes(identity, "little") & ~1 | 2 | reusable, data, handles)  # type: ignore[arg-type]
+    def _publish(self, data: bytes, handles: list[Any] | None, needed: list[_native.Code], reusable: int) -> _native.Code:
+        code = self._session.publish(hash_of(os.urandom(8) if handles else data) & ~1 | 2 | reusable, data, handles)
+        return code.keeping(needed) if needed else code

@@ -6,7 +6,7 @@ from typing import Any
 
 import dask.local
 
-from . import _channel
+from ._exceptions import Error
 from ._session import Session
 
 try:
@@ -39,17 +39,19 @@ def has_own_store(batch: Batch) -> bool:
     return False
 
 
-def shuffles_on_several_disks(graph: Mapping[Any, Any], session: Session) -> bool:
-    """Returns True if the graph has Dask's shuffle on disk, and the workers are on several hosts."""
+def refuse_shuffle_on_disks(graph: Mapping[Any, Any], session: Session) -> None:
+    """Raises if the graph has Dask's shuffle on disk, and the workers are on several hosts."""
     has_one = any(type(key) is tuple and len(key) == 1 and str(key[0]).startswith(("partd-", "zpartd-")) for key in graph)
-    return has_one and sum(bool(label) and label.split()[1] != "0" for _, _, label in session.native.members()) > 1
+    if has_one and sum(bool(label) and label.split()[1] != "0" for _, _, label in session.native.members()) > 1:
+        raise Error("this graph shuffles on one host's disk, and would lose the rows of the others; use the method 'tasks'", "bad_argument")
 
 
 def get(session: Session, submit: Submit, workers: int, graph: Any, keys: Any, options: dict[str, Any]) -> Any:
     """Does what Dask does with any other executor, but only the chunks of the script's stores are computed on the workers."""
     graph = graph if isinstance(graph, Mapping) else graph.__dask_graph__()
-    if shuffles_on_several_disks(graph, session):
-        _channel.warn("this graph shuffles on disk, and loses rows unless all hosts share Dask's temporary folder; use the method 'tasks'")
+    refuse_shuffle_on_disks(graph, session)
+    if not _KNOWS_GRAPHS and any(str(key[0]).startswith("store-map-") for key in graph if type(key) is tuple and key):
+        raise Error("with this Dask, workers would store into copies of the target; upgrade to Dask 2025 or later", "bad_argument")
     whole, own_keys = _dask_stores.split(convert_legacy_graph(dict(graph))) if _KNOWS_GRAPHS else (graph, [])
     if not own_keys:
         return dask.local.get_async(submit, workers, graph, keys, **options)

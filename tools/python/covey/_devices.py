@@ -44,6 +44,21 @@ def are_visible() -> bool:
     return os.path.exists("/dev/nvidiactl") if named is None else bool(named)
 
 
+def select() -> None:
+    """Makes the first GPU that this process holds the current one of this thread. CUDA's runtime, and so PyTorch, follows the driver."""
+    if not held or held[0] == 0:
+        return
+    from ctypes import CDLL, byref, c_int, c_void_p
+
+    with contextlib.suppress(OSError):  # there is no driver, and so nothing that could use another GPU
+        driver, device, context = CDLL("libcuda.so.1"), c_int(), c_void_p()
+        if driver.cuInit(0):
+            return  # the user's code gets the same error
+        result = driver.cuDeviceGet(byref(device), held[0])
+        if result := result or driver.cuDevicePrimaryCtxRetain(byref(context), device) or driver.cuCtxSetCurrent(context):
+            raise RuntimeError(f'cannot select GPU {held[0]} for this rank: CUDA\'s error {result}; try visible_gpus="own"')
+
+
 def _results_of(driver: Any) -> Iterator[int]:
     """Queries each context that exists. That reports a lasting error, and neither waits for kernels nor creates a context."""
     from ctypes import byref, c_int, c_void_p

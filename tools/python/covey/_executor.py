@@ -9,12 +9,13 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeVar
 
-from . import _assignments, _calls, _native, _options, _pickling, _session, _settings
+from . import _calls, _native, _options, _pickling, _reports, _session
 from ._code import Published
 from ._future import Future
 from ._session import Path
 
 T = TypeVar("T")
+_MAX_UNSENT = 1024
 
 
 def _run_chunk(function: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list[T]:
@@ -34,15 +35,17 @@ def _stopped_by_interrupt(results: Iterator[T], stop: Callable[[], None]) -> Ite
         raise
 
 
-def _close(session: _session.Session, group: _native.Group) -> None:
+def _close(session: _session.Session, group: _native.Group, scope: int) -> None:
     group.wait(None)
+    session.code.end_scope(scope)
     session.settle_finished()
     _session.remove_executor(session, group, waits=True)
 
 
-def _close_later(session: _session.Session, group: _native.Group) -> None:
+def _close_later(session: _session.Session, group: _native.Group, scope: int) -> None:
     if not _native.is_forked():
-        threading.Thread(target=_close, args=(session, group), name="covey-shutdown", daemon=True).start()
+        session.code.end_scope(scope)
+        threading.Thread(target=_close, args=(session, group, scope), name="covey-shutdown", daemon=True).start()
 
 
 class _Elsewhere:
@@ -50,6 +53,29 @@ class _Elsewhere:
 
     def __getattr__(self, name: str) -> Any:
         raise AttributeError("an executor works only in the process that has created it; in a task, use covey.remote or a new executor")
+
+
+class _Unsent(concurrent.futures.Future[Any]):
+    """How executors report a call that cannot be pickled."""
+
+    def __init__(self, error: Exception) -> None:
+        super().__init__()
+        self.set_exception(error)
+        self._token = object()
+        if len(_reports.unsent) < _MAX_UNSENT:
+            _reports.unsent[self._token] = repr(error)
+
+    def result(self, timeout: float | None = None) -> Any:
+        self.cancel()
+        return super().result(timeout)
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        self.cancel()
+        return super().exception(timeout)
+
+    def cancel(self) -> bool:
+        _reports.unsent.pop(self._token, None)
+        return False
 
 
 class Executor(concurrent.futures.Executor):
@@ -65,6 +91,7 @@ class Executor(concurrent.futures.Executor):
         initializer: Runs once in each process before its first call. Those processes serve only this executor.
         initargs: The arguments of `initializer`.
         max_tasks_per_child: After so many calls, a process is replaced, as with the option `max_calls`.
+        mp_context: Has no effect, because covey starts its processes itself.
 
     Examples:
         >>> with covey.Executor() as executor:
@@ -92,6 +119,7 @@ class Executor(concurrent.futures.Executor):
         initializer: Callable[..., object] | None = None,
         initargs: Iterable[Any] = (),
         max_tasks_per_child: int | None = None,
+        mp_context: object = None,
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
@@ -103,10 +131,11 @@ class Executor(concurrent.futures.Executor):
         )
         queued = _session.settings_of(cpus=cpus, gpus=gpus, memory_mib=memory_mib, volumes=volumes, secrets=secrets)
         self._session, self._group = _session.add_executor(max_workers, {**settings, **queued})
-        _settings.note_executor()
+        self._scope = self._session.code.begin_scope()
+        self._context: _native.Code | None = None  # if all calls are to have the same
         self._max_workers = max_workers or _session.slots_of(self._session) or 1  # Dask reads it
         self._is_shut_down = False
-        self._finalizer = weakref.finalize(self, _close_later, self._session, self._group)
+        self._finalizer = weakref.finalize(self, _close_later, self._session, self._group, self._scope)
         self._finalizer.atexit = False
         self._initializer = None if initializer is None else self._session.code.initializer(initializer, tuple(initargs))
 
@@ -127,13 +156,12 @@ class Executor(concurrent.futures.Executor):
                 return _dask_executor.run_here(function, *args)
         self._session.require_workers()
         try:
-            return Future(_calls.start(self._session, self._options, self._group, function, args, kwargs, self._initializer), self._session)
+            call = _calls.start(self._session, self._options, self._group, function, args, kwargs, self._initializer, self._context or self._scope)
+            return Future(call, self._session)
         except RuntimeError:
             raise
         except Exception as error:  # noqa: BLE001
-            failed: concurrent.futures.Future[T] = concurrent.futures.Future()  # as other executors report what cannot be pickled
-            failed.set_exception(error)
-            return failed  # type: ignore[return-value]
+            return _Unsent(error)  # type: ignore[return-value]
 
     def map(
         self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1, **options: Any
@@ -143,7 +171,6 @@ class Executor(concurrent.futures.Executor):
             raise ValueError("chunksize must be >= 1")
         if self._is_shut_down or self._session.is_closed:
             raise RuntimeError("cannot schedule new futures after shutdown")
-        _assignments.check(fn)
         function: Any = fn if chunksize == 1 else functools.partial(_run_chunk, fn)
         function = self._session.code.for_map(function)
         stop = functools.partial(self._group.cancel, self._session.native, 0, True)
@@ -180,7 +207,7 @@ class Executor(concurrent.futures.Executor):
             self._finalizer()
             return
         try:
-            _close(self._session, self._group)
+            _close(self._session, self._group, self._scope)
         except KeyboardInterrupt:
             self._abandon()
             raise
@@ -195,5 +222,6 @@ class Executor(concurrent.futures.Executor):
     def _abandon(self) -> None:
         self._is_shut_down = True
         self._finalizer.detach()
+        self._session.code.end_scope(self._scope)
         self._group.cancel(self._session.native, 0, True)
         _session.remove_executor(self._session, self._group, waits=False)

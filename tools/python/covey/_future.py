@@ -41,7 +41,7 @@ class Future(concurrent.futures.Future[T]):
 
     A large result stays on its worker until `result` or `exception` reads it. A task or actor can return or yield a future, which arrives
     as one. Dropping it does not cancel the call. Its method `cancel` succeeds until the call has been sent to a worker, and `covey.cancel` also
-    afterwards. Ctrl-C during `result` or `exception` stops the call. A failure that nobody looks at is reported on standard error.
+    afterwards. Ctrl-C during `result` or `exception` stops the call. A failure that nobody looks at fails the script.
 
     Examples:
         >>> first = covey.remote(abs).remote(-2)
@@ -213,7 +213,7 @@ class Future(concurrent.futures.Future[T]):
             assert self._outcome is not None
             return self._outcome
         status, has_printed, code, payload = ended
-        if has_printed:
+        if has_printed or self._session.reporter.arrivals is not None:
             self._session.print_output()
         loaded: Outcome
         try:
@@ -247,7 +247,7 @@ class Future(concurrent.futures.Future[T]):
         outcome = self._outcome
         if outcome is None:
             ended = self._call.result()
-            if ended is not None and ended[1]:
+            if (ended is not None and ended[1]) or self._session.reporter.arrivals is not None:
                 self._session.print_output()
             # `result` and `exception` do not ask the base class, so a large result can stay where it is.
             is_stored = ended is not None and ended[0] == RETURNED and _pickling.is_stored(ended[3])

@@ -157,9 +157,9 @@ class Gang(Generic[T]):
         size: The number of ranks.
         layout: "pack" and "spread" prefer few or many hosts. "strict_pack" needs one host, and "strict_spread" one for each rank.
         args, kwargs: Those of the constructor, as for a remote function.
-        visible_gpus: With "host", the ranks look as under `torchrun`: those of a host see each other's GPUs, and each selects its own by
-            `LOCAL_RANK` or `covey.gpus()`. With "own", a rank sees only its GPUs, and counts as a host of its own. The default is "own",
-            with a warning if ranks with whole GPUs share a host.
+        visible_gpus: With "host", the ranks look as under `torchrun`: those of a host see each other's GPUs, and each has its own as the
+            current device. With "own", a rank sees only its GPUs, and counts as a host of its own. The default is "host" for whole GPUs,
+            and "own" for parts of GPUs and MIG devices.
 
     Raises:
         ResourceError: The workers could not hold all ranks even if they were idle.

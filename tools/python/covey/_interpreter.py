@@ -28,9 +28,10 @@ from . import (
     _libraries,
     _loading,
     _mapped,
+    _module_baselines,
     _modules,
     _native,
-    _observations,
+    _new_files,
     _open_files,
     _output,
     _proxy,
@@ -43,7 +44,7 @@ from ._channel import ENDS_BATCH, IS_SHARED, REPORTS_START, Channel, Job
 from ._code import Wrapper
 from ._errors import Raises, dump_exception, error
 from ._exiting import cancel_coroutines, exit_process, note_actor
-from ._pickling import dump_value
+from ._pickling import Reduced, dump_value
 from ._protocol import (
     CALL,
     CALL_METHOD,
@@ -96,7 +97,7 @@ class _Actor:
         if description.max_concurrency > 1:
             from concurrent.futures import ThreadPoolExecutor
 
-            self.threads = ThreadPoolExecutor(description.max_concurrency, description.title)
+            self.threads = ThreadPoolExecutor(description.max_concurrency, description.title, _devices.select)
 
 
 class _Call:
@@ -299,6 +300,8 @@ class _Runner:
         action, status, payload = job.action, RETURNED, _NOTHING
         if call.context is not None:
             _loading.check_late_imports(call.context)
+        if job.generators and (tokens := _draws.report(job)) and action in (CALL, CALL_METHOD) and not job.returns:
+            result = Reduced(_draws.checked, (tokens, result))
         if action == NEXT and result is _END:
             status = ENDED
             del _generators[job.target, job.function]
@@ -354,16 +357,10 @@ class _Runner:
 
     def _answer(self, job: Job, status: int, payload: Payload, must_end: bool = False) -> None:
         _native.refuse_if_forked()  # a child of the task has returned from it
-        if _kept.in_use and not _generators:
-            _kept.undo_changes()
-        if _kept.assignable:
-            _kept.report_assignments()
-        if _draws.watched:
-            _draws.check(is_lasting=job.actor is not None or bool(job.initializer or _generators))
         if job.unsent:
             _output.flush(job)
-            if job.files:
-                _observations.send_files(job)
+        if _new_files.outbox is not None:
+            _new_files.deliver()
         if payload[1]:
             _proxy.request("attach", payload[1], [])
         job.is_done, job.data, job.inputs, self._must_end = True, None, None, must_end or status == STALE
@@ -505,6 +502,7 @@ def prepare() -> None:
     _libraries.watch_imports()
     _globals.share_with_spawned_processes()
     _modules.generation()
+    _module_baselines.in_worker = True
     _classes.current = set()
     _open_files.protect_logs()
     _output.install()

@@ -5,21 +5,17 @@ A value is replaced only if the script has changed that value, whatever else is 
 
 import contextlib
 import itertools
-import pickle
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _channel, _classes, _imported, _kept
-from ._changes import Snapshot, can_change
+from . import _classes, _kept
+from ._contents import can_change
 from ._kept import Key
 
 _MAX_OBJECTS = 1000
-_MAX_COMPARED_BYTES = 16 << 10
 _MAX_KEYS = 4096
 
 _objects: dict[Key, list[Any]] = {}  # those in each global when it was received
-_snapshots: dict[Key, Snapshot] = {}
-_warned: set[Key] = set()
 _preset: set[Key] = set()  # the globals that an initializer has set before any call has brought them
 
 
@@ -60,15 +56,6 @@ def _linked(value: Any, originals: dict[int, Any]) -> Any:
     return originals.get(id(value), value)
 
 
-def _warn_if_changed(key: Key) -> None:
-    if key not in _warned and _kept.digest_of(key) and (_kept.is_assigned(key) or (key in _snapshots and _snapshots[key].has_changed())):
-        _warned.add(key)
-        _channel.warn(
-            f"both the script and an actor or executor have changed {_kept.name_of(key)!r}, and the script's value replaces the other; "
-            "keep their state under different names"
-        )
-
-
 @contextlib.contextmanager
 def initializing() -> Iterator[None]:
     """An initializer may set globals that its code does not name, as with `globals().update`."""
@@ -76,32 +63,22 @@ def initializing() -> Iterator[None]:
     before = variables.copy()
     yield
     names = [name for name, each in variables.copy().items() if name not in before or before[name] is not each]
-    _preset.update(key for key in (("__main__", name) for name in names) if _kept.digest_of(key) is None)
+    _preset.update(key for key in (("__main__", name) for name in names) if _kept.received(key)[1] is None)
 
 
-def _load(data: bytes, kept: list[Key]) -> Any:
-    kinds = [_classes.installed[name][0] for module, name in kept if not module]
-    outer, _classes.unchanged = _classes.unchanged, kinds
-    try:
-        return pickle.loads(data)
-    finally:
-        _classes.unchanged = outer
-
-
-def update(keys: list[Key], digests: dict[Key, int | None], data: bytes, needs_values: bool, source: _imported.Source | None) -> dict[Key, Any]:
+def update(keys: list[Key], digests: dict[Key, int | None], needs_values: bool, load: Callable[[], dict[Key, Any]]) -> dict[Key, Any]:
     """Installs those values of a pickle that have new digests, and returns all of them if it has loaded it."""
-    kept = [key for key in keys if digests.get(key) is not None and _kept.digest_of(key) == digests[key]]
+    kept = [key for key in keys if digests.get(key) is not None and _kept.received(key)[1] == digests[key]]
     new = [key for key in keys if key in digests and key not in kept]
     if not new and not needs_values:
         return {}
-    if len(_objects) + len(_warned) > _MAX_KEYS:
+    if len(_objects) > _MAX_KEYS:
         _objects.clear()
-        _snapshots.clear()
-        _warned.clear()
-    for key in new:
-        _warn_if_changed(key)
-    values = dict(zip(keys, _load(data, kept), strict=True))
-    values[keys[0]] = _imported.resolve(values[keys[0]], source)
+    outer, _classes.unchanged = _classes.unchanged, [_classes.installed[name][0] for module, name in kept if not module]
+    try:
+        values = load()
+    finally:
+        _classes.unchanged = outer
     pairs = [pair for key in kept if new for pair in zip(_objects_in(values[key]), _objects.get(key, ()))]
     originals = {id(copy): original for copy, original in pairs if type(copy) is type(original)}
     objects = {key: [originals.get(id(each), each) for each in _objects_in(values[key])] for key in new}
@@ -112,8 +89,5 @@ def update(keys: list[Key], digests: dict[Key, int | None], data: bytes, needs_v
         if key in _preset:
             _preset.remove(key)
             _kept.namespace(key[0])[key[1]] = own
-        _snapshots.pop(key, None)
         _objects[key] = [] if digests[key] is None else objects[key]
-        if digests[key] is not None and len(data) < _MAX_COMPARED_BYTES:
-            _snapshots[key] = Snapshot([value], [], False) if key[0] else Snapshot([], [value], False)
     return values

@@ -7,6 +7,7 @@ a library for this: a worker sets one up when its own code imports it.
 import contextlib
 import functools
 import operator
+import os
 import pickle
 import sys
 import threading
@@ -15,7 +16,7 @@ from typing import Any, NamedTuple
 
 import cloudpickle
 
-from . import _channel, _environment
+from . import _channel, _environment, _registries
 from ._protocol import ATOMS
 
 # By module, the pickle of each setting. It is empty if the value has none.
@@ -86,7 +87,50 @@ def _write_csv(csv: Any, name: str, value: Any) -> None:
             csv.register_dialect(dialect, **fields)
 
 
+class _Umask:
+    """Reading it means setting it. Setting the last known one changes nothing for other threads."""
+
+    known = 0o022
+
+    @classmethod
+    def read(cls, module: Any = os) -> int:
+        if (now := module.umask(cls.known)) != cls.known:
+            module.umask(now)
+            cls.known = now
+        return cls.known
+
+
+def _chosen_tempdir(tempfile: Any) -> Any:
+    """Returns None for a folder that the module has found itself, which describes the host."""
+    return None if tempfile.tempdir in tempfile._candidate_tempdir_list()[:-1] else tempfile.tempdir
+
+
+def _registrations(steps: Callable[[Any], list[_registries.Step]], sign: Callable[[Any], Any]) -> _Library:
+    return _Library(lambda module: {"registrations": steps(module)}, lambda module, _, value: _registries.repeat(value), sign)
+
+
+def _write_dask(config: Any, _: str, theirs: dict[str, Any]) -> None:
+    for name in _read_dask(config)["configuration"]:
+        del config.config[name]
+    config.config.update(theirs)
+
+
+def _read_dask(config: Any) -> dict[str, Any]:
+    """A task that computes a collection itself uses its own scheduler."""
+    return {"configuration": {name: each for name, each in config.config.items() if name not in ("scheduler", "pool", "num_workers")}}
+
+
 _LIBRARIES = {
+    "os": _Library(lambda module: {"umask": _Umask.read(module)}, lambda module, _, mask: module.umask(mask), _Umask.read),
+    "sqlite3": _registrations(_registries.sqlite_steps, lambda module: (*module.converters.items(), *module.adapters.items())),
+    "yaml": _registrations(_registries.yaml_steps, lambda module: [tuple(each.values()) for _, _, each in _registries.yaml_tables(module)]),
+    "dask.config": _Library(_read_dask, _write_dask),
+    "astropy.cosmology": _Library(
+        lambda module: {"default": module.default_cosmology._value}, lambda module, _, value: module.default_cosmology.set(value)
+    ),
+    "tempfile": _Library(
+        lambda module: {"tempdir": _chosen_tempdir(module)}, lambda module, name, value: setattr(module, name, value), lambda module: [module.tempdir]
+    ),
     "sys": _functions(setrecursionlimit="getrecursionlimit", set_int_max_str_digits="get_int_max_str_digits"),
     "calendar": _functions(setfirstweekday="firstweekday"),
     "csv": _Library(_read_csv, _write_csv, lambda module: (module.field_size_limit(), *map(module.get_dialect, module.list_dialects()))),

@@ -1,20 +1,22 @@
 """Turns the pickles of a job into a function and its arguments, with the caller's code and settings."""
 
+import os
 import pickle
 import threading
 from typing import Any
 
 from . import (
+    _bundle,
     _channel,
     _classes,
+    _draws,
     _environment,
-    _globals,
-    _imported,
+    _kept,
     _lasting,
     _libraries,
-    _module_state,
+    _module_variables,
     _modules,
-    _open_files,
+    _parts,
     _pickling,
     _proxy,
     _settings,
@@ -41,23 +43,27 @@ class Stale(Exception):
 
 
 class Context:
-    """The modules and settings of a caller."""
+    """The modules, variables and settings of a caller."""
 
     def __init__(self, data: Any) -> None:
         self.modules: _modules.Listing
         self.settings: _settings.Settings
-        self.modules, self.settings = pickle.loads(data)
+        self.scope: _kept.Scope
+        self.modules, self.settings, variables, self.scope = pickle.loads(data)
+        values = {key: each._replace(data=_parts.fetch(each.data)) for key, each in variables.values.items()}
+        self.variables: _module_variables.State = variables._replace(values=values)
         self.generation: int | None = None  # of this process's modules, when they were found to fit
 
 
 class _State:
     lock = threading.RLock()  # of the actors or tasks that share the interpreter
     contexts: dict[int, Context] = {}  # noqa: RUF012
-    functions: dict[int, tuple[Any, list[Any]]] = {}  # noqa: RUF012
+    functions: dict[tuple[int, int], tuple[Any, _bundle.Loaded]] = {}  # noqa: RUF012  # by key and scope
+    context: Context | None = None  # of the latest call that has brought settings
+    scopes: set[int] = set()  # noqa: RUF012  # that have used this process's modules
     cached_bytes = 0
     initializer = 0
-    executors = 0
-    has_run_task = False
+    newest_scope = 0
     own_classes: frozenset[str] = frozenset()  # of the actors
 
 
@@ -78,23 +84,24 @@ def _context(key: int, data: bytes | None = None) -> Context:
 
 def _function(key: int) -> Any:
     """The cache has its Bundle, or its pickle if it has none, and the function itself if that is reusable."""
-    known = _State.functions.get(key)
+    known = _State.functions.get(place := (key, _kept.scope.number))
     if known is None:
         payload = _proxy.request("code", key)
         if payload[1] is not None:  # handles would keep their objects alive
-            return _pickling.load(payload, then=_globals.unpack)
+            return _pickling.load(payload, then=_bundle.unpack)
         _State.cached_bytes += len(payload[0])
         if len(_State.functions) >= _MAX_CACHED or _State.cached_bytes > _MAX_CACHED_BYTES:
             _State.functions.clear()
             _State.cached_bytes = len(payload[0])
         first = pickle.loads(payload[0])
-        known = _State.functions[key] = (first, []) if type(first) is _globals.Bundle else (payload[0], first)
+        known = _State.functions[place] = first if type(first) is _bundle.Bundle else payload[0], _bundle.Loaded()
         if type(first) is list:
+            known[1].value = first[0] if key & REUSABLE else None
             return first[0]
     source, loaded = known
-    if type(source) is _globals.Bundle:
-        return source.open(loaded if key & REUSABLE else None, has_come_with_call=False)
-    return loaded[0] if key & REUSABLE else pickle.loads(source)[0]
+    if type(source) is _bundle.Bundle:
+        return source.open(loaded if key & REUSABLE else None)
+    return loaded.value if key & REUSABLE else pickle.loads(source)[0]
 
 
 def _compare(context: Context, may_reload: bool = False) -> None:
@@ -110,10 +117,6 @@ def check_late_imports(context: Context) -> None:
     try:
         if context.generation != _modules.generation():
             _compare(context)
-            _module_state.compare(context.settings.variables)
-            _open_files.compare(context.settings.files)
-        elif _module_state.pending:
-            _module_state.compare_pending()
     except _modules.Mismatch as failure:
         raise error(f"the result of a worker is not used, because {failure}", "build_mismatch") from None
 
@@ -121,7 +124,7 @@ def check_late_imports(context: Context) -> None:
 def _initialize(key: int, context: Context) -> None:
     function, args, _ = _function(key)
     _settings.apply(context.settings)
-    _imported.note_originals()
+    _draws.reseed_libraries()
     try:
         with _lasting.initializing():
             function(*args)
@@ -131,13 +134,26 @@ def _initialize(key: int, context: Context) -> None:
     _State.initializer = key
 
 
-def _check_for_new_executor(job: Job, context: Context) -> None:
-    """Raises Stale if earlier tasks have changed settings. Undoing those could break the modules that they have imported."""
-    if job.flags & IS_FROM_SCRIPT and context.settings.executors > _State.executors:
-        _State.executors = context.settings.executors
-        is_reused = _State.has_run_task and _channel.is_in_plain_task() and not _channel.is_threaded
-        if is_reused and (_environment.is_changed_by_tasks() or _libraries.are_changed_by_tasks()):
-            raise Stale
+def _take_context(job: Job, context: Context) -> None:
+    """Raises Stale if only a new process can start from the script's values."""
+    is_reused = _kept.has_run_task and _channel.is_in_plain_task() and not _channel.is_threaded
+    # Undoing what tasks have changed here could break the modules that they have imported.
+    if is_reused and context.scope.number > _State.newest_scope and (_environment.is_changed_by_tasks() or _libraries.are_changed_by_tasks()):
+        raise Stale
+    _State.newest_scope = max(_State.newest_scope, context.scope.number)
+    follows_ended, has_changed = context.scope.follows_ended(_State.scopes), _module_variables.differs(context.variables)
+    if is_reused and (follows_ended or has_changed):
+        _module_variables.start_again(is_thorough=follows_ended)
+    if is_reused and has_changed:
+        _kept.start_all_again()
+        _State.functions.clear()
+    if context.scope != _kept.scope:
+        _kept.scope = context.scope
+        _kept.Generation.number += 1
+    _settings.apply_before_loading(context.settings)
+    is_special = job.actor is not None and (job.actor.description.gang or os.path.exists("/dev/nvidiactl"))
+    _module_variables.adopt(context.variables.only_certain() if is_special else context.variables, may_restart=is_reused)
+    _State.context = context
 
 
 def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> Loaded:
@@ -146,39 +162,40 @@ def _load(job: Job, context: Context, is_method: bool, takes_settings: bool) -> 
         if context.generation != _modules.generation():
             _compare(context, may_reload=is_method)
     except _modules.Mismatch as failure:
-        is_stale = isinstance(failure, _modules.Outdated) and _State.has_run_task
+        is_stale = isinstance(failure, _modules.Outdated) and _kept.has_run_task
         raise (Stale if is_stale else Refusal)(str(failure)) from None
-    has_new_settings = takes_settings and context.settings is not _settings.Applied.settings
-    if has_new_settings:
-        _check_for_new_executor(job, context)
-        _settings.apply_before_loading(context.settings)
+    has_new_context = takes_settings and context is not _State.context
     _classes.current = set(_State.own_classes)
+    _kept.show_hidden()
     try:
         try:
+            if has_new_context:
+                _take_context(job, context)
             if job.initializer != _State.initializer:
                 _initialize(job.initializer, context)
             function = _function(job.function) if job.function else None
             if job.flags & HAS_LINKS:
                 payload, inputs = payload_of(job)
-                target, args, kwargs, retry_on = _pickling.load(payload, inputs, then=_globals.unpack)
+                target, args, kwargs, retry_on = _pickling.load(payload, inputs, then=_bundle.unpack)
             else:
-                target, args, kwargs, retry_on = _globals.unpack(pickle.loads(job.data))
+                target, args, kwargs, retry_on = _bundle.unpack(pickle.loads(job.data))
             job.data = None
         finally:
-            _globals.finish_call()
+            _bundle.finish_call()
             if has_imported := context.generation != _modules.generation():
                 _compare(context)
+    except _module_variables.Outdated:
+        raise Stale from None
     except _modules.Mismatch as failure:
         raise Refusal(str(failure)) from None
     except ImportError as failure:
         raise Refusal(f"{type(failure).__name__}: {failure}") from None
-    if has_new_settings:
+    if takes_settings and context.settings is not _settings.Applied.settings:
         _settings.apply(context.settings)
     if takes_settings and (has_imported or is_method or _channel.is_threaded):  # some settings belong to a thread
         _libraries.apply(context.settings.libraries, is_forced=has_imported and _channel.is_in_plain_task())
-    if has_new_settings or has_imported:
-        _module_state.compare(context.settings.variables)
-        _open_files.compare(context.settings.files)
+    if (has_imported or not _kept.has_run_task) and _channel.is_in_plain_task():
+        _draws.reseed_libraries()  # an installed package may have seeded them
     return function if job.function else target, args, kwargs, retry_on, context
 
 
@@ -193,7 +210,7 @@ def load_task(job: Job) -> Loaded:
     finally:
         if has_objects:
             _pickling.read_in_place(False)
-        _State.has_run_task = True
+        _kept.has_run_task = True
 
 
 def load_constructor(job: Job, key: int, data: bytes) -> Loaded:

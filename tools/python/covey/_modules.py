@@ -16,6 +16,7 @@ from typing import Any
 Listing = tuple[list[str], dict[str, str]]
 
 _EDITED = "edited after its import"
+_NEVER_USERS = __package__, "cloudpickle", "__main__", "__mp_main__", "sitecustomize", "usercustomize"
 _started = time.time()
 _lock = threading.RLock()
 _imported_at: dict[str, float] = {}
@@ -96,15 +97,26 @@ def _installed_version(name: str, origin: str, attributes: dict[str, Any]) -> st
     return found[0][len(prefix) : -len(".dist-info")].partition("+")[0] if found else _hash_file(origin)
 
 
+def may_be_users(name: str) -> bool:
+    package = name.partition(".")[0]
+    return package not in sys.stdlib_module_names and package not in _NEVER_USERS
+
+
+def is_users(name: str) -> bool:
+    """Returns whether a loaded module is neither installed nor the script."""
+    file = getattr(sys.modules.get(name), "__dict__", {}).get("__file__")
+    return may_be_users(name) and isinstance(file, str) and "-packages/" not in file
+
+
 def _fingerprint(name: str) -> str | None:
     """Returns the version of an installed package, or the hash of another module's file. None: the module is not compared."""
     package = name.partition(".")[0]
-    if package in sys.stdlib_module_names or package in (__package__, "cloudpickle", "__main__", "__mp_main__"):
+    if not may_be_users(name):
         return None
     try:
         attributes = object.__getattribute__(sys.modules[name], "__dict__")  # which does not load a lazy module
         origin = attributes["__spec__"].origin
-        if attributes["__spec__"].name != name or package in ("sitecustomize", "usercustomize"):
+        if attributes["__spec__"].name != name:
             return None
         if "-packages/" in origin:
             # A private name is part of another package, or a hook that an installer runs in every process.

@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Generator, Iterable, Sequence
 from typing import Any, Generic, TypeVar, overload
 
-from . import _classes, _kept, _layout, _native, _pickling, _session, _tensors
+from . import _classes, _draws, _kept, _layout, _native, _pickling, _session, _tensors
 from ._cancelling import cancel
 from ._future import SKIP_COUNT, Future, finish, skip_ahead
 
@@ -38,7 +38,6 @@ class Ref(Generic[T]):
         whole = memoryview(fetch(self._blob, self._session))  # type: ignore[arg-type]
         parts = [whole[offset : offset + size] for offset, size in _layout.ranges_of(whole)]
         value: T = _pickling.load((parts[0], self._handles or None), buffers=parts[1:])
-        _kept.watch_stored_classes()
         return value
 
     def __await__(self) -> Generator[Any, None, T]:
@@ -79,7 +78,7 @@ def store(session: _session.Session, parts: Sequence[tuple[int, Any]], size: int
     return blob
 
 
-class _ObjectPickler(_pickling.Pickler):
+class _ObjectPickler(_draws.ArgumentPickler):
     def reduce_class(self, kind: type, identity: str, empty: tuple[Any, ...], setter: _classes.SetState, state: Any) -> tuple[Any, ...]:
         handles: list[Any] = []
         digest = hash(importlib.util.source_hash(_pickling.dump(kind, (handles, None, None))))
@@ -185,4 +184,6 @@ def get(what: Any, timeout: float | None = None) -> Any:
         for each in items:
             if isinstance(each, Future):
                 each._call.dismiss_failure()  # the one that is raised stands for them
+            elif isinstance(each, concurrent.futures.Future) and each.done():
+                each.cancel()  # which does the same for a call that could not be sent
         raise

@@ -4,14 +4,15 @@ import io
 import logging
 import os
 import sys
-import types
 from collections.abc import Iterable
 from typing import Any
 
-from . import _channel, _modules
+from . import _module_baselines
+from ._exceptions import Error
+from ._new_files import identity_of
 
 script_logs: set[str] = set()  # in a worker
-_warned: set[str] = set()
+_protected: set[str] = set()
 
 
 def _log_of(handler: logging.Handler) -> str:
@@ -38,16 +39,11 @@ def protect_logs() -> None:
     logging.FileHandler._open = _open  # type: ignore[assignment]
 
 
-def of_modules() -> list[tuple[str, str]]:
-    """Returns the module and path of each such file that is open in a variable of the user's modules."""
-    names = [name for name, mark in _modules.listing()[1].items() if mark.startswith("hash")]
-    return [
-        (name, each.name)
-        for name in names
-        if type(module := sys.modules.get(name)) is types.ModuleType
-        for each in list(vars(module).values())
-        if type(each) in (io.TextIOWrapper, io.BufferedWriter) and _is_overwriting(each)
-    ]
+def of_modules() -> list[str]:
+    """Returns the identities of the other such files that are open in a variable of the user's modules."""
+    values = [each for module in _module_baselines.loaded_modules() for each in list(vars(module).values())]
+    files = [each for each in values if type(each) in (io.TextIOWrapper, io.BufferedWriter) and _is_overwriting(each)]
+    return sorted({*(identity_of(each.name) for each in files), *_protected})
 
 
 def _is_overwriting(file: Any) -> bool:
@@ -57,8 +53,13 @@ def _is_overwriting(file: Any) -> bool:
         return False
 
 
-def compare(theirs: list[tuple[str, str]]) -> None:
-    for module, path in set(theirs).intersection(of_modules()) if theirs else ():
-        if path not in _warned:
-            _warned.add(path)
-            _channel.warn(f"a worker has emptied {path} by importing the module {module}; open it with the mode 'a', or in the script")
+def _refuse_to_empty(event: str, args: tuple[Any, ...]) -> None:
+    if event == "open" and args[2] & os.O_TRUNC and isinstance(args[0], str) and identity_of(args[0]) in _protected:
+        raise Error(f"a worker would empty {args[0]}, which a module of the script has open; open it with the mode 'a'", "bad_argument")
+
+
+def protect(theirs: list[str]) -> None:
+    """Takes a caller's `of_modules`."""
+    if theirs and not _protected:
+        sys.addaudithook(_refuse_to_empty)
+    _protected.update(theirs)

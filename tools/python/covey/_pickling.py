@@ -1,5 +1,6 @@
 """Pickles values that may contain objects, actors and futures, which travel beside the bytes."""
 
+import contextlib
 import enum
 import functools
 import io
@@ -13,7 +14,7 @@ from typing import Any
 
 import cloudpickle
 
-from . import _caches, _channel, _classes, _guards, _layout, _mapped, _native, _reducers, _tensors
+from . import _annotations, _caches, _channel, _classes, _layout, _mapped, _names, _native, _reducers, _tensors
 from ._protocol import ATOMS, Payload
 
 PROTOCOL = 5
@@ -31,6 +32,32 @@ class _State(threading.local):
 
 
 _state = _State()
+# The functions and classes that the imports of the user's modules have defined, by module, class and name, and those places by id.
+_originals: dict[tuple[str, str, str], Any] = {}
+_places: dict[int, tuple[str, str, str]] = {}
+replaced: set[tuple[str, str]] = set()  # the modules and qualified names that the script has assigned
+
+
+class Reduced:
+    """Is pickled as a call."""
+
+    def __init__(self, *reduced: Any) -> None:
+        self._reduced = reduced
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return self._reduced
+
+
+def note_original(place: tuple[str, str, str], value: Any) -> None:
+    _places.pop(id(_originals.get(place)), None)
+    _originals[place] = value
+    _places.setdefault(id(value), place)
+
+
+def _original(place: tuple[str, str, str]) -> Any:
+    """Returns what the import has defined, whatever has taken its name since."""
+    __import__(place[0])
+    return _originals.get(place) or look_up(place[0], f"{place[1]}.{place[2]}".lstrip("."))
 
 
 def is_by_value(module: str) -> bool:
@@ -52,9 +79,14 @@ def is_importable(value: Any, named_as: Any) -> bool:
     if not isinstance(module, str) or not isinstance(name, str) or module not in sys.modules or is_by_value(module):
         return False
     try:
-        return look_up(module, name) is value
+        return look_up(module, name) is value and ((module, name) not in replaced or id(value) in _places)
     except AttributeError:
         return False
+
+
+def _has_lost_its_name(original: Any) -> bool:
+    """Takes a definition of a module, which may also never have had one, as a lambda."""
+    return not is_by_value(original.__module__) and (not is_importable(original, original) or (original.__module__, original.__qualname__) in replaced)
 
 
 @functools.lru_cache(maxsize=1024)
@@ -66,7 +98,27 @@ def _marshal(code: types.CodeType, file: str) -> bytes:
 def _reduce_cache(cache: Any) -> Any:
     if is_importable(cache, cache):
         return NotImplemented
-    return _caches.make, (cache.__wrapped__, cache.cache_parameters(), _caches.count_clearings(cache))
+    arguments = cache.__wrapped__, cache.cache_parameters(), _caches.count_clearings(cache)
+    return _caches.make, arguments, sendable(_caches.entries_of(cache)) or None, None, None, _caches.receive
+
+
+class _DataPickler(pickle.Pickler):
+    """Only finds out whether a value can be pickled without handles."""
+
+    def reducer_override(self, value: Any) -> Any:
+        return (int, ()) if isinstance(value, (type, types.FunctionType)) and value is not int else NotImplemented
+
+
+def sendable(entries: list[_caches.Entry]) -> list[_caches.Entry]:
+    """Leaves out those that cannot be pickled, which each process computes for itself."""
+    found, outer, _state.writing = [], _state.writing, None
+    for each in entries:
+        with contextlib.suppress(Exception):
+            if type(each[2]) not in ATOMS:
+                _DataPickler(io.BytesIO(), PROTOCOL, buffer_callback=lambda _: None).dump(each[2])
+            found.append(each)
+    _state.writing = outer
+    return found
 
 
 def _reduce_cached_property(value: Any) -> Any:
@@ -92,6 +144,7 @@ _REDUCERS: dict[str, Callable[[Any], Any]] = {
     "cached_property": _reduce_cached_property,
     "object": _reducers.reduce_sentinel,
     **dict.fromkeys(("_MISSING_TYPE", "_KW_ONLY_TYPE", "_HAS_DEFAULT_FACTORY_CLASS"), _reducers.reduce_marker),
+    "ForwardRef": _annotations.reduce_reference,
     "TextIOWrapper": _reducers.reduce_text_file,
     "Random": _reduce_generator,
     "RandomState": _reduce_generator,
@@ -111,11 +164,13 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 
     def reducer_override(self, value: Any) -> Any:
         kind = type(value)
+        if id(value) in _places and _has_lost_its_name(value):
+            return _original, (_places[id(value)],)
         if kind is types.FunctionType:
-            reduced = super().reducer_override(value)
+            reduced = self._reduce_code(value)
             if reduced is NotImplemented:
                 return reduced
-            for name in filter(value.__globals__.__contains__, _guards.read_by_class_bodies(value.__code__)):
+            for name in filter(value.__globals__.__contains__, _names.global_names(value.__code__)):
                 reduced[2][1]["__globals__"][name] = value.__globals__[name]
             return _reducers.reduce_dispatcher(value) or self.reduce_function(value, reduced)
         if issubclass(kind, type):
@@ -124,6 +179,10 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 return reduced
             maker, arguments, state, _, _, setter = reduced
             state[0].pop("__slotnames__", None)  # a cache of pickle's
+            if _annotations.ARE_LAZY and "__annotations__" not in state[0] and (annotations := _annotations.computed(value)):
+                state[0]["__annotations__"] = annotations
+            for name in ("__annotate_func__", "__annotations_cache__"):
+                state[0].pop(name, None)
             if issubclass(value, enum.Enum):
                 members = {name: each.value for name, each in value.__members__.items()}  # with aliases and composite flags
                 arguments = *arguments[:3], members, *arguments[4:]
@@ -140,6 +199,14 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return _reducers.without_slots_in_dict(value, value.__reduce_ex__(PROTOCOL))
         reducer = _REDUCERS.get(kind.__name__)
         return NotImplemented if reducer is None else reducer(value)
+
+    def _reduce_code(self, function: types.FunctionType) -> Any:
+        """A wrapper that has taken the name of a module's function is not what a worker finds under that name."""
+        is_replacement = replaced and (function.__module__, function.__qualname__) in replaced
+        try:
+            return self._dynamic_function_reduce(function) if is_replacement else super().reducer_override(function)
+        except NameError:
+            return self._dynamic_function_reduce(_annotations.with_computed(function))
 
     def reduce_function(self, function: types.FunctionType, reduced: tuple[Any, ...]) -> tuple[Any, ...]:
         return reduced

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Generic, NoReturn, TypeVar
 
-from . import _native, _session
+from . import _code, _native, _session
 from ._actors import ActorClass, actor_class_of, check_assignment, dump_constructor, method_options
-from ._calls import dump_call, futures_of
+from ._calls import futures_of, prepare
 from ._future import Future, finish
 from ._options import Options
 from ._progress import map_in_order
@@ -30,7 +30,7 @@ class PoolMethod:
         """As that of a remote function."""
         if not iterables:
             raise TypeError("map needs at least one iterable")
-        options = self._options.for_map()
+        options = self._options_for_map()
         return map_in_order(
             lambda args: Future(self._start(options, args, {}), self._pool._session), iterables, self._name if progress else None
         )
@@ -39,12 +39,12 @@ class PoolMethod:
         """As that of a remote function."""
         if not iterables:
             raise TypeError("map_futures needs at least one iterable")
-        options = self._options.for_map()
+        options = self._options_for_map()
         return [Future(self._start(options, args, {}), self._pool._session) for args in zip(*iterables)]
 
     def map_as_completed(self, *iterables: Iterable[Any], in_flight: int | None = None) -> Iterator[Any]:
         """As that of a remote function. `in_flight` is by default twice what the pool can run."""
-        options = self._options.for_map()
+        options = self._options_for_map()
         limit = 2 * self._pool._capacity if in_flight is None else in_flight
         return as_completed(lambda args: Future(self._start(options, args, {}), self._pool._session), iterables, limit)
 
@@ -52,11 +52,14 @@ class PoolMethod:
         """Returns the same method with `timeout`, `time_limit`, `retries` or `returns`; see `covey.remote`."""
         return PoolMethod(self._pool, self._name, self._options.updated(options))
 
+    def _options_for_map(self) -> Options:
+        _code.refresh(is_thorough=True)
+        return self._options.for_map()
+
     def _start(self, options: Options, args: tuple[Any, ...], kwargs: dict[str, Any]) -> _native.Call:
         pool, session = self._pool, self._pool._session
-        data, links = dump_call(session, self._name, args, kwargs, sets_globals=not _session.is_interpreter())
-        target = pool._native, pool._description.is_concurrent, session.code.context()
-        return session.native.call_method(options.native, session.actor_calls, *target, data, links, True)
+        target = pool._native, pool._description.is_concurrent, *prepare(session, self._name, args, kwargs)
+        return session.native.call_method(options.native, session.actor_calls, *target, True)
 
     def __call__(self, *args: Any, **kwargs: Any) -> None:
         raise TypeError(f"call a method of a pool with {self._name}.remote(...)")

@@ -4,6 +4,7 @@ import collections
 import io
 import os
 import pickle
+import select
 import socket
 import struct
 import threading
@@ -11,6 +12,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from . import _channel, _native
+from ._exceptions import ResourceError
 from ._protocol import CANCELLED
 
 NUMBER = struct.Struct("=Q")
@@ -60,11 +62,11 @@ def attach(connector: socket.socket, pid: int, interpreter: int) -> None:
     _Worker.connector, _Worker.pid, _Worker.interpreter = connector, pid, interpreter
 
 
-def _open() -> socket.socket:
+def _open(is_anchor: bool = False) -> socket.socket:
     own, theirs = socket.socketpair()
     own.settimeout(None)
     with theirs:
-        socket.send_fds(_Worker.connector, [NUMBER.pack(_Worker.interpreter)], [theirs.fileno()])
+        socket.send_fds(_Worker.connector, [NUMBER.pack(_Worker.interpreter), bytes([is_anchor])], [theirs.fileno()])
     return own
 
 
@@ -73,8 +75,22 @@ def _take_connection() -> socket.socket:
         return _Worker.idle.pop()
     except IndexError:
         with _Worker.lock:
-            _Worker.anchor = _Worker.anchor or _open()
+            _Worker.anchor = _Worker.anchor or _open(is_anchor=True)
             return _open()
+
+
+def _is_closed(connection: socket.socket) -> bool:
+    hangup = select.poll()
+    hangup.register(connection, select.POLLRDHUP)
+    return bool(hangup.poll(0))
+
+
+def _is_out_of_descriptors() -> bool:
+    """A worker that is alive drops a connection only if it cannot take its descriptor. It may have dropped the anchor too."""
+    with _Worker.lock:
+        if _Worker.anchor is not None and _is_closed(_Worker.anchor):
+            _Worker.anchor = None
+    return not _is_closed(_Worker.connector)
 
 
 class _Pickler(pickle.Pickler):
@@ -108,8 +124,10 @@ def request(operation: str, *args: Any, buffers: Sequence[Any] = ()) -> Any:
         for each in buffers:
             connection.sendall(each)
         has_raised, value = _Unpickler(receive_message(connection)).load()
-    except BaseException:
+    except BaseException as failure:
         connection.close()  # an interruption leaves an answer behind
+        if isinstance(failure, ConnectionError) and _is_out_of_descriptors():
+            raise ResourceError("the worker has too many open files; raise ulimit -n", "overloaded") from None
         raise
     if len(_Worker.idle) < _MAX_IDLE_CONNECTIONS and not (buffers and has_raised):
         _Worker.idle.append(connection)

@@ -1,18 +1,34 @@
 """A queue that tasks and actors share."""
 
 import collections
+import concurrent.futures
+import contextlib
 import os
 import queue
-from collections.abc import Iterable
+import sys
+from collections.abc import Iterable, Iterator
 from typing import Any, Generic, TypeVar
 
-from . import _proxy, _session
+from . import _channel, _proxy, _session
 from ._actors import ActorClass, ActorHandle, get_or_create
 from ._future import Future
+from ._protocol import BLOCKED, IDLE, WORKING
 from ._remote import remote
+from ._running import Interrupted
 
 T = TypeVar("T")
 _GET, _PUT = range(2)
+_IDLE_S = 0.25
+
+
+@contextlib.contextmanager
+def _in_state(state: int) -> Iterator[None]:
+    """Tells the end of the script what the running job waits for."""
+    _proxy.request("set_state", state)
+    try:
+        yield
+    finally:
+        _proxy.request("set_state", WORKING)
 
 
 class _Items:
@@ -74,7 +90,11 @@ class _Items:
                 if deadline is not None and loop.time() >= deadline:
                     raise queue.Full if side == _PUT else queue.Empty
                 line[token] = loop.create_future()
-                await asyncio.wait([line[token]], timeout=None if deadline is None else deadline - loop.time())
+                woken = line[token]
+                await asyncio.wait([woken], timeout=_IDLE_S if deadline is None else deadline - loop.time())
+                if deadline is None and not woken.done():
+                    with _in_state(IDLE if side == _GET else BLOCKED):
+                        await asyncio.wait([woken])
                 if token not in line:
                     raise queue.Empty  # it is withdrawn
         finally:
@@ -99,6 +119,23 @@ def _bound(future: Future[Any]) -> Future[Any]:
     if _session.is_interpreter():
         _proxy.request("adopt", future._call)
     return future
+
+
+@contextlib.contextmanager
+def _taking(blocks_thread: bool) -> Iterator[None]:
+    """A call that waits for an item is cancelled along with that wait, at the end of the script."""
+    job = _channel.current.get()
+    if job is None or job.is_done:
+        yield
+        return
+    is_seen = blocks_thread and (job.actor is None or not job.actor.description.is_concurrent)  # by the worker, as any such wait is
+    is_own = blocks_thread or sys.modules["asyncio"].current_task() is job.task
+    try:
+        with _in_state(BLOCKED) if is_own and not is_seen else contextlib.nullcontext():
+            yield
+    except concurrent.futures.CancelledError:
+        job.is_cancelled = True
+        raise Interrupted from None
 
 
 class Queue(Generic[T]):
@@ -142,7 +179,8 @@ class Queue(Generic[T]):
 
     def get_many(self, count: int, block: bool = True, timeout: float | None = None) -> list[T]:
         """Waits for one item as `get` does, and removes up to `count` of those that are there."""
-        return _bound(self._actor.get.remote(_count(count), _limit(block, timeout))).result()  # type: ignore[no-any-return]
+        with _taking(blocks_thread=True):
+            return _bound(self._actor.get.remote(_count(count), _limit(block, timeout))).result()  # type: ignore[no-any-return]
 
     async def put_many_async(self, items: Iterable[T]) -> None:
         """As `put_many`, for coroutines. One that is cancelled may have added some of the items."""
@@ -150,7 +188,8 @@ class Queue(Generic[T]):
 
     async def get_many_async(self, count: int, timeout: float | None = None) -> list[T]:
         """As `get_many`, for coroutines. One that is cancelled takes no items."""
-        return await self._call(self._actor.get, _count(count), _limit(True, timeout))  # type: ignore[no-any-return]
+        with _taking(blocks_thread=False):
+            return await self._call(self._actor.get, _count(count), _limit(True, timeout))  # type: ignore[no-any-return]
 
     async def _call(self, method: Any, *args: Any) -> Any:
         token, is_withdrawn = os.urandom(16), True

@@ -52,6 +52,7 @@ def _act_as_under_torchrun(own: _Place, places: list[_Place]) -> None:
         visible = [gpu for each in places if each.worker == own.worker for gpu in each.gpus]
         os.environ["CUDA_VISIBLE_DEVICES"] = ",".join(visible)
         _devices.held = list(map(visible.index, own.gpus))
+        _devices.select()
     os.environ.setdefault("TORCH_NCCL_ASYNC_ERROR_HANDLING", "1")
     os.environ.update(
         GROUP_WORLD_SIZE=str(len({each.worker for each in places})),
@@ -66,12 +67,7 @@ def _act_as_under_torchrun(own: _Place, places: list[_Place]) -> None:
 
 def _warn_of_hidden_gpus(description: Description, places: list[_Place]) -> None:
     hosts, workers = len({each.host for each in places}), len({each.worker for each in places})
-    if not description.visible_gpus and hosts < len(places):
-        _channel.warn(
-            f"ranks of {description.title} share a host, but each sees only its own GPUs and has LOCAL_RANK=0, so FSDP and others take it "
-            'for a host of its own; give the gang visible_gpus="host" for the layout of torchrun, or "own" to keep this one'
-        )
-    elif description.visible_gpus == "host" and hosts < workers:
+    if description.visible_gpus == "host" and hosts < workers:
         _channel.warn(
             f"ranks of {description.title} share a host, but are on workers that cannot use each other's GPUs, so each worker counts "
             "as a host; start one worker for each host with all its GPUs, as in covey.init(2, gpus=8, address=...)"
@@ -103,6 +99,8 @@ def become_rank(description: Description) -> None:
     if not gpus and description.visible_gpus != "host":
         return
     places = _exchange(own)
+    if not description.visible_gpus and not gpus % 1 and not any(gpu.startswith("MIG-") for each in places for gpu in each.gpus):
+        description = description._replace(visible_gpus="host")
     if description.visible_gpus == "host":
         _act_as_under_torchrun(own, places)
     else:  # its GPU is number 0, so it counts as the only rank of a host

@@ -4,6 +4,7 @@ import functools
 import importlib
 import io
 import os
+import pickle
 import sys
 import threading
 import types
@@ -108,6 +109,8 @@ class _TextCopy(io.TextIOWrapper):
 
 def reduce_text_file(file: Any) -> Any:
     """cloudpickle makes a StringIO, whose offsets count characters instead of bytes."""
+    if type(file) is io.TextIOWrapper and not file.closed and file.writable() and file.readable():
+        raise pickle.PicklingError("a call's writes to an open file would not reach it; pass its path instead")
     try:
         if type(file) is not io.TextIOWrapper or file is sys.stdin or file.writable():
             return NotImplemented

@@ -4,7 +4,7 @@ import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, overload
 
-from . import _assignments, _calls, _session
+from . import _calls, _session
 from ._actors import ActorClass, is_generator
 from ._code import Wrapper
 from ._future import Future
@@ -153,9 +153,7 @@ class RemoteGenerator(_Function, Generic[T]):
         if self._options.returns:
             call = _calls.start(session, self._options, session.calls, self._original, args, kwargs)
             return _calls.futures_of(call, session, self._options)  # type: ignore[no-any-return]
-        _assignments.check(self._original)
-        data, links = _calls.dump_call(session, self._original, args, kwargs)
-        return Stream(session.native.generate(self._options.native, None, False, session.code.context(), data, links), session)
+        return Stream(session.native.generate(self._options.native, None, False, *_calls.prepare(session, self._original, args, kwargs)), session)
 
 
 class _Decorator(Protocol):

@@ -1,4 +1,4 @@
-"""Prints what tasks have written, and what would otherwise go unnoticed."""
+"""Prints what tasks have written, stores their files, and reports the failures that would otherwise go unnoticed."""
 
 import contextlib
 import pickle
@@ -6,13 +6,19 @@ import sys
 import threading
 import time
 
-from . import _differences, _native, _settings
+from . import _draws, _native, _new_files, _settings
+from ._arrivals import Arrivals
 from ._errors import error_of, with_source_lines
-from ._protocol import FAILED, LOG_RECORD, OBSERVED, STDOUT, WARNING
+from ._protocol import DRAWN, FAILED, FAILURE, FILE_PART, LAST_FILES, LOG_RECORD, STDOUT, WARNING
 
 _INTERVAL_S = 1.0
 _REPEAT_S = 10.0  # the same warning is left out for so long
 _MAX_FAILURES = 5
+_CANCELLED = "concurrent.futures._base.CancelledError", "asyncio.exceptions.CancelledError"
+_UNREAD = "a call has failed, and nobody has looked at its result:\n"
+
+unsent: dict[object, str] = {}  # the first calls that could not be pickled, until somebody looks at their futures
+failures = 0  # that nobody has read, and for which the script fails
 
 
 def _write(number: int, text: str) -> None:
@@ -22,15 +28,35 @@ def _write(number: int, text: str) -> None:
         file.flush()
 
 
+def fail(text: str | None) -> None:
+    """Prints the first few, and makes the script fail at its end. None stands for one that a worker has printed."""
+    global failures
+    failures += 1
+    if text is not None and failures <= _MAX_FAILURES:
+        _write(WARNING, f"covey: error: {text}\n")
+
+
+def conclude() -> None:
+    """Runs at the end of the script."""
+    for each in unsent.values():
+        fail(_UNREAD + each)
+    if _draws.unraised:
+        fail(_draws.REPEATED)
+    if failures:
+        _write(WARNING, f"covey: the script fails, because it has not handled {failures} failure{'s' * (failures > 1)}\n")
+        _native.fail_at_exit()
+
+
 class Reporter:
     """Thread-safe."""
 
     def __init__(self, session: _native.Session) -> None:
         self._session = session
+        self.arrivals: Arrivals | None = None  # if workers may have a copy of the working directory
+        self.is_worker = False
         self._lock = threading.RLock()
         self._due = time.monotonic() + _INTERVAL_S
         self._warned: dict[str, float] = {}
-        self._failures = 0
 
     def warn(self, text: str) -> None:
         with self._lock:
@@ -46,8 +72,15 @@ class Reporter:
                 if number == LOG_RECORD:
                     with contextlib.suppress(Exception):  # of a filter or handler, which must not end this thread
                         _settings.handle_record(data)
-                elif number == OBSERVED:
-                    _differences.compare(data)
+                elif number == DRAWN:
+                    _draws.note_report(data)
+                elif number == FILE_PART:
+                    if self.arrivals is not None and (failure := self.arrivals.take(data)):
+                        fail(failure)
+                elif number == FAILURE:
+                    fail(None)
+                elif number == LAST_FILES:
+                    _new_files.finish(self._session)
                 elif number == WARNING:
                     self.warn(data.decode(errors="replace"))
                 else:
@@ -67,11 +100,8 @@ class Reporter:
     def report_failures(self, is_last: bool) -> None:
         with self._lock:
             for status, code, data in self._session.take_unseen_failures(is_last):
-                self._failures += 1
-                if self._failures <= _MAX_FAILURES:
-                    text = (
-                        str(error_of(code, data.decode(errors="replace"))) if status == FAILED else with_source_lines(pickle.loads(data)[1])
-                    )
-                    _write(WARNING, f"covey: warning: a call has failed, and nobody has looked at its result:\n{text}\n")
-            if is_last and self._failures > _MAX_FAILURES:
-                self.warn(f"at least {self._failures - _MAX_FAILURES} more calls have failed without anybody looking at their results")
+                text = str(error_of(code, data.decode(errors="replace"))) if status == FAILED else with_source_lines(pickle.loads(data)[1])
+                if not text.endswith(_CANCELLED):  # it has waited for a call that was cancelled
+                    fail(_UNREAD + text)
+                    if self.is_worker:
+                        self._session.send_to_script(FAILURE, b"").wait(None, False)

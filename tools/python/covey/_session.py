@@ -15,10 +15,12 @@ from typing import TYPE_CHECKING, Any
 
 import cloudpickle
 
-from . import _channel, _devices, _differences, _native, _proxy, _settings
+from . import _channel, _devices, _ending, _native, _proxy, _reports, _settings
+from ._arrivals import Arrivals
 from ._code import Publisher
 from ._errors import error
 from ._exceptions import Error
+from ._protocol import RETURNED
 from ._reports import Reporter
 
 if TYPE_CHECKING:
@@ -33,7 +35,6 @@ Path = str | os.PathLike[str]
 Settings = Mapping[str, Any]  # the keyword arguments of `init` that are not None
 _NO_WORKER = "none has joined with this process's COVEY_BUILD_TAG; if their output says that covey is missing, send it with the option pip"
 _JOIN_TIMEOUT_S = 30
-_ACTOR_END_TIMEOUT_S = 10
 
 
 class Session:
@@ -41,20 +42,23 @@ class Session:
 
     def __init__(self, native: _native.Session, launcher: "Launcher | None" = None, expected_peers: int = 0) -> None:
         self.native = native
-        self.code = Publisher(native)
+        self.code = Publisher(native, is_script=not _is_interpreter)
         self.calls = native.make_group(0)  # of functions outside executors
         self.actor_calls = native.make_group(0)
         self.reporter = Reporter(native)
         self.executors: list[_native.Group] = []
         self.pools: weakref.WeakSet[Any] = weakref.WeakSet()
+        self.queued: set[Any] = set()  # the ActorPools with calls that have not started
         self.arguments: Arguments | None = None
         self.is_closed = False
+        self.is_ending = False  # with the script
         self._has_workers_until = 0.0
         self.is_kept = False  # after its last executor
         self.settings: Settings = {}
         self.expected_peers = expected_peers  # 0 once they have joined
         self.launcher = launcher
         self._subscribed: dict[int, concurrent.futures.Future[Any]] = {}
+        self._runs_callbacks = False
         self._tokens = itertools.count()
         self._thread = threading.Thread(target=self._receive, name="covey-news", daemon=True)
         self._may_start = threading.Lock()
@@ -90,9 +94,13 @@ class Session:
                 self.reporter.report_if_due()
             if self.arguments is not None:
                 self.arguments.forget()
+            if not tokens:
+                self.code.forget()
+            self._runs_callbacks = True
             for token in tokens:
                 with contextlib.suppress(SystemExit, KeyboardInterrupt):  # from a callback
                     self._subscribed.pop(token).done()
+            self._runs_callbacks = False
 
     def wait_for_workers(self) -> None:
         deadline = time.monotonic() + _JOIN_TIMEOUT_S
@@ -118,6 +126,8 @@ class Session:
         return self.launcher is not None and self.launcher.has_ended()
 
     def require_workers(self) -> None:
+        if self.is_ending and (thread := threading.current_thread()).daemon and not thread.name.startswith("covey-"):
+            raise RuntimeError("cannot schedule new futures after interpreter shutdown")  # or the end might never come
         if (now := time.monotonic()) < self._has_workers_until:
             return  # asking the system takes a sixth of a submission's time
         if self.launcher is not None and not self.is_closed and self.launcher.has_ended():
@@ -126,10 +136,27 @@ class Session:
             raise Error(f"the workers have ended: {self.launcher.describe_end()}; {remedy}", "shut_down")
         self._has_workers_until = now + 0.001
 
-    def report_unfinished(self, event: str) -> None:
-        for group, what in ((self.calls, "functions"), (self.actor_calls, "actors")):
-            if count := group.unfinished():
-                self.reporter.warn(f"{event} while calls of {what} are unfinished, and drops them: {count}; wait for their futures")
+    def _survey(self, cancels_idle: bool) -> _ending.Survey | None:
+        for each in list(self.queued):
+            each._dispatch()
+        self.settle_finished()
+        runs_callbacks = self._runs_callbacks and threading.current_thread() is not self._thread
+        self._wait_for(call := self.native.survey_work(cancels_idle))
+        ended = call.result()
+        if ended is None or ended[0] != RETURNED or self.have_workers_ended():
+            return None
+        survey = _ending.Survey.parse(bytes(ended[3][0]).decode(errors="replace"))
+        if queued := sum(len(each._queued) for each in self.queued if each._running):
+            survey.unfinished["an ActorPool"] = queued
+        if runs_callbacks:
+            survey.unfinished["a callback"] = 1
+        return survey
+
+    def finish_calls(self) -> None:
+        """Also waits for those that tasks, actors and callbacks make meanwhile."""
+        _ending.wait_for_calls(self._survey, time.sleep)
+        if count := sum(each.unfinished() for each in (self.calls, self.actor_calls, *self.executors)) * self.have_workers_ended():
+            _reports.fail(f"the workers have ended while {count} calls were unfinished")
 
     def _wait_for(self, call: _native.Call) -> None:
         while not call.wait(0.1, False) and not (self.launcher is not None and self.launcher.has_ended()):
@@ -213,8 +240,9 @@ def _start(workers: int | None, settings: Settings) -> Session:
         raise TypeError("secrets is a list of names")
     options += [word for name in given.pop("secrets", ()) for word in ("--secret", name)]
     options += [word for name, value in given.items() for word in ("--" + name.replace("_", "-"), _text_of(value))]
-    _settings.note_start(has_local_workers=not options)
-    _differences.note_start(settings)
+    folder = os.fspath(settings.get("working_dir", "."))
+    _settings.note_start(not options, {*variables, *settings.get("secrets", ())}, folder)
+    arrivals = Arrivals(folder) if options else None
     launcher = Launcher(workers, options, variables)
     try:
         for name in PEER_VARIABLES:
@@ -227,7 +255,7 @@ def _start(workers: int | None, settings: Settings) -> Session:
         launcher.close(waits=False)
         raise
     session = Session(native, launcher, int(launcher.variables["COVEY_PEERS"]))
-    session.settings = settings
+    session.settings, session.reporter.arrivals = settings, arrivals
     return session
 
 
@@ -291,7 +319,11 @@ def remove_executor(session: Session, group: _native.Group, waits: bool) -> None
         if session.executors or session.is_kept or session is not _current:
             return
         _current = None
-    session.close(waits)
+    try:
+        if waits and not _is_exiting:
+            session.finish_calls()
+    finally:
+        session.close(waits)
 
 
 def workers_of(session: Session) -> list[str]:
@@ -360,20 +392,27 @@ def init(
         raise Error("another number of workers is running; call covey.shutdown() first", "bad_argument")
 
 
-def shutdown() -> None:
-    """Ends the workers that this process has started, with their actors and objects. Unfinished calls fail, and a warning counts them.
+def shutdown(wait: bool = True) -> None:
+    """Ends the workers that this process has started, with their actors and objects.
+
+    Args:
+        wait: Whether it first waits for all calls, as the end of a script does. It does not while an exception is on its way. Calls that
+            it does not wait for fail.
 
     Examples:
         >>> covey.shutdown()
     """
     global _current
     _native.refuse_if_forked()
+    session = _current
+    if session is None or session.launcher is None:
+        return
+    if wait and sys.exc_info()[1] is None:
+        session.finish_calls()
     with _lock:
-        session = _current
-        if session is None or session.launcher is None:
+        if session is not _current:
             return
         _current = None
-    session.report_unfinished("covey.shutdown() is called")
     session.close()
 
 
@@ -404,7 +443,7 @@ def gpus() -> list[int]:
     """Returns the indices of the GPUs that the running task or actor holds. It sees no others, so they count from 0.
 
     With `COVEY_PYTHON_SHARED=1`, a task sees all GPUs of its host, and these are indices among them. So they are for a rank
-    of a gang with `visible_gpus="host"`, which also sees those of the other ranks on its host.
+    of a gang, which also sees those of the other ranks on its host.
 
     Examples:
         >>> covey.remote(covey.gpus).remote().result()
@@ -420,6 +459,8 @@ def forget_arguments() -> None:
     """An idle interpreter has no thread that would do it later."""
     if _current is not None and _current.arguments is not None:
         _current.arguments.forget(0)
+    if _current is not None:
+        _current.code.forget(is_idle=True)
 
 
 def become_interpreter(connect: Callable[[], _native.Session]) -> None:
@@ -440,10 +481,9 @@ def join_job_if_launched() -> None:
         # Without these, the peer listens only on loopback and contacts nobody.
         is_local = not any(os.environ.get(f"COVEY_{each}") for each in ("BIND", "ADVERTISE", "JOIN", "JOB_ID", "NODE_TYPES"))
         _settings.note_start(has_local_workers=is_local)
-        _differences.note_start({} if is_local else None)
         with peer_environment({}):
             _current = Session(_native.Session.start_main(), None, peers)
-        _current.is_kept = True
+        _current.is_kept, _current.reporter.arrivals = True, None if is_local else Arrivals(".")
 
 
 def _finish_at_exit() -> None:
@@ -453,16 +493,20 @@ def _finish_at_exit() -> None:
     session, has_failed = _current, hasattr(sys, "last_value")
     try:
         if session is not None and not has_failed:
-            for group in list(session.executors):
-                group.wait(None)
-            session.actor_calls.wait(_ACTOR_END_TIMEOUT_S)
-            session.report_unfinished("the program ends")
+            session.is_ending = True
+            session.finish_calls()
+    except KeyboardInterrupt:
+        has_failed = True
+        _native.fail_at_exit()
     finally:
         _is_exiting, _current = True, None
         if session is not None:
             session.close(waits=not has_failed)
         for each in [] if has_failed else list(_closed):
+            each.print_output()
             each.report_failures(is_last=True)
+        if not has_failed:
+            _reports.conclude()
 
 
 def _forget_in_child() -> None:

@@ -7,10 +7,10 @@ import pickle
 import re
 import sys
 import warnings
-from collections.abc import Mapping
+from collections.abc import Collection
 from typing import Any, NamedTuple
 
-from . import _caches, _channel, _environment, _libraries, _mapped, _module_state, _observations, _open_files
+from . import _channel, _environment, _libraries, _mapped, _new_files, _open_files
 from ._protocol import LOG_RECORD, WARNING
 
 # A logger's level, whether it propagates, whether it is disabled, and whether it has handlers.
@@ -27,16 +27,12 @@ class Settings(NamedTuple):
     loggers: dict[str, LoggerState]
     disabled_level: int
     authkey: bytes | None
-    clearings: Mapping[tuple[str, str], int]
     argv: list[str]
     libraries: _libraries.State
-    variables: Mapping[_module_state.Variable, Any]
-    environment: _environment.Changes
+    environment: _environment.Variables
     logs: list[str]
-    files: list[tuple[str, str]]
-    executors: int  # how many the caller has created
-    environment_version: int
-    origin: _observations.Origin | None
+    files: list[str]
+    folder: str  # the identity of the one that gets the files of calls, if the workers may have a copy of it
     are_workers_local: bool
 
 
@@ -49,21 +45,17 @@ def _directory() -> str:
 
 _records: dict[tuple[Any, ...], logging.LogRecord | None] = {}  # the latest ones of tasks, after the filters
 _start_directory = ""
-_executors = 0
+_folder = ""
 _current: tuple[tuple[Any, ...], Settings, tuple[Any, ...]] | None = None
 
 
-def note_start(has_local_workers: bool | None = None) -> None:
-    """None stands for a worker."""
-    global _current, _start_directory
+def note_start(has_local_workers: bool | None = None, variables: Collection[str] = (), folder: str = ".") -> None:
+    """None stands for a worker. The workers are given these variables and this folder."""
+    global _current, _folder, _start_directory
     _start_directory, _current = _directory(), None
-    _environment.note_start(has_local_workers)
+    _folder = _new_files.identity_of(folder) if has_local_workers is False else ""
+    _environment.note_start(has_local_workers, variables)
     _mapped.are_workers_local = bool(has_local_workers)
-
-
-def note_executor() -> None:
-    global _current, _executors
-    _current, _executors = None, _executors + 1
 
 
 def current() -> Settings:
@@ -72,8 +64,8 @@ def current() -> Settings:
     root: Any = logging.root
     # Each change of a level clears `_cache`, and each new handler is in `_handlerList`.
     handlers = len(logging._handlerList)  # type: ignore[attr-defined]
-    signs = _directory(), warnings.filters, _MARK in root._cache, len(root.handlers), handlers, len(sys.modules), _caches.imported
-    known, carried = _current, (sys.argv, _libraries.thread.state, _module_state.published, _environment.version)
+    signs = _directory(), warnings.filters, _MARK in root._cache, len(root.handlers), handlers, len(sys.modules)
+    known, carried = _current, (sys.argv, _libraries.thread.state, _environment.current)
     if known is not None and signs == known[0] and carried == known[2]:
         return known[1]
     root._cache[_MARK] = False
@@ -87,15 +79,11 @@ def current() -> Settings:
         {name: state for name, state in states.items() if state != _PLAIN_LOGGER or not name},
         root.manager.disable,
         bytes(process.current_process().authkey) if hasattr(process, "current_process") else None,  # type: ignore[union-attr]
-        _caches.imported,
         [str(each) for each in sys.argv],
-        *carried[1:3],
-        _environment.changes,
+        *carried[1:],
         _open_files.logs_of([root, *named.values()]),
         _open_files.of_modules(),
-        _executors,
-        _environment.version,
-        _observations.origin,
+        _folder,
         _mapped.are_workers_local,
     )
     if known is not None and settings == known[1]:
@@ -232,9 +220,12 @@ def _apply_logger(name: str, state: LoggerState) -> None:
 
 def apply_before_loading(theirs: Settings) -> None:
     """Arguments may connect to a manager, and modules may read files and the command line when they are imported."""
-    before = Applied.settings
-    _environment.apply(theirs.environment, theirs.environment_version)
-    _observations.start(theirs.origin, _start_directory)
+    global _folder
+    before, _folder = Applied.settings, theirs.folder
+    _environment.apply(theirs.environment)
+    if _new_files.outbox is not None:
+        _new_files.outbox.use_for(theirs.folder)
+    _open_files.protect(theirs.files)
     _mapped.are_workers_local = theirs.are_workers_local
     _open_files.script_logs = set(theirs.logs)
     if theirs.authkey is not None and (before is None or theirs.authkey != before.authkey):
@@ -248,7 +239,6 @@ def apply_before_loading(theirs: Settings) -> None:
 def apply(theirs: Settings) -> None:
     """Comes after the imports, as the settings of a script do."""
     before, Applied.settings = Applied.settings, theirs
-    _caches.clear_imported(theirs.clearings)
     _libraries.apply(theirs.libraries)
     if before is None or before.filters != theirs.filters:
         own = [each for each in warnings.filters if each not in Applied.filters] if before is not None else []

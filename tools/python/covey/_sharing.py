@@ -68,16 +68,6 @@ def _load_pickle(head: bytes, index: int, start: int, end: int, tail: bytes) -> 
     return pickle.loads(b"".join((head, middle, tail)) if head or tail else middle)
 
 
-class _Later:
-    """Is pickled as a call."""
-
-    def __init__(self, function: Callable[..., Any], *args: Any) -> None:
-        self._call = function, args
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return self._call
-
-
 class Arguments:
     """The large arguments of a session's recent calls. It compares contents, because a value may change between calls. Thread-safe."""
 
@@ -124,7 +114,7 @@ class Arguments:
                 index = self._use(key, blob, _pickling.links_of_pickle("an array"))
         except ResourceError:
             return NotImplemented
-        return function, (_Later(_load_buffer, index, data.readonly), *details), *rest
+        return function, (_pickling.Reduced(_load_buffer, (index, data.readonly)), *details), *rest
 
     def _overlap(self, data: bytes, blob: _native.Blob) -> tuple[int, int, int] | None:
         """Returns where the same bytes start in the pickle and in the object, and their number, if they are nearly all."""
@@ -154,7 +144,7 @@ class Arguments:
         except ResourceError:
             return data
         at, start, size = found
-        return pickle.dumps(_Later(_load_pickle, data[:at], index, start, start + size, data[at + size :]), _pickling.PROTOCOL)
+        return pickle.dumps(_pickling.Reduced(_load_pickle, (data[:at], index, start, start + size, data[at + size :])), _pickling.PROTOCOL)
 
 
 def arguments_of(session: _session.Session) -> Arguments:

@@ -72,6 +72,10 @@ class Stream(Generic[T]):
         self._has_ended = True
         self._items.close()
 
+    def _interrupt(self) -> None:
+        self._items.whole.interrupt()
+        self.close()
+
     def __del__(self) -> None:
         self._items.close()
 

@@ -1,5 +1,6 @@
 """Puts PyTorch's CPU tensors into objects, which its own pickles would copy, and moves other tensors to the receiver's devices."""
 
+import ctypes
 import pickle
 import sys
 from typing import Any
@@ -22,8 +23,6 @@ class _Storage:
         self._storage = storage
 
     def __reduce__(self) -> tuple[Any, ...]:
-        import ctypes
-
         data = (ctypes.c_char * self._storage.nbytes()).from_address(self._storage.data_ptr())
         data.owner = self._storage
         return _load_storage, (pickle.PickleBuffer(data),)
@@ -46,13 +45,23 @@ def _load_tensor(storage: Any, dtype: Any, offset: int, shape: tuple[int, ...], 
     return torch.empty(0, dtype=dtype, device="cpu").set_(storage, offset, shape, strides).requires_grad_(requires_grad)
 
 
+def _load_cpu_storage(data: bytes, dtype: Any) -> Any:
+    import torch
+
+    storage = torch.UntypedStorage(len(data))
+    ctypes.memmove(storage.data_ptr(), data, len(data))
+    return torch.storage.TypedStorage(wrap_storage=storage, dtype=dtype, _internal=True)
+
+
 def reduce_storage(storage: Any) -> Any:
-    """The receiver may see other GPUs than this process, or none."""
+    """The receiver may see other GPUs than this process, or none. PyTorch's own pickle has an address, so equal results would differ."""
     if not type(storage).__module__.startswith("torch"):
         return NotImplemented
-    if not sys.modules["torch"].serialization.location_tag(getattr(storage, "_untyped_storage", storage)).startswith("cuda"):
-        return NotImplemented
-    return _devices.load_storage, storage.__reduce__()[1]
+    untyped = getattr(storage, "_untyped_storage", storage)
+    location = sys.modules["torch"].serialization.location_tag(untyped)
+    if location == "cpu" and untyped is not storage and untyped.nbytes():
+        return _load_cpu_storage, (bytes((ctypes.c_char * untyped.nbytes()).from_address(untyped.data_ptr())), storage.dtype)
+    return (_devices.load_storage, storage.__reduce__()[1]) if location.startswith("cuda") else NotImplemented
 
 
 def reduce(value: Any, storages: dict[tuple[int, int], _Storage]) -> tuple[Any, ...] | None:

@@ -8,7 +8,7 @@ import sys
 import time
 from typing import NamedTuple, NoReturn
 
-from . import _native, _session
+from . import _native, _new_files, _session
 
 _STOP_GRACE_S = 30
 _THREAD_VARIABLES = ("OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "NUMBA_NUM_THREADS", "NUMEXPR_NUM_THREADS", "RAYON_NUM_THREADS")
@@ -100,6 +100,8 @@ def main() -> None:
     listener, connector = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     own = os.getpid()
     _native.share_claims()
+    if share.slots:
+        _new_files.open_outbox()
     forker = os.fork() if share.slots else -1
     if forker == 0:
         control.close()
@@ -118,7 +120,9 @@ def main() -> None:
     _native.let_worker_join()
     from . import _bridge
 
-    _bridge.serve(_session.Session(native), listener, control)
+    session = _session.Session(native)
+    session.reporter.is_worker = True
+    _bridge.serve(session, listener, control)
     is_orderly = forker > 0 and os.waitpid(forker, 0)[1] == 0  # at the end of the job, whose peer's thread then exits
     time.sleep(60 if is_orderly else 1)
     print("covey: the process that starts this worker's interpreters has ended", file=sys.stderr, flush=True)

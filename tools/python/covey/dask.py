@@ -12,8 +12,7 @@ from dask._task_spec import GraphNode, convert_legacy_graph
 from dask.core import flatten
 from dask.order import order
 
-from . import _calls, _dask_executor, _dask_stores, _session
-from ._exceptions import Error
+from . import _calls, _code, _dask_executor, _dask_stores, _session
 from ._future import Future
 from ._options import FOR_FUNCTIONS, Options
 from ._waiting import all_results
@@ -95,14 +94,14 @@ def get(graph: Any, keys: Any, **options: Any) -> Any:
     fetched = (wanted | inputs_of_own).difference(own, values)
     nodes = _needed(whole, fetched)
     session = _session.kept()
-    if _dask_executor.shuffles_on_several_disks(nodes, session):
-        raise Error("this graph shuffles on one host's disk, and would lose the rows of the others; use the method 'tasks'", "bad_argument")
+    _dask_executor.refuse_shuffle_on_disks(nodes, session)
     given = {name: value for name, value in options.items() if name in FOR_FUNCTIONS and name != "returns"}
     chains = _chains(nodes, fetched)
     readers = collections.Counter(each for chain in chains for each in nodes[chain[0]].dependencies)
     by_name: dict[str, Options] = {}  # the runtime expects the results of one name to have similar sizes
     results: dict[Hashable, Future[Any]] = {}
     group = session.native.make_group(0)
+    _code.refresh(is_thorough=True)
     try:
         for chain in chains:
             last, inputs = chain[-1], list(nodes[chain[0]].dependencies)

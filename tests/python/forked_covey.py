@@ -1,11 +1,16 @@
-"""What the scripts of test_random_scripts.py use of covey, run at once in their own process."""
+"""What the scripts of test_random_scripts.py use of covey. Each call or map of a function runs in a new, forked ProcessPoolExecutor."""
 
 import concurrent.futures
 import copy
+import copyreg
+import functools
+import multiprocessing
 import random
 import sys
 
-IS_SERIAL = True
+IS_ORACLE = True
+Executor = functools.partial(concurrent.futures.ProcessPoolExecutor, mp_context=multiprocessing.get_context("fork"))
+_inherited: list = []  # by the pool's process, because it could not be pickled
 
 
 class ActorLostError(Exception):
@@ -53,23 +58,43 @@ def _finished(function, *args):
     return future
 
 
+def _run_inherited(index):
+    function, rows = _inherited[-1]
+    return function(*rows[index])
+
+
+def _rebuild(kind, args):
+    return kind.__new__(kind, *args)
+
+
+def _in_pool(function, rows):
+    """Only a task's own calls run in its process."""
+    if multiprocessing.parent_process() is not None:
+        return [function(*each) for each in rows]
+    copyreg.pickle(sys.modules["__main__"].Refused, lambda error: (_rebuild, (type(error), error.args)))
+    _inherited[:] = [(function, rows)]
+    with Executor(1) as pool:
+        return list(pool.map(_run_inherited, range(len(rows)), chunksize=len(rows)))
+
+
 class _Function:
     def __init__(self, function):
         self.function = function
 
     def remote(self, *args):
+        return _finished(lambda *values: _in_pool(self.function, [values])[0], *args)
+
+    def map(self, items):
+        return _in_pool(self.function, [(each,) for each in items])
+
+
+class _Method(_Function):
+    def remote(self, *args):
         state = random.getstate()
-        script = sys.modules["__main__"]
-        options, seen, table = dict(script.OPTIONS), list(script.SEEN), list(script.TABLE)
         try:
             return _finished(self.function, *args)
         finally:
-            vars(script).update(OPTIONS=options, SEEN=seen)  # a call changes copies
-            script.TABLE[:] = table
             random.setstate(state)
-
-    def map(self, items):
-        return get([self.remote(each) for each in items])
 
 
 class _Actor:
@@ -109,7 +134,7 @@ class _Actor:
             self.state = random.getstate()
 
     def __getattr__(self, name):
-        return _Function(lambda *args: self._call(name, *args))
+        return _Method(lambda *args: self._call(name, *args))
 
 
 class _Class:

@@ -1,0 +1,187 @@
+"""Calls get what the script has changed in the user's modules, as those of a forked pool do."""
+
+import textwrap
+
+from lazy_pytest import pytest
+from support import script, write
+
+CONFIG = """
+    import contextvars, functools, os, sqlite3, threading
+    from os import environ
+    from urllib.parse import urlsplit
+    RATE, FOLDER, SIZES, PID = 1, None, {"batch": 8}, os.getpid()
+    TABLE, LOCK, MODE = dict.fromkeys(range(5000), 0), threading.Lock(), contextvars.ContextVar("mode", default="a")
+    _connection, _model, pool = None, None, {}
+    class Ledger:
+        fee = 1
+        def __init__(self): self.lock, self.rate = threading.Lock(), 1
+        def price(self):
+            with self.lock: return self.rate * self.fee
+    ledger = Ledger()
+    @functools.lru_cache
+    def settings(): return {"token": os.urandom(8)}
+    def configure(folder):
+        global FOLDER
+        FOLDER = folder
+    def scale(x): return x * RATE
+    def connect():
+        global _connection
+        _connection = _connection or sqlite3.connect(":memory:")
+        return _connection.execute("select 1").fetchone()
+    def read(_=0, sizes=SIZES):
+        with LOCK: return scale(2), FOLDER, sizes, ledger.price(), MODE.get(), connect(), globals().get("NEW")
+"""
+
+
+def check(text, start="import covey, config"):
+    write("config.py", CONFIG)
+    done = script(f"{start}\ncovey.init(1)\ndef call(function, *args): return covey.remote(function).remote(*args).result()\n{textwrap.dedent(text)}")
+    assert not done.stderr
+
+
+@pytest.mark.parametrize("start", ["import covey, config", "import config, covey", "import tasks, config, covey"])
+def test_each_call_sees_assignments_and_small_changes(start):
+    write("tasks.py", "import covey\nLIMIT = 1\ndef limit(): return LIMIT")
+    check(
+        """
+        import functools, tasks
+        from unittest import mock
+        actor = covey.remote(type("Reader", (), {"read": lambda self: config.read()})).remote()
+        def same():
+            assert [call(config.read), actor.read.remote().result(), call(lambda: call(config.read))] == [config.read()] * 3
+            assert list(covey.remote(lambda: (yield config.read())).remote()) == [config.read()]
+        tasks.LIMIT = 2
+        assert call(tasks.limit) == 2
+        for line in (
+            "", "config.RATE = 2", "config.RATE = 2.0", "config.configure('data')", "config.SIZES['batch'] = [2]", "config.SIZES['batch'].append(3)",
+            "config.ledger.rate = 5", "config.Ledger.fee = 3", "config.MODE.set('b')", "config.NEW = 1", "del config.NEW",
+            "config.Ledger.price = lambda self: -self.rate",
+        ):
+            exec(line)
+            same()
+            assert type(call(config.scale, 1)) is type(config.RATE)
+        original, bonus = config.scale, 1
+        with mock.patch.object(config, "scale", functools.wraps(original)(lambda x: original(x) + bonus)):
+            for bonus in 1, 2:
+                same()
+            assert (call(config.scale, 1), call(original, 1)) == (4, 2)
+        same()
+        """,
+        start,
+    )
+
+
+def test_what_was_changed_before_covey_was_imported_reaches_local_workers():
+    check("assert call(config.read) == config.read()", "import config\nconfig.RATE = config.ledger.rate = config.SIZES['a'] = 3\nimport covey")
+
+
+def test_a_large_value_is_compared_for_each_map_and_executor():
+    check("""
+        total = lambda _: sum(config.TABLE.values())
+        for config.TABLE[7] in 1, 2:
+            assert covey.remote(total).map([0]) == [total(0)]
+            config.TABLE[8] += 1
+            with covey.Executor() as executor:
+                assert executor.submit(total, 0).result() == total(0)
+    """)
+
+
+def test_an_unchanged_variable_is_the_worker_s_and_is_not_sent():
+    check("""
+        import os
+        config.RATE, config.environ["KEY"] = 2, config.urlsplit("secret").path
+        assert call(lambda: config.PID == os.getpid())
+        assert list(covey._module_variables.state.values) == [("config", "", "RATE")]
+    """)
+
+
+def test_a_value_that_cannot_be_sent_keeps_none_or_raises_when_it_is_used():
+    check("""
+        import sqlite3
+        config.connect()
+        config.FOLDER, config.pool["main"], config.pool["size"] = "data", sqlite3.connect(":memory:"), 2
+        assert call(lambda: (config._connection, config.pool["size"])) == (None, 2) and call(config.read) == config.read()
+        config.RATE = sqlite3.connect(":memory:")
+        for name, use in ("config.RATE", lambda: config.scale(1)), ("config.pool['main']", lambda: config.pool["main"].cursor()):
+            failure = covey.remote(use).remote().exception()
+            assert isinstance(failure, covey.Error) and name in str(failure) and "initializer" in str(failure)
+    """)
+
+
+def test_a_module_is_imported_with_the_values_that_it_found_in_the_script():
+    for name in "early", "late":
+        write(f"{name}.py", "import config\nfrom config import RATE\nconfig.SIZES[__name__] = config.SIZES.get(__name__, 0) + 1")
+    check("""
+        import early
+        config.RATE = 2
+        import late
+        assert call(config.scale, 1) == 2
+        assert call(lambda: (late.RATE, early.RATE, config.RATE, config.SIZES)) == (2, 1, 2, {"batch": 8, "early": 1, "late": 1})
+    """)
+
+
+def test_a_cache_of_a_module_has_the_script_s_entries():
+    check("""
+        own = call(config.settings)
+        assert call(config.settings) == own
+        config.settings.cache_clear()
+        assert call(config.settings) != own
+        assert config.settings() == call(config.settings)
+        config.settings()["token"] = 1
+        assert call(config.settings) == {"token": 1}
+    """)
+
+
+def test_a_module_s_functions_classes_and_locks_are_the_worker_s():
+    check("""
+        from config import LOCK, Ledger, SIZES, scale
+        config.scale = config.Ledger = None
+        assert call(lambda: (LOCK is config.LOCK, SIZES is config.SIZES, scale.__globals__ is vars(config), type(config.ledger) is Ledger)) == (True,) * 4
+    """)
+
+
+def test_a_module_starts_again_after_a_change_or_an_executor_and_its_caches_stay():
+    write(
+        "models.py",
+        """
+        import functools, os
+        PATH, _model, _table, seen = "a", None, None, []
+        def predict(_=0):
+            global _model
+            _model = _model or open(PATH).read()
+            prepare()
+            return _model, _table, load()
+        @functools.cache
+        def prepare():
+            global _table
+            _table = "ready"
+        @functools.cache
+        def load(): return os.urandom(8)
+        def note(x): return seen.append(x) or len(seen)
+        """,
+    )
+    check("""
+        import models
+        marks = set()
+        for text in "12":
+            with open("a", "w") as a, open("b", "w") as b: a.write(text), b.write("b")
+            with covey.Executor() as executor:
+                (found,) = set(executor.map(models.predict, range(3)))
+            marks.add(found[2])
+            assert found[:2] == (text, "ready")
+        assert call(models.predict)[0] == "2"
+        models.PATH = "b"
+        assert call(models.predict) == ("b", "ready", *marks)
+        for _ in range(2):
+            with covey.Executor() as executor:
+                assert sorted(executor.map(models.note, range(3))) == [1, 2, 3]
+    """)
+
+
+def test_an_initializer_s_value_stays():
+    check("""
+        config.configure("script")
+        with covey.Executor(1, initializer=config.configure, initargs=["own"]) as executor:
+            config.RATE = 3
+            assert executor.submit(config.read).result()[:2] == (6, "own")
+    """)

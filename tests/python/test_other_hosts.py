@@ -1,0 +1,102 @@
+"""Workers on other hosts: their files arrive in the script's folder, and they refuse to read a variable that only the script has."""
+
+import os
+import textwrap
+from pathlib import Path
+
+from lazy_pytest import pytest
+from support import PEERD, daemons, script, write
+
+pytestmark = pytest.mark.unsanitized
+
+START = """
+import atexit, os, covey
+from pathlib import Path
+def call(function, *args):
+    return covey.remote(function).remote(*args).result()
+def is_refused(function, name):
+    failure = covey.remote(function).remote().exception()
+    return isinstance(failure, covey.Error) and name in str(failure) and "env or secrets" in str(failure)
+"""
+
+
+@pytest.fixture
+def address(monkeypatch, tmp_path):
+    with daemons({"a": {"OF_DAEMON": "1"}, "b": {"OF_DAEMON": "1"}}, monkeypatch, tmp_path) as first:
+        os.makedirs("project")
+        monkeypatch.chdir("project")
+        write("old.txt", "0")
+        yield first
+
+
+def run(options, text, *launcher, first="", **variables):
+    return script(f"{first}{START}covey.init({options})\n{textwrap.dedent(text)}", *launcher, **variables).stderr
+
+
+def test_reading_a_variable_that_only_the_script_has_raises(address):
+    text = """
+        for read in lambda: os.getenv("KEY"), lambda: os.environ["KEY"], lambda: "KEY" in os.environ, lambda: os.environ.setdefault("KEY", ""):
+            assert is_refused(read, "KEY")
+        assert call(lambda: [os.getenv(each) for each in ("GIVEN", "OF_DAEMON", "NOWHERE")]) == ["1", "1", None]
+        os.environ.update(OF_DAEMON="hidden", XDG_OWN="hidden", QUIET="yes")
+        assert is_refused(lambda: os.getenv("OF_DAEMON"), "OF_DAEMON")
+        def harmless():
+            copies = dict(os.environ), {**os.environ}, os.environ.copy(), list(os.environ.items())
+            os.environ["KEY"] = "own"
+            return os.getenv("XDG_OWN"), os.environ.setdefault("QUIET", "yes"), os.getenv("KEY")
+        assert call(harmless) == (None, "yes", "own")
+        assert b"hidden" not in covey._session.kept().code.pickled_context()[1]
+    """
+    write("early.py", "import os\nKEY = os.environ['KEY']")
+    run(f"1, address={address!r}, env=dict(GIVEN='1')", text, first="import early", KEY="hidden", GIVEN="2", OF_DAEMON="2")
+
+
+def test_variables_under_a_launcher(address):
+    text = "os.environ['RATE'] = '2'; assert "
+    run("", text + "call(lambda: os.getenv('RATE')) == '2'", PEERD, "run", "-n", "2")
+    run("", text + "is_refused(lambda: os.getenv('RATE'), 'RATE')", PEERD, "run", "--address", address, "-n", "2")
+
+
+@pytest.mark.parametrize("is_launched", [False, True])
+def test_the_files_of_calls_arrive_with_their_results(address, is_launched):
+    write("tasks.py", "import covey\nSIZE = 1")
+    text = """
+        import tasks
+        tasks.SIZE = 300_000
+        def convert(number):
+            os.makedirs(f"out/{number % 2}", exist_ok=True)
+            Path(f"out/{number}.tmp").write_bytes(bytes([number]) * tasks.SIZE * number)
+            os.rename(f"out/{number}.tmp", f"out/{number % 2}/{number}")
+            Path("same").write_text("on each host")
+        for number, future in enumerate([covey.remote(convert).remote(each) for each in range(6)]):
+            future.result()
+            assert Path(f"out/{number % 2}/{number}").read_bytes() == bytes([number]) * tasks.SIZE * number
+        class Writer:
+            def start(self):
+                self.log = open("log", "w")
+                self.log.write("never closed")
+                atexit.register(Path("last").write_text, "1")
+                os.mkdir("draft"), Path("draft/a").write_text("1"), Path("old.txt").write_text("1"), Path("scratch").write_text("1")
+            def finish(self):
+                os.rename("draft", "final"), os.remove("scratch"), Path("old.txt").write_text("2")
+        writer = covey.remote(Writer).remote()
+        writer.start.remote().result(), writer.finish.remote().result()
+    """
+    launcher = [PEERD, "run", "--address", address, "-n", "3", "--working-dir", "."] * is_launched
+    errors = run("" if is_launched else f"2, address={address!r}, working_dir='.'", text, *launcher)
+    found = {str(each): each.read_bytes() for each in Path().rglob("*") if each.is_file() and each.suffix not in (".py", ".pyc")}
+    assert {name: len(found.pop(f"out/{name % 2}/{name}")) for name in range(6)} == {each: each * 300_000 for each in range(6)}
+    assert found == {"same": b"on each host", "log": b"never closed", "last": b"1", "final/a": b"1", "old.txt": b"2"}
+    assert "discarded" not in errors
+
+
+def test_a_conflict_fails_the_script_and_keeps_both_files(address):
+    text = """
+        for name in "old.txt", "new.txt":
+            Path(name).write_text("script")
+            call(Path(name).write_text, "task")
+    """
+    errors = run(f"2, address={address!r}, working_dir='.'", text, code=1)
+    for name in "old.txt", "new.txt":
+        (other,) = Path().glob(f"{name}.conflict-*")
+        assert (Path(name).read_text(), other.read_text()) == ("script", "task") and other.name in errors

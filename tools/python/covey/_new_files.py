@@ -1,0 +1,197 @@
+"""Sends the script the files that calls write in a worker's copy of its working directory. _arrivals.py receives them.
+
+The worker's process has one `Outbox`. An interpreter asks it to deliver before it answers a call. The rest follows at the end.
+"""
+
+import collections
+import contextlib
+import ctypes
+import fcntl
+import os
+import pickle
+import re
+import select
+import stat
+import struct
+import threading
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from . import _mapped, _native, _proxy
+from ._protocol import FILE_PART
+
+_CLOSE_WRITE, _MOVED_FROM, _MOVED_TO, _CREATE, _DELETE, _OVERFLOW, _IS_FOLDER = 0x8, 0x40, 0x80, 0x100, 0x200, 0x4000, 0x40000000
+_EVENT = struct.Struct("=iIII")
+_PART_BYTES = 512 << 10
+# A file of more bytes that has been delivered so often, such as a log, is delivered again only at the end.
+_MAX_REPEATED_BYTES, _MAX_REPEATS = 64 << 10, 16
+
+Stamp = tuple[int, int, int]  # a file's inode, size and time
+
+
+class Part(NamedTuple):
+    origin: str  # the copy of the folder
+    sender: int
+    path: str
+    offset: int
+    data: bytes | None  # None: the file is deleted; empty: it is complete
+    mode: int = 0
+    was_sent_along: bool = False  # the copy had this file from its start
+
+
+def identity_of(path: str) -> str:
+    """Returns a text that is equal for the processes that have the very same file or folder."""
+    with contextlib.suppress(OSError):
+        about = os.stat(path)
+        return f"{_mapped._host().strip()} {about.st_dev} {about.st_ino}"
+    return ""
+
+
+def stamp_of(path: str) -> Stamp | None:
+    """Returns None unless it is a plain file."""
+    with contextlib.suppress(OSError):
+        if stat.S_ISREG((about := os.lstat(path)).st_mode):
+            return about.st_ino, about.st_size, about.st_mtime_ns
+    return None
+
+
+def _mount_points() -> set[str]:
+    """Volumes keep their own files."""
+    with open("/proc/self/mountinfo", "rb") as lines:
+        return {os.fsdecode(re.sub(rb"\\(\d{3})", lambda code: bytes([int(code[1], 8)]), line.split()[4])) for line in lines}
+
+
+class Outbox:
+    """Thread-safe. It is made before the interpreters, which inherit its descriptors and so see cheaply whether there is news."""
+
+    def __init__(self, root: str) -> None:
+        self._root, self._identity = root, identity_of(root)
+        self._library = ctypes.CDLL(None)
+        self._events = self._library.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+        self._busy = os.pipe2(os.O_CLOEXEC)  # readable during a delivery, and for good once a folder cannot be watched
+        self._users = os.open(root, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        with contextlib.suppress(OSError):
+            fcntl.flock(self._users, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        self._is_blind = self._is_busy = False
+        self._lock = threading.Lock()
+        self._folders: dict[int, str] = {}  # by watch
+        self._stamps: dict[str, Stamp] | None = None  # as the script has the files
+        self._sent_along: set[str] = set()
+        self._deliveries: collections.Counter[str] = collections.Counter()
+        self._mounts: set[str] = set()
+        self.is_used = False  # in an interpreter
+
+    def use_for(self, script_folder: str) -> None:
+        """In an interpreter, before its calls. It takes the identity of the script's folder."""
+        if not self.is_used and script_folder not in ("", self._identity):
+            self.is_used = True
+            _proxy.request("deliver_files")
+
+    def has_news(self) -> bool:
+        readable = select.poll()
+        for each in filter(lambda file: file >= 0, (self._events, self._busy[0])):
+            readable.register(each, select.POLLIN)
+        return bool(readable.poll(0))
+
+    def _walk(self, top: str) -> Iterator[str]:
+        """Watches the folders, and yields their files."""
+        folders = [top]
+        for folder in folders:
+            watch = self._library.inotify_add_watch(self._events, os.fsencode(folder), _CLOSE_WRITE | _MOVED_FROM | _MOVED_TO | _CREATE | _DELETE)
+            self._folders[watch] = folder
+            self._is_blind |= watch < 0 and os.path.isdir(folder)
+            with contextlib.suppress(OSError), os.scandir(folder) as entries:  # after the watch has begun, so that nothing is missed
+                for each in list(entries):
+                    if not each.is_dir(follow_symlinks=False):
+                        yield each.path
+                    elif each.name != "__pycache__" and each.path not in self._mounts:
+                        folders.append(each.path)
+
+    def _changed_paths(self, known: dict[str, Stamp]) -> Iterator[str]:
+        with contextlib.suppress(BlockingIOError):
+            while data := os.read(self._events, 1 << 16):
+                offset = 0
+                while offset < len(data):
+                    watch, mask, _, size = _EVENT.unpack_from(data, offset)
+                    offset += _EVENT.size + size
+                    name = os.fsdecode(data[offset - size : offset].rstrip(b"\0"))
+                    path = self._root if mask & _OVERFLOW else f"{self._folders.get(watch)}/{name}"
+                    if mask & (_IS_FOLDER | _OVERFLOW) and name != "__pycache__":
+                        yield from self._walk(path)
+                        yield from [each for each in known if each.startswith(path + "/")] if mask & (_MOVED_FROM | _OVERFLOW) else ()
+                    elif name and not mask & _CREATE:
+                        yield path
+
+    def deliver(self, session: _native.Session, is_final: bool = False) -> None:
+        """In the worker's process. `is_final` includes the files that are open, or were put off."""
+        with self._lock:
+            if self._stamps is None:
+                self._mounts = _mount_points()
+                self._stamps = {path: stamp for path in self._walk(self._root) if (stamp := stamp_of(path))}
+                self._sent_along = set(self._stamps)
+            if not self._is_busy:
+                self._is_busy = bool(os.write(self._busy[1], b"1"))
+            paths = dict.fromkeys(self._changed_paths(self._stamps) if self._events >= 0 else ())
+            for path in {*paths, *self._walk(self._root), *self._stamps} if is_final or self._is_blind else paths:
+                self._deliver_file(path, self._stamps, is_final, session)
+            if not self._is_blind:
+                self._is_busy = not os.read(self._busy[0], 1)
+
+    def empty(self, session: _native.Session) -> None:
+        """Delivers the rest, and deletes the delivered files, which peerd would report as discarded."""
+        if self._stamps is None:
+            return
+        self.deliver(session, is_final=True)
+        with contextlib.suppress(OSError):
+            fcntl.flock(self._users, fcntl.LOCK_UN)
+            fcntl.flock(self._users, fcntl.LOCK_EX | fcntl.LOCK_NB)  # only the last of the workers that share the copy gets it
+            for path in self._deliveries:
+                os.remove(path)
+
+    def _deliver_file(self, path: str, stamps: dict[str, Stamp], is_final: bool, session: _native.Session) -> None:
+        def send(part: Part) -> None:
+            session.send_to_script(FILE_PART, pickle.dumps(part)).wait(None, False)
+
+        stamp = stamp_of(path)
+        part = Part(self._identity, os.getpid(), os.path.relpath(path, self._root), 0, None, 0, path in self._sent_along)
+        if stamp == stamps.get(path) or (stamp and not is_final and stamp[1] > _MAX_REPEATED_BYTES and self._deliveries[path] >= _MAX_REPEATS):
+            return
+        if stamp is None:
+            del stamps[path]
+            if self._deliveries.pop(path, 0) and not part.was_sent_along:
+                send(part)
+            return
+        with contextlib.suppress(FileNotFoundError, PermissionError), open(path, "rb") as file:
+            part = part._replace(mode=os.fstat(file.fileno()).st_mode & 0o777)
+            while data := file.read(min(_PART_BYTES, stamp[1] - part.offset)):
+                send(part._replace(data=data))
+                part = part._replace(offset=part.offset + len(data))
+            send(part._replace(data=b""))
+            stamps[path] = stamp
+            self._deliveries[path] += 1
+
+
+outbox: Outbox | None = None  # of a worker that runs in a copy
+
+
+def open_outbox() -> None:
+    """peerd puts a job's files into the folder `work`, beside `bin` and `lib`. Any other folder is not the job's own."""
+    global outbox
+    with contextlib.suppress(OSError):
+        if os.path.basename(root := os.getcwd()) == "work" and os.path.isdir(f"{root}/../bin") and os.path.isdir(f"{root}/../lib"):
+            outbox = Outbox(root)
+
+
+def deliver() -> None:
+    """In an interpreter."""
+    if outbox is not None and outbox.is_used and outbox.has_news():
+        _proxy.request("deliver_files")
+
+
+def finish(session: _native.Session) -> None:
+    """In a worker's process, after its interpreters have ended."""
+    try:
+        if outbox is not None:
+            outbox.empty(session)
+    finally:
+        session.note_sent_files()
