@@ -1,11 +1,13 @@
-# Defines covey::tune, which needs SQLite. Also part of the installed package.
+# Defines covey::tune, which needs SQLite and the headers of RapidJSON. Also part of the installed package.
 if(NOT COVEY_TUNE)
   return()
 endif()
 find_package(SQLite3 QUIET)
-if(NOT TARGET SQLite::SQLite3)
-  covey_leave_out(COVEY_TUNE covey::tune "SQLite (Debian: libsqlite3-dev)")
+find_path(COVEY_RAPIDJSON_INCLUDE_DIR rapidjson/reader.h)
+if(NOT TARGET SQLite::SQLite3 OR NOT COVEY_RAPIDJSON_INCLUDE_DIR)
+  covey_leave_out(COVEY_TUNE covey::tune "SQLite and RapidJSON (Debian: libsqlite3-dev rapidjson-dev)")
   return()
 endif()
 covey_add_library(tune tune/impl tune/impl/search tune/impl/programs)
 target_link_libraries(covey_tune PUBLIC covey::train covey::process PRIVATE SQLite::SQLite3)
+target_include_directories(covey_tune SYSTEM PRIVATE ${COVEY_RAPIDJSON_INCLUDE_DIR})

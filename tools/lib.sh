@@ -107,6 +107,7 @@ need_to_build() {
     need libcpp-httplib-dev "peerd's dashboard" have_header httplib.h
     need pkg-config "finds the last one" have pkg-config
     need libsqlite3-dev "peerd's job records, and the studies of covey::tune" have_header sqlite3.h
+    need rapidjson-dev "covey::tune reads metrics in JSON" have_header rapidjson/reader.h
     need libcctz-dev "time zones of peerd schedule" have_header cctz/time_zone.h
     need tzdata "the time zone database" test -e /usr/share/zoneinfo/Europe/Berlin
     need 'libboost1.81-dev|libboost-dev' "the parser of covey::http and of peerd (Boost 1.81 or later)" have_header boost/url.hpp # new in 1.81

@@ -2,9 +2,12 @@
 
 #include <covey/core/detail/setting_text.hpp>
 
+#include <CLI/CLI.hpp>
+
 #include <algorithm>
 #include <array>
 #include <fstream>
+#include <map>
 #include <optional>
 
 namespace covey_tune {
@@ -21,7 +24,7 @@ constexpr std::string_view launch_group = "Peers, as for peerd run";
 
 constexpr auto option_kinds = std::to_array<option_kind>({
     {"Search", "param", "NAME=RANGE", "A parameter, which replaces {NAME} in the command; may be repeated"},
-    {"Search", "trials", "N", "Trials in all, with those of earlier runs (default 100)"},
+    {"Search", "trials", "N", "Trials in all, with those of earlier runs (default: a whole grid, or 100)"},
     {"Search", "sample", "METHOD", "tpe[:STARTUP_TRIALS] (default), random or grid[:POINTS]"},
     {"Search", "prune", "METHOD", "none (default), asha[:FACTOR[:FIRST_STEP]] or median[:STARTUP_TRIALS[:FIRST_STEP]]"},
     {"Search", "seed", "N", "The source of all randomness (default 0)"},
@@ -30,14 +33,16 @@ constexpr auto option_kinds = std::to_array<option_kind>({
     {"Metrics", "minimize", "METRIC", "An objective; may be repeated"},
     {"Metrics", "maximize", "METRIC", "The same, where higher is better"},
     {"Metrics", "step", "NAME", "The number that counts progress, such as epoch"},
+    {"Metrics", "pattern", "FORM", "The form of a line with a metric or the step, such as 'val loss {loss}'; may be repeated"},
     {"Metrics", "metrics-file", "PATTERN", "TensorBoard, CSV or JSON files in the trial's folder to read instead of the output"},
-    {"Metrics", "checkpoints", "PATTERN", "What the command saves there, such as 'model-{step}.pt'; worse ones are deleted"},
+    {"Metrics", "checkpoints", "PATTERN", "What the command saves there, such as 'model-{step}.pt'"},
+    {"Metrics", "keep-checkpoints", "N", "Delete all but each trial's N best checkpoints (default: delete none)"},
     {"Metrics", "result", "best|last",
      "A trial's result: the value of its best checkpoint (default with --checkpoints) or step, or the last"},
     {"Metrics", "select", "[NAME=]VALUE", "Count only the rows or lines that have this, such as phase=val; may be repeated"},
     {"Metrics", "combine", "METHOD[:COUNT]", "Make one of a step's COUNT values, as of folds or ranks: mean, min, max, first or last"},
-    {"Metrics", "same-metrics", "", "Rename the study's metrics to these, which mean the same"},
-    {"Trials", "input", "PATH", "A file or folder that the command opens by this relative path; may be repeated"},
+    {"Metrics", "same-metrics", "", "With --resume: rename the study's metrics to these, which mean the same"},
+    {"Trials", "input", "PATH", "A file or folder that all trials share, instead of getting copies; may be repeated"},
     {"Trials", "env", "NAME=VALUE", "A variable of the command, which may have {NAME}; may be repeated"},
     {"Trials", "concurrency", "N", "Most trials at a time (default: what fits)"},
     {"Trials", "cores", "N", "Cores of each trial (default 1)"},
@@ -50,7 +55,9 @@ constexpr auto option_kinds = std::to_array<option_kind>({
     {"Trials", "retries", "N", "Restarts of a trial that loses its worker (default 3)"},
     {"Trials", "retry-failed", "N", "Restarts of a trial that fails, also in an earlier run (default 0)"},
     {"Trials", "max-initial-failures", "N", "Stop when the first N trials fail in the same way (default 5); 0: never"},
-    {"Files", "study", "FILE", "The study to create or resume (default: none, so nothing can be resumed)"},
+    {"Files", "study", "FILE", "The study's file (default: none, so nothing can be resumed)"},
+    {"Files", "resume", "", "Continue the study if it exists"},
+    {"Files", "accept-changes", "", "With --resume: keep its results although the command or its script has changed"},
     {"Files", "folder", "DIRECTORY", "Where the trials' folders are (default: STUDY.trials, or trials)"},
     {"Files", "report", "FILE", "The HTML report (default: report.html in that folder)"},
     {"Files", "csv", "FILE", "Also write a row for each trial"},
@@ -69,7 +76,6 @@ constexpr auto option_kinds = std::to_array<option_kind>({
     {launch_group, "image", "IMAGE", "An image to run in"},
     {"Other", "help", "", "Print this text"},
     {"Other", "version", "", "Print the version"},
-    {"Other", "uses-variable", "NAME", ""},
     {"Other", "launched", "", ""},
     {"Other", "dialog", "", ""},
 });
@@ -172,29 +178,50 @@ void read_config(const std::string& path, arguments& to) {
     if (!whole.empty() || file.bad()) throw usage_error(path + " is incomplete, or is not a file");
 }
 
+void describe_options(CLI::App& line) {
+    line.description("Runs a command many times with different parameters, and finds the best.");
+    line.name("covey-tune");
+    line.set_help_flag();
+    line.prefix_command();
+    line.get_formatter()->column_width(32);
+    line.get_formatter()->label("OPTIONS", "OPTIONS] [--] COMMAND [ARGUMENTS");
+    for (const option_kind& each : option_kinds) {
+        const std::string name = (each.name == "help" ? "-h,--" : each.name == "peers" ? "-n,--" : "--") + std::string(each.name);
+        const std::string help(each.help);
+        CLI::Option* const added = each.value.empty() ? line.add_flag(name, help)->disable_flag_override()
+                                                      : line.add_option(name, CLI::callback_t(), help)->type_name(std::string(each.value));
+        added->group(help.empty() ? "" : std::string(each.group))->multi_option_policy(CLI::MultiOptionPolicy::TakeAll);
+    }
+}
+
 }  // namespace
 
 arguments arguments::parse(std::span<const std::string> words) {
+    CLI::App line;
+    describe_options(line);
+    try {
+        line.parse(std::vector<std::string>(words.rbegin(), words.rend()));
+    } catch (const CLI::ParseError& e) {
+        throw usage_error(e.what());
+    }
+    std::vector<std::string> rest = line.remaining();
+    if (!rest.empty() && rest.front() == "--") {
+        rest.erase(rest.begin());
+    } else if (!rest.empty() && rest.front().starts_with('-')) {
+        const std::string flag = rest.front().substr(0, rest.front().find('='));
+        throw usage_error("write --" + std::string(kind_of(flag.substr(std::min(flag.size(), flag.find_first_not_of('-')))).name));
+    }
     arguments found;
-    std::size_t next = 0;
-    while (next < words.size() && words[next].starts_with('-')) {
-        const std::string word = words[next] == "-h" ? "--help" : words[next] == "-n" ? "--peers" : words[next];
-        ++next;
-        if (word == "--") break;
-        const std::size_t equals = word.find('=');
-        const std::string flag = word.substr(0, equals);
-        option given{flag.substr(std::min(flag.size(), flag.find_first_not_of('-'))), {}};
-        const bool has_value = !kind_of(given.name).value.empty();
-        if (equals != std::string::npos && !has_value) throw usage_error(flag + " takes no value");
-        if (equals == std::string::npos && has_value && next == words.size()) throw usage_error(flag + " needs a value");
-        if (has_value) given.value = equals != std::string::npos ? word.substr(equals + 1) : words[next++];
+    std::map<const CLI::Option*, std::size_t> taken;
+    for (const CLI::Option* const each : line.parse_order()) {
+        option given{each->get_lnames().front(), each->results().at(taken[each]++)};
         if (given.name == "config") {
             read_config(given.value, found);
         } else {
             found.options.push_back(std::move(given));
         }
     }
-    if (next < words.size()) found.command.assign(words.begin() + static_cast<std::ptrdiff_t>(next), words.end());
+    if (!rest.empty()) found.command = std::move(rest);
     return found;
 }
 
@@ -218,33 +245,27 @@ std::vector<std::string> arguments::launch_words() const {
 std::vector<std::string> arguments::words() const {
     std::vector<std::string> all;
     all.reserve(options.size() + 1 + command.size());
-    for (const option& each : options) all.push_back("--" + each.name + (kind_of(each.name).value.empty() ? "" : "=" + each.value));
+    for (const option& each : options) {
+        const bool has_value = !kind_of(each.name).value.empty();
+        all.push_back("--" + each.name + (has_value && !each.value.empty() ? "=" + each.value : ""));
+        if (has_value && each.value.empty()) all.emplace_back();
+    }
     all.emplace_back("--");
     all.insert(all.end(), command.begin(), command.end());
     return all;
 }
 
 std::string help_text() {
-    constexpr std::size_t column = 30;
-    std::string text =
-        "Runs a command many times with different parameters, and finds the best.\n"
-        "Usage: covey-tune [OPTIONS] [--] COMMAND [ARGUMENTS]\n"
-        "       covey-tune --show --study FILE [--json] [--csv FILE] [--report FILE]\n";
-    std::string_view group;
-    for (const option_kind& each : option_kinds) {
-        if (each.help.empty()) continue;
-        if (std::exchange(group, each.group) != each.group) text.append("\n").append(group).append(":\n");
-        std::string usage = std::string("  --").append(each.name).append(" ").append(each.value);
-        usage.resize(std::max(column, usage.size() + 1), ' ');
-        text.append(usage).append(each.help).append("\n");
-    }
-    return text + R"(
-A RANGE is uniform:LOW:HIGH, log_uniform:LOW:HIGH, integer:LOW:HIGH, log_integer:LOW:HIGH, choice:A,B,... or flag:ON[,OFF].
-Each trial runs in its own folder. {trial}, {seed}, {folder} and {origin}, which is this directory, are replaced too.
+    CLI::App line;
+    describe_options(line);
+    return line.help() + R"(A RANGE is uniform:LOW:HIGH[:STEP], log_uniform:LOW:HIGH, integer:LOW:HIGH, log_integer:LOW:HIGH, choice:A,B,... or flag:ON[,OFF].
+Each trial runs in its own folder, with copies of this directory's files. {trial}, {seed}, {folder} and {origin}, which is this
+directory, are replaced too.
 
-example:
+examples:
   covey-tune --study rings.db --param rate=log_uniform:1e-4:1 --param augment=flag:--augment \
       --minimize val_loss --step epoch --prune asha -- python3 train.py --rate {rate} {augment}
+  covey-tune --show --study rings.db --csv rings.csv
 
 exit codes: 0 if a trial is complete, 1 after a failure, 2 for an invalid command line
 )";

@@ -6,7 +6,6 @@
 #include <covey/tune/detail/program_hooks.hpp>
 
 #include <algorithm>
-#include <cmath>
 #include <cstdio>
 
 namespace covey_tune {
@@ -21,7 +20,7 @@ std::vector<trial_record> winners_of(const covey::tune::results& found) {
 
 covey::task<covey::tune::results> checkpoint_collector::run() {
     if (m_study->what.spec().checkpoints.empty()) co_return co_await covey::tune::run(m_study->how, m_study->what);
-    const auto observer = [this](std::size_t number, const std::vector<double>& values) { add_result(number, values); };
+    const auto observer = [this](const trial_record& ended) { add_result(ended); };
     covey::task<covey::tune::results> running = covey::tune::detail::run_observed(m_study->how, m_study->what, observer);
     covey::tune::results found;
     std::exception_ptr failure;
@@ -50,16 +49,14 @@ covey::task<checkpoints_by_trial> checkpoint_collector::finish(const covey::tune
     co_return here;
 }
 
-void checkpoint_collector::add_result(std::size_t number, const std::vector<double>& values) {
+void checkpoint_collector::add_result(const trial_record& ended) {
     const auto& given = m_study->how.objectives.directions();
     std::vector<covey::tune::direction> directions(given.begin(), given.end());
-    if (values.size() != directions.size() || std::any_of(values.begin(), values.end(), [](double each) { return std::isnan(each); }))
-        return;
     const std::lock_guard lock(m_mutex);
-    m_leaders.push_back({.number = number, .state = covey::tune::trial_state::complete, .values = values});
+    m_leaders.push_back(ended);
     std::sort(m_leaders.begin(), m_leaders.end(), [](const trial_record& a, const trial_record& b) { return a.number < b.number; });
     m_leaders = winners_of(covey::tune::results(std::move(directions), m_leaders));
-    for (const trial_record& each : m_leaders) m_has_changed = m_has_changed || each.number == number;
+    for (const trial_record& each : m_leaders) m_has_changed = m_has_changed || each.number == ended.number;
 }
 
 std::vector<trial_record> checkpoint_collector::take_changed_leaders() {
@@ -72,7 +69,7 @@ covey::task<void> checkpoint_collector::follow() {
         try {
             co_await covey::schedule_after(std::chrono::milliseconds(100));
             const std::vector<trial_record> leaders = take_changed_leaders();
-            for (const trial_record& each : leaders) m_copied.insert(each.number);
+            for (const trial_record& each : leaders) m_copied[each.number] = each.folder;
             if (!leaders.empty()) static_cast<void>(co_await collect(&leaders));
         } catch (const covey::stopped&) {
             break;
@@ -86,14 +83,14 @@ covey::task<void> checkpoint_collector::follow() {
 covey::task<checkpoints_by_trial> checkpoint_collector::collect(const std::vector<trial_record>* leaders) {
     checkpoints_by_trial here;
     for (const trial_record& each : *leaders) {
-        const std::optional<best_checkpoint> best = co_await fetch_best(m_self, m_search, &each);
+        const std::optional<best_checkpoint> best = co_await fetch_best(m_self, &each);
         if (best) here.emplace(each.number, *best);
     }
     const auto remove_beaten = [&] {
-        for (const std::size_t each : m_copied) {
-            if (!here.contains(each)) remove_copy(m_search->folder, each);
+        for (const auto& each : m_copied) {
+            if (!here.contains(each.first)) remove_copy(each.second);
         }
-        std::erase_if(m_copied, [&here](std::size_t each) { return !here.contains(each); });
+        std::erase_if(m_copied, [&here](const auto& each) { return !here.contains(each.first); });
     };
     if (here.size() == leaders->size()) co_await covey::blocking(remove_beaten);
     co_return here;

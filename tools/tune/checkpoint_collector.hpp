@@ -5,7 +5,6 @@
 
 #include <map>
 #include <mutex>
-#include <set>
 
 namespace covey_tune {
 
@@ -16,9 +15,8 @@ std::vector<covey::tune::trial_record> winners_of(const covey::tune::results& fo
 
 class checkpoint_collector {
 public:
-    /// The arguments must outlive it. `search` must have the study's id before the first trial.
-    checkpoint_collector(covey::peer* self, const settings* study, const checkpoint_search* search)
-        : m_self(self), m_study(study), m_search(search) {}
+    /// The arguments must outlive it.
+    checkpoint_collector(covey::peer* self, const settings* study) noexcept : m_self(self), m_study(study) {}
 
     /// Runs the study.
     covey::task<covey::tune::results> run();
@@ -26,15 +24,14 @@ public:
     covey::task<checkpoints_by_trial> finish(const covey::tune::results* found);
 
 private:
-    void add_result(std::size_t number, const std::vector<double>& values);
+    void add_result(const covey::tune::trial_record& ended);
     std::vector<covey::tune::trial_record> take_changed_leaders();
     covey::task<void> follow();
     covey::task<checkpoints_by_trial> collect(const std::vector<covey::tune::trial_record>* leaders);
 
     covey::peer* m_self;
     const settings* m_study;
-    const checkpoint_search* m_search;
-    std::set<std::size_t> m_copied;  // leaders of this run, whose copies go when they are beaten
+    std::map<std::size_t, std::string> m_copied;  // the folders of the leaders of this run, whose copies go when they are beaten
 
     std::mutex m_mutex;  // guards the members below
     std::vector<covey::tune::trial_record> m_leaders;

@@ -1,14 +1,11 @@
 // covey-tune [OPTIONS] COMMAND: tunes any command, on this machine or on a cluster.
-#include <tune/study_folder.hpp>
 #include <tune/summary.hpp>
 #include <tune/unsent_variables.hpp>
 
 #include <covey/run.hpp>
 #include <covey/sched/blocking.hpp>
-#include <covey/tune/detail/database.hpp>
-#include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/program_hooks.hpp>
-#include <covey/tune/detail/winner_doubts.hpp>
+#include <covey/tune/detail/study_folder.hpp>
 #include <covey/util/files.hpp>
 #include <covey/util/text.hpp>
 
@@ -51,9 +48,8 @@ std::string receive_block() {
 
 /// Reads what Python says about its function, and stops the study when Python has gone.
 void receive_function(covey::tune::program& what) {
-    what.edit_extensions().preamble = receive_block();
-    what.edit_study_context().code = receive_block();
-    what.edit_study_context().details = receive_block();
+    what.edit_study_context().preamble = std::make_shared<const std::string>(receive_block());
+    what.edit_study_context().function = receive_block();
     what.edit_study_context().types = receive_block();
     std::thread([] {
         std::byte ignored{};
@@ -73,31 +69,31 @@ void print_summary(const arguments& given, const study_files& files, const covey
     std::fputs((given.has("json") ? summary_json(files, found, given.has("dialog")) : summary_text(files, found)).c_str(), stdout);
 }
 
+/// Writes the report among the study's own files, links it, and returns its path.
+std::string write_default_report(const std::string& folder, const covey::tune::results& found) {
+    const std::filesystem::path root = std::filesystem::canonical(folder), link = root / "report.html";
+    const std::filesystem::path report = root / covey::tune::detail::study_folder_name(found.history().study_id) / link.filename();
+    std::filesystem::create_directory(report.parent_path());
+    covey::util::replacement(report.string()).write(found.html()).commit();
+    covey::tune::detail::set_link(link, report);
+    return report.string();
+}
+
 covey::task<void> run_study(covey::peer* self, const arguments* given) {
     settings study = settings::from(*given);
     if (given->has("dialog")) receive_function(study.what);
-    study_files files{study.folder, std::string(study.how.report), !study.what.spec().checkpoints.empty()};
-    files.metrics = study.what.spec().metrics;
-    const bool has_one_objective = study.what.spec().metrics.size() == 1;
-    const bool has_steps = covey::tune::detail::has_step_marker(study.what.spec().checkpoints);
-    checkpoint_search search{study.folder, {}, study.what.extensions().takes_best || !has_one_objective || !has_steps};
-    const auto on_open = [&](const std::string& id) {
-        search.study_id = id;
-        files.id = id;
-        claim_folder(study.folder, id, given->has("folder") || !given->has("study"));
-        unlink_best(study.folder);
-        if (!given->has("json")) return;
-        files.folder = lasting_folder(study.folder, id);
-        if (!given->has("report")) files.report = files.folder + "/report.html";
-    };
-    study.what.edit_study_context().on_open = std::make_shared<covey::unique_function<void(const std::string&)>>(on_open);
-    checkpoint_collector collector(self, &study, &search);
+    study_files files{std::string(study.how.report), !study.what.spec().checkpoints.empty()};
+    checkpoint_collector collector(self, &study);
     const covey::tune::results found = co_await collector.run();
-    const auto write_csv = [&] { write_output(*given, "csv", found.csv()); };
-    if (!given->value_of("csv").empty()) co_await covey::blocking(write_csv);
-    const covey::tune::trial_record& winner = found.best();
+    const auto write_files = [&] {
+        if (files.report.empty()) files.report = write_default_report(study.folder, found);
+        if (!given->value_of("csv").empty()) write_output(*given, "csv", found.csv());
+    };
+    co_await covey::blocking(write_files);
+    const std::size_t winner = found.best().number;
     if (files.has_checkpoints) files.winners = co_await collector.finish(&found);
-    if (has_one_objective && !files.winners.empty()) link_best(study.folder, files.best.emplace(files.winners.at(winner.number)));
+    if (found.directions().size() == 1 && !files.winners.empty() && link_best(study.folder, files.winners.at(winner)))
+        files.link = (std::filesystem::path(study.folder) / "best").string();
     print_summary(*given, files, found);
 }
 
@@ -109,20 +105,13 @@ void show_study(const arguments& given) {
         std::fprintf(stderr, "covey-tune: --show runs nothing, so the command that begins with %s is not used\n",
                      covey::util::printable(given.command.front()).c_str());
     if (!fs::exists(path)) throw std::runtime_error("the study " + path + " does not exist");
-    const covey::tune::results found = covey::tune::results::load(path);
-    std::string folder =
-        found.history().folder.empty() ? path + ".trials" : (fs::path(path).parent_path() / found.history().folder).string();
-    if (given.has("folder")) folder = given.value_of("folder");
-    const std::string id = covey::tune::detail::database::read(path).id;
-    study_files files{lasting_folder(folder, id), given.value_of("report")};
-    files.id = id;
+    const covey::tune::results found = covey::tune::results::load(path, given.value_of("folder"));
+    study_files files{given.value_of("report")};
     if (given.has("csv")) write_output(given, "csv", found.csv());
     if (given.has("report")) write_output(given, "report", found.html());
     for (const covey::tune::trial_record& each : winners_of(found)) {
-        if (const std::optional<best_checkpoint> best = find_best({files.folder, id}, each)) files.winners.emplace(each.number, *best);
+        if (const std::optional<best_checkpoint> best = find_best(each)) files.winners.emplace(each.number, *best);
     }
-    if (found.directions().size() == 1 && !files.winners.empty()) files.best = files.winners.begin()->second;
-    covey::tune::detail::warn_of_doubtful_winners(found, {}, files.best.has_value() || found.history().rule.ends_with("best step"));
     print_summary(given, files, found);
 }
 
@@ -151,7 +140,7 @@ covey::task<int> run_main(covey::peer& self) {
     } catch (const std::exception& e) {
         co_return refuse(e.what(), given.has("json"), failed);
     } catch (const covey::stopped&) {
-        const char* const advice = given.has("study") ? "run the same command to resume" : "without --study, it cannot be resumed";
+        const char* const advice = given.has("study") ? given.has("dialog") ? "call it with resume=True to continue" : "add --resume to the command to continue" : "without --study, it cannot be resumed";
         co_return refuse(std::string("the study was stopped; ") + advice, given.has("json"), failed);
     }
 }
@@ -161,11 +150,10 @@ int run_with_peerd(arguments given) {
     const std::filesystem::path self = std::filesystem::read_symlink("/proc/self/exe"), beside = self.parent_path() / "peerd";
     std::vector<std::string> words{std::filesystem::exists(beside) ? beside.string() : "peerd", "run"};
     for (std::string& each : given.launch_words()) words.push_back(std::move(each));
-    if (given.has("address")) warn_of_unsent_variables(given);
-    std::erase_if(given.options, [](const option& each) { return each.name == "uses-variable"; });
+    if (given.has("address") && !given.has("dialog")) warn_of_unsent_variables(given);
     if (given.has("address") && (given.has("working-dir") || given.has("files")))
         words.insert(words.end(),
-                     {"--env", std::string(covey::tune::detail::sent_files_variable) + (given.has("working-dir") ? "=1" : "=files")});
+                     {"--env", std::string(covey::tune::detail::sent_files_variable) + "=1"});
     words.push_back(self.string());
     given.options.push_back({"launched", {}});
     for (std::string& each : given.words()) words.push_back(std::move(each));

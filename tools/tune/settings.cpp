@@ -76,7 +76,12 @@ tune::program with_parameter(const tune::program& what, const std::string& text)
     if (!is_real && kind != "integer" && kind != "log_integer")
         throw usage_error("the kinds are uniform, log_uniform, integer, log_integer, choice and flag");
     const auto [low, high] = split_once(values, ':', "KIND:LOW:HIGH");
-    if (kind == "uniform") return what.uniform(name, to_number<double>(low), to_number<double>(high));
+    if (kind == "uniform") {
+        const std::size_t colon = high.find(':');
+        const double step = colon != std::string::npos ? to_number<double>(high.substr(colon + 1)) : 0;
+        if (colon != std::string::npos && step == 0) throw usage_error("the step must be above 0");
+        return what.uniform(name, to_number<double>(low), to_number<double>(high.substr(0, colon)), step);
+    }
     if (is_real) return what.log_uniform(name, to_number<double>(low), to_number<double>(high));
     if (kind == "integer") return what.integer(name, to_number<std::int64_t>(low), to_number<std::int64_t>(high));
     return what.log_integer(name, to_number<std::int64_t>(low), to_number<std::int64_t>(high));
@@ -154,6 +159,9 @@ tune::objective_list to_objectives(const std::vector<tune::direction>& all, Take
 void apply_to_study(const option& given, tune::options& how) {
     const std::string &name = given.name, &value = given.value;
     if (name == "trials") how.trials = to_number<std::size_t>(value);
+    if (name == "trials" && how.trials == 0) throw usage_error("a study needs at least one trial");
+    if (name == "resume") how.resume = true;
+    if (name == "accept-changes") how.accept_changes = true;
     if (name == "concurrency") how.concurrency = to_number<std::size_t>(value);
     if (name == "seed") how.seed = to_number<std::uint64_t>(value);
     if (name == "gpus") how.gpus = to_number<double>(value);
@@ -180,11 +188,13 @@ void apply_to_program(const option& given, tune::program& what) {
     if (name == "step") what = what.step(value);
     if (name == "metrics-file") what = what.metrics_file(value);
     if (name == "checkpoints") what = what.checkpoints(value);
+    if (name == "keep-checkpoints") what = what.keep_checkpoints(to_number<std::uint32_t>(value));
+    if (name == "pattern") what = what.pattern(value);
     if (name == "input") what = what.input(value);
     if (name == "select") what = with_selection(what, value);
     if (name == "combine") what = with_combination(what, value);
     if (name == "same-metrics") what = what.same_metrics();
-    if (name == "dialog") what.edit_extensions().has_dialog = true;
+    if (name == "dialog") what.edit_spec().has_dialog = true;
 }
 
 /// Names the option in any error.
@@ -232,6 +242,8 @@ settings settings::from(const arguments& given) {
     found.how.objectives = to_objectives(directions);
     if (result == "best" && directions.size() != 1) throw usage_error("--result best needs one objective");
     if (result == "best") found.what = found.what.result_of_best_step();
+    if (result == "last") found.what = found.what.result_of_last_step();
+    if (given.has("resume") && !given.has("study")) throw usage_error("--resume needs --study FILE");
     if (result != "last" && given.has("checkpoints") && directions.size() == 1) found.what = found.what.result_of_best();
 
     // A command cannot harm this process, but the machine from which a cluster is used should stay free.
@@ -239,7 +251,6 @@ settings settings::from(const arguments& given) {
     found.how.use_main = !given.has("address") && !(isolate != nullptr && covey::detail::read_switch(isolate).value_or(false));
     if (found.folder.empty()) found.folder = found.how.study.empty() ? "trials" : std::string(found.how.study) + ".trials";
     found.what = found.what.folder(found.folder);
-    if (found.how.report.empty()) found.how.report = found.folder + "/report.html";
     return found;
 }
 

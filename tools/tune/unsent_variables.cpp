@@ -32,7 +32,7 @@ std::string start_of_text_file(const std::filesystem::path& path) {
 
 bool describes_host(const std::string& name) {
     static const std::set<std::string> names{"_", "HOME", "HOSTNAME", "LANG", "LC_CTYPE", "PATH", "PWD", "SHELL", "TERM", "TMPDIR", "USER"};
-    return names.contains(name) || name.starts_with("COVEY_") || name.starts_with("KMP_");  // importing scikit-learn sets the latter
+    return names.contains(name) || name.starts_with("COVEY_");
 }
 
 }  // namespace
@@ -45,7 +45,6 @@ void warn_of_unsent_variables(const arguments& given) {
         add_variable_names(start_of_text_file(origin / (word.starts_with("{origin}/") ? word.substr(word.find('/') + 1) : word)), names);
     }
     for (const option& each : given.options) {
-        if (each.name == "uses-variable") names.insert(each.value);
         if (each.name == "env") sent.insert(each.value.substr(0, each.value.find('=')));
     }
     std::string list;
@@ -54,8 +53,8 @@ void warn_of_unsent_variables(const arguments& given) {
             list.append(list.empty() ? "" : ", ").append(each);
     }
     if (list.empty()) return;
-    std::fprintf(stderr, "covey-tune: trials on other hosts do not get these environment variables: %s; to send one, pass %s\n",
-                 list.c_str(), given.has("dialog") ? "env={NAME: VALUE}" : "--env NAME=VALUE");
+    std::fprintf(stderr, "covey-tune: trials on other hosts do not get these environment variables: %s; to send one, pass --env NAME=VALUE\n",
+                 list.c_str());
 }
 
 }  // namespace covey_tune

@@ -5,8 +5,8 @@
 
 namespace covey_tune {
 
-/// Warns of the variables that are set here and not by `--env`, if the command, a text file among its words or a `--uses-variable` names
-/// them. Prints no values. Blocks.
+/// Warns of the variables that are set here and not by `--env`, if the command or a text file among its words names them.
+/// Prints no values. Blocks.
 void warn_of_unsent_variables(const arguments& given);
 
 }  // namespace covey_tune

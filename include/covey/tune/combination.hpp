@@ -7,7 +7,7 @@ namespace covey::tune {
 
 /// What `program::combine` makes of the values that a command gives for one step.
 enum class combination : std::uint8_t {
-    none,   ///< One value is expected. Different ones get a warning.
+    none,   ///< One value is expected. Different ones stop the study.
     mean,   ///< Their mean.
     min,    ///< The lowest.
     max,    ///< The highest.

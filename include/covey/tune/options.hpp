@@ -53,7 +53,7 @@ struct sampler {
     std::size_t startup_trials = 10;  ///< See `tpe`.
 };
 
-/// Tries every combination once, and then ends the study. A real range has `points` evenly spaced values, including its ends.
+/// Tries every combination once, and then ends the study. A real range without a step has `points` evenly spaced values, including its ends.
 constexpr sampler grid(std::size_t points = 5) noexcept { return {sampler::method::grid, points, 0}; }
 /// Draws each value independently.
 constexpr sampler random() noexcept { return {sampler::method::random, 0, 0}; }
@@ -129,7 +129,8 @@ private:
 
 /// Options of `tune::run`.
 struct options {
-    std::size_t trials = 100;              ///< Number of trials, including those of earlier runs, and pruned and failed ones.
+    /// Number of trials, including those of earlier runs, and pruned and failed ones. Zero: all of a grid, and otherwise 100.
+    std::size_t trials = 0;
     std::size_t concurrency = 0;           ///< Maximum number of concurrent trials. Zero: as many as the peers have resources for.
     std::uint64_t seed = 0;                ///< With the trial number, the source of all randomness.
     objective_list objectives = minimize;  ///< The direction of each value that a trial returns.
@@ -146,7 +147,7 @@ struct options {
     duration timeout{};         ///< A trial fails if one attempt takes longer. Zero: no limit.
     std::uint32_t retries = 3;  ///< How often a trial restarts from its last commit after losing its process.
     bool use_main = false;      ///< Run trials on this peer even if there are workers. A crash there ends the program.
-    option_text study{};        ///< The SQLite file to create or resume. Empty: the study is kept in memory.
+    option_text study{};        ///< The SQLite file to create, or to `resume`. Empty: the study is kept in memory.
     option_text checkpoints{};  ///< A directory or `s3://bucket/prefix` that all peers reach. Empty: this peer stores the states.
     option_text report{};       ///< An HTML file to write at the end.
     bool quiet = false;         ///< Do not show the live table.
@@ -166,6 +167,10 @@ struct options {
     bool find_appended_late = false;
     /// The study stops when this many trials have failed, all in the same way, and none has got further. Zero: it only warns, after five.
     std::uint32_t max_initial_failures = 0;
+    /// Whether to continue `study` if it already has trials. Otherwise it is refused, unless the job that ran it has restarted.
+    bool resume = false;
+    /// Whether a resumed study may have another command or script. The earlier results still count, and unfinished trials start over.
+    bool accept_changes = false;
 };
 static_assert(std::is_trivially_destructible_v<options>);
 

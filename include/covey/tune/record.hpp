@@ -27,6 +27,7 @@ struct distribution {
     double low = 0;                           ///< The lowest value, or 0 for a choice.
     double high = 0;                          ///< The highest value, or the last index of a choice.
     std::vector<alternative> alternatives{};  ///< Those of a choice.
+    double step = 0;                          ///< The distance between the values of a uniform range. Zero: a continuum.
 
     /// Compares all fields.
     friend bool operator==(const distribution&, const distribution&) = default;
@@ -63,7 +64,7 @@ enum class trial_state : std::uint8_t {
     paused,    ///< It waits for the end of a generation of population-based training.
     complete,  ///< It returned its values.
     pruned,    ///< It was stopped early.
-    failed,    ///< It threw, crashed, returned NaN, timed out or used up its retries.
+    failed,    ///< It threw, crashed, returned NaN or infinity, timed out or used up its retries.
 };
 
 /// Returns the name of the enumerator.
@@ -74,15 +75,16 @@ struct trial_record {
     std::size_t number = 0;                    ///< Counts from 0.
     trial_state state = trial_state::waiting;  ///< Its stage.
     std::vector<parameter> parameters{};       ///< In the order in which the trial asked for them.
-    std::vector<double> values{};              ///< One per objective if the trial is complete, otherwise none.
+    std::vector<double> values{};              ///< One per objective if the trial is complete, or was pruned and still competes.
     std::vector<measurement> reports{};        ///< Its learning curve, by increasing step.
     std::vector<inheritance> donors{};         ///< The trials that it copied.
     std::string error{};                       ///< Why it failed.
     std::uint32_t restarts = 0;                ///< How often it lost its process.
     double seconds = 0;                        ///< Its running time, over all attempts.
     std::string checkpoint{};                  ///< The storage key of its last commit, if any.
+    std::string folder{};                      ///< The folder in which its command runs, if it has one.
 
-    /// Returns the first objective of a complete trial, otherwise the last reported value, or NaN.
+    /// Returns the first of `values`, otherwise the last reported value, or NaN.
     double value() const noexcept;
     /// Returns a parameter, or null if the trial did not ask for it.
     const parameter* find(std::string_view name) const noexcept;

@@ -36,7 +36,8 @@ public:
           m_history(std::move(history)) {}
 
     /// Reads a study, also while it runs on this host. Blocks. Throws study_error.
-    static results load(const std::string& study);
+    /// `folder` is that of a command's trials, if it has moved.
+    static results load(const std::string& study, const std::string& folder = {});
 
     /// Returns the direction of each objective.
     const std::vector<direction>& directions() const noexcept { return m_directions; }
@@ -46,14 +47,17 @@ public:
     const std::vector<trial_record>& trials() const noexcept { return m_trials; }
     /// Returns the number of trials in a state.
     std::size_t count(trial_state state) const noexcept;
-    /// Returns the complete trial that is best in one objective; of equal ones, the first. Throws study_error, which quotes a trial's
-    /// error, if none is complete.
+    /// Returns true if the trial has finite values of the study's metrics: it is complete, or was pruned after it had saved a model.
+    bool competes(const trial_record& trial) const;
+    /// Returns the trial that is best in one objective; of equal ones, the first. Throws study_error, which quotes a trial's error, if
+    /// none competes.
     const trial_record& best(std::size_t objective = 0) const;
-    /// Returns the complete trials that no other beats in one objective without losing in another, best first by the first objective.
+    /// Returns the competing trials that no other beats in one objective without losing in another, best first by the first objective.
     std::vector<trial_record> pareto_front() const;
     /// Returns a self-contained HTML page with plots and tables.
     std::string html() const;
-    /// Returns a header and a row for each trial in the format of RFC 4180. Parameters have columns `param_NAME`.
+    /// Returns a header and a row for each trial in the format of RFC 4180. The columns have the names of `metrics`, or else
+    /// `value`, and `param_NAME`.
     std::string csv() const;
     /// Estimates which parameters decide one objective, most important first. It uses the ranks of up to 2,000 complete trials, and for
     /// the first objective also of pruned ones. The shares add up to 1, or are all 0 if the trials show nothing. Throws errc::bad_argument.

@@ -66,8 +66,8 @@ public:
     /// Returns the call that runs it, with its GPUs and its stop token.
     const context& call() const noexcept;
 
-    /// Returns a number from `low` to `high`.
-    task<double> uniform(std::string_view name, double low, double high);
+    /// Returns a number from `low` to `high`. With a `step`, it is one of `low`, `low + step` and so on.
+    task<double> uniform(std::string_view name, double low, double high, double step = 0);
     /// Returns a number from `low` to `high` on a logarithmic scale. `low` must be above 0.
     task<double> log_uniform(std::string_view name, double low, double high);
     /// Returns an integer from `low` to `high`, both included. Their magnitudes must be below 2^52.
@@ -113,6 +113,8 @@ public:
 
     /// For the library. Returns a number, or the index of an alternative.
     task<double> suggest(const std::string& name, const distribution& range);
+    /// For the library. Tells the study where the trial's command runs.
+    task<void> name_folder(std::string folder);
     /// For the library. Runs the trial's function and classifies its end.
     task<detail::outcome> execute(task<std::vector<double>> function);
 

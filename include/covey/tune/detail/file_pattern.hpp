@@ -13,6 +13,11 @@ struct matched_file {
     std::int64_t step = 0;
 };
 
+/// How a path relates to a pattern.
+enum class path_match : std::uint8_t { none, ancestor, whole };
+
+/// Returns `ancestor` if the path is a folder in which there may be matches.
+path_match match_path(const std::filesystem::path& pattern, const std::filesystem::path& path);
 /// Returns true if the text has `{step}`, `{step+1}` or `{step-1}`, which stand for the digits of that number.
 bool has_step_marker(std::string_view text) noexcept;
 /// Returns the files and folders that match, by path. `*` stands for any part of a name, and does not lead through a link. Blocks.

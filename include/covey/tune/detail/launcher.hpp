@@ -19,6 +19,7 @@ struct launcher {
     unique_function<task<outcome>(const call_options&, const assignment&, const std::string& study_id, bool is_probe)> start_program{};
     run_description description{};                                 ///< with `start_program`
     unique_function<void(const std::string& study_id)> on_open{};  ///< optional, and may block
+    unique_function<void(const trial_record&)> on_result{};        ///< optional; gets each trial that ends with values, on any thread
 };
 
 /// Copies the options, and checks them when the task starts.

@@ -19,10 +19,6 @@ public:
     std::vector<metric_record> poll(bool is_last);
     /// Returns true if no file has matched the pattern.
     bool empty() const noexcept { return m_files.empty(); }
-    /// Returns a warning if two files of this attempt give one step different values, as logs of training and validation do.
-    std::string conflict() const;
-    /// Returns true if a file ends with more empty values than it has between any two numbers, as when pandas writes NaN.
-    bool ends_with_blanks() const;
 
 private:
     struct known_file {
@@ -30,7 +26,6 @@ private:
         std::vector<metric_record> records{};
         bool is_old = false;  // the records are those of an earlier attempt
         bool is_changed = false;
-        bool ends_with_blanks = false;
     };
 
     std::vector<metric_record> read(const std::filesystem::path& file, bool is_complete) const;

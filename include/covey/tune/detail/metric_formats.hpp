@@ -20,20 +20,22 @@ struct metric_names {
 
 /// The values that a program has stated together.
 struct metric_record {
+    using field_set = std::bitset<256>;  ///< hashes of names
+
     std::optional<double> step{};
     std::vector<std::optional<double>> values{};  ///< by metric
     std::string unreadable{};                     ///< a name and its value, if that is no number
     bool is_selected = true;
-    std::bitset<256> fields{};     ///< hashes of all names that have a value
-    bool has_blank = false;        ///< a metric is empty or null
-    std::size_t blanks_after = 0;  ///< the following rows that have a blank, and no field that this one lacks
+    field_set fields{};       ///< all names that have a value
+    std::bitset<8> blanks{};  ///< by metric: it is empty or null
+    bool is_earlier = false;  ///< an earlier attempt has written it
 
     bool has_values() const noexcept;
     /// NaN equals NaN.
     bool is_same(const metric_record& other) const noexcept;
 };
 
-/// These return the records that have a metric, and leave out an incomplete one at the end. @{
+/// These return the records that name a metric, and leave out an incomplete one at the end. @{
 
 /// Takes one document, or one on each line. Each outermost object and each object in an array is a record. The members of an inner object
 /// are named `outer.inner`.

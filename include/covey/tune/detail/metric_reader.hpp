@@ -1,26 +1,25 @@
-// Turns the output of a program, or the records that it states, into reports and a result.
+// Turns the output of a program, or the records that it states, into one value for each step.
 #pragma once
 
-#include <covey/tune/detail/checkpoint_choice.hpp>
 #include <covey/tune/detail/metric_formats.hpp>
 #include <covey/tune/detail/printed_number.hpp>
 #include <covey/tune/detail/step_values.hpp>
-#include <covey/tune/record.hpp>
 
 #include <set>
 #include <utility>
 
 namespace covey::tune::detail {
 
-/// Reads lines as a terminal would leave them: colors and what a carriage return overwrites do not count. The exception is a progress bar
-/// that spans several steps, whose last frame of each step counts. A state machine without I/O.
+/// Colors do not count, and a carriage return ends a line. A state machine without I/O.
 class metric_reader {
 public:
     static constexpr std::size_t max_line = 1 << 16;  ///< The rest of a longer line is ignored.
-    /// With `marked_lines`, a record follows one of these. The second kind is a result, and no report. @{
+    /// With `marked_lines`, a record follows one of these. The second says that the function has returned. @{
     static constexpr std::string_view report_mark = "covey.tune report ", result_mark = "covey.tune result ";
     /// @}
-    /// This line says that the trial has pruned itself.
+    /// This line says that the steps of the reports were counted, and not named.
+    static constexpr std::string_view counted_mark = "covey.tune counts steps";
+    /// This line says that the trial has ended itself as pruned.
     static constexpr std::string_view pruned_mark = "covey.tune pruned";
     /// A warning for the user follows this.
     static constexpr std::string_view warning_mark = "covey.tune warning ";
@@ -28,79 +27,78 @@ public:
     static constexpr std::string_view idle_mark = "covey.tune idle";
     enum class source : std::uint8_t { text, marked_lines };
 
-    /// Needs at least one metric. Without the name of a step, each value of the first metric is the next step, from 1.
+    /// Needs at least one metric.
     metric_reader(std::vector<std::string> metrics, std::string step, source from = source::text, const metric_rules& rules = {});
 
-    /// Reads more output, or with an empty piece its end. Returns the new reports, whose steps increase.
-    std::vector<measurement> read(std::string_view piece);
+    /// Reads more output, or with an empty piece its end.
+    void read(std::string_view piece);
     /// The same for records from a file.
-    std::vector<measurement> add(const std::vector<metric_record>& records);
-    /// Returns the reports of the steps that were still open to be combined. Call it when the command has succeeded.
-    std::vector<measurement> finish();
+    void add(const std::vector<metric_record>& records);
+    /// Closes the steps that were still open to be combined. Call it when the command has succeeded.
+    void finish();
 
-    /// Returns the last value of each metric, or with a combination that of its highest closed step.
-    const std::vector<std::optional<double>>& values() const noexcept { return m_values; }
-    /// Returns false if a step was named and has not been seen.
-    bool knows_step() const noexcept { return m_names.step.empty() || m_step >= 0; }
-    /// Returns every new value of the first metric that has a step, including those that are no reports.
+    /// Returns the steps that have got their value of the first metric since the last call.
     std::vector<measurement> take_samples() { return std::exchange(m_samples, {}); }
+    /// Returns the value that the function has returned, or else that of the highest step.
+    std::optional<double> result(std::size_t metric) const;
+    bool is_returned(std::size_t metric) const { return m_series[metric].returned.has_value(); }
+    /// Returns true if empty cells or nulls stand for NaN: a combined step has one, or more follow the last value than lie between any two.
+    bool has_diverged(std::size_t metric) const;
+    /// Returns false if a step was named and has not been seen.
+    bool knows_step() const noexcept { return m_names.step.empty() || m_step.has_value(); }
+    /// Returns true if the steps are only positions, which begin again after a restart.
+    bool counts_steps() const noexcept { return m_counts_steps; }
+    /// Returns why it is unclear which values count, and the remedy, or nothing. `allows_counting` accepts a function's counted steps.
+    std::string problem(bool allows_counting = true) const;
+
     /// Returns how many new lines had `report_mark`.
     std::size_t take_marked_reports() noexcept { return std::exchange(m_marked_reports, 0); }
-    /// Returns true after `pruned_mark`.
+    /// Return true after the respective mark. @{
+    bool has_returned() const noexcept { return m_has_returned; }
     bool is_pruned() const noexcept { return m_is_pruned; }
-    /// Returns true after `idle_mark`.
     bool is_idle() const noexcept { return m_is_idle; }
-    /// Returns how sure it is that the samples belong to their steps.
-    const step_evidence& evidence() const noexcept { return m_evidence; }
-    /// Returns why a number could not be read, or nothing. No later value counts.
-    const std::string& ambiguity() const noexcept { return m_ambiguity; }
+    /// @}
     const std::set<std::string>& warnings() const noexcept { return m_warnings; }
 
 private:
-    void end_frame();
-    void end_line();
-    bool read_stated(std::string_view line);
+    /// A record that has the metric's name, and no value.
+    struct blank {
+        std::int64_t step = 0;
+        std::int64_t position = 0;  // the number of values before it
+        metric_record::field_set fields;
+    };
+    struct series {
+        step_values steps;
+        std::optional<double> first{}, returned{};
+        bool varies = false, has_steps = false, lacks_steps = false;
+        metric_record::field_set fields{};  // of the records with a value
+        std::vector<blank> blanks{};
+    };
+
+    void read_marked(std::string_view line);
     void read_text(std::string_view line);
-    void add_record(const metric_record& record, bool is_report);
-    /// Returns false if the number cannot be used.
-    bool accept(const printed_number& number, std::size_t metric);
-    void move_to(double step, std::optional<double> shown);
-    void end_bar_step();
-    /// Takes a value of the current step.
-    void observe(std::size_t metric, double value);
-    void compare(std::size_t metric, double value);
+    /// Returns the values of a name in a line.
+    std::vector<double> values_in(std::string_view line, const std::string& name, bool is_step);
+    void add_record(const metric_record& record);
+    void observe(std::size_t metric, double value, std::optional<std::int64_t> step, bool may_replace);
     void close_steps(std::size_t metric, bool is_end);
-    void report(measurement point);
+    void refuse(std::string why);
     bool is_combining() const noexcept { return m_rules.combine != combination::none; }
-    bool is_selected(std::string_view line) const;
 
     metric_names m_names;
     source m_source;
     metric_rules m_rules;
-    std::vector<step_values> m_steps;  // by metric
-    std::vector<bool> m_is_returned;   // by metric: it has had `result_mark`
-    std::vector<std::optional<double>> m_values;
-    std::vector<std::string> m_units;                      // by metric
-    std::vector<std::optional<std::string_view>> m_kinds;  // by metric, of its latest printed value
-    std::int64_t m_step;
-    std::int64_t m_reported_step = -1;
-    std::vector<measurement> m_reports, m_samples;
-    std::size_t m_marked_reports = 0;
-    bool m_is_pruned = false, m_is_idle = false;
-    step_evidence m_evidence;
-    std::string m_ambiguity;
-    std::set<std::string> m_warnings;
-    std::vector<bool> m_is_stated;  // by metric: a record has had it, so text does not count
+    std::vector<series> m_series;  // by metric
+    std::optional<std::int64_t> m_step;
+    std::vector<measurement> m_samples;
+    std::string m_problem;
+    bool m_counts_steps;
 
     std::string m_line;
-    bool m_has_returned = false;  // the next character overwrites the line
     bool m_is_in_escape = false;
-    std::size_t m_frames = 0;                    // that this line has overwritten
-    std::optional<double> m_first_in_line;       // the value in the first of them
-    std::optional<measurement> m_last_shown;     // by any frame or line that names its step
-    bool m_is_bar = false;                       // a value has been carried over
-    std::optional<double> m_opening, m_pending;  // what the bar showed first and last in this step
-    std::optional<double> m_previous;            // and last in the step before
+    std::size_t m_marked_reports = 0;
+    bool m_has_returned = false, m_is_pruned = false, m_is_idle = false;
+    std::set<std::string> m_warnings;
 };
 
 }  // namespace covey::tune::detail

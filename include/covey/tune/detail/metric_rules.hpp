@@ -23,15 +23,17 @@ struct selector {
     bool matches_line(std::string_view line) const;
 };
 
-/// Part of a remote function's signature.
+/// Which step gives a trial its result, if the user has said so.
+enum class result_step : std::uint8_t { unstated, last, best };
+
 struct metric_rules {
     std::vector<selector> selection{};
     combination combine = combination::none;
     std::uint32_t values_per_step = 0;  ///< 0: unknown
-    bool takes_best_step = false;
-    bool is_pruning = false;  ///< reports are needed while the command runs
+    result_step result = result_step::unstated;
+    std::vector<std::string> patterns{};  ///< see `numbers_in_pattern`
+    bool is_pruning = false;              ///< reports are needed while the command runs
 
-    bool is_default() const noexcept { return selection.empty() && combine == combination::none && !takes_best_step; }
     /// Returns words such as " with phase=val", or nothing.
     std::string describe_selection() const;
 };

@@ -7,11 +7,11 @@
 
 namespace covey::tune::detail {
 
-/// A peer that has this variable runs in the files that were sent with its job. It is "files" if they are no whole directory.
+/// A peer that has this variable runs in the files that were sent with its job.
 inline constexpr const char* sent_files_variable = "_COVEY_TUNE_SENT";
 
-/// Gets the number and the values of each trial that returns. It is called on any thread, and must not block.
-using result_observer = std::function<void(std::size_t, const std::vector<double>&)>;
+/// Gets each trial that ends with values. It is called on any thread, and must not block.
+using result_observer = std::function<void(const trial_record&)>;
 
 /// The same as `run`. The observer may be empty.
 task<results> run_observed(const options& how, const program& what, result_observer observer);

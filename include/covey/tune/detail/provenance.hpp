@@ -1,8 +1,11 @@
-// What the trials of a command's study mean, and which version of the command has run each.
+// What the trials of a command's study mean, and whether a run may resume a study.
 #pragma once
+
+#include <covey/tune/options.hpp>
 
 #include <cstddef>
 #include <map>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -12,45 +15,50 @@ struct stored_study;
 
 /// One version of a study's command.
 struct revision {
-    /// A hash of the command. That of a Python function's code and data may follow, which studies of release 0.5 lack, and at the end
-    /// `+` and `program_context::details`, which a study may lack too.
-    std::string command{};
-    std::string types{};  ///< the Python values of the choices, in a form that only covey.tune reads
-    /// These two are set only if its runs asked for other metrics, or another rule, than the study has.
+    std::string command{};  ///< "command:" or "function:", and a hash
+    std::string types{};    ///< the Python values of the choices, as JSON
+    /// These two are set only if it ran with other metrics than the study has, which format 1 allowed.
     std::vector<std::string> metrics{};
     std::string rule{};
 
     friend bool operator==(const revision&, const revision&) = default;
 };
 
-/// Empty for the study of a C++ function, and for one that only releases until 0.5 have run.
-struct provenance {
-    std::vector<std::string> metrics{};
-    std::string rule{};    ///< how values are selected and combined, in words
-    std::string folder{};  ///< that of the trials, relative to the directory of the study's file; empty: the default
-    std::vector<revision> revisions{};
-    std::map<std::size_t, std::size_t> revision_of{};  ///< by trial; the other trials have the last one
+/// One start of a submitted job. Both are empty outside a job.
+struct job_start {
+    std::string job{};
+    std::string token{};
 };
 
-/// What a run says about its command.
+/// The study of a C++ function has only the last two.
+struct provenance {
+    std::vector<std::string> metrics{};
+    std::string rule{};                  ///< how values are selected and combined, in words
+    std::vector<std::string> folders{};  ///< those that its runs have used, latest first; relative ones start beside the study's file
+    std::vector<revision> revisions{};
+    std::map<std::size_t, std::size_t> revision_of{};  ///< by trial; the other trials have the last one
+    job_start started_by{};                            ///< of the latest run
+    std::string study_id{};
+};
+
+/// What a run says about itself.
 struct run_description {
     revision version{};
     std::vector<std::string> metrics{};
     std::string rule{};
-    std::string folder{};
-    bool accepts_metrics = false;  ///< earlier values count under these metrics, whatever they were called
+    std::vector<std::string> folders{};  ///< paths of the same folder
+    bool accepts_metrics = false;        ///< earlier values count under these metrics, whatever they were called
+    job_start started_by{};
+    std::shared_ptr<const std::string> preamble{};  ///< what a command with a dialog reads first
 };
 
-/// Returns true if both hashes are known, and differ in the part that both have.
-bool is_other_command(const std::string& a, const std::string& b) noexcept;
-/// Returns true if the hashes are equal, or if `stored` only lacks the details.
-bool is_same_version(const std::string& stored, const std::string& present);
 /// Returns the names of a trial's values, or nothing if the study has no names.
 const std::vector<std::string>& metrics_of_trial(const provenance& history, std::size_t trial);
-/// Returns those names in quotes, and how the values were selected and combined.
-std::string describe_metrics_of_trial(const provenance& history, std::size_t trial);
-/// Makes the run the study's latest, after `reopen_failed`. Returns a warning if trials of another version or of other metrics
-/// count, or nothing.
-std::string add_run(stored_study& contents, const run_description& run);
+/// Returns the names of the metrics, or else "value", "value_1" and so on.
+std::vector<std::string> objective_names(const provenance& history, std::size_t count);
+/// Returns why the run must not continue the study, as the end of a sentence about its file, or nothing.
+std::string explain_refusal(const stored_study& found, const options& how, const run_description& run);
+/// Makes the run the study's latest. Returns the trials that it has changed, because they start over or may run again.
+std::vector<std::size_t> add_run(stored_study& contents, const options& how, const run_description& run);
 
 }  // namespace covey::tune::detail

@@ -15,6 +15,8 @@ inline constexpr std::size_t max_parameters = 4096;
 /// By trial_state. Part of the file format.
 inline constexpr std::array<std::string_view, 6> state_names{"waiting", "running", "paused", "complete", "pruned", "failed"};
 
+/// The error of a trial that has run out of time. A stored format: a study knows such trials only by this text, so never change it.
+inline constexpr const char* timeout_error_text = "it exceeded its timeout";
 /// How the error of a trial begins that lost its process.
 inline constexpr std::string_view signal_prefix = "signal ", no_retries_prefix = "no retries left after ";
 /// Returns true if running the trial again might end a process.
@@ -30,6 +32,13 @@ void check_options(const options& how);
 inline bool is_discrete(const distribution& range) noexcept { return range.kind >= distribution::type::integer; }
 inline bool is_logarithmic(const distribution& range) noexcept {
     return range.kind == distribution::type::log_uniform || range.kind == distribution::type::log_integer;
+}
+/// Returns true if the trial has values, and all are finite.
+bool has_result(const trial_record& trial) noexcept;
+/// Returns `options::trials`, or its default.
+inline std::size_t trial_limit(const options& how) noexcept {
+    if (how.trials != 0) return how.trials;
+    return how.sample.kind == sampler::method::grid ? SIZE_MAX : 100;
 }
 inline bool is_finished(trial_state state) noexcept { return state >= trial_state::complete; }
 /// Returns the value such that lower is better.
@@ -61,8 +70,14 @@ inline random_source random_for(std::uint64_t seed, std::size_t trial, std::uint
 /// Returns true if the losses `a` are nowhere higher than `b`, and somewhere lower.
 bool dominates(std::span<const double> a, std::span<const double> b) noexcept;
 
+/// Returns the number that is the whole text.
+std::optional<double> parse_number(std::string_view text);
 /// Returns the shortest text that reads back as the same number, or with `digits` above 0, at most that many significant digits.
 std::string format_number(double value, int digits = 0);
+/// Returns the shortest text that Python, JSON and YAML 1.1 all read as this real number, such as "1.0" or "1.0e-05".
+std::string format_real(double value);
+/// As parameter::text, but with `format_real` for a real range.
+std::string typed_text(const parameter& shown);
 /// As parameter::text, but with four significant digits for a real range.
 std::string short_text(const parameter& shown);
 /// Returns the names of all parameters, in the order of their first use.

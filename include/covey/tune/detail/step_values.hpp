@@ -9,25 +9,23 @@
 
 namespace covey::tune::detail {
 
-/// Combines the values of each step, or without a combination notices that they differ. A step is closed when it has `values_per_step`
+/// Gives each step one value. Without a combination, that is its only one. With one, a step is closed when it has `values_per_step`
 /// values. If that is unknown, it is closed at the end, or for a pruner when a later step begins. A state machine without I/O.
 class step_values {
 public:
     explicit step_values(const metric_rules& rules) noexcept
         : m_how(rules.combine), m_expected(rules.values_per_step), m_is_pruning(rules.is_pruning) {}
 
-    void add(std::int64_t step, double value);
-    /// Returns the steps that were closed since the last call, in increasing order. `is_end` closes all.
+    /// Returns false if the step already has another value, or was closed. Without a combination, `may_replace` allows that.
+    bool add(std::int64_t step, double value, bool may_replace);
+    /// Returns the steps that have got their value since the last call. `is_end` closes all, except those that lack some of their values.
     std::vector<measurement> take_closed(bool is_end);
 
     /// Returns the number of values so far.
     std::int64_t size() const noexcept { return m_size; }
-    /// Returns true if a step has different values, or a new step was lower than an earlier one.
-    bool is_ambiguous() const noexcept { return m_is_ambiguous; }
-    /// Returns true if a value has come after its step was closed.
-    bool has_late_value() const noexcept { return m_has_late_value; }
-    /// Returns true if a closed step has fewer values than expected, or a mean has fewer than that of the first step.
-    bool is_uneven() const noexcept { return m_is_uneven; }
+    bool has(std::int64_t step) const { return m_groups.contains(step); }
+    /// Returns the highest step that `take_closed` has returned.
+    const std::optional<measurement>& last() const noexcept { return m_last; }
 
 private:
     struct group {
@@ -39,9 +37,13 @@ private:
     std::uint32_t m_expected;
     bool m_is_pruning;
     std::map<std::int64_t, group> m_groups;
+    std::vector<measurement> m_closed;  // not taken yet
     std::int64_t m_size = 0;
     std::int64_t m_last_closed = -1;
-    bool m_is_ambiguous = false, m_has_late_value = false, m_is_uneven = false;
+    std::optional<measurement> m_last;
 };
+
+/// NaN equals NaN.
+bool is_same_value(double a, double b) noexcept;
 
 }  // namespace covey::tune::detail

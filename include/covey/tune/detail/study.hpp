@@ -56,6 +56,8 @@ public:
     bool report(const attempt_id& attempt, measurement point, const std::string& checkpoint = {});
     /// Returns the key of the state to restore, which is empty if there is none.
     std::optional<std::string> checkpoint_of(const attempt_id& attempt) const;
+    void set_folder(const attempt_id& attempt, std::string folder);
+    /// An attempt that was stopped may have a value, with which its trial competes.
     void end(const attempt_id& attempt, outcome how, double seconds = 0);
 
     /// Returns the trials that were launched and have not ended.
@@ -72,7 +74,7 @@ public:
     bool is_busy() const;
     /// Returns true if the trial has lost its process so often that it should not share one.
     bool should_run_alone(std::size_t trial) const { return trial < size() && m_trials[trial].record.restarts >= 2; }
-    /// Return the best complete trials by the first objective, and the latest failed ones. @{
+    /// Return the best trials by the first objective, and the latest failed ones. @{
     const std::vector<std::size_t>& leaders() const noexcept { return m_leaders; }
     const std::deque<std::size_t>& failures() const noexcept { return m_failures; }
     /// @}

@@ -1,83 +1,65 @@
-// The folder in which a trial's command runs.
+// The folder in which a trial's command runs, and covey's records beside it.
 #pragma once
 
 #include <covey/tune/detail/checkpoint_choice.hpp>
 #include <covey/tune/detail/space.hpp>
+#include <covey/tune/detail/study_folder.hpp>
 #include <covey/util/files.hpp>
-
-#include <filesystem>
-#include <map>
 
 namespace covey::tune::detail {
 
 struct attempt_identity {
-    std::string trial;    ///< its study and its parameters
-    std::string version;  ///< of its code, as one word; empty: unknown
+    std::string study;  ///< its id
+    std::size_t trial = 0;
+    std::string parameters;
+    std::string version;  ///< of its command, as one word
     std::uint64_t run = 0;
+    bool may_continue = true;  ///< in the folder of an earlier attempt
 };
 
-/// Has the files `trial.txt`, which says whose folder it is, `.trial-version` and `output.log`. With checkpoints, it also has `reports.txt`,
-/// the link `best`, and `best.txt` with the value of that. Its methods block, and throw std::system_error. Not thread-safe.
+/// Writes nothing into the folder. Its methods block, and throw std::system_error. Not thread-safe.
 class trial_folder {
 public:
-    /// Creates the folder, or continues in that of an earlier attempt once that has ended. That of another trial, or one in which another
-    /// version has failed, is renamed, so that the command cannot resume from it. `pattern` names the checkpoints, or is empty. `keeps_values` asks
-    /// for `reports.txt` even then.
-    trial_folder(std::filesystem::path path, attempt_identity identity, const std::string& pattern, direction goal,
-                 bool keeps_values = false);
+    /// Continues in the folder of an earlier attempt, once that has ended, if it had the same parameters and version and has not failed
+    /// in an earlier run. Otherwise it creates the next one. `pattern` names the checkpoints, or is empty.
+    trial_folder(const std::filesystem::path& root, attempt_identity identity, std::string pattern, direction goal);
     trial_folder(const trial_folder&) = delete;
     trial_folder& operator=(const trial_folder&) = delete;
     ~trial_folder();
 
-    /// Returns a warning about the files that the folder had, or nothing.
-    const std::string& warning() const noexcept { return m_warning; }
+    const std::filesystem::path& path() const noexcept { return m_path; }
+    void log(std::string_view output);
+    /// Remembers values of this attempt. With `follows`, its steps count on from those of the earlier attempts.
+    void record(std::span<const measurement> samples, bool follows);
     /// Notes that this attempt has failed.
     void mark_failed() const;
-    /// Makes a file or folder visible at a relative path.
-    void link_input(const std::filesystem::path& name, const std::filesystem::path& target);
-    void log(std::string_view output);
-    /// Remembers values of this attempt.
-    void record(std::span<const measurement> samples, const step_evidence& evidence);
-    /// Returns the best among the first values of the steps. An attempt replaces the steps from its first one on.
-    std::optional<double> best_value() const;
-    /// Returns the value of the last step of the latest attempt that has any, unless that step has several.
-    std::optional<double> last_value() const;
-    /// Returns true if this is the value of a step.
-    bool has_value(double value) const;
-    /// Returns true if `reports.txt` has an earlier attempt.
-    bool is_restarted() const noexcept { return m_attempts.size() > 2; }
 
-    struct verdict {
-        std::optional<double> value;  ///< of the checkpoint that `best` leads to
-        std::string doubt;
-    };
-    /// Links the best checkpoint, and deletes those that are certainly worse. Call it when the command has succeeded with the value
-    /// `result`, or without one when it was pruned. With several objectives, none is certainly worse, and that of the result is linked.
-    verdict keep_best(std::optional<double> result, bool has_one_objective);
+    /// Returns the losses of all attempts, of which the last is this one.
+    const std::vector<attempt_losses>& attempts() const noexcept { return m_attempts; }
+    std::vector<found_checkpoint> list_checkpoints() const;
+    /// Returns true if the checkpoint was written after the last value had come.
+    bool is_newer_than_values(const found_checkpoint& saved) const;
+    /// Deletes a checkpoint, unless it lies outside the folder or has the file that is `kept`.
+    void remove(const found_checkpoint& useless, const found_checkpoint& kept) const;
 
 private:
-    bool may_continue_earlier();
-    void append_version(const char* event) const;
-    void lock_log();
-    void read_history();
+    /// Returns true if this attempt has taken the folder. `earlier` starts a history that does not exist yet.
+    bool take(std::filesystem::path folder, const std::string& earlier);
+    void lock_log() const;
+    /// Returns false if the trial has failed in another run.
+    bool read_history(std::istream& lines);
     void begin_attempt();
-    std::vector<found_checkpoint> list_checkpoints(std::vector<std::int64_t>* changes = nullptr) const;
-    verdict link_final_model(double result);
-    verdict link_last_step(std::span<const found_checkpoint> found, double result);
-    void link_best(const std::string& target, double value);
-    std::string doubt_about_link(std::string other_doubt) const;
     void append_history(const std::string& lines) const;
-    util::descriptor open_to_append(const char* name) const;
+    util::descriptor open_to_append(const char* suffix) const;
 
-    std::filesystem::path m_path;
     attempt_identity m_identity;
-    std::string m_warning;
     std::string m_pattern;
     direction m_goal;
-    bool m_keeps_values;
+    std::filesystem::path m_path;
     util::descriptor m_log;
     std::vector<attempt_losses> m_attempts;
     std::map<std::pair<std::string, std::int64_t>, std::size_t> m_writers;  // earlier attempts, by a checkpoint's path and last change
+    std::int64_t m_last_earlier_step = 0;
 };
 
 }  // namespace covey::tune::detail

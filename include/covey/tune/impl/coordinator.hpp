@@ -20,7 +20,7 @@ public:
     static constexpr std::chrono::milliseconds write_interval{100};
 
     /// Opens or creates the study's file, which blocks. `id` is random, and names a new study.
-    coordinator(const options& how, std::uint64_t id, const run_description& run);
+    coordinator(const options& how, std::uint64_t id, run_description run);
     ~coordinator() { close(); }
     coordinator(const coordinator&) = delete;
     coordinator& operator=(const coordinator&) = delete;
@@ -37,6 +37,7 @@ public:
     void close() noexcept;
     /// Returns the random name of the study, which all its runs share.
     const std::string& id() const noexcept { return m_id; }
+    const std::string& preamble() const noexcept { return *m_preamble; }
     /// Returns true if an earlier run created the file.
     bool is_resumed() const noexcept { return m_is_resumed; }
 
@@ -44,6 +45,7 @@ public:
     std::string checkpoints(bool create);
     /// Returns the checkpoints that neither the study nor its file refers to any more.
     std::vector<std::string> take_garbage();
+    /// Blocks.
     results to_results();
 
     /// Makes the study end with an error. The first one counts.
@@ -60,7 +62,9 @@ private:
     std::mutex m_mutex;
     std::optional<study> m_study;
     std::vector<direction> m_directions;
+    std::string m_path;
     std::string m_id;
+    std::shared_ptr<const std::string> m_preamble;
     provenance m_history;
     bool m_is_resumed = false;
     std::string m_checkpoints;

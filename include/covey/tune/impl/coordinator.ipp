@@ -1,7 +1,7 @@
 #pragma once
 
 #include <covey/call/service_host.hpp>
-#include <covey/tune/detail/initial_failures.hpp>
+#include <covey/tune/detail/study_folder.hpp>
 #include <covey/tune/impl/coordinator.hpp>
 #include <covey/tune/impl/errors.hpp>
 
@@ -31,67 +31,35 @@ private:
     std::string m_path;
 };
 
-/// Returns what `revision::types` says about the chosen alternative, or nothing.
-std::string_view description_in(std::string_view types, const parameter& chosen) {
-    for (const std::string& key : {chosen.name, chosen.text()}) {
-        std::string quoted = "\"";
-        for (const char c : key) quoted.append(c == '"' || c == '\\' || c == '\n' ? "\\" : "").push_back(c == '\n' ? 'n' : c);
-        const std::size_t at = types.find(quoted.append("\": {"));
-        if (at == std::string_view::npos) return {};
-        types.remove_prefix(at + quoted.size());
-    }
-    return types.substr(0, types.find("\"}"));
-}
-
-bool has_changed_choice(const trial_record& failed, const provenance& history, const revision& present) {
-    if (history.revisions.empty()) return false;
-    const auto own = history.revision_of.find(failed.number);
-    const revision& earlier = own != history.revision_of.end() ? history.revisions.at(own->second) : history.revisions.back();
-    return std::any_of(failed.parameters.begin(), failed.parameters.end(), [&](const parameter& each) {
-        const std::string_view before = description_in(earlier.types, each), now = description_in(present.types, each);
-        return !before.empty() && !now.empty() && before != now;
-    });
-}
-
-/// Adds the failed trials whose own cause may be gone to `reopened`, and says how to run the others.
-void reopen_corrected(stored_study& contents, const options& how, const revision& present, std::vector<std::size_t>& reopened) {
-    constexpr double margin = 1.05;  // the clocks of a trial and of its timeout do not start together
-    std::size_t left = 0;
-    for (stored_trial& each : contents.trials) {
-        const trial_record& record = each.record;
-        if (record.state != trial_state::failed) continue;
-        const bool is_late = record.error == timeout_error_text && record.seconds > 0;
-        const bool has_more_time = is_late && std::chrono::duration<double>(how.timeout).count() > margin * record.seconds;
-        if (!has_more_time && !has_changed_choice(record, contents.history, present)) {
-            ++left;
-            continue;
-        }
-        std::vector<stored_trial> alone(1, each);
-        reopened.push_back(reopen_failed(alone, 0, true).front());
-        each = std::move(alone.front());
-    }
-    if (left != 0 && !how.quiet)
-        warn("failed trials of earlier runs (" + std::to_string(left) + ") stay failed; if their cause is gone, raise `retry_failed`");
+job_start this_job() {
+    const auto variable = [](const char* name) {
+        const char* const value = std::getenv(name);
+        return std::string(value != nullptr ? value : "");
+    };
+    const std::string id = variable("COVEY_JOB_ID");
+    return id.empty() ? job_start() : job_start{id + " " + variable("COVEY_JOB_INSTANCE"), variable("COVEY_JOB_TOKEN")};
 }
 
 }  // namespace
 
-coordinator::coordinator(const options& how, std::uint64_t id, const run_description& run)
-    : m_directions(how.objectives.directions().begin(), how.objectives.directions().end()), m_has_file(!how.study.empty()) {
-    const std::string path(how.study);
+coordinator::coordinator(const options& how, std::uint64_t id, run_description run)
+    : m_directions(how.objectives.directions().begin(), how.objectives.directions().end()),
+      m_path(how.study),
+      m_preamble(run.preamble != nullptr ? run.preamble : std::make_shared<const std::string>()),
+      m_has_file(!how.study.empty()) {
+    run.started_by = this_job();
     stored_study contents{util::to_hex(id), how.checkpoints.empty() ? "" : storage::store::open(how.checkpoints).location(), m_directions};
-    if (m_has_file) m_database.emplace(path, contents);
-    if (m_has_file || !contents.checkpoints.empty()) m_checkpoints = checkpoint_location(path, contents);
+    if (m_has_file) m_database.emplace(m_path, contents, [&](const stored_study& found) { return explain_refusal(found, how, run); });
+    if (m_has_file || !contents.checkpoints.empty()) m_checkpoints = checkpoint_location(m_path, contents);
     m_id = contents.id;
     m_is_resumed = contents.id != util::to_hex(id);
-    const std::string& command = run.version.command;
-    const bool has_new_command = is_other_command(contents.command, command) || (command.empty() && !contents.command.empty());
-    std::vector<std::size_t> reopened = reopen_failed(contents.trials, how.retry_failed, has_new_command);
-    reopen_corrected(contents, how, run.version, reopened);
-    if (const std::string warning = add_run(contents, run); !warning.empty()) warn(warning);
-    if (m_has_file) m_database->begin_run(contents, reopened);
+    const std::vector<std::size_t> changed = add_run(contents, how, run);
+    if (m_has_file) m_database->begin_run(contents, changed);
     m_history = std::move(contents.history);
-    m_study.emplace(how, std::move(contents.trials), !command.empty());
+    m_history.study_id = m_id;
+    m_study.emplace(how, std::move(contents.trials), !contents.command.empty());
+    if (const std::size_t left = m_study->count(trial_state::failed); left != 0 && !how.quiet)
+        warn("failed trials of earlier runs (" + std::to_string(left) + ") stay failed; if their cause is gone, raise `retry_failed`");
     if (m_has_file) m_writer = std::thread([this] { write_changes(); });
 }
 
@@ -159,6 +127,7 @@ results coordinator::to_results() {
     std::vector<trial_record> trials;
     trials.reserve(m_study->size());
     for (std::size_t i = 0; i < m_study->size(); ++i) trials.push_back((*m_study)[i]);
+    if (m_study->runs_commands()) locate_folders(trials, m_path, m_id, m_history.folders);
     return {m_directions, std::move(trials), m_checkpoints, m_temporary_directory, m_history};
 }
 

@@ -10,7 +10,6 @@
 #include <covey/tune/detail/launcher.hpp>
 #include <covey/tune/detail/table.hpp>
 #include <covey/tune/detail/unused_options.hpp>
-#include <covey/tune/detail/winner_doubts.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/files.hpp>
 #include <covey/tune/impl/overdue.hpp>
@@ -88,7 +87,7 @@ private:
         const trial_record& failed = state[state.failures().back()];
         throw study_error(
             "tune::run: the first trials have all failed in the same way, so the study has stopped. Correct the cause and run "
-            "it again, or set `max_initial_failures` to 0. Trial " +
+            "it again with `resume`, or set `max_initial_failures` to 0. Trial " +
             std::to_string(failed.number) + " failed: " + failed.error);
     }
 
@@ -180,7 +179,7 @@ private:
         if (thrown != nullptr && is_storage_outage(thrown)) m_shared->fail(thrown);
         if (thrown == nullptr && how.kind == outcome::type::interrupted)
             m_shared->fail(
-                std::make_exception_ptr(study_error("tune::run: trial " + std::to_string(attempt.trial) + " cannot run: " + how.error)));
+                std::make_exception_ptr(study_error("tune::run: trial " + std::to_string(attempt.trial) + " has stopped the study: " + how.error)));
         const bool is_ending = here.stop.stop_requested() || m_shared->has_failed();
         if (has_begun) m_last_progress = now;
         if (has_begun) m_maybe_blocked = m_watchdog && thrown != nullptr && has_code(thrown, {errc::timed_out}) ? attempt.trial : no_trial;
@@ -191,7 +190,10 @@ private:
 
         const double seconds = std::chrono::duration<double>(now - start).count();
         const bool is_probe = m_shared->with_study([&](const study& state) { return state.is_probe(attempt); });
-        m_shared->with_study([&](study& state) { state.end(attempt, std::move(how), seconds); });
+        m_shared->with_study([&](study& state) {
+            state.end(attempt, std::move(how), seconds);
+            if (!is_probe && m_starts.on_result && has_result(state[attempt.trial])) m_starts.on_result(state[attempt.trial]);
+        });
         if (!is_probe) warn_of_idle_scheduler(attempt.trial);
         m_shared->wake.set();
         if (m_starts.start_program && !is_ending) co_await m_shared->flush();  // so that a kill does not cost the whole command
@@ -309,12 +311,12 @@ private:
 /// Says why a study may have fewer trials than the user expects.
 void explain_end(const options& how, const study& ended, std::size_t earlier_trials) {
     const std::string remedy = "set `find_appended`, which runs earlier trials again, or start a new study";
-    const bool is_stuck = ended.size() == earlier_trials && earlier_trials < how.trials && how.time_limit == duration::zero();
+    const bool is_stuck = ended.size() == earlier_trials && earlier_trials < trial_limit(how) && how.time_limit == duration::zero();
     if (ended.enqueued() != 0)
         warn("the study has ended before it could try " + std::to_string(ended.enqueued()) + " of the configurations in `enqueue`");
     if (how.sample.kind == sampler::method::grid && ended.size() != 0 && ended.has_untried()) {
         warn("the grid is not finished after " + std::to_string(ended.size()) + " trials, so its best point may be untried; raise " +
-             (ended.size() < how.trials ? "`time_limit`" : "`trials`"));
+             (ended.size() < trial_limit(how) ? "`time_limit`" : "`trials`"));
     }
     if (ended.has_missed_change()) {
         warn("a parameter was appended or removed, and earlier trials still count as tried. To search their values again, " + remedy);
@@ -371,10 +373,12 @@ task<results> drive_study(const options how, std::unique_ptr<launcher> starts) {
     co_await blocking(close);
     shared->rethrow_failure();
     shared->with_study([&](const study& state) { explain_end(how, state, earlier_trials); });
-    results found = shared->to_results();
-    if (metrics.empty()) warn_of_doubtful_winners(found, {}, false);  // the study of a command does so with its space
-    const auto write = [&] { write_report(report, found); };
-    if (!report.empty()) co_await blocking(write);
+    results found;
+    const auto conclude = [&] {
+        found = shared->to_results();
+        if (!report.empty()) write_report(report, found);
+    };
+    co_await blocking(conclude);
     co_return found;
 }
 

@@ -11,9 +11,6 @@
 
 namespace covey::tune::detail {
 
-/// The error of a trial that has run out of time. A stored format: a study knows such trials only by this text, so never change it.
-inline constexpr const char* timeout_error_text = "it exceeded its timeout";
-
 inline bool has_code(const std::exception_ptr& thrown, error_set codes) noexcept {
     try {
         std::rethrow_exception(thrown);

@@ -44,6 +44,16 @@ task<std::optional<std::string>> serve_checkpoint(std::uint64_t run, attempt_id 
     co_return shared->with_study([&](study& state) { return state.checkpoint_of(attempt); });
 }
 
+task<void> serve_folder(std::uint64_t run, attempt_id attempt, std::string folder) {
+    const std::shared_ptr<coordinator> shared = study_registry::find(co_await get_context(), run);
+    shared->with_study([&](study& state) { state.set_folder(attempt, std::move(folder)); });
+}
+
+task<std::string> serve_preamble(std::uint64_t run) {
+    const std::shared_ptr<coordinator> shared = study_registry::find(co_await get_context(), run);
+    co_return shared->preamble();
+}
+
 task<std::int64_t> serve_earliest_end(std::uint64_t run) {
     const std::shared_ptr<coordinator> shared = study_registry::find(co_await get_context(), run);
     co_return shared->with_study([](const study& state) { return state.earliest_end(); });

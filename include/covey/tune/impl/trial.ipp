@@ -11,6 +11,7 @@
 #include <covey/tune/trial.hpp>
 
 #include <algorithm>
+#include <cmath>
 
 namespace covey::tune::detail {
 
@@ -67,6 +68,7 @@ public:
             throw error(errc::bad_argument, "tune: step " + std::to_string(point.step) + " is negative, or not above the previous step");
         }
         m_last_step = point.step;
+        if (std::isinf(point.value)) point.value = std::nan("");
         if (m_team != nullptr) co_await m_group.barrier();  // no rank still reads the checkpoint that this replaces
         std::vector<std::uint8_t> goes_on(1);
         if (is_first_rank()) {
@@ -77,6 +79,8 @@ public:
         if (m_team != nullptr) co_await m_group.broadcast(goes_on);
         if (goes_on[0] == 0) throw stopped{};
     }
+
+    task<void> name_folder(std::string folder) { return ask<serve_folder>(m_what.attempt, std::move(folder)); }
 
     task<std::optional<state_bytes>> restore() {
         const std::optional<std::string> key = co_await ask<serve_checkpoint>(m_what.attempt);
@@ -171,8 +175,8 @@ std::uint64_t trial::seed() const noexcept { return hash_combine(mix64(m_session
 const context& trial::call() const noexcept { return m_session->call(); }
 bool trial::is_first_rank() const noexcept { return m_session->is_first_rank(); }
 
-task<double> trial::uniform(std::string_view name, double low, double high) {
-    return m_session->suggest(std::string(name), {distribution::type::uniform, low, high});
+task<double> trial::uniform(std::string_view name, double low, double high, double step) {
+    return m_session->suggest(std::string(name), {distribution::type::uniform, low, high, {}, step});
 }
 
 task<double> trial::log_uniform(std::string_view name, double low, double high) {
@@ -195,6 +199,8 @@ task<double> trial::choose_index(std::string name, std::vector<alternative> offe
 }
 
 task<double> trial::suggest(const std::string& name, const distribution& range) { return m_session->suggest(name, range); }
+
+task<void> trial::name_folder(std::string folder) { return m_session->name_folder(std::move(folder)); }
 
 task<void> trial::report(std::int64_t step, double value) { return m_session->report({step, value}, std::nullopt); }
 

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from .fingerprint import Fingerprint
+from .digest import digest_of
 from .ranges import Range
 
 _Description = dict[str, str]
@@ -36,7 +36,7 @@ def _describe(value: Any) -> _Description:
     if literal := _literal(value):
         return literal
     kind = type(value)
-    described = {"type": kind.__qualname__, "digest": Fingerprint(value).digest}
+    described = {"type": kind.__qualname__, "digest": digest_of(value)}
     if kind.__module__ == "numpy" and getattr(value, "shape", None) == ():
         return described | _literal(value.item())
     module = str(getattr(value, "__module__", kind.__module__))
@@ -65,22 +65,19 @@ class Choices:
         self.warnings: set[str] = set()
 
     def dump(self) -> bytes:
-        """The study finds the text of an alternative in this layout, to notice that one of a failed trial has changed."""
+        """The study finds the text of an alternative in this layout, to notice that its value has changed."""
         return json.dumps(self._current, ensure_ascii=False).encode(errors="backslashreplace")
 
     def read_revisions(self, texts: Sequence[str]) -> None:
         self._revisions = [json.loads(each or "{}") for each in texts]
 
-    def value_of(self, name: str, label: str, revision: int | None, counts: bool) -> Any:
+    def value_of(self, name: str, label: str, revision: int | None) -> Any:
         """Returns the value that a trial had. Without a revision, it has the latest that knows the label."""
         candidates = self._revisions[::-1] if revision is None else self._revisions[revision:]
         stored = next((each[name][label] for each in candidates if label in each.get(name, {})), None)
         current = self._current.get(name, {}).get(label)
         if current is not None and stored in (None, current):
             return self._values[name][label]
-        if current is not None and counts:
-            remedy = "name another study if they should not"
-            self.warnings.add(f"the choice {name}={label} has changed, and its earlier results still count; {remedy}")
         value = _restore(stored or {})
         if value is not _UNKNOWN:
             return value

@@ -1,8 +1,6 @@
 """Runs the program covey-tune, and reads its results."""
 
 import contextlib
-import hashlib
-import inspect
 import json
 import os
 import pickle
@@ -14,15 +12,13 @@ from typing import IO, Any
 from .._launch import inherited_environment
 from . import preloading, reporting, script, search_path
 from .choices import Choices
-from .edits import warning_of_edits
-from .fingerprint import Fingerprint
+from .digest import digest_of
 from .ranges import Range, escaped
-from .results import Results, Study, StudyError, Trial, metrics_of, stay_with_study
+from .results import Results, Study, StudyError, Trial
 from .server import Plan
-from .variables import used_by
 
 _PROGRAM = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "bin", "covey-tune")
-# Studies store a hash of these two texts, so a change would look like one of the function. A host without this interpreter uses its own.
+# A host without this interpreter uses its own.
 _INTERPRETER = 'python=$1; shift; [ -x "$python" ] || python=python3; exec "$python" "$@"'
 _TRIAL = """\
 import os, pickle, sys
@@ -31,14 +27,8 @@ from covey.tune import _run_trial
 _run_trial()"""
 
 
-def _trial_command(function: Callable[..., Any], space: Mapping[str, Range], interpreter: str) -> list[str]:
-    inner = inspect.unwrap(getattr(function, "func", function))
-    source, file = "", ""
-    with contextlib.suppress(OSError, TypeError):
-        source, file = inspect.getsource(inner), search_path.relative(inspect.getfile(inner))
-    # By these two, the study notices a corrected function, and a worker that was started by hand finds its checkout.
-    version, landmark = hashlib.sha256(source.encode()).hexdigest()[:16], "in={origin}/" + ("" if os.path.isabs(file) else file)
-    arguments = ["{origin}", "{trial}", "{seed}", version, landmark, *("{" + name + "}" for name in space)]
+def _trial_command(space: Mapping[str, Range], interpreter: str) -> list[str]:
+    arguments = ["{origin}", "{trial}", "{seed}", *("{" + name + "}" for name in space)]
     return ["sh", "-c", _INTERPRETER, "sh", interpreter, "-c", _TRIAL, *arguments]
 
 
@@ -91,15 +81,15 @@ def _call(words: list[str], blocks: Sequence[bytes] = ()) -> Any:
     return document
 
 
-def _read_study(document: Mapping[str, Any], choices: Choices, asked: Sequence[str] = ()) -> Study:
+def _read_study(document: Mapping[str, Any], choices: Choices) -> Study:
     def value_of(trial: Mapping[str, Any], name: str, given: Any) -> Any:
-        return choices.value_of(name, given, trial.get("revision"), trial["state"] != "failed") if isinstance(given, str) else given
+        return choices.value_of(name, given, trial.get("revision")) if isinstance(given, str) else given
 
     choices.read_revisions(document["types"])
     trials = [
         Trial(
             parameters={name: value_of(each, name, given) for name, given in each["parameters"].items()},
-            metrics=metrics_of(each["metrics"], each["values"], asked),
+            metrics=dict(zip(each["metrics"], map(float, each["values"]), strict=False)),
             reports=[(step, float(value)) for step, value in each["reports"]],
             checkpoint=each.get("checkpoint"),
             **{name: each[name] for name in ("number", "state", "error", "restarts", "seconds", "folder")},
@@ -111,18 +101,7 @@ def _read_study(document: Mapping[str, Any], choices: Choices, asked: Sequence[s
         print("covey: tune:", each, file=sys.stderr)
     best = None if document["best"] is None else trials[document["best"]]
     checkpoint = document["checkpoint"]["file"] if document["checkpoint"] else None
-    found = Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
-    for trial in trials:
-        stay_with_study(trial, document["id"], trial)
-    stay_with_study(found, document["id"], best)
-    return found
-
-
-def _safe_modules(*uses: Fingerprint) -> list[str]:
-    """Returns the libraries to preload. Code that may set a variable before it imports one must import that itself."""
-    may_set_variables = any(each.names & {"environ", "environb", "putenv", "load_dotenv"} for each in uses)
-    names = {name for each in uses for name in each.referenced | (set() if may_set_variables else each.imported)}
-    return sorted(each for each in names if each.partition(".")[0] in preloading.SAFE_PACKAGES)
+    return Study(document["metrics"], trials, best, front, checkpoint, document["importance"])
 
 
 def run_study(
@@ -141,37 +120,27 @@ def run_study(
     ]
     known = {**goals, "param": [f"{name}={each.text}" for name, each in space.items()], "enqueue": first}
     has_own_python = any(options.get(each) for each in ("pip", "conda", "image"))
-    trial = _trial_command(function, space, "" if has_own_python else sys.executable)
+    trial = _trial_command(space, "" if has_own_python else sys.executable)
 
-    pickled, inherited, constants = script.dump(function, space)
-    uses, choices = Fingerprint(function, inherited.written), Choices(space)
-    alternatives = Fingerprint([each.alternatives for each in space.values()])
-    arguments = inherited.arguments if uses.names & {"argv", "parse_args", "parse_known_args"} else []
-    digest = Fingerprint([uses.digest, constants, arguments]).digest if constants or arguments else uses.digest
-    details = uses.details(inherited.changed_attributes(), has_versions=not has_own_python) if options.get("study") else ""
+    choices = Choices(space)
     method, _, count = str(options.get("combine") or "none").partition(":")
     plan = Plan(
-        function=pickled,
-        arguments=inherited.arguments,
-        search_path=search_path.of_script(bool(options.get("files")) and not options.get("working_dir")),
+        function=script.dump(function, space),
+        arguments=[] if "ipykernel" in sys.modules else [str(each) for each in sys.argv[1:]],  # a kernel's are not the user's
+        search_path=search_path.of_script(),
         metrics=[name for names in goals.values() for name in names],
         selection=[each.partition("=")[2] for each in _flags({"select": options.get("select")})],
         combines=method != "none",
         values_per_step=1 if method == "none" else int(count) if count.isdecimal() else 0,
         reuses_process=reuse_process,
         named_modules=[] if isinstance(preload, bool) else _as_list(preload),
-        found_modules=[] if preload is False else _safe_modules(uses, alternatives),
+        found_modules=None if preload is False else preloading.safe_among(sys.modules),
     )
-    if options.get("address"):
-        known["uses_variable"] = used_by(pickled)
-    blocks = pickle.dumps(plan.search_path.folders) + pickle.dumps(plan), digest.encode(), details.encode(), choices.dump()
-    with warning_of_edits(uses.files | alternatives.files):
-        document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
-    found = _read_study(document, choices, plan.metrics)
+    blocks = pickle.dumps(plan.search_path.folders) + pickle.dumps(plan), digest_of(function).encode(), choices.dump()
+    document = _call(["--step=step", *_flags(known | options), "--", *trial], blocks)
+    found = _read_study(document, choices)
     assert found.best is not None
-    results = Results(found.trials, found.best, found.pareto_front, found.checkpoint, found.importance, document["report"])
-    stay_with_study(results, document["id"], found.best)
-    return results
+    return Results(found.trials, found.best, found.pareto_front, found.checkpoint, found.importance, document["report"])
 
 
 def load_study(path: str, space: Mapping[str, Range]) -> Study:

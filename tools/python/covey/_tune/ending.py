@@ -38,7 +38,7 @@ class QuickExit:
     def freeze(self) -> None:
         """Sets the objects that all trials share apart, so that no collection copies their pages."""
         self._last_module = next(reversed(sys.modules))
-        self._files = [each for each in gc.get_objects() if type(each) in (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)]
+        self._files += [each for each in gc.get_objects() if type(each) in (io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom)]
         self.flush()
         gc.freeze()
 
@@ -49,7 +49,7 @@ class QuickExit:
     def flush(self) -> None:
         flush_output(self._files)
 
-    def _new_modules(self) -> list[str]:
+    def new_modules(self) -> list[str]:
         """They are at the end of the dictionary. Touching the names of the others would copy their pages."""
         return list(itertools.takewhile(self._last_module.__ne__, reversed(sys.modules)))
 
@@ -58,6 +58,6 @@ class QuickExit:
             return
         gc.collect()
         with contextlib.suppress(Exception):  # the usual end reports it
-            if not any(map(_needs_finalizer, gc.get_objects())) and not any(map(_is_unknown_extension, self._new_modules())):
+            if not any(map(_needs_finalizer, gc.get_objects())) and not any(map(_is_unknown_extension, self.new_modules())):
                 self.flush()
                 os._exit(0)

@@ -2,6 +2,7 @@
 
 import contextlib
 import importlib
+import os
 import sys
 from collections.abc import Iterable
 
@@ -9,14 +10,22 @@ from collections.abc import Iterable
 SAFE_PACKAGES = frozenset({"joblib", "numpy", "pandas", "scipy", "sklearn", "torch"})
 
 
+def safe_among(modules: Iterable[str]) -> list[str]:
+    return [each for each in list(modules) if each.partition(".")[0] in SAFE_PACKAGES]
+
+
+def variables() -> dict[str, str]:
+    """Returns those with which a trial may configure a library before it imports that. scikit-learn sets some itself."""
+    return {name: value for name, value in os.environ.items() if not name.startswith(("KMP_", "_COVEY_"))}
+
+
 def preload(named: Iterable[str], found: Iterable[str]) -> None:
     """`named` are the user's choice. The function may import those in `found`, and then sees any error itself."""
     for name in named:
         importlib.import_module(name)
-    for name in found:
-        package, _, member = name.rpartition(".")
+    for name in sorted(found, key=lambda each: each.count(".")):
         with contextlib.suppress(Exception):
-            if not package or member not in vars(importlib.import_module(package)):  # as in `from package import member`
+            if name not in sys.modules:
                 importlib.import_module(name)
 
 

@@ -31,9 +31,9 @@ class Range:
         return str(value)
 
 
-def uniform(low: float, high: float) -> Range:
-    """A number from `low` to `high`."""
-    return Range(f"uniform:{float(low)!r}:{float(high)!r}")
+def uniform(low: float, high: float, step: float | None = None) -> Range:
+    """A number from `low` to `high`. With a `step`, it is one of `low`, `low + step` and so on."""
+    return Range(f"uniform:{float(low)!r}:{float(high)!r}" + ("" if step is None else f":{float(step)!r}"))
 
 
 def log_uniform(low: float, high: float) -> Range:

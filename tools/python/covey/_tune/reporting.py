@@ -83,7 +83,7 @@ class Dialog:
         with self._lock:
             number = max(self._step, 0) + 1 if step is None else int(step)
             if self.trial.metrics[0] in values:
-                # The study warns of the repeated steps of other processes, such as the workers of a pool.
+                # The study itself refuses the repeated steps of other processes, such as the workers of a pool.
                 if number < 0 or (number <= self._step and self._is_main() and not self.trial.may_repeat_steps):
                     raise ValueError(f"the step {number} is negative, or not above the previous step; for folds, pass combine= to tune.run")
                 self._step = number
@@ -97,8 +97,7 @@ class Dialog:
                 warnings.warn("tune.report has no effect, because its trial has ended or runs on another host", stacklevel=3)
 
     def finish(self, result: Any) -> None:
-        if result is None:
-            return
+        result = {} if result is None else result
         if not isinstance(result, Mapping):
             values = list(result) if isinstance(result, list | tuple) else [result]
             if len(values) != len(self.trial.metrics):
@@ -127,8 +126,9 @@ def own_dialog() -> Dialog | None:
 def report(*, step: int | None = None, **metrics: Any) -> None:
     """Reports values such as `loss=0.3`, and raises `Pruned` if the trial should end. Outside a trial it does nothing.
 
-    Steps must increase, unless the study has `select` or `combine`, and count from 1 by default. Save a step's checkpoint before reporting
-    it. Processes that the trial starts on its host may report too; of several ranks, rank 0 counts by default.
+    Steps must increase, unless the study has `select` or `combine`. Without `step`, they count from 1, and the study needs a returned
+    value, `result` or `combine` to know which report counts. Save a step's checkpoint before reporting it.
+    Processes that the trial starts on its host may report too; of several ranks, rank 0 counts by default.
     """
     if (dialog := own_dialog()) is not None:
         dialog.report(step, metrics)

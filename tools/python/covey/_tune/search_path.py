@@ -34,10 +34,8 @@ class SearchPath(NamedTuple):
         sys.path[:] = front + rest
 
 
-def of_script(sends_some_files: bool) -> SearchPath:
+def of_script() -> SearchPath:
     prefixes = tuple(os.path.join(each, "lib") for each in (sys.prefix, sys.base_prefix))
     paths = [each for each in sys.path if isinstance(each, str)]
     folders = [relative(each) for each in paths if not each.startswith(prefixes)]
-    if sends_some_files:
-        folders += [os.path.abspath(each) for each in folders if not os.path.isabs(each)]  # for the modules that were not sent
     return SearchPath(list(dict.fromkeys(folders)), [os.path.abspath(each) for each in paths])

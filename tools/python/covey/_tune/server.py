@@ -46,7 +46,7 @@ class Plan(NamedTuple):
     values_per_step: int  # see Numbering
     reuses_process: bool
     named_modules: list[str]  # these two: see preloading.preload
-    found_modules: list[str]
+    found_modules: list[str] | None
 
 
 def _say(line: str) -> None:
@@ -59,6 +59,7 @@ class _Relay:
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
         self._selected = {each.partition("=")[0] for each in plan.selection}  # names, or values without one
+        self.imported: list[str] = []  # libraries that the next trial can get preloaded
         self._begin_trial()
 
     def _begin_trial(self) -> None:
@@ -84,6 +85,8 @@ class _Relay:
             return _next_request()
         if kind == "pruned":
             _say(kind)
+        elif kind == "imported":
+            self.imported = request["modules"]
         elif kind == "warning":
             _say("warning " + " ".join(request["text"].split()))
         elif kind == "result":
@@ -176,7 +179,7 @@ def _enter(request: bytes, count: int) -> list[str]:
 
 
 def _assignment(plan: Plan, arguments: list[str], address: str) -> Assignment:
-    origin, number, seed, _, _, *texts = arguments
+    origin, number, seed, *texts = arguments
     may_repeat = plan.combines or bool(plan.selection)
     return Assignment(int(number), int(seed), os.getcwd(), origin, texts, plan.metrics, may_repeat, sys.path, address, os.getpid())
 
@@ -193,7 +196,14 @@ def _is_alone() -> bool:
     return sum(not each.daemon for each in threading.enumerate()) == 1
 
 
-def _fork_trials(plan: Plan, arguments: list[str]) -> Assignment:
+def _preload(named: list[str], found: list[str], ending: QuickExit) -> None:
+    gc.disable()  # imports leave little garbage, and each collection visits all that they have made
+    preloading.preload(named, found)
+    ending.freeze()
+    gc.enable()
+
+
+def _fork_trials(plan: Plan, arguments: list[str], ending: QuickExit) -> Assignment:
     """Returns in each trial."""
     while True:
         address = "covey-tune-" + os.urandom(16).hex()
@@ -211,6 +221,8 @@ def _fork_trials(plan: Plan, arguments: list[str]) -> Assignment:
         if not may_go_on:
             _exit_as(code)
         arguments = _enter(_next_request(), len(arguments))
+        if relay.imported:
+            _preload([], relay.imported, ending)
 
 
 def serve() -> None:
@@ -221,11 +233,9 @@ def serve() -> None:
     _libraries.watch_imports()
     _adopt_orphans()
     ending = QuickExit()
-    gc.disable()  # imports leave little garbage, and each collection visits all that they have made
-    preloading.preload(plan.named_modules, plan.found_modules)
-    ending.freeze()
-    gc.enable()
-    trial = _fork_trials(plan, arguments)
+    _preload(plan.named_modules, plan.found_modules or [], ending)
+    trial = _fork_trials(plan, arguments, ending)
+    variables = preloading.variables()
     with open(os.devnull, "rb") as nothing:
         os.dup2(nothing.fileno(), 0)
     preloading.reseed()
@@ -238,4 +248,6 @@ def serve() -> None:
         ending.flush()
         trial = _assignment(plan, _enter(Dialog(trial).ask("next"), len(arguments)), trial.address)
         script.run_trial(call, trial)
+    if plan.found_modules is not None and (modules := preloading.safe_among(ending.new_modules())) and preloading.variables() == variables:
+        Dialog(trial).ask("imported", modules=modules)
     ending.allow()

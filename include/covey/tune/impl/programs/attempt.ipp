@@ -16,15 +16,14 @@
 #include <covey/tune/detail/trial_folder.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
-#include <covey/tune/impl/programs/counted_steps.hpp>
 #include <covey/tune/impl/programs/idle_commands.hpp>
-#include <covey/tune/impl/programs/line_forms.hpp>
+#include <covey/tune/impl/programs/trial_result.hpp>
+#include <covey/tune/impl/programs/working_copy.hpp>
 #include <covey/tune/impl/requests.hpp>
 
 #include <algorithm>
 #include <cmath>
 #include <csignal>
-#include <fstream>
 
 namespace covey::tune::detail {
 
@@ -34,19 +33,20 @@ using namespace std::chrono_literals;
 
 class program_attempt {
 public:
-    program_attempt(trial& handle, assignment what, program_plan plan, program_extensions more, metric_rules rules)
+    program_attempt(trial& handle, assignment what, program_plan plan)
         : m_trial(handle),
           m_what(std::move(what)),
           m_plan(std::move(plan)),
-          m_more(std::move(more)),
-          m_rules(std::move(rules)),
-          m_reader(m_plan.spec.metrics, m_plan.spec.step,
-                   m_more.has_dialog ? metric_reader::source::marked_lines : metric_reader::source::text, m_rules) {}
+          m_spec(m_plan.spec),
+          m_reader(m_spec.metrics, m_spec.step, m_spec.has_dialog ? metric_reader::source::marked_lines : metric_reader::source::text,
+                   m_spec.rules) {}
 
     task<std::vector<double>> run() {
         for (parameter& each : m_plan.spec.space) each.value = co_await m_trial.suggest(each.name, each.range);
         if (m_plan.is_probe) co_return std::vector<double>();
-        co_await watch_host(start());
+        co_await watch_host(prepare());
+        co_await m_trial.name_folder(m_folder->path().lexically_relative(m_spec.folder).string());
+        co_await start();
         std::exception_ptr failure;
         try {
             co_await follow();
@@ -63,23 +63,20 @@ public:
         if (!m_obstacle.empty()) return {outcome::type::interrupted, {}, m_obstacle};
         if (m_loss && how.kind == outcome::type::failed) how.kind = *m_loss;
         if (how.kind != outcome::type::returned && how.kind != outcome::type::stopped) return how;
+        if (m_pruned_value) how.values.assign(1, *m_pruned_value);
         m_warnings.insert(m_reader.warnings().begin(), m_reader.warnings().end());
-        if (m_forms) m_warnings.insert(m_forms->warnings().begin(), m_forms->warnings().end());
-        if (const std::string doubt = m_counted ? m_counted->doubt() : ""; !doubt.empty()) m_warnings.insert(doubt);
         for (const std::string& each : m_warnings) how.error.append(each).append("\n");
         return how;
     }
 
-    /// Keeps a corrected command from continuing what has failed.
-    task<void> note_failure() {
-        const auto mark = [this] {
-            try {
-                if (m_folder) m_folder->mark_failed();
-            } catch (const std::system_error&) {
-                // The next attempt warns of the other version instead.
-            }
-        };
-        co_await shield(blocking(mark));
+    /// Removes the copies of the working directory's files, and keeps a later run from continuing what has failed. Blocks.
+    void clean_up(bool has_failed) noexcept {
+        m_copies.remove();
+        try {
+            if (m_folder && has_failed) m_folder->mark_failed();
+        } catch (const std::system_error&) {
+            // The next attempt cannot write there either.
+        }
     }
 
 private:
@@ -103,55 +100,43 @@ private:
         }
     }
 
-    std::string path() const { return m_plan.spec.folder + "/trial-" + std::to_string(m_trial.number()); }
+    std::string path() const { return m_folder->path().string(); }
 
     attempt_identity identity() const {
-        std::string text = "study " + m_plan.study_id + "\n";
-        for (const parameter& each : m_plan.spec.space) text.append(each.name).append(" = ").append(each.text()).append("\n");
-        const auto& variables = m_plan.spec.what.spec().variables;
-        const auto version = variables.find(version_variable);
-        return {std::move(text), version != variables.end() ? version->second.value_or("") : "", m_what.run};
+        std::string values;
+        for (const parameter& each : m_spec.space) values.append(each.name).append(" = ").append(each.text()).append("\n");
+        // A command that continued would give only some of the values to combine.
+        return {m_plan.study_id, m_trial.number(), std::move(values), m_plan.version, m_what.run, m_spec.rules.combine == combination::none};
     }
 
-    task<void> start() {
+    task<void> prepare() {
         const auto open = [this] {
-            const std::vector<std::string> inputs = locate_origin(m_plan, m_more, m_warnings);
-            const bool lacks_step = m_plan.spec.step.empty(), keeps_values = !m_rules.is_default() || lacks_step || m_more.has_dialog;
-            m_folder.emplace(path(), identity(), m_plan.spec.checkpoints, m_plan.goal, keeps_values);
-            if (lacks_step) count_steps();
-            if (lacks_step && m_more.metrics_file.empty()) m_forms.emplace(m_plan.spec.metrics, m_rules.selection);
-            if (!m_more.has_dialog) warn_of_whole_reals();
-            if (!m_folder->warning().empty()) m_warnings.insert(m_folder->warning());
-            for (std::size_t i = 0; i < inputs.size(); ++i) m_folder->link_input(m_more.inputs[i], inputs[i]);
-            if (!m_more.metrics_file.empty())
-                m_files.emplace(path(), m_more.metrics_file, metric_names{m_plan.spec.metrics, m_plan.spec.step, m_rules.selection});
+            const std::vector<std::string> inputs = locate_origin(m_plan);
+            m_folder.emplace(m_spec.folder, identity(), m_spec.checkpoints, m_plan.goal);
+            for (std::size_t i = 0; i < inputs.size(); ++i) link_input(m_folder->path() / m_spec.inputs[i], inputs[i]);
+            if (m_plan.copies_files) m_copies.add(m_plan.origin, m_folder->path(), m_spec);
+            if (!m_spec.metrics_file.empty())
+                m_files.emplace(path(), m_spec.metrics_file, metric_names{m_spec.metrics, m_spec.step, m_spec.rules.selection});
             m_command = fill_command(
-                m_plan, m_more, inputs,
+                m_plan, inputs,
                 {{"trial", std::to_string(m_trial.number())}, {"seed", std::to_string(m_trial.seed() >> 33)}, {"folder", path()}});
         };
         co_await blocking(open);
-        if (m_more.has_dialog) co_await reuse_command();
-        if (!m_process) {
-            task<process> starting = process::start(m_command);
-            m_process.emplace(co_await std::move(starting));
-        }
+        m_copy_time = clock::now() - m_start;
+        m_start = clock::now();
+    }
+
+    task<void> start() {
+        if (m_spec.has_dialog) co_await reuse_command();
+        if (m_spec.has_dialog && !m_process)
+            m_preamble = co_await remote(on(m_what.coordinator, {.idempotent = true}), control_fn<serve_preamble>(), m_what.run);
+        if (!m_process) co_await watch_host(start_command());
         m_output.emplace(m_process->output());
     }
 
-    /// Numbered checkpoints must keep their steps, and the values of other code or of a failed run must not join the new ones. Blocks.
-    void count_steps() {
-        std::ifstream history(path() + "/reports.txt");
-        m_counted.emplace(history, !has_step_marker(m_plan.spec.checkpoints) && m_folder->warning().empty());
-    }
-
-    /// It only warns, because a command may need that text, as in a grid of whole numbers or in the name of a file.
-    void warn_of_whole_reals() {
-        for (const parameter& each : m_plan.spec.space) {
-            if (is_discrete(each.range) || each.text().find_first_of(".e") != std::string::npos) continue;
-            m_warnings.insert("the command gets a whole value of the real parameter " + each.name +
-                              " without \".0\", so Hydra, YAML or JSON reads an integer; if that changes its meaning, list the values as "
-                              "in choice:0.5,1.0");
-        }
+    task<void> start_command() {
+        task<process> starting = process::start(m_command);
+        m_process.emplace(co_await std::move(starting));
     }
 
     task<void> reuse_command() {
@@ -163,9 +148,7 @@ private:
         if (!idle) co_return;
         std::string request = idle_commands::request_for(m_command);
         const bool is_alive = co_await idle->write(std::move(request));
-        if (!is_alive) co_return;
-        m_process = std::move(idle);
-        m_more.preamble.clear();
+        if (is_alive) m_process = std::move(idle);
     }
 
     void release_command() {
@@ -177,11 +160,11 @@ private:
 
     /// Returns when the command has ended, or should be stopped.
     task<void> follow() {
-        if (!m_more.preamble.empty()) co_await m_process->write(std::move(m_more.preamble));
-        if (!m_more.has_dialog) co_await m_process->close_input();
+        if (!m_preamble.empty()) co_await m_process->write(std::move(m_preamble));
+        if (!m_spec.has_dialog) co_await m_process->close_input();
         while (!m_is_output_over) {
             const clock::time_point start = clock::now();
-            const clock::time_point wake = std::min(m_stop_at, m_files ? m_next_poll : clock::time_point::max());
+            const clock::time_point wake = std::min(m_stop_at, polls_files() ? m_next_poll : clock::time_point::max());
             if (wake == clock::time_point::max()) {
                 co_await receive();
             } else {
@@ -191,8 +174,8 @@ private:
             if (m_is_output_over) m_status = co_await m_process->wait();
             const std::size_t unsent = m_reports.size();
             co_await watch_host(take_in());
-            if (!m_reader.ambiguity().empty()) co_return;
-            if (m_pruned_at && m_reports.size() > unsent && !m_more.has_dialog) {
+            if (!m_spec.has_dialog && !m_reader.problem().empty()) co_return;
+            if (m_pruned_at && m_reports.size() > unsent && !m_spec.has_dialog) {
                 if (has_paused || clock::now() > *m_pruned_at + 10 * burst_pause()) co_return;
                 m_stop_at = *m_pruned_at + time_to_end_after_burst;
             }
@@ -203,7 +186,7 @@ private:
             }
             if (m_reader.is_idle() && !m_is_output_over) co_return release_command();
             if (m_is_output_over || clock::now() < m_stop_at) continue;
-            if (!m_reports.empty() && !m_more.has_dialog) m_warnings.insert(buffering);
+            if (!m_reports.empty() && !m_spec.has_dialog) m_warnings.insert(buffering);
             co_return;
         }
     }
@@ -216,21 +199,21 @@ private:
         if (next) m_piece += *next;
     }
 
+    /// A file without steps may be rewritten, so only its final contents count.
+    bool polls_files() const { return m_files && (!m_spec.step.empty() || (m_reader.counts_steps() && m_spec.rules.is_pruning)); }
+
     /// Logs the received output, and reads the new values.
     task<void> take_in() {
         const auto read = [this] {
             const std::string piece = std::exchange(m_piece, {});
             m_folder->log(piece);
             m_tail += piece;
-            if (m_more.has_dialog && !m_counted && m_tail.find(counted_steps::mark) != std::string::npos) count_steps();
             m_tail.erase(0, m_tail.size() - std::min(m_tail.size(), max_tail));
-            if (m_forms && !piece.empty()) m_forms->read(piece);
-            if (m_forms && m_is_output_over) m_forms->read({});
             const clock::time_point start = clock::now();
-            if (!m_files && !piece.empty()) queue(m_reader.read(piece));
-            if (!m_files && m_is_output_over) queue(m_reader.read({}));
-            if (m_files && (m_is_output_over || start >= m_next_poll)) {
-                queue(m_reader.add(m_files->poll(m_status && m_status->ok())));
+            if (!m_files && !piece.empty()) m_reader.read(piece);
+            if (!m_files && m_is_output_over) m_reader.read({});
+            if (m_files && (m_is_output_over || (polls_files() && start >= m_next_poll))) {
+                m_reader.add(m_files->poll(m_status && m_status->ok()));
                 m_next_poll = clock::now() + std::max<duration>(100ms, 20 * (clock::now() - start));
             }
             record_samples();
@@ -238,16 +221,14 @@ private:
         co_await shield(blocking(read));
     }
 
-    void queue(std::vector<measurement> reports) {
-        if (m_counted) m_counted->renumber(reports);
-        m_reports.insert(m_reports.end(), reports.begin(), reports.end());
-    }
-
     /// Blocks.
     void record_samples() {
-        std::vector<measurement> samples = m_reader.take_samples();
-        if (m_counted) m_counted->renumber(samples);
-        m_folder->record(samples, m_reader.evidence());
+        const std::vector<measurement> samples = m_reader.take_samples();
+        m_folder->record(samples, m_reader.counts_steps() && !has_step_marker(m_spec.checkpoints));
+        for (const measurement& each : samples) {
+            if (each.step > m_last_step) m_reports.push_back(each);
+            m_last_step = std::max(m_last_step, each.step);
+        }
     }
 
     /// Returns false if the study wants the trial to stop.
@@ -269,12 +250,11 @@ private:
         while (goes_on && count < m_reports.size()) {
             last = m_reports[count++];
             goes_on = co_await send(last);
-            goes_on = goes_on || (m_counted && m_counted->is_continued());  // the pruner may have compared it with later steps
         }
         m_reports.erase(m_reports.begin(), m_reports.begin() + static_cast<std::ptrdiff_t>(count));
         if (goes_on) co_return;
         duration wait = time_to_end_after_burst;
-        if (m_reports.empty() && !m_more.has_dialog) {
+        if (m_reports.empty() && !m_spec.has_dialog) {
             const bool is_possible = co_await may_end_at(last.step);
             wait = is_possible ? time_to_end : burst_pause();
         }
@@ -288,7 +268,7 @@ private:
         try {
             earliest = co_await remote(on(m_what.coordinator, {.idempotent = true}), control_fn<serve_earliest_end>(), m_what.run);
         } catch (const std::exception&) {
-            // The study has ended, or is of an earlier release.
+            // The study has ended.
         }
         co_return step >= earliest;
     }
@@ -318,53 +298,37 @@ private:
     }
 
     task<std::vector<double>> conclude() {
-        if (!m_reader.ambiguity().empty()) fail(m_reader.ambiguity());
-        if (const std::string conflict = m_files ? m_files->conflict() : ""; !conflict.empty() && m_rules.combine == combination::none)
-            m_warnings.insert(conflict);
-        if (m_reader.is_pruned() || (m_pruned_at && (!m_status->ok() || m_more.has_dialog))) {
-            co_await keep_best(std::nullopt);
+        const auto check_originals = [this] { return m_copies.find_changed_original(); };
+        const std::string changed = co_await shield(blocking(check_originals));
+        if (!changed.empty()) {
+            stop_study("shares " + changed + " with all trials, because that is too big to copy, and it has changed meanwhile. If the " +
+                       "command writes it, move it away, or name it in `checkpoints`");
+        }
+        if (m_copy_time > 200ms && m_copy_time > (clock::now() - m_start) / 2)
+            m_warnings.insert("trials spend much of their time on copies of the working directory; name what they only read as an `input`");
+        if (!m_spec.has_dialog && !m_reader.problem().empty()) stop_study(m_reader.problem());
+        if (m_reader.is_pruned() || (m_pruned_at && (!m_status->ok() || m_spec.has_dialog))) {
+            const trial_ending ending{.last = std::nullopt, .was_stopped = !m_reader.is_pruned()};
+            if (m_reader.problem(has_step_marker(m_spec.checkpoints)).empty()) m_pruned_value = co_await judge(ending);
             throw stopped{};
         }
         co_await check_status();
+        if (m_spec.has_dialog && !m_reader.has_returned()) fail("exited before its function returned");
         if (m_pruned_at && m_reports.size() > 1) m_warnings.insert(buffering);
-        if (m_rules.combine != combination::none) co_await watch_host(combine_open_steps());
-        if (m_files && m_files->ends_with_blanks()) {
-            m_warnings.insert("a trial's " + m_more.metrics_file +
-                              " ends with empty values, so an earlier value counts. If they mean NaN, a diverged trial may win: write nan, "
-                              "as pandas does with na_rep=\"nan\"");
-        }
-        const std::optional<double> earlier = value_before_restart();
-        std::vector<double> values = earlier ? std::vector<double>(1, *earlier) : last_values();
-        const double last = values.front();
-        if (m_rules.takes_best_step) values.front() = best_step_or(values.front());
+        m_reader.finish();
+        co_await watch_host(record_last_samples());
+        std::vector<double> values = last_values();
         for (const measurement& each : m_reports) co_await send(each);
-        const std::optional<double> best = co_await keep_best(values.front());
-        if (best && m_more.takes_best) values.front() = *best;
-        if (m_more.has_dialog && values.front() != last && !m_folder->has_value(last)) {
-            m_warnings.insert(
-                "the value that the function returns is ignored, because `checkpoints` or `result` ranks a trial by its best report; pass "
-                "result=\"last\" to rank by the returned value");
-        }
+        refuse_blanks();
+        const trial_ending ending{.last = values.front(), .is_returned = m_reader.is_returned(0)};
+        const std::optional<double> result = co_await judge(ending);
+        values.front() = result.value();
         co_return values;
     }
 
-    task<void> combine_open_steps() {
-        queue(m_reader.finish());
-        if (m_folder->is_restarted())
-            m_warnings.insert("a trial has restarted, and `combine` takes only the values of one attempt together");
+    task<void> record_last_samples() {
         const auto record = [this] { record_samples(); };
         co_await shield(blocking(record));
-    }
-
-    double best_step_or(double last) {
-        const std::optional<double> best = m_folder->best_value();
-        const std::string& pattern = m_plan.spec.checkpoints;
-        if (!best) m_warnings.insert("a trial sent no report, so its result is not that of its best step");
-        if (best && *best != last && !pattern.empty() && !has_step_marker(pattern))
-            m_warnings.insert(
-                "`checkpoints`: their pattern has no {step}, so the saved model has the best step's value only if no later step replaces "
-                "it");
-        return best.value_or(last);
     }
 
     task<void> check_status() {
@@ -377,90 +341,83 @@ private:
         const int signal = m_status->code - 128;
         if (m_status->reason == end_reason::finished && (signal == SIGTERM || signal == SIGINT || signal == SIGHUP))
             m_loss = outcome::type::lost;
-        const auto explain = [this] { return explain_missing_input(m_command, tail(), m_plan.origin, path()); };
-        const std::string remedy = co_await blocking(explain);
-        fail("failed: " + m_status->describe() + remedy);
+        fail("failed: " + m_status->describe());
     }
 
-    /// A command that was interrupted after its last step has nothing more to report.
-    std::optional<double> value_before_restart() {
-        if (m_reader.values().size() != 1 || m_reader.values().front() || m_rules.combine != combination::none ||
-            !m_folder->warning().empty())
-            return std::nullopt;
-        const std::optional<double> value = m_folder->last_value();
-        if (value)
-            m_warnings.insert("trial " + std::to_string(m_trial.number()) +
-                              " reported nothing after its restart, so its earlier values count");
-        return value;
-    }
-
-    std::vector<double> last_values() const {
+    std::vector<double> last_values() {
         const auto fail_without = [this](const char* kind, const std::string& name) {
-            const std::string wanted = std::string("\"").append(name).append("\"").append(m_rules.describe_selection());
-            if (m_more.has_dialog) fail("reported no " + wanted);
-            if (m_files && m_files->empty()) fail("wrote no file in its folder that matches " + m_more.metrics_file);
+            const std::string wanted = std::string("\"").append(name).append("\"").append(m_spec.rules.describe_selection());
+            if (m_spec.has_dialog) fail("reported no " + wanted);
+            if (m_files && m_files->empty()) fail("wrote no file in its folder that matches " + m_spec.metrics_file);
             if (m_files) {
-                fail("wrote no " + wanted + " to a file that matches " + m_more.metrics_file +
+                fail("wrote no " + wanted + " to a file that matches " + m_spec.metrics_file +
                      ", as a scalar of TensorBoard, a column that the first row of a .csv names, or a number in a JSON object");
             }
-            fail(std::string("printed no ") + kind + " after " + wanted);
+            fail(std::string("printed no ") + kind + " after " + wanted + "; describe any other form of line with `pattern`");
         };
-        std::vector<double> values;
-        for (const std::optional<double>& each : m_reader.values()) {
-            if (!each) fail_without("number", m_plan.spec.metrics[values.size()]);
-            values.push_back(*each);
+        // A command that was interrupted after its last step has nothing more to report.
+        if (m_spec.metrics.size() == 1 && !m_reader.result(0)) {
+            if (const std::optional<double> earlier = last_value_in(*m_folder, m_plan.goal)) return {*earlier};
         }
-        if (!m_reader.knows_step()) fail_without("step", m_plan.spec.step);
+        const std::string problem = m_reader.problem(has_step_marker(m_spec.checkpoints));
+        std::vector<double> values;
+        for (std::size_t i = 0; i < m_spec.metrics.size(); ++i) {
+            if (!m_reader.is_returned(i) && !problem.empty()) stop_study(problem);
+            if (!m_reader.result(i)) fail_without("number", m_spec.metrics[i]);
+            values.push_back(*m_reader.result(i));
+        }
+        if (!m_spec.has_dialog && !m_reader.knows_step()) fail_without("step", m_spec.step);
         return values;
     }
 
-    task<std::optional<double>> keep_best(std::optional<double> result) {
-        trial_folder::verdict found;
-        const auto tidy = [&] {
-            if (result && !m_more.has_dialog) warn_of_absent_arguments();
-            try {
-                found = m_folder->keep_best(result, m_plan.spec.metrics.size() == 1);
-            } catch (const std::system_error& e) {
-                found.doubt = e.what();  // the trial keeps its result
-            }
-        };
-        co_await shield(blocking(tidy));
-        if (!found.doubt.empty())
-            m_warnings.insert((found.value ? "`checkpoints`: " : "`checkpoints`: none is linked as best: ") + found.doubt);
-        co_return found.value;
+    /// Only the last value is in doubt, so this does not concern a result that was chosen as the best.
+    void refuse_blanks() const {
+        const bool takes_best = m_spec.rules.result == result_step::best || (m_spec.takes_best_checkpoint && has_step_marker(m_spec.checkpoints));
+        for (std::size_t i = 0; i < m_spec.metrics.size(); ++i) {
+            if ((takes_best && m_spec.rules.combine == combination::none) || !m_reader.has_diverged(i)) continue;
+            fail("left \"" + m_spec.metrics[i] + "\" empty in " + m_spec.metrics_file +
+                 ", as pandas does for NaN; to rank it by its other values, set `result` to best");
+        }
     }
 
-    /// A command that takes a file as optional succeeds without it.
-    void warn_of_absent_arguments() {
-        if (m_command.spec().directory != path()) return;
-        for (const std::string& each : m_command.spec().arguments) {
-            const std::string name = each.substr(each.find('=') + 1);
-            std::error_code ignored;
-            if (name.starts_with('/') || name.find_first_of("./") == std::string::npos) continue;
-            if (!std::filesystem::exists(m_plan.origin + "/" + name, ignored) || std::filesystem::exists(path() + "/" + name, ignored))
-                continue;
-            m_warnings.insert("the command runs in its trial's folder, which lacks \"" + name +
-                              "\"; if it reads that, name it as an `input`");
-        }
+    task<std::optional<double>> judge(trial_ending ending) {
+        trial_result found;
+        const auto decide = [&] {
+            try {
+                found = conclude_trial(*m_folder, m_spec, m_plan.goal, ending);
+            } catch (const std::system_error& e) {
+                found.problem = std::string("has ended, but ") + e.what();
+            }
+        };
+        co_await shield(blocking(decide));
+        if (!found.problem.empty()) stop_study(found.problem);
+        if (!found.failure.empty()) fail(found.failure);
+        co_return found.value;
     }
 
     std::string tail() const { return m_tail.substr(0, m_tail.find_last_not_of("\r\n ") + 1); }
 
-    [[noreturn]] void fail(const std::string& why) const {
-        throw basic_error<>("its command " + why + "; see " + path() + "/output.log" + (tail().empty() ? "" : "\n" + tail()));
+    std::string describe_end(const std::string& what) const {
+        return (m_spec.has_dialog ? "its function " : "its command ") + what + "; see " + beside(m_folder->path(), ".log").string();
+    }
+
+    [[noreturn]] void fail(const std::string& why) const { throw basic_error<>(describe_end(why) + (tail().empty() ? "" : "\n" + tail())); }
+
+    [[noreturn]] void stop_study(const std::string& why) {
+        m_obstacle = describe_end(why);
+        throw basic_error<>(m_obstacle);
     }
 
     trial& m_trial;
     assignment m_what;
     program_plan m_plan;
-    program_extensions m_more;
-    metric_rules m_rules;
+    const program_spec& m_spec;  // of the plan
+    std::string m_preamble;
     command m_command;
     std::shared_ptr<idle_commands> m_idle;  // with a dialog
     std::uint64_t m_gpus = 0;
     metric_reader m_reader;
-    std::optional<line_forms> m_forms;       // for output without steps
-    std::optional<counted_steps> m_counted;  // for any values without steps
+    working_copy m_copies;
     std::optional<metric_files> m_files;
     std::optional<trial_folder> m_folder;
     std::optional<process> m_process;
@@ -472,11 +429,14 @@ private:
     bool m_is_output_over = false;
     std::string m_tail;
     std::vector<measurement> m_reports;  // not sent yet
+    std::int64_t m_last_step = -1;
     clock::time_point m_start = clock::now();
+    duration m_copy_time{};
     clock::time_point m_next_poll, m_stop_at = clock::time_point::max();
     std::optional<clock::time_point> m_pruned_at;
+    std::optional<double> m_pruned_value;
 
-    std::string m_obstacle;  // why this host cannot run trials
+    std::string m_obstacle;  // why the study cannot go on
     std::optional<outcome::type> m_loss;
     std::set<std::string> m_warnings;
 };
@@ -484,24 +444,25 @@ private:
 }  // namespace
 
 // NOLINTNEXTLINE(cppcoreguidelines-avoid-reference-coroutine-parameters): a context outlives its call
-task<outcome> run_program_with_rules(context& call, assignment what, program_plan plan, program_extensions more, metric_rules rules) {
+task<outcome> run_program(context& call, assignment what, program_plan plan) {
     if (call.caller() != call.self() && call.caller_role() != net::link_role::peer)
         throw error(errc::auth_failed, "tune: only a member may run commands");
     trial handle(call, nullptr, what);
-    program_attempt attempt(handle, std::move(what), std::move(plan), std::move(more), std::move(rules));
-    outcome how = co_await handle.execute(attempt.run());
+    program_attempt attempt(handle, std::move(what), std::move(plan));
+    outcome how;
+    std::exception_ptr cancellation;
+    try {
+        how = co_await handle.execute(attempt.run());
+    } catch (...) {
+        cancellation = std::current_exception();
+    }
     how = attempt.revise(std::move(how));
-    const bool has_nan = std::any_of(how.values.begin(), how.values.end(), [](double value) { return std::isnan(value); });
-    if (how.kind == outcome::type::failed || has_nan) co_await shield(attempt.note_failure());
+    const bool is_finite = std::all_of(how.values.begin(), how.values.end(), [](double value) { return std::isfinite(value); });
+    const bool has_failed = (how.kind == outcome::type::failed && !call.stop_token().stop_requested()) || !is_finite;
+    const auto clean_up = [&] { attempt.clean_up(has_failed); };
+    co_await shield(blocking(clean_up));
+    if (cancellation != nullptr) std::rethrow_exception(cancellation);
     co_return how;
-}
-
-task<outcome> run_extended_program(context& call, assignment what, program_plan plan, program_extensions more) {
-    return run_program_with_rules(call, std::move(what), std::move(plan), std::move(more), {});
-}
-
-task<outcome> run_program(context& call, assignment what, program_plan plan) {
-    return run_extended_program(call, std::move(what), std::move(plan), {});
 }
 
 }  // namespace covey::tune::detail

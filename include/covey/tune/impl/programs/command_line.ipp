@@ -1,7 +1,9 @@
 #pragma once
 
 #include <covey/tune/detail/program_hooks.hpp>
+#include <covey/tune/detail/space.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
+#include <covey/tune/impl/programs/working_copy.hpp>
 
 #include <sys/stat.h>
 
@@ -16,16 +18,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-std::vector<std::string> split_words(std::string_view text) {
-    std::vector<std::string> words;
-    while (!text.empty()) {
-        const std::string_view word = text.substr(0, text.find_first_of(" \t\r\n=,:;'\"`()[]<>"));
-        text.remove_prefix(std::min(text.size(), word.size() + 1));
-        if (!word.empty()) words.emplace_back(word);
-    }
-    return words;
-}
-
 bool has_file(const fs::path& folder, const fs::path& name) {
     std::error_code ignored;
     return fs::exists(folder / name, ignored);
@@ -36,19 +28,6 @@ bool has_sent_files(const fs::path& here) {
     std::error_code ignored;
     return std::getenv(sent_files_variable) != nullptr ||
            (here.filename() == "work" && here.parent_path().parent_path().filename() == "workspaces" && !fs::is_empty(here, ignored));
-}
-
-/// Returns true if no whole directory was sent, and the origin on this host has more than the folders that trials create.
-bool has_own_checkout(const program_plan& plan) {
-    const char* const sent = std::getenv(sent_files_variable);
-    if (sent == nullptr || std::string_view(sent) != "files") return false;
-    std::error_code failure;
-    for (fs::directory_iterator each(plan.origin, failure); !failure && each != fs::directory_iterator(); each.increment(failure)) {
-        const fs::path& path = each->path();
-        if (path.filename() != "trials" && path.extension() != ".trials" && !(plan.spec.folder + "/").starts_with(path.string() + "/"))
-            return true;
-    }
-    return false;
 }
 
 constexpr std::string_view origin_mark = "{origin}/";
@@ -62,27 +41,12 @@ std::size_t find_origin(const std::string& text, std::size_t from) {
 /// Returns the path with which a text starts, with its placeholders.
 std::string first_path(const std::string& text) { return text.substr(0, text.find_first_of(" \t\r\n=,:;'\"`()[]<>|&")); }
 
-/// Replaces each placeholder and each variable of a shell with `*`.
-std::string as_pattern(std::string path) {
-    for (std::size_t at = path.find_first_of("{$"); at != std::string::npos; at = path.find_first_of("{$", at + 1)) {
-        const bool has_braces = path[at] == '{' || path[at + 1] == '{';
-        const std::size_t end = has_braces ? path.find('}', at) : path.find_first_of("/.-{$", at + 1);
-        path.replace(at, end == std::string::npos ? end : end - at + (has_braces ? 1 : 0), "*");
-    }
-    return path;
-}
-
 /// Looks for each path in two directories.
 struct search_path {
     std::string first, second;
-    std::set<std::string> only_in_second{};
-    bool needs_first = false;  // a path is only there
 
-    const std::string& root_of(const std::string& name) {
-        needs_first = needs_first || (!name.empty() && has_file(first, name) && !has_file(second, name));
-        if (name.empty() || has_file(first, name) || !has_file(second, name)) return first;
-        only_in_second.insert(name);
-        return second;
+    const std::string& root_of(const std::string& name) const {
+        return name.empty() || has_file(first, name) || !has_file(second, name) ? first : second;
     }
 
     /// Returns the path with which a text starts, without the parts from its first placeholder on.
@@ -93,7 +57,7 @@ struct search_path {
         return text;
     }
 
-    void resolve(std::string& text, const std::string& origin) {
+    void resolve(std::string& text, const std::string& origin) const {
         if (text.starts_with(origin + "/")) {
             const std::string name = text.substr(origin.size() + 1);
             if (const std::string& root = root_of(name); has_file(root, name)) text.replace(0, origin.size(), root);
@@ -139,12 +103,12 @@ std::vector<std::string> fill_placeholders(command& what, const std::map<std::st
     return unused;
 }
 
-command fill_command(const program_plan& plan, const program_extensions& more, const std::vector<std::string>& inputs,
-                     std::map<std::string, std::string> values) {
+command fill_command(const program_plan& plan, const std::vector<std::string>& inputs, std::map<std::string, std::string> values) {
     command filled = plan.spec.what.output(output_mode::capture).errors(output_mode::merge);
     values["origin"] = plan.origin;
-    for (const parameter& each : plan.spec.space) values[each.name] = each.text();
-    for (const program_flag& each : more.flags) {
+    for (const parameter& each : plan.spec.space) values[each.name] = typed_text(each);
+    for (const std::string& each : plan.spec.real_choices) values[each] = format_real(parse_number(values[each]).value());
+    for (const program_flag& each : plan.spec.flags) {
         std::string& value = values[each.name];
         value = value == "on" ? each.on : each.off;
         if (value.empty()) std::erase(filled.edit_spec().arguments, "{" + each.name + "}");
@@ -155,32 +119,6 @@ command fill_command(const program_plan& plan, const program_extensions& more, c
     return filled.share(values["folder"]);
 }
 
-std::vector<std::string> origin_patterns(const std::string& text) {
-    std::vector<std::string> patterns;
-    for (std::size_t at = find_origin(text, 0); at != std::string::npos; at = find_origin(text, at + 1)) {
-        std::string before = " " + text.substr(0, at);
-        before.resize(before.find_last_not_of(" '\"") + 1);
-        const std::string rest = text.substr(at + origin_mark.size());
-        if (rest.empty() || before.ends_with('>') || before.ends_with(" cd")) continue;
-        if (has_file(".", rest)) {
-            patterns.push_back(rest);
-            continue;
-        }
-        std::string path = first_path(rest);
-        const char opening = at != 0 ? text[at - 1] : ' ';
-        if (opening == '"' || opening == '\'') {
-            const std::string quoted = rest.substr(0, rest.find(opening));
-            if (has_file(".", quoted)) path = quoted;
-        }
-        if (path.find("{trial}") != std::string::npos || path.find("{seed}") != std::string::npos) continue;
-        const char next = rest[path.size()];
-        if (next == '[' || (next == '=' && !has_file(".", path))) path += '*';  // part[0-9].csv, or year={year}
-        if (const std::size_t deep = path.find("**"); deep != std::string::npos) path.resize(deep + 1);
-        if (!path.empty()) patterns.push_back(as_pattern(std::move(path)));
-    }
-    return patterns;
-}
-
 std::string origin_identity(const program_plan& plan) {
     struct stat origin = {}, lock = {};
     if (::stat(plan.origin.c_str(), &origin) != 0 || ::stat((plan.spec.folder + "-lock").c_str(), &lock) != 0) return {};
@@ -188,65 +126,34 @@ std::string origin_identity(const program_plan& plan) {
            std::to_string(lock.st_ctim.tv_nsec);
 }
 
-std::vector<std::string> locate_origin(program_plan& plan, const program_extensions& more, std::set<std::string>& warnings) {
-    auto& spec = plan.spec.what.edit_spec();
+std::vector<std::string> locate_origin(program_plan& plan) {
     std::error_code ignored;
-    const std::string here = fs::current_path(ignored).string(), identity = spec.variables[origin_variable].value_or("");
-    spec.variables.erase(origin_variable);
-    const bool is_shared = !identity.empty() && identity == origin_identity(plan), uses_copy = !is_shared && has_sent_files(here);
-
-    search_path roots{uses_copy ? here : plan.origin, uses_copy ? plan.origin : here};
-    std::vector<std::string> inputs;
-    inputs.reserve(more.inputs.size());
-    for (const std::string& each : more.inputs) inputs.push_back(roots.root_of(each) + "/" + each);
-    for (std::string& each : spec.arguments) roots.resolve(each, plan.origin);
-    // A Python function imports from both directories.
-    const bool keeps_origin = uses_copy && !more.has_dialog && !roots.needs_first && has_own_checkout(plan);
-    for (auto& each : spec.variables) {
-        if (each.second) roots.resolve(*each.second, plan.origin);
-    }
-    roots.resolve(spec.directory, plan.origin);
-
-    if (uses_copy) {
-        for (const std::string& each : roots.only_in_second)
-            warnings.insert(each + " was not sent, so a host uses its own, which is not compared with the one here");
-        if (!keeps_origin) {
+    const std::string here = fs::current_path(ignored).string(), original = plan.origin;
+    if (!plan.origin_identity.empty() && plan.origin_identity != origin_identity(plan)) {
+        if (has_sent_files(here)) {
             plan.origin = here;
-        } else if (command copy = plan.spec.what; fill_placeholders(copy, {{"origin", ""}}).empty()) {
-            warnings.insert("{origin} is a host's own " + plan.origin + ", which may differ from the one here; --working-dir sends yours");
+        } else if (const std::uint64_t own = hash_sources(original, plan.spec); own == 0 || own != plan.sources) {
+            if (plan.sources != 0 && hash_sources(here, plan.spec) == plan.sources) {
+                plan.origin = here;  // a worker that was started by hand in its own checkout
+            } else if (plan.has_script || (plan.copies_files && own != 0)) {
+                throw study_error("its host does not have the scripts of " + original +
+                                  " as they are here. Send them with --working-dir, or update the host's copy");
+            } else {
+                plan.copies_files = false;
+            }
         }
-    } else if (!is_shared) {
-        if (!roots.only_in_second.empty()) plan.origin = here;  // a worker that was started by hand in its own checkout
-        if (!identity.empty())
-            warnings.insert("a host uses the files that it has in " + plan.origin +
-                            ", which may differ from those here; --working-dir sends yours");
     }
+    const search_path roots{plan.origin, original};
+    std::vector<std::string> inputs;
+    inputs.reserve(plan.spec.inputs.size());
+    for (const std::string& each : plan.spec.inputs) inputs.push_back(roots.root_of(each) + "/" + each);
+    auto& spec = plan.spec.what.edit_spec();
+    for (std::string& each : spec.arguments) roots.resolve(each, original);
+    for (auto& each : spec.variables) {
+        if (each.second) roots.resolve(*each.second, original);
+    }
+    roots.resolve(spec.directory, original);
     return inputs;
-}
-
-std::string explain_missing_input(const command& filled, std::string_view output, const std::string& origin, const std::string& folder) {
-    if (filled.spec().directory != folder) return {};
-    const std::size_t last_lines = output.rfind('\n', output.rfind('\n') - 1);
-    std::vector<std::string> words = split_words(output.substr(last_lines != std::string_view::npos ? last_lines : 0));
-    std::reverse(words.begin(), words.end());  // a message usually ends with its path
-    const std::vector<std::string>& arguments = filled.spec().arguments;
-    for (std::size_t i = 1; i < arguments.size(); ++i) {
-        words.push_back(arguments[i]);
-        for (std::string& each : split_words(arguments[i])) words.push_back(std::move(each));
-    }
-    for (std::string& word : words) {
-        if (word.starts_with(folder + "/")) word.erase(0, folder.size() + 1);
-        if (word.starts_with('/') || word.find_first_not_of("./") == std::string::npos) continue;
-        for (const std::string& name : {word, word + ".py"}) {
-            if (!has_file(origin, name) || has_file(folder, name)) continue;
-            return std::string("; the command runs in its trial's folder, which lacks \"")
-                .append(name)
-                .append("\", so write {origin}/")
-                .append(name)
-                .append(" or name it as an `input`");
-        }
-    }
-    return {};
 }
 
 }  // namespace covey::tune::detail

@@ -36,6 +36,17 @@ bool matches_name(std::string_view pattern, std::string_view name, std::int64_t&
 
 }  // namespace
 
+path_match match_path(const fs::path& pattern, const fs::path& path) {
+    auto name = path.begin();
+    for (const fs::path& part : pattern) {
+        if (part.empty() || part == ".") continue;
+        if (name == path.end()) return path_match::ancestor;
+        std::int64_t step = 0;
+        if (!matches_name(part.native(), (name++)->native(), step)) return path_match::none;
+    }
+    return name == path.end() ? path_match::whole : path_match::none;
+}
+
 bool has_step_marker(std::string_view text) noexcept {
     return std::any_of(step_markers.begin(), step_markers.end(), [text](const auto& each) { return text.find(each.first) != text.npos; });
 }

@@ -4,9 +4,7 @@
 #include <covey/tune/detail/metric_files.hpp>
 
 #include <algorithm>
-#include <cmath>
 #include <fstream>
-#include <set>
 #include <sstream>
 
 namespace covey::tune::detail {
@@ -16,14 +14,6 @@ namespace {
 std::pair<std::int64_t, std::uintmax_t> version_of(const std::filesystem::path& file) {
     std::error_code ignored;
     return {last_change_of(file), std::filesystem::file_size(file, ignored)};
-}
-
-bool has_blank_end(const std::vector<metric_record>& records) {
-    std::size_t usual = 0, last = 0;
-    for (const metric_record& each : records) {
-        if (each.is_selected && !each.has_blank) usual = std::max(usual, std::exchange(last, each.blanks_after));
-    }
-    return last > usual;
 }
 
 }  // namespace
@@ -38,7 +28,11 @@ std::vector<metric_record> metric_files::read(const std::filesystem::path& file,
     std::error_code ignored;
     if (!std::filesystem::is_regular_file(file, ignored)) return {};
     std::ifstream in(file, std::ios::binary);
-    if (file.filename().string().find("tfevents") != std::string::npos) return read_event_records(in, m_names);
+    if (file.filename().string().find("tfevents") != std::string::npos) {
+        std::vector<metric_record> records = read_event_records(in, m_names);
+        if (!is_complete && !records.empty() && !records.back().step && !m_names.step.empty()) records.pop_back();  // that may follow
+        return records;
+    }
     std::ostringstream text;
     text << in.rdbuf();
     std::string extension = file.extension().string();
@@ -48,46 +42,18 @@ std::vector<metric_record> metric_files::read(const std::filesystem::path& file,
 }
 
 std::vector<metric_record> metric_files::update(known_file& known, std::vector<metric_record> now, bool is_last) {
-    known.ends_with_blanks = has_blank_end(now);
     const auto is_same = [](const metric_record& a, const metric_record& b) { return a.is_same(b) && a.unreadable == b.unreadable; };
     auto fresh = std::mismatch(now.begin(), now.end(), known.records.begin(), known.records.end(), is_same).first;
     if (fresh == now.end() && !(known.is_old && is_last)) return {};  // nothing is new, or the file is being rewritten
     if (std::exchange(known.is_old, false)) {
         // Unless the command has started over below them, it has continued the old records or written them again.
         const bool is_appended = fresh != now.end() && fresh != now.begin() && fresh - now.begin() == std::ssize(known.records);
-        if (!is_appended || !fresh->step || fresh->step > std::prev(fresh)->step) fresh = now.begin();
+        for (auto each = now.begin(); each != fresh; ++each) each->is_earlier = true;
+        if (!is_appended || fresh->step > std::prev(fresh)->step) fresh = now.begin();
     }
     std::vector<metric_record> added(fresh, now.end());
     known.records = std::move(now);
     return added;
-}
-
-bool metric_files::ends_with_blanks() const {
-    return std::any_of(m_files.begin(), m_files.end(), [](const auto& each) { return each.second.ends_with_blanks; });
-}
-
-std::string metric_files::conflict() const {
-    std::map<double, double> first_values;
-    for (const auto& file : m_files) {
-        const known_file& known = file.second;
-        std::set<double> seen;
-        // Without steps, records are compared by position. Files with one record are compared with each other.
-        const bool has_series = known.records.size() > 1;
-        for (std::size_t i = 0; known.is_changed && i < known.records.size(); ++i) {
-            const metric_record& each = known.records[i];
-            const double step = each.step.value_or(has_series ? static_cast<double>(i) : -1.0),
-                         value = each.values.front().value_or(std::nan(""));
-            if (!each.is_selected || std::isnan(step) || std::isnan(value) || !seen.insert(step).second) continue;
-            if (first_values.try_emplace(step, value).first->second == value) continue;
-            if (!each.step && !has_series) {
-                return "several files that match " + m_pattern + " each have one value of \"" + m_names.metrics.front() +
-                       "\", and count as steps, so one of them is the result; set `combine` to mean for folds, or name a `step`";
-            }
-            return "several files that match " + m_pattern + " give one step different values of \"" + m_names.metrics.front() +
-                   "\", and all count; make `metrics_file` more exact";
-        }
-    }
-    return {};
 }
 
 std::vector<metric_record> metric_files::poll(bool is_last) {

@@ -3,11 +3,13 @@
 #include <covey/tune/detail/metric_formats.hpp>
 #include <covey/tune/detail/printed_number.hpp>
 #include <covey/tune/detail/space.hpp>
-#include <covey/util/read_number.hpp>
+#include <covey/tune/detail/step_values.hpp>
+
+#include <rapidjson/memorystream.h>
+#include <rapidjson/reader.h>
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <cmath>
 #include <cstdint>
 #include <cstring>
@@ -39,7 +41,7 @@ bool may_be_number(std::string_view text) noexcept {
     const std::size_t digit = text.find_first_of("0123456789");
     if (digit == 0 || digit == std::string_view::npos) return digit == 0;
     const char before = text[digit - 1];
-    return before != '=' && before != '_' && ((before | 0x20) < 'a' || (before | 0x20) > 'z' || text.starts_with("\\u"));
+    return before != '=' && before != '_' && ((before | 0x20) < 'a' || (before | 0x20) > 'z');
 }
 
 /// Collects the wanted ones among named values.
@@ -62,17 +64,16 @@ public:
         match(name, text);
         const bool is_blank = text.empty() || text == "null" || text == "None" || text == "NA";
         if (!is_blank) m_record.fields.set(std::hash<std::string_view>()(name) % m_record.fields.size());
-        if (is_blank && name != m_names->step && slot_of(name) != nullptr) m_record.has_blank = true;
-        if (slot_of(name) == nullptr || text.empty()) return;
-        double value = 0;
-        const std::string_view number = unwrapped(text);
-        const std::from_chars_result read = util::read_number(number, value);
-        if (read.ec != std::errc() || read.ptr != number.data() + number.size()) {
+        if (slot_of(name) == nullptr) return;
+        if (is_blank && name != m_names->step) m_record.blanks.set(static_cast<std::size_t>(slot_of(name) - m_record.values.data()));
+        if (is_blank) return;
+        const std::optional<double> value = parse_number(unwrapped(text.substr(text.starts_with('+') ? 1 : 0)));
+        if (!value) {
             if (may_be_number(text)) refuse(name, text.substr(0, 40));
-        } else if (const std::optional<double> earlier = *slot_of(name); earlier && *earlier != value && !std::isnan(value)) {
+        } else if (const std::optional<double> earlier = *slot_of(name); earlier && !is_same_value(*earlier, *value)) {
             refuse(name, "twice with different values");
         } else {
-            set(name, value);
+            set(name, *value);
         }
     }
     void refuse(std::string_view name, std::string_view text) {
@@ -89,18 +90,10 @@ public:
         m_record.values.resize(record.values.size());
         record.is_selected = std::find(m_matches.begin(), m_matches.end(), false) == m_matches.end();
         m_matches.assign(m_matches.size(), false);
-        if (record.has_blank && record.is_selected) count_blank(record, to);
-        if (record.has_values() || !record.unreadable.empty()) to.push_back(std::move(record));
+        if (record.has_values() || record.blanks.any() || !record.unreadable.empty()) to.push_back(std::move(record));
     }
 
 private:
-    static void count_blank(const metric_record& blank, std::vector<metric_record>& earlier) {
-        constexpr std::ptrdiff_t max_distance = 64;
-        const auto end = earlier.rbegin() + std::min(max_distance, std::ssize(earlier));
-        const auto full =
-            std::find_if(earlier.rbegin(), end, [](const metric_record& each) { return each.is_selected && !each.has_blank; });
-        if (full != end && (blank.fields & ~full->fields).none()) ++full->blanks_after;
-    }
     void match(std::string_view name, std::string_view text) {
         for (std::size_t i = 0; i < m_matches.size(); ++i) m_matches[i] = m_matches[i] || m_names->selection[i].matches_field(name, text);
     }
@@ -115,104 +108,79 @@ private:
     metric_record m_record;
 };
 
-/// Also accepts Python's NaN and Infinity, and trailing commas. Each method returns false for text that is invalid or incomplete.
-class json_scanner {
+/// Turns the events of one JSON document into records.
+class json_records : public rapidjson::BaseReaderHandler<rapidjson::UTF8<>, json_records> {
 public:
-    json_scanner(std::string_view text, const metric_names& names) noexcept : m_text(text), m_names(names) {}
+    json_records(const metric_names& names, std::vector<metric_record>& to) noexcept : m_names(names), m_records(to) {}
 
-    std::vector<metric_record> read() && {
-        while (!at_end()) {
-            const std::string_view start = m_text;
-            const std::size_t count = m_records.size();
-            const bool is_document = m_text.front() == '{' || m_text.front() == '[';
-            if (is_document && value({}, nullptr, 0)) continue;
-            m_records.resize(count);
-            const bool is_indented = is_document && start.find_first_not_of("{[ \r") == start.find('\n');
-            if (is_indented) break;  // its other lines are no documents
-            m_text = start.substr(std::min(start.size(), start.find('\n')));
-            if (!m_text.empty()) refuse_if_whole(without_spaces(start.substr(0, start.size() - m_text.size())));
-        }
-        return std::move(m_records);
+    // NOLINTBEGIN(readability-identifier-naming): RapidJSON calls these, and passes numbers as strings
+    bool Null() { return String("", 0, false); }
+    bool Bool(bool value) { return value ? String("true", 4, false) : String("false", 5, false); }
+    bool String(const char* text, rapidjson::SizeType size, bool) {
+        if (is_in_object()) m_open.back().set(m_name, std::string_view(text, size));
+        return true;
     }
+    bool Key(const char* text, rapidjson::SizeType size, bool) {
+        m_name = *m_prefixes.back() + std::string(text, size);
+        return true;
+    }
+    bool StartObject() {
+        const bool is_member = is_in_object();
+        if (!is_member) m_open.emplace_back(m_names);
+        m_prefixes.emplace_back(is_member ? m_name + "." : "");
+        return m_prefixes.size() <= max_depth;
+    }
+    bool EndObject(rapidjson::SizeType) {
+        m_prefixes.pop_back();
+        if (is_in_object()) return true;
+        m_open.back().finish(m_records);
+        m_open.pop_back();
+        return true;
+    }
+    bool StartArray() {
+        m_prefixes.emplace_back();
+        return m_prefixes.size() <= max_depth;
+    }
+    bool EndArray(rapidjson::SizeType) {
+        m_prefixes.pop_back();
+        return true;
+    }
+    // NOLINTEND(readability-identifier-naming)
 
 private:
-    static constexpr int max_depth = 32;
+    static constexpr std::size_t max_depth = 32;
 
-    /// An invalid line must not lose its value in silence, unless a kill has cut it off.
-    void refuse_if_whole(std::string_view line) {
-        if (line.rfind('{') != 0 || !line.ends_with('}')) return;
-        record_builder record(m_names);
-        for (const std::string& name : m_names.metrics) {
-            if (!numbers_after(line, name).empty()) record.refuse_malformed(name, "in the invalid JSON " + std::string(line.substr(0, 60)));
-        }
-        record.finish(m_records);
-    }
+    bool is_in_object() const noexcept { return !m_prefixes.empty() && m_prefixes.back(); }
 
-    bool at_end() {
-        m_text.remove_prefix(std::min(m_text.size(), m_text.find_first_not_of(" \t\r\n")));
-        return m_text.empty();
-    }
-    bool take(char expected) {
-        if (at_end() || m_text.front() != expected) return false;
-        m_text.remove_prefix(1);
-        return true;
-    }
-
-    bool string(std::string& to) {
-        if (!take('"')) return false;
-        while (!m_text.empty() && m_text.front() != '"' && m_text.front() != '\n') {
-            const bool is_escaped = m_text.front() == '\\' && m_text.size() > 1;
-            if (is_escaped && m_text[1] == 'u') to += '\\';
-            to += m_text[is_escaped ? 1 : 0];
-            m_text.remove_prefix(is_escaped ? 2 : 1);
-        }
-        return m_text.starts_with('"') && take('"');
-    }
-
-    bool members(const std::string& prefix, record_builder& record, int depth) {
-        do {
-            if (take('}')) return true;
-            std::string name = prefix;
-            if (!string(name) || !take(':') || !value(name, &record, depth + 1)) return false;
-        } while (take(','));
-        return take('}');
-    }
-
-    bool elements(int depth) {
-        do {
-            if (take(']')) return true;
-            if (!value({}, nullptr, depth + 1)) return false;
-        } while (take(','));
-        return take(']');
-    }
-
-    /// `owner` is null unless the value is a member.
-    bool value(const std::string& name, record_builder* owner, int depth) {
-        if (depth > max_depth || at_end()) return false;
-        if (take('[')) return elements(depth);
-        if (take('{')) {
-            if (owner != nullptr) return members(name + ".", *owner, depth);
-            record_builder record(m_names);
-            if (!members({}, record, depth)) return false;
-            record.finish(m_records);
-            return true;
-        }
-        std::string text;
-        if (m_text.front() == '"') {
-            if (!string(text)) return false;
-        } else {
-            text = m_text.substr(0, m_text.find_first_of(",]} \t\r\n"));
-            m_text.remove_prefix(text.size());
-            if (text.empty()) return false;
-        }
-        if (owner != nullptr) owner->set(name, std::string_view(text));
-        return true;
-    }
-
-    std::string_view m_text;
     const metric_names& m_names;
-    std::vector<metric_record> m_records;
+    std::vector<metric_record>& m_records;
+    std::vector<record_builder> m_open;
+    std::vector<std::optional<std::string>> m_prefixes;  // of the members of each open object; none for an array
+    std::string m_name;
 };
+
+/// Removes the document with which the text starts, or returns false. Also accepts Python's NaN and Infinity, and trailing commas.
+bool take_json(std::string_view& text, const metric_names& names, std::vector<metric_record>& to) {
+    constexpr unsigned flags = rapidjson::kParseStopWhenDoneFlag | rapidjson::kParseNumbersAsStringsFlag | rapidjson::kParseNanAndInfFlag |
+                               rapidjson::kParseTrailingCommasFlag;
+    const std::size_t count = to.size();
+    rapidjson::MemoryStream in(text.data(), text.size());
+    json_records handler(names, to);
+    const bool is_valid = !rapidjson::Reader().Parse<flags>(in, handler).IsError();
+    if (is_valid) text.remove_prefix(in.Tell());
+    if (!is_valid) to.resize(count);
+    return is_valid;
+}
+
+/// An invalid line must not lose its value in silence, unless a kill has cut it off.
+void refuse_if_whole(std::string_view line, const metric_names& names, std::vector<metric_record>& to) {
+    if (line.rfind('{') != 0 || !line.ends_with('}')) return;
+    record_builder record(names);
+    for (const std::string& name : names.metrics) {
+        if (!numbers_after(line, name).empty()) record.refuse_malformed(name, "in the invalid JSON " + std::string(line.substr(0, 60)));
+    }
+    record.finish(to);
+}
 
 /// Returns false if the text ends before the row does.
 bool take_csv_row(std::string_view& text, char separator, std::vector<std::string>& cells) {
@@ -335,13 +303,25 @@ bool metric_record::has_values() const noexcept {
 
 bool metric_record::is_same(const metric_record& other) const noexcept {
     const auto equals = [](const std::optional<double>& a, const std::optional<double>& b) {
-        return a == b || (a && b && std::isnan(*a) && std::isnan(*b));
+        return a && b ? is_same_value(*a, *b) : a == b;
     };
     return equals(step, other.step) && std::equal(values.begin(), values.end(), other.values.begin(), other.values.end(), equals);
 }
 
 std::vector<metric_record> read_json_records(std::string_view text, const metric_names& names) {
-    return json_scanner(without_byte_order_mark(text), names).read();
+    std::vector<metric_record> records;
+    text = without_byte_order_mark(text);
+    while (!without_spaces(text).empty()) {
+        text.remove_prefix(text.find_first_not_of(" \t\r\n"));
+        const bool is_document = text.front() == '{' || text.front() == '[';
+        if (is_document && take_json(text, names, records)) continue;
+        const std::size_t end = text.find('\n');
+        const bool is_indented = is_document && text.find_first_not_of("{[ \r") == end;  // its other lines are no documents
+        if (is_indented || end == std::string_view::npos) break;
+        refuse_if_whole(without_spaces(text.substr(0, end)), names, records);
+        text.remove_prefix(end);
+    }
+    return records;
 }
 
 std::vector<metric_record> read_csv_records(std::string_view text, const metric_names& names, bool is_complete) {

@@ -1,19 +1,13 @@
 #pragma once
 
 #include <covey/tune/detail/metric_rules.hpp>
-#include <covey/util/read_number.hpp>
+#include <covey/tune/detail/space.hpp>
 
 #include <optional>
 
 namespace covey::tune::detail {
 
 namespace {
-
-std::optional<double> as_plain_number(std::string_view text) {
-    double value = 0;
-    const std::from_chars_result read = util::read_number(text, value);
-    return read.ec == std::errc() && read.ptr == text.data() + text.size() ? std::optional(value) : std::nullopt;
-}
 
 bool has_digit_at(std::string_view line, std::size_t at) noexcept { return at < line.size() && line[at] >= '0' && line[at] <= '9'; }
 
@@ -28,8 +22,8 @@ bool continues_word_at(std::string_view line, std::size_t at) noexcept {
 
 bool selector::matches_field(std::string_view field, std::string_view text) const {
     if (!name.empty() && field != name) return false;
-    const std::optional<double> number = as_plain_number(value);
-    return text == value || (number && number == as_plain_number(text));
+    const std::optional<double> number = parse_number(value);
+    return text == value || (number && number == parse_number(text));
 }
 
 bool selector::matches_line(std::string_view line) const {

@@ -3,16 +3,15 @@
 
 #include <covey/core/hash.hpp>
 #include <covey/sched/blocking.hpp>
-#include <covey/task/shield.hpp>
 #include <covey/tune/detail/file_pattern.hpp>
 #include <covey/tune/detail/launcher.hpp>
 #include <covey/tune/detail/program_hooks.hpp>
 #include <covey/tune/detail/space.hpp>
-#include <covey/tune/detail/winner_doubts.hpp>
+#include <covey/tune/detail/study_folder.hpp>
 #include <covey/tune/detail/writer_lock.hpp>
 #include <covey/tune/impl/errors.hpp>
 #include <covey/tune/impl/programs/command_line.hpp>
-#include <covey/tune/impl/programs/used_sources.hpp>
+#include <covey/tune/impl/programs/working_copy.hpp>
 #include <covey/util/hex.hpp>
 
 #include <algorithm>
@@ -59,7 +58,7 @@ void warn_of_unfilled(std::string_view text) {
     }
 }
 
-void check_program(const options& how, const program_spec& spec, const program_extensions& more) {
+void check_program(const options& how, const program_spec& spec) {
     const std::vector<std::string>& words = spec.what.spec().arguments;
     require_of_program(!words.empty() && !words.front().empty(), "the command names no program");
     require_of_program(spec.metrics.size() == how.objectives.directions().size(), "call metric() once for each of the `objectives`");
@@ -67,10 +66,20 @@ void check_program(const options& how, const program_spec& spec, const program_e
     require_of_program(how.ranks == 1, "a command runs on one peer, so `ranks` must be 1; give it several `gpus` or `cores` instead");
     require_of_program(!has_step_marker(spec.checkpoints) || !spec.step.empty(),
                        "checkpoints() needs step(), to know the value of each; for lines that start with [N], the step's name is \"[\"");
-    require_of_program(!more.takes_best || (!spec.checkpoints.empty() && spec.metrics.size() == 1),
+    const bool has_one_objective = spec.metrics.size() == 1;
+    require_of_program(!spec.takes_best_checkpoint || (!spec.checkpoints.empty() && has_one_objective),
                        "result_of_best() needs checkpoints() and one objective");
-    refuse_output_in_input(spec.checkpoints, more.inputs);
-    refuse_output_in_input(more.metrics_file, more.inputs);
+    require_of_program(spec.rules.result != result_step::best || has_one_objective, "result_of_best_step() needs one objective");
+    require_of_program(spec.kept_checkpoints == 0 || (has_step_marker(spec.checkpoints) && has_one_objective),
+                       "keep_checkpoints() needs checkpoints() with {step}, and one objective");
+    for (const std::string& form : spec.rules.patterns) {
+        const auto is_named = [&form](const std::string& name) { return !name.empty() && form.find("{" + name + "}") != form.npos; };
+        require_of_program(is_named(spec.step) || std::any_of(spec.metrics.begin(), spec.metrics.end(), is_named),
+                           "a pattern() must have a metric or the step in braces, as in {" + spec.metrics.front() + "}");
+        require_of_program(spec.metrics_file.empty() && !spec.has_dialog, "a pattern() describes the output, which is not read here");
+    }
+    refuse_output_in_input(spec.checkpoints, spec.inputs);
+    refuse_output_in_input(spec.metrics_file, spec.inputs);
     std::map<std::string, std::string> values;
     for (const parameter& each : spec.space) values[each.name];
     command copy = spec.what;
@@ -85,84 +94,89 @@ void check_program(const options& how, const program_spec& spec, const program_e
     warn_of_unfilled(copy.spec().directory);
 }
 
-bool is_script_name(const std::string& word) {
-    constexpr std::array<std::string_view, 8> extensions{".py", ".sh", ".R", ".jl", ".js", ".lua", ".pl", ".rb"};
-    return std::find(extensions.begin(), extensions.end(), std::filesystem::path(word).extension().string()) != extensions.end();
-}
-
-/// Lets the command run in its trial's folder. Other arguments stay relative, because they may name the trial's outputs.
-void move_to_folder(command& what) {
+/// Lets the command run in its trial's folder. Its script is the copy there, unless it lies outside the working directory.
+void move_to_folder(program_plan& plan) {
     namespace fs = std::filesystem;
-    auto& spec = what.edit_spec();
+    auto& spec = plan.spec.what.edit_spec();
     if (!spec.directory.empty()) return;
     spec.directory = "{folder}";
-    if (!spec.environment.base().empty()) return;  // its paths are those of the image
-    std::vector<std::string>& words = spec.arguments;
-    const bool is_path = words[0].find('/') != std::string::npos;
-    std::error_code ignored;
-    if (is_path && fs::is_regular_file(words[0], ignored)) words[0] = fs::absolute(words[0]).string();
-    const auto is_script = [&ignored](const std::string& word) { return is_script_name(word) && fs::is_regular_file(word, ignored); };
-    const auto script = std::find_if(words.begin() + 1, words.end(), is_script);
-    if (script != words.end()) *script = fs::absolute(*script).string();
+    plan.copies_files = spec.environment.base().empty();  // otherwise its paths are those of the image
+    for (std::size_t i = 0; plan.copies_files && i < spec.arguments.size(); ++i) {
+        std::string& word = spec.arguments[i];
+        std::error_code ignored;
+        const bool is_script = is_script_name(word), is_program = i == 0 && word.find('/') != std::string::npos;
+        if (!(is_program || (is_script && i != 0)) || !fs::is_regular_file(word, ignored)) continue;
+        const bool is_copied = is_script && is_inner_path(word);
+        plan.has_script = plan.has_script || is_copied;
+        if (!is_copied) word = fs::absolute(word).string();
+        if (is_copied && is_program) word.insert(0, "{folder}/");
+    }
 }
 
 /// Studies store these words and compare them, so they must not change.
-std::string rule_of(const program_spec& spec, const metric_rules& rules) {
+std::string rule_of(const program_spec& spec) {
+    const metric_rules& rules = spec.rules;
     std::string text = rules.describe_selection();
     if (rules.combine != combination::none) text.append(" combined by ").append(combination_names[static_cast<std::size_t>(rules.combine)]);
-    if (rules.takes_best_step && spec.checkpoints.empty()) text += " at the best step";
+    if (rules.result == result_step::best && spec.checkpoints.empty()) text += " at the best step";
     return text;
 }
 
-/// Returns a hash of what the user may correct after failures: the command, its script, and how its output is read.
-std::string fingerprint_of(const program_spec& spec, const program_extensions& more, const metric_rules& rules) {
-    constexpr std::streamsize max_script = 1 << 20;
-    std::uint64_t hash = 0;
-    const auto add = [&hash](std::string_view text) { hash = hash_combine(hash, fnv1a(text)); };
-    command located = spec.what.directory("");
-    move_to_folder(located);
-    const auto& given = spec.what.spec();
-    for (std::size_t i = 0; i < given.arguments.size(); ++i) {
-        add(given.arguments[i]);
-        const std::string& word = located.spec().arguments[i];
-        const bool is_in_origin = word.starts_with("{origin}/") && is_script_name(word);
-        const bool is_script = word != given.arguments[i] || is_in_origin || is_script_name(word);
-        std::error_code ignored;
-        const std::string path = is_in_origin ? word.substr(word.find('/') + 1) : word;
-        if (!is_script || !std::filesystem::is_regular_file(path, ignored)) continue;
-        std::string contents(max_script, '\0');
-        contents.resize(static_cast<std::size_t>(std::ifstream(path, std::ios::binary).read(contents.data(), max_script).gcount()));
-        add(contents);
-    }
-    for (const auto& each : given.variables) add(each.first + "=" + each.second.value_or(""));
-    for (const std::string& each : {given.directory, given.input.value_or(""), spec.step, more.metrics_file}) add(each);
-    for (const std::string& each : spec.metrics) add(each);
-    for (const std::string& each : more.inputs) add(each);
-    for (const program_flag& each : more.flags) add(each.on + "\n" + each.off);
-    add(more.takes_best ? spec.checkpoints : "");
-    if (const std::string rule = rule_of(spec, rules); !rule.empty()) add(rule);
-    if (rules.values_per_step != 0) add(std::to_string(rules.values_per_step));
-    if (rules.takes_best_step && !(more.takes_best && has_step_marker(spec.checkpoints))) add("best step");
-    return util::to_hex(hash);
+/// Returns the first MiB of the script or program that a word of the command names, or nothing.
+std::optional<std::string> read_script(const std::string& word, bool is_program) {
+    constexpr std::streamsize max_size = 1 << 20;
+    const std::string path = word.starts_with("{origin}/") ? word.substr(word.find('/') + 1) : word;
+    const bool is_own_program = is_program && word.find('/') != std::string::npos && word.find_first_of("/{") != 0;
+    std::error_code ignored;
+    if (!(is_own_program || is_script_name(word)) || !std::filesystem::is_regular_file(path, ignored)) return std::nullopt;
+    std::string contents(max_size, '\0');
+    contents.resize(static_cast<std::size_t>(std::ifstream(path, std::ios::binary).read(contents.data(), max_size).gcount()));
+    return contents;
 }
 
-/// `folder` is canonical.
-run_description description_of(const options& how, const program& what, const std::string& folder) {
+/// Hashes the command and its scripts, or the function, and how the values are read. Studies store the result, so it must not change.
+std::string version_of(const program_spec& spec, const std::string& function) {
+    std::uint64_t hash = 0;
+    const auto add = [&hash](std::string_view text) { hash = hash_combine(hash, fnv1a(text)); };
+    const auto& given = spec.what.spec();
+    if (spec.has_dialog) add(function);
+    for (std::size_t i = 0; !spec.has_dialog && i < given.arguments.size(); ++i) {
+        add(given.arguments[i]);
+        if (const std::optional<std::string> script = read_script(given.arguments[i], i == 0)) add(*script);
+    }
+    for (const auto& each : given.variables) add(each.first + "=" + each.second.value_or(""));
+    for (const std::string& each : {given.directory, given.input.value_or(""), spec.step, spec.metrics_file}) add(each);
+    for (const std::string& each : spec.metrics) add(each);
+    for (const std::string& each : spec.inputs) add(each);
+    for (const program_flag& each : spec.flags) add(each.on + "\n" + each.off);
+    add(spec.takes_best_checkpoint ? spec.checkpoints : "");
+    if (const std::string rule = rule_of(spec); !rule.empty()) add(rule);
+    if (spec.rules.values_per_step != 0) add(std::to_string(spec.rules.values_per_step));
+    if (spec.rules.result == result_step::best && !(spec.takes_best_checkpoint && has_step_marker(spec.checkpoints))) add("best step");
+    for (const std::string& each : spec.rules.patterns) add(each);
+    return (spec.has_dialog ? "function:" : "command:") + util::to_hex(hash);
+}
+
+run_description description_of(const options& how, const program& what, const program_plan& plan) {
     namespace fs = std::filesystem;
     const program_context& context = what.study_context();
-    run_description run{
-        .metrics = what.spec().metrics, .rule = rule_of(what.spec(), what.rules()), .accepts_metrics = context.accepts_metrics};
-    run.version = {fingerprint_of(what.spec(), what.extensions(), what.rules()) + context.code, context.types};
-    const std::string study(how.study);
-    std::error_code ignored;
-    if (!study.empty() && !fs::equivalent(folder, study + ".trials", ignored))
-        run.folder = fs::relative(folder, fs::absolute(study).parent_path(), ignored).string();
+    run_description run{.version = {plan.version, context.types},
+                        .metrics = plan.spec.metrics,
+                        .rule = rule_of(plan.spec),
+                        .folders = {plan.spec.folder},
+                        .accepts_metrics = context.accepts_metrics,
+                        .preamble = context.preamble};
+    std::error_code failure;
+    const fs::path relative = how.study.empty() ? "" : fs::relative(plan.spec.folder, fs::absolute(std::string(how.study)).parent_path(), failure);
+    if (!relative.empty()) run.folders.insert(run.folders.begin(), relative.string());  // the project may move
     return run;
 }
 
-program_plan plan_of(const options& how, program_spec spec, const program_extensions& more) {
+program_plan plan_of(const options& how, const program& what) {
     namespace fs = std::filesystem;
-    for (const std::string& each : more.inputs) {
+    program_plan plan{what.spec(), fs::current_path().string(), how.objectives.directions().front()};
+    program_spec& spec = plan.spec;
+    for (const std::string& each : spec.inputs) {
         std::error_code ignored;
         require_of_program(fs::exists(each, ignored), "the input " + each + " is not in the working directory");
     }
@@ -171,85 +185,49 @@ program_plan plan_of(const options& how, program_spec spec, const program_extens
     fs::create_directory(spec.folder, failure);
     if (failure) throw study_error("tune: cannot create the folder " + spec.folder + ": " + failure.message());
     spec.folder = fs::canonical(spec.folder).string();
-    move_to_folder(spec.what);
+    spec.rules.is_pruning = how.prune.kind != scheduler::method::none;
+    plan.version = version_of(spec, what.study_context().function);
+    move_to_folder(plan);
+    if (plan.copies_files) plan.sources = hash_sources(plan.origin, spec);
     auto& variables = spec.what.edit_spec().variables;
     variables.try_emplace("PYTHONUNBUFFERED", "1");  // Python would keep its metrics until it ends
     if (std::getenv("OMP_NUM_THREADS") == nullptr) variables.try_emplace("OMP_NUM_THREADS", format_number(std::ceil(how.cores)));
-    return {std::move(spec), fs::current_path().string(), how.objectives.directions().front()};
+    return plan;
 }
 
-task<outcome> observe_attempt(task<outcome> attempt, std::size_t number, result_observer observer) {
-    outcome how = co_await std::move(attempt);
-    if (how.kind == outcome::type::returned) observer(number, how.values);
-    co_return how;
-}
-
-struct program_starter {
-    std::shared_ptr<const program_plan> plan;
-    std::shared_ptr<const program> source;
-    bool is_pruning = false;
-    result_observer observer{};
-
-    task<outcome> operator()(const call_options& where, const assignment& what, const std::string& study_id, bool is_probe) const {
-        if (is_probe || !observer) return start(where, what, study_id, is_probe);
-        return observe_attempt(start(where, what, study_id, is_probe), what.attempt.trial, observer);
-    }
-
-    task<outcome> start(const call_options& where, const assignment& what, const std::string& study_id, bool is_probe) const {
+launcher launcher_of(const std::shared_ptr<const program_plan>& plan, result_observer observer) {
+    launcher starts;
+    starts.start_program = [plan](const call_options& where, const assignment& what, const std::string& study_id, bool is_probe) {
         program_plan own = *plan;
         own.study_id = study_id;
         own.is_probe = is_probe;
-        const program_extensions& more = source->extensions();
-        metric_rules rules = source->rules();
-        rules.is_pruning = is_pruning;
-        if (!is_probe && !rules.is_default()) return remote(where, fn<run_program_with_rules>, what, own, more, rules);
-        const bool is_plain =
-            more.metrics_file.empty() && more.inputs.empty() && more.flags.empty() && !more.takes_best && !more.has_dialog;
-        if (is_plain || is_probe) return remote(where, fn<run_program>, what, own);
-        return remote(where, fn<run_extended_program>, what, own, more);
-    }
-};
+        return remote(where, fn<run_program>, what, own);
+    };
+    starts.on_open = [plan](const std::string& id) { remove_links(plan->spec.folder, id); };
+    if (!observer) return starts;
+    starts.on_result = [plan, observer = std::move(observer)](trial_record ended) {
+        ended.folder.insert(0, plan->spec.folder + "/");
+        observer(ended);
+    };
+    return starts;
+}
 
 task<results> study_program(options how, std::shared_ptr<const program> what, result_observer observer) {
     check_options(how);
-    check_program(how, what->spec(), what->extensions());
-    require_of_program(!what->rules().takes_best_step || what->spec().metrics.size() == 1, "result_of_best_step() needs one objective");
+    check_program(how, what->spec());
     how.find_appended = true;  // these probes run no command
-    std::shared_ptr<program_plan> plan;
     std::optional<writer_lock> lock;
     launcher starts;
-    used_sources sources;
     const auto prepare = [&] {
-        plan = std::make_shared<program_plan>(plan_of(how, what->spec(), what->extensions()));
-        starts.description = description_of(how, *what, plan->spec.folder);
-        sources = find_used_sources(what->spec(), what->extensions(), plan->spec.folder, !how.study.empty());
-        starts.description.version.command += sources.hash;
-        if (!what->study_context().details.empty()) starts.description.version.command += "+" + what->study_context().details;
-        plan->spec.what.edit_spec().variables[version_variable] = starts.description.version.command;
+        const auto plan = std::make_shared<program_plan>(plan_of(how, *what));
         lock.emplace(plan->spec.folder, "folder");
-        plan->spec.what.edit_spec().variables[origin_variable] = origin_identity(*plan);
+        plan->origin_identity = origin_identity(*plan);
+        starts = launcher_of(plan, std::move(observer));
+        starts.description = description_of(how, *what, *plan);
     };
     co_await blocking(prepare);
-    starts.start_program = program_starter{plan, what, how.prune.kind != scheduler::method::none, std::move(observer)};
-    if (const auto hook = what->study_context().on_open) starts.on_open = [hook](const std::string& id) { (*hook)(id); };
     task<results> running = run_study(how, std::move(starts));
-    std::optional<results> ended;
-    std::exception_ptr failure;
-    try {
-        ended.emplace(co_await std::move(running));
-    } catch (...) {
-        failure = std::current_exception();
-    }
-    const auto compare = [&] {
-        const std::string& folder = plan->spec.folder;
-        report_changed_sources(sources, find_used_sources(what->spec(), what->extensions(), folder, false), folder);
-    };
-    co_await shield(blocking(compare));
-    if (!ended) std::rethrow_exception(failure);
-    results found = std::move(*ended);
-    const bool has_best_checkpoint = what->extensions().takes_best && has_step_marker(what->spec().checkpoints);
-    warn_of_doubtful_winners(found, what->spec().space, has_best_checkpoint || what->rules().takes_best_step);
-    co_return found;
+    co_return co_await std::move(running);
 }
 
 }  // namespace
@@ -271,13 +249,15 @@ program program::with_parameter(std::string name, distribution range) const {
     return changed;
 }
 
-program program::with_choice(std::string name, std::vector<alternative> offered) const {
+program program::with_choice(std::string name, std::vector<alternative> offered, bool is_real) const {
     const double last = static_cast<double>(offered.size()) - 1;
-    return with_parameter(std::move(name), {distribution::type::choice, 0, last, std::move(offered)});
+    program changed = with_parameter(name, {distribution::type::choice, 0, last, std::move(offered)});
+    if (is_real) changed.m_spec.real_choices.push_back(std::move(name));
+    return changed;
 }
 
-program program::uniform(std::string name, double low, double high) const {
-    return with_parameter(std::move(name), {distribution::type::uniform, low, high});
+program program::uniform(std::string name, double low, double high, double step) const {
+    return with_parameter(std::move(name), {distribution::type::uniform, low, high, {}, step});
 }
 
 program program::log_uniform(std::string name, double low, double high) const {
@@ -295,7 +275,7 @@ program program::log_integer(std::string name, std::int64_t low, std::int64_t hi
 program program::flag(std::string name, std::string on, std::string off) const {
     detail::require_of_program(on != off, "the flag " + name + " needs a text for when it is on");
     program changed = choice(name, "off", "on");
-    changed.m_more.flags.push_back({std::move(name), std::move(on), std::move(off)});
+    changed.m_spec.flags.push_back({std::move(name), std::move(on), std::move(off)});
     return changed;
 }
 
@@ -315,7 +295,7 @@ program program::step(std::string name) const {
 program program::metrics_file(std::string pattern) const {
     detail::require_of_program(detail::is_inner_path(pattern), "metrics_file() needs a relative path within the trial's folder");
     program changed = *this;
-    changed.m_more.metrics_file = std::move(pattern);
+    changed.m_spec.metrics_file = std::move(pattern);
     return changed;
 }
 
@@ -324,33 +304,52 @@ program program::input(std::string path) const {
     if (path.ends_with('/')) path.pop_back();
     detail::require_of_program(detail::is_inner_path(path) && path != ".", "input() needs a relative path within the working directory");
     program changed = *this;
-    changed.m_more.inputs.push_back(std::move(path));
+    changed.m_spec.inputs.push_back(std::move(path));
     return changed;
 }
 
 program program::result_of_best() const {
     program changed = *this;
-    changed.m_more.takes_best = true;
+    changed.m_spec.takes_best_checkpoint = true;
     return changed;
 }
 
 program program::result_of_best_step() const {
     program changed = *this;
-    changed.m_rules.takes_best_step = true;
+    changed.m_spec.rules.result = detail::result_step::best;
+    return changed;
+}
+
+program program::result_of_last_step() const {
+    program changed = *this;
+    changed.m_spec.rules.result = detail::result_step::last;
+    return changed;
+}
+
+program program::keep_checkpoints(std::uint32_t count) const {
+    detail::require_of_program(count != 0, "keep_checkpoints() must keep at least one");
+    program changed = *this;
+    changed.m_spec.kept_checkpoints = count;
+    return changed;
+}
+
+program program::pattern(std::string form) const {
+    program changed = *this;
+    changed.m_spec.rules.patterns.push_back(std::move(form));
     return changed;
 }
 
 program program::select(std::string name, std::string value) const {
     detail::require_of_program(!value.empty(), "select() needs a value");
     program changed = *this;
-    changed.m_rules.selection.push_back({std::move(name), std::move(value)});
+    changed.m_spec.rules.selection.push_back({std::move(name), std::move(value)});
     return changed;
 }
 
 program program::combine(combination how, std::uint32_t count) const {
     program changed = *this;
-    changed.m_rules.combine = how;
-    changed.m_rules.values_per_step = count;
+    changed.m_spec.rules.combine = how;
+    changed.m_spec.rules.values_per_step = count;
     return changed;
 }
 

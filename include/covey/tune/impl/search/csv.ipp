@@ -4,6 +4,7 @@
 #include <covey/tune/detail/space.hpp>
 #include <covey/tune/results.hpp>
 
+#include <algorithm>
 #include <cmath>
 
 namespace covey::tune {
@@ -24,10 +25,14 @@ void append_csv_row(std::string& to, const std::vector<std::string>& cells) {
 
 std::string results::csv() const {
     const std::vector<std::string> names = detail::parameter_names(m_trials);
-    std::vector<std::string> cells{"trial", "state", "value"};
-    for (std::size_t goal = 1; goal < m_directions.size(); ++goal) cells.push_back("value_" + std::to_string(goal));
+    const std::vector<std::string> tail{"step", "seconds", "restarts", "error"};
+    std::vector<std::string> cells{"trial", "state"};
+    for (const std::string& name : detail::objective_names(m_history, m_directions.size())) {
+        const bool is_taken = name == "trial" || name == "state" || std::find(tail.begin(), tail.end(), name) != tail.end();
+        cells.push_back(is_taken ? "metric_" + name : name);
+    }
     for (const std::string& name : names) cells.push_back("param_" + name);
-    cells.insert(cells.end(), {"step", "seconds", "restarts", "error"});
+    cells.insert(cells.end(), tail.begin(), tail.end());
     std::string text;
     append_csv_row(text, cells);
     for (const trial_record& each : m_trials) {
@@ -37,7 +42,7 @@ std::string results::csv() const {
             cells.push_back(goal < each.values.size() ? detail::format_number(each.values[goal]) : "");
         for (const std::string& name : names) {
             const parameter* const used = each.find(name);
-            cells.push_back(used != nullptr ? used->text() : "");
+            cells.push_back(used != nullptr ? detail::typed_text(*used) : "");
         }
         cells.push_back(each.reports.empty() ? "" : std::to_string(each.reports.back().step));
         cells.insert(cells.end(), {detail::format_number(each.seconds, 6), std::to_string(each.restarts), each.error});

@@ -21,7 +21,6 @@ constexpr std::array<std::string_view, 5> kind_names{"uniform", "log_uniform", "
 
 constexpr const char* create_tables = R"(
 PRAGMA application_id = 1668707445;
-PRAGMA user_version = 1;
 CREATE TABLE study (id TEXT NOT NULL, checkpoints TEXT NOT NULL);
 CREATE TABLE objectives (objective INTEGER PRIMARY KEY, direction TEXT NOT NULL);
 CREATE TABLE trials (trial INTEGER PRIMARY KEY, state TEXT NOT NULL, error TEXT NOT NULL, restarts INTEGER NOT NULL,
@@ -36,8 +35,13 @@ CREATE TABLE donors (trial INTEGER, position INTEGER, step INTEGER NOT NULL, don
     PRIMARY KEY (trial, position)) WITHOUT ROWID;
 )";
 
-/// Readers of format 1 need not know these tables, and files need not have them.
-constexpr const char* create_optional_tables =
+/// Turns `create_tables`, or any file of format 1, into format 2.
+constexpr const char* add_tables =
+    "PRAGMA user_version = 2;"
+    "ALTER TABLE parameters ADD COLUMN step REAL NOT NULL DEFAULT 0;"
+    "ALTER TABLE trials ADD COLUMN folder TEXT NOT NULL DEFAULT '';"
+    "CREATE TABLE folders (position INTEGER PRIMARY KEY, path TEXT NOT NULL);"
+    "CREATE TABLE job (job TEXT NOT NULL, token TEXT NOT NULL);"
     "CREATE TABLE IF NOT EXISTS command (hash TEXT NOT NULL);"
     "CREATE TABLE IF NOT EXISTS metrics (objective INTEGER PRIMARY KEY, name TEXT NOT NULL);"
     "CREATE TABLE IF NOT EXISTS program (rule TEXT NOT NULL, folder TEXT NOT NULL);"
@@ -87,6 +91,7 @@ public:
         read_command();
         read_history();
         read_revision_metrics();
+        if (found >= 2) read_format_2();
         read_values();
         for (const stored_trial& each : m_study.trials) check(each);
         return std::move(m_study);
@@ -111,7 +116,7 @@ private:
     void read_header() {
         sqlite::statement header(m_file, "SELECT id, checkpoints FROM study");
         require(header.next(), "study");
-        m_study.id = header.text(0);
+        m_study.id = m_study.history.study_id = header.text(0);
         m_study.checkpoints = header.text(1);
         require(!m_study.id.empty() && m_study.id.find_first_not_of("0123456789abcdef") == std::string::npos, "study");
         for (sqlite::statement row(m_file, "SELECT direction FROM objectives ORDER BY objective"); row.next();)
@@ -171,7 +176,7 @@ private:
         require(history.metrics.empty() || history.metrics.size() == m_study.directions.size(), "metrics");
         for (sqlite::statement row(m_file, "SELECT rule, folder FROM program"); row.next();) {
             history.rule = row.text(0);
-            history.folder = row.text(1);
+            if (!row.text(1).empty()) history.folders.push_back(row.text(1));  // only in format 1
         }
         for (sqlite::statement row(m_file, "SELECT hash, types FROM revisions ORDER BY revision"); row.next();)
             history.revisions.push_back({row.text(0), row.text(1)});
@@ -193,6 +198,16 @@ private:
             require(each.metrics.empty() || each.metrics.size() == m_study.directions.size(), "revision_metrics");
     }
 
+    void read_format_2() {
+        for (sqlite::statement row(m_file, "SELECT trial, position, step FROM parameters WHERE step != 0"); row.next();)
+            trial_of(row).record.parameters.at(row.index(1)).range.step = row.real(2);
+        for (sqlite::statement row(m_file, "SELECT trial, folder FROM trials"); row.next();) trial_of(row).record.folder = row.text(1);
+        for (sqlite::statement row(m_file, "SELECT path FROM folders ORDER BY position"); row.next();)
+            m_study.history.folders.push_back(row.text(0));
+        for (sqlite::statement row(m_file, "SELECT job, token FROM job"); row.next();)
+            m_study.history.started_by = {row.text(0), row.text(1)};
+    }
+
     void read_values() {
         for (sqlite::statement row(m_file, "SELECT trial, value FROM results ORDER BY trial, objective"); row.next();) {
             require(!row.is_null(1), "results");
@@ -206,7 +221,8 @@ private:
 
     void check(const stored_trial& trial) const {
         const trial_record& record = trial.record;
-        require(record.values.size() == (record.state == trial_state::complete ? m_study.directions.size() : 0), "results");
+        const bool has_values = record.state == trial_state::complete || (record.state == trial_state::pruned && !record.values.empty());
+        require(record.values.size() == (has_values ? m_study.directions.size() : 0), "results");
         require(record.state != trial_state::paused || !record.checkpoint.empty(), "trials");
         for (std::size_t i = 0; i < record.parameters.size(); ++i) {
             const distribution& range = record.parameters[i].range;
@@ -226,7 +242,7 @@ private:
 };
 
 /// Creates or reads the study.
-sqlite::connection open_study(const std::string& path, stored_study& contents) {
+sqlite::connection open_study(const std::string& path, stored_study& contents, const database::objection& objects) {
     sqlite::connection file(path, true, sql_error);
     file.execute("PRAGMA busy_timeout = 5000; PRAGMA trusted_schema = OFF; BEGIN EXCLUSIVE");
     if (query_integer(file, "SELECT count(*) FROM sqlite_master") == 0) {
@@ -241,22 +257,27 @@ sqlite::connection open_study(const std::string& path, stored_study& contents) {
             throw file_error(file.path(), "has the objectives {" + describe(found.directions) + "}, but the options have {" +
                                               describe(contents.directions) + "}; restore them, or name another file");
         }
+        if (const std::string reason = objects ? objects(found) : ""; !reason.empty()) throw file_error(file.path(), reason);
         contents.id = std::move(found.id);
         contents.trials = std::move(found.trials);
         contents.command = std::move(found.command);
         contents.history = std::move(found.history);
         sqlite::statement(file, "UPDATE study SET checkpoints = ?").run(contents.checkpoints);
     }
-    file.execute(create_optional_tables);
+    if (query_integer(file, "PRAGMA user_version") < database::version) file.execute(add_tables);
     file.execute("COMMIT; PRAGMA journal_mode = WAL");
     return file;
 }
 
 void write_history(sqlite::connection& file, const provenance& history) {
+    file.execute("DELETE FROM job");
+    sqlite::statement(file, "INSERT INTO job VALUES (?, ?)").run(history.started_by.job, history.started_by.token);
     if (history.revisions.empty()) return;
     file.execute("DELETE FROM metrics; DELETE FROM program; DELETE FROM revisions; DELETE FROM trial_revisions");
-    file.execute("DELETE FROM revision_metrics");
-    sqlite::statement(file, "INSERT INTO program VALUES (?, ?)").run(history.rule, history.folder);
+    file.execute("DELETE FROM revision_metrics; DELETE FROM folders");
+    sqlite::statement(file, "INSERT INTO program VALUES (?, '')").run(history.rule);
+    sqlite::statement folder(file, "INSERT INTO folders VALUES (?, ?)");
+    for (std::size_t i = 0; i < history.folders.size(); ++i) folder.run(i, history.folders[i]);
     sqlite::statement metric(file, "INSERT INTO metrics VALUES (?, ?)");
     for (std::size_t i = 0; i < history.metrics.size(); ++i) metric.run(i, history.metrics[i]);
     sqlite::statement version(file, "INSERT INTO revisions VALUES (?, ?, ?)");
@@ -273,13 +294,13 @@ void write_history(sqlite::connection& file, const provenance& history) {
 }  // namespace
 
 struct database::state {
-    state(const std::string& path, stored_study& contents) : lock(path), file(open_study(path, contents)) {}
+    state(const std::string& path, stored_study& contents, const objection& objects) : lock(path), file(open_study(path, contents, objects)) {}
 
     void write(const stored_trial& changed) {
         const trial_record& record = changed.record;
         const std::size_t number = record.number;
         put_trial.run(number, state_names[static_cast<std::size_t>(record.state)], record.error, record.restarts, record.seconds,
-                      record.checkpoint, changed.committed.step, changed.committed.value, changed.is_suspect);
+                      record.checkpoint, changed.committed.step, changed.committed.value, changed.is_suspect, record.folder);
         for (std::size_t i = 0; i < record.values.size(); ++i) put_result.run(number, i, record.values[i]);
         for (const measurement& each : record.reports) put_report.run(number, each.step, each.value);
         for (std::size_t i = 0; i < record.donors.size(); ++i) put_donor.run(number, i, record.donors[i].step, record.donors[i].donor);
@@ -295,7 +316,7 @@ struct database::state {
         for (std::size_t i = 0; i < changed.record.parameters.size(); ++i) {
             const parameter& each = changed.record.parameters[i];
             put_parameter.run(number, i, each.name, kind_names[static_cast<std::size_t>(each.range.kind)], each.range.low, each.range.high,
-                              each.value, i < changed.unperturbed.size() ? changed.unperturbed[i] : null);
+                              each.value, i < changed.unperturbed.size() ? changed.unperturbed[i] : null, each.range.step);
             std::size_t ordinal = 0;
             for (const alternative& offered : each.range.alternatives)
                 put_alternative.run(number, i, ordinal++, offered.text, offered.is_number ? offered.number : null);
@@ -304,18 +325,18 @@ struct database::state {
 
     writer_lock lock;
     sqlite::connection file;
-    sqlite::statement put_trial{file, "REPLACE INTO trials VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"};
+    sqlite::statement put_trial{file, "REPLACE INTO trials VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"};
     sqlite::statement put_result{file, "REPLACE INTO results VALUES (?, ?, ?)"};
     sqlite::statement put_report{file, "REPLACE INTO reports VALUES (?, ?, ?)"};
     sqlite::statement put_donor{file, "REPLACE INTO donors VALUES (?, ?, ?, ?)"};
     sqlite::statement put_late_name{file, "REPLACE INTO late_parameters VALUES (?, ?)"};
     sqlite::statement clear_parameters{file, "DELETE FROM parameters WHERE trial = ?"};
     sqlite::statement clear_alternatives{file, "DELETE FROM alternatives WHERE trial = ?"};
-    sqlite::statement put_parameter{file, "INSERT INTO parameters VALUES (?, ?, ?, ?, ?, ?, ?, ?)"};
+    sqlite::statement put_parameter{file, "INSERT INTO parameters VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)"};
     sqlite::statement put_alternative{file, "INSERT INTO alternatives VALUES (?, ?, ?, ?, ?)"};
 };
 
-database::database(const std::string& path, stored_study& contents) : m_state(std::make_unique<state>(path, contents)) {}
+database::database(const std::string& path, stored_study& contents, const objection& objects) : m_state(std::make_unique<state>(path, contents, objects)) {}
 
 database::~database() = default;
 

@@ -32,6 +32,7 @@ double perturb(const parameter& inherited, const pbt_options& how, random_source
     if (range.kind == distribution::type::log_uniform) value = inherited.value * std::pow(how.factor, sign);
     if (range.kind == distribution::type::log_integer)
         value = inherited.value + sign * std::max(1.0, std::round(std::abs(inherited.value * (std::pow(how.factor, sign) - 1))));
+    if (range.step != 0) return from_unit(range, to_unit(range, inherited.value + sign * std::max(range.step, distance)));
     return std::clamp(value, range.low, range.high);
 }
 

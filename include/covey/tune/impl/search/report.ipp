@@ -83,19 +83,12 @@ private:
     std::size_t objectives() const noexcept { return m_study.directions().size(); }
     std::string label_of(std::size_t goal) const {
         std::string name = objectives() == 1 ? "value" : "objective " + std::to_string(goal);
-        std::vector<std::string> names;
-        for (const trial_record& each : m_study.trials()) {
-            const std::vector<std::string>& own = detail::metrics_of_trial(m_study.history(), each.number);
-            if (each.state == trial_state::failed || (each.values.empty() && each.reports.empty()) || goal >= own.size()) continue;
-            if (std::find(names.begin(), names.end(), own[goal]) == names.end()) names.push_back(own[goal]);
-        }
-        if (goal < m_study.metrics().size()) name = names.empty() ? m_study.metrics()[goal] : names.front();
-        for (std::size_t i = 1; i < names.size(); ++i) name.append(" or ").append(names[i]);
+        if (goal < m_study.metrics().size()) name = m_study.metrics()[goal];
         return name + (m_study.directions()[goal] == maximize ? " (higher is better)" : " (lower is better)");
     }
-    /// Complete trials come first, then the others by how far they came, then the failed ones.
+    /// Trials that compete come first, then the others by how far they came, then the failed ones.
     std::tuple<int, std::int64_t, bool, double, std::size_t> rank_of(const trial_record& trial) const {
-        const int group = trial.state == trial_state::complete ? 0 : trial.state == trial_state::failed ? 2 : 1;
+        const int group = m_study.competes(trial) ? 0 : trial.state == trial_state::failed ? 2 : 1;
         const bool is_nan = std::isnan(trial.value());
         const double loss = is_nan ? 0 : detail::as_loss(trial.value(), m_study.directions()[0]);
         return {group, group == 1 && !trial.reports.empty() ? ~trial.reports.back().step : 0, is_nan, loss, trial.number};
@@ -113,7 +106,7 @@ private:
         for (const trial_state state : {trial_state::complete, trial_state::pruned, trial_state::failed})
             m_page.append(", ").append(std::to_string(m_study.count(state))).append(" ").append(to_string(state));
         m_page += ".</p>\n";
-        if (objectives() != 1 || m_study.count(trial_state::complete) == 0) return;
+        if (objectives() != 1 || m_ranked.empty() || !m_study.competes(*m_ranked.front())) return;
         m_page += "<h2>Best trial</h2>\n";
         write_table({m_ranked.front()});
     }
@@ -123,7 +116,7 @@ private:
         points best;
         const direction way = m_study.directions()[goal];
         for (const trial_record& each : m_study.trials()) {
-            if (each.state != trial_state::complete) continue;
+            if (!m_study.competes(each)) continue;
             all.push_back({static_cast<double>(each.number), each.values[goal]});
             if (best.empty() || detail::as_loss(all.back().y, way) < detail::as_loss(best.back().y, way)) best.push_back(all.back());
         }

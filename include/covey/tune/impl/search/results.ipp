@@ -3,6 +3,7 @@
 #include <covey/storage/store.hpp>
 #include <covey/tune/detail/checkpoint_key.hpp>
 #include <covey/tune/detail/database.hpp>
+#include <covey/tune/detail/study_folder.hpp>
 #include <covey/tune/results.hpp>
 
 #include <algorithm>
@@ -50,11 +51,14 @@ task<std::optional<detail::state_bytes>> results::read_best_state(const trial_re
     return read_best_of(m_checkpoints, of.checkpoint, m_directions.front());
 }
 
-results results::load(const std::string& study) {
+results results::load(const std::string& study, const std::string& folder) {
     detail::stored_study contents = detail::database::read(study);
     std::vector<trial_record> trials;
     trials.reserve(contents.trials.size());
     for (detail::stored_trial& each : contents.trials) trials.push_back(std::move(each.record));
+    std::vector<std::string> folders = contents.history.folders;
+    if (!folder.empty()) folders.insert(folders.begin(), std::filesystem::absolute(folder).string());
+    if (!contents.command.empty()) detail::locate_folders(trials, study, contents.id, folders);
     return {contents.directions, std::move(trials), detail::checkpoint_location(study, contents), {}, contents.history};
 }
 
@@ -63,13 +67,17 @@ std::size_t results::count(trial_state state) const noexcept {
     return static_cast<std::size_t>(std::count_if(m_trials.begin(), m_trials.end(), matches));
 }
 
+bool results::competes(const trial_record& trial) const {
+    return detail::has_result(trial) && detail::metrics_of_trial(m_history, trial.number) == m_history.metrics;
+}
+
 const trial_record& results::best(std::size_t objective) const {
     if (objective >= m_directions.size()) throw error(errc::bad_argument, "tune: the study has no objective " + std::to_string(objective));
     const auto loss = [&](const trial_record& of) { return detail::as_loss(of.values[objective], m_directions[objective]); };
     const trial_record* found = nullptr;
     std::string hint;
     for (const trial_record& each : m_trials) {
-        if (each.state == trial_state::complete && (found == nullptr || loss(each) < loss(*found))) found = &each;
+        if (competes(each) && (found == nullptr || loss(each) < loss(*found))) found = &each;
         if (each.state == trial_state::failed && hint.empty())
             hint.append("; trial " + std::to_string(each.number)).append(" failed: " + each.error);
     }
@@ -81,7 +89,7 @@ std::vector<trial_record> results::pareto_front() const {
     using candidate = std::pair<std::vector<double>, std::size_t>;  // losses and index
     std::vector<candidate> sorted;
     for (std::size_t i = 0; i < m_trials.size(); ++i) {
-        if (m_trials[i].state != trial_state::complete) continue;
+        if (!competes(m_trials[i])) continue;
         std::vector<double>& losses = sorted.emplace_back(m_trials[i].values, i).first;
         for (std::size_t goal = 0; goal < losses.size(); ++goal) losses[goal] = detail::as_loss(losses[goal], m_directions[goal]);
     }

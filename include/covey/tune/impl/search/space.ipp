@@ -2,10 +2,13 @@
 
 #include <covey/core/error.hpp>
 #include <covey/tune/detail/space.hpp>
+#include <covey/util/read_number.hpp>
 
 #include <algorithm>
+#include <bit>
 #include <charconv>
 #include <cmath>
+#include <cstdio>
 #include <unordered_set>
 
 namespace covey::tune::detail {
@@ -32,18 +35,25 @@ const char* fault_of(const distribution& range) {
     if (range.low > range.high) return "has a lower bound above its upper bound";
     if (is_logarithmic(range) && range.low <= 0) return "is logarithmic, so its lower bound must be above 0";
     if (is_discrete(range) && std::max(-range.low, range.high) >= max_integer) return "must lie between -2^52 and 2^52";
+    if (range.step == 0) return nullptr;
+    if (range.kind != uniform || !(range.step > 0) || std::isinf(range.step)) return "needs a uniform range and a finite step above 0";
+    if (range.step < 1e-9 * std::max(-range.low, range.high)) return "has a step below a billionth of its bounds; leave the step out";
     return nullptr;
 }
 
 /// Each logarithmic integer stands for the numbers that round to it.
 double ratio_of(const distribution& range) noexcept { return (range.high + 0.5) / (range.low - 0.5); }
 
-/// Rounds to 12 significant digits.
-double round_off(double value) noexcept {
-    if (value == 0) return 0;
-    const double exponent = 11 - std::floor(std::log10(std::abs(value)));
-    const double scale = std::pow(10, std::abs(exponent));
-    return exponent >= 0 ? std::round(value * scale) / scale : std::round(value / scale) * scale;
+/// Rounds to the twelfth significant digit of `magnitude`.
+double round_off(double value, double magnitude) noexcept {
+    if (magnitude == 0) return 0;
+    const int exponent = static_cast<int>(std::floor(std::log10(std::abs(magnitude)))) - 11;
+    const double digits = std::round(value / std::pow(10, exponent));
+    if (!std::isfinite(digits)) return value;
+    std::array<char, 40> text{};  // decimal text gives the double that a user gets by typing the number
+    std::snprintf(text.data(), text.size(), "%jde%d", static_cast<std::intmax_t>(digits), exponent);
+    util::read_number(text.data(), value);
+    return value;
 }
 
 }  // namespace
@@ -58,7 +68,6 @@ void check_options(const options& how) {
     const auto require = [](bool holds, const char* what) {
         if (!holds) throw error(errc::bad_argument, std::string("tune::run: ") + what);
     };
-    require(how.trials != 0, "`trials` must be at least 1");
     require(how.ranks != 0, "`ranks` must be at least 1");
     require(how.cores > 0, "`cores` must be above 0");
     require(how.timeout >= duration::zero(), "`timeout` must not be negative");
@@ -77,14 +86,20 @@ void check_options(const options& how) {
     }
 }
 
+bool has_result(const trial_record& trial) noexcept {
+    return !trial.values.empty() && std::all_of(trial.values.begin(), trial.values.end(), [](double each) { return std::isfinite(each); });
+}
+
 std::uint64_t size_of(const distribution& range, std::size_t points) noexcept {
     if (is_discrete(range)) return static_cast<std::uint64_t>(range.high - range.low) + 1;
+    if (range.step != 0) return static_cast<std::uint64_t>((range.high - range.low) / range.step + 1e-6) + 1;
     return range.low == range.high ? 1 : points;
 }
 
 double to_unit(const distribution& range, double value) noexcept {
     if (range.kind == distribution::type::log_integer) return std::log(value / (range.low - 0.5)) / std::log(ratio_of(range));
     if (is_discrete(range)) return (value - range.low + 0.5) / (range.high - range.low + 1);
+    if (range.step != 0) return ((value - range.low) / range.step + 0.5) / static_cast<double>(size_of(range, 0));
     const bool is_log = range.kind == distribution::type::log_uniform;
     const double width = is_log ? std::log(range.high) - std::log(range.low) : range.high - range.low;
     if (width == 0) return 0.5;
@@ -92,6 +107,10 @@ double to_unit(const distribution& range, double value) noexcept {
 }
 
 double from_unit(const distribution& range, double unit) noexcept {
+    if (range.step != 0) {
+        const auto size = static_cast<double>(size_of(range, 0));
+        return from_index(range, size_of(range, 0), static_cast<std::uint64_t>(std::clamp(unit * size, 0.0, size - 1)));
+    }
     double value = 0;
     if (range.kind == distribution::type::log_integer) {
         value = std::round((range.low - 0.5) * std::pow(ratio_of(range), unit));
@@ -107,14 +126,19 @@ double from_unit(const distribution& range, double unit) noexcept {
 
 std::uint64_t to_index(const distribution& range, std::uint64_t size, double value) noexcept {
     if (is_discrete(range)) return static_cast<std::uint64_t>(value - range.low);
+    if (range.step != 0) return std::min(size - 1, static_cast<std::uint64_t>(std::llround((value - range.low) / range.step)));
     return static_cast<std::uint64_t>(std::llround(to_unit(range, value) * static_cast<double>(size - 1)));
 }
 
 double from_index(const distribution& range, std::uint64_t size, std::uint64_t index) noexcept {
     if (is_discrete(range)) return range.low + static_cast<double>(index);
     if (index == 0) return range.low;
+    const double magnitude = std::max(-range.low, range.high), position = static_cast<double>(index);
+    if (range.step != 0) return std::clamp(round_off(range.low + position * range.step, magnitude), range.low, range.high);
     if (index == size - 1) return range.high;
-    return from_unit(range, static_cast<double>(index) / static_cast<double>(size - 1));
+    const double unit = position / static_cast<double>(size - 1), exact = from_unit(range, unit);
+    const double rounded = round_off(exact, is_logarithmic(range) ? exact : magnitude);
+    return std::abs(to_unit(range, rounded) - unit) < 1e-10 ? rounded : exact;
 }
 
 std::optional<double> value_in(const parameter& given, const distribution& range) {
@@ -131,19 +155,21 @@ std::optional<double> value_in(const parameter& given, const distribution& range
         number = chosen.number;
     }
     const bool fits = number >= range.low && number <= range.high && (!is_discrete(range) || number == std::floor(number));
-    return fits ? std::optional(number) : std::nullopt;
+    if (!fits || range.step == 0) return fits ? std::optional(number) : std::nullopt;
+    const double nearest = from_unit(range, to_unit(range, number));
+    return std::abs(nearest - number) <= 1e-6 * range.step ? std::optional(nearest) : std::nullopt;
 }
 
 std::optional<std::uint64_t> index_in(const parameter& given, const distribution& range, std::uint64_t size) {
     std::optional<double> value = value_in(given, range);
     if (!value && given.range.kind < distribution::type::integer) {
         // A point of an earlier grid may have been computed with a rounding error.
-        const parameter rounded{given.name, given.range, round_off(given.value)};
+        const parameter rounded{given.name, given.range, round_off(given.value, given.value)};
         value = value_in(rounded, range);
     }
     if (!value) return std::nullopt;
     const std::uint64_t index = to_index(range, size, *value);
-    if (is_discrete(range) || size == 1) return index;
+    if (is_discrete(range) || range.step != 0 || size == 1) return index;
     const double distance = to_unit(range, *value) - static_cast<double>(index) / static_cast<double>(size - 1);
     return std::abs(distance) <= 1e-9 ? std::optional(index) : std::nullopt;
 }
@@ -151,7 +177,7 @@ std::optional<std::uint64_t> index_in(const parameter& given, const distribution
 std::uint64_t identity_of(std::string_view name, const distribution& range) noexcept {
     std::uint64_t hash = hash_combine(fnv1a(name), static_cast<std::uint64_t>(range.kind));
     for (const alternative& each : range.alternatives) hash = hash_combine(hash, fnv1a(each.text));
-    return hash;
+    return range.step != 0 ? hash_combine(hash, std::bit_cast<std::uint64_t>(range.step)) : hash;
 }
 
 bool dominates(std::span<const double> a, std::span<const double> b) noexcept {
@@ -163,6 +189,12 @@ bool dominates(std::span<const double> a, std::span<const double> b) noexcept {
     return is_better;
 }
 
+std::optional<double> parse_number(std::string_view text) {
+    double value = 0;
+    const std::from_chars_result read = util::read_number(text, value);
+    return read.ec == std::errc() && read.ptr == text.data() + text.size() ? std::optional(value) : std::nullopt;
+}
+
 std::string format_number(double value, int digits) {
     std::array<char, 40> text{};
     char* const end = text.data() + text.size();
@@ -170,6 +202,14 @@ std::string format_number(double value, int digits) {
     if (std::abs(value) < max_integer && value == std::floor(value)) return std::to_string(static_cast<std::int64_t>(value));
     return {text.data(), std::to_chars(text.data(), end, value).ptr};
 }
+
+std::string format_real(double value) {
+    std::string text = format_number(value);
+    if (std::isfinite(value) && text.find('.') == std::string::npos) text.insert(std::min(text.size(), text.find('e')), ".0");
+    return text;
+}
+
+std::string typed_text(const parameter& shown) { return is_discrete(shown.range) ? shown.text() : format_real(shown.value); }
 
 std::vector<std::string> parameter_names(std::span<const trial_record> trials) {
     std::vector<std::string> names;

@@ -17,7 +17,7 @@ namespace {
 void adapt(parameter& known, distribution range) {
     std::optional<double> value = value_in(known, range);
     if (!value && range.kind == known.range.kind && range.kind != distribution::type::choice)
-        value = std::clamp(known.value, range.low, range.high);
+        value = range.step != 0 ? from_unit(range, to_unit(range, known.value)) : std::clamp(known.value, range.low, range.high);
     if (!value) {
         throw error(errc::bad_argument,
                     "tune: the restarted trial no longer allows its value " + known.text() + " of \"" + known.name + "\"");
@@ -49,7 +49,7 @@ bool has_progress(const trial_record& trial) noexcept { return !trial.reports.em
 }  // namespace
 
 study::study(const options& how, std::vector<stored_trial> earlier, bool runs_commands)
-    : m_limit(how.trials),
+    : m_limit(trial_limit(how)),
       m_seed(how.seed),
       m_retries(how.retries),
       m_retry_failed(how.retry_failed),
@@ -273,6 +273,12 @@ std::optional<std::string> study::checkpoint_of(const attempt_id& attempt) const
     return m_trials[attempt.trial].record.checkpoint;
 }
 
+void study::set_folder(const attempt_id& attempt, std::string folder) {
+    if (!is_current(attempt)) return;
+    m_trials[attempt.trial].record.folder = std::move(folder);
+    mark_changed(m_trials[attempt.trial]);
+}
+
 void study::end(const attempt_id& attempt, outcome how, double seconds) {
     if (is_probe(attempt)) return end_probe(how.kind);
     if (attempt.trial >= m_trials.size()) return;
@@ -281,13 +287,12 @@ void study::end(const attempt_id& attempt, outcome how, double seconds) {
     if (trial.epoch) trial.record.seconds += seconds;
     mark_changed(trial);
     if (trial.record.state > trial_state::running) return;  // it was told to stop
-    if (how.kind == outcome::type::returned && how.values.size() == m_objectives.directions().size() &&
-        std::any_of(how.values.begin(), how.values.end(), [](double value) { return std::isnan(value); }))
-        how = {outcome::type::failed, {}, "it returned NaN"};
+    if (!std::all_of(how.values.begin(), how.values.end(), [](double value) { return std::isfinite(value); }))
+        how = {how.kind == outcome::type::returned ? outcome::type::failed : how.kind, {}, "it returned NaN or infinity"};
     if (trial.is_stopping && how.kind != outcome::type::returned) how.kind = outcome::type::stopped;
     switch (how.kind) {
         case outcome::type::returned: return complete(trial, std::move(how.values));
-        case outcome::type::stopped: return finish(trial, trial_state::pruned);
+        case outcome::type::stopped: trial.record.values = std::move(how.values); return finish(trial, trial_state::pruned);
         case outcome::type::failed:
             if (trial.record.restarts >= m_retry_failed) return fail(trial, std::move(how.error));
             ++trial.record.restarts;
@@ -352,9 +357,11 @@ void study::learn_from(const trial_record& finished, bool is_this_run) {
         m_has_other_failure = signature != m_first_failure;
         m_longest_failure = std::max(m_longest_failure, finished.reports.size());
     }
-    if (finished.state != trial_state::complete) return;
-    m_pruner.on_complete(finished.reports);
-    if (!finished.reports.empty()) m_earliest_end = std::min(m_earliest_end.value_or(INT64_MAX), finished.reports.back().step);
+    if (finished.state == trial_state::complete) {
+        m_pruner.on_complete(finished.reports);
+        if (!finished.reports.empty()) m_earliest_end = std::min(m_earliest_end.value_or(INT64_MAX), finished.reports.back().step);
+    }
+    if (!has_result(finished)) return;
     const auto rank = [this](std::size_t trial) { return std::pair(as_loss((*this)[trial].value(), m_objectives.directions()[0]), trial); };
     const auto is_better = [&rank](std::size_t a, std::size_t b) { return rank(a) < rank(b); };
     m_leaders.insert(std::upper_bound(m_leaders.begin(), m_leaders.end(), finished.number, is_better), finished.number);
@@ -444,7 +451,7 @@ study_changes study::take_changes() {
         const trial_record& from = trial.record;
         const auto first_new = from.reports.begin() + static_cast<std::ptrdiff_t>(std::exchange(trial.stored_reports, from.reports.size()));
         trial_record to{number,     from.state,    {},           from.values,    {first_new, from.reports.end()}, {},
-                        from.error, from.restarts, from.seconds, from.checkpoint};
+                        from.error, from.restarts, from.seconds, from.checkpoint, from.folder};
         if (std::exchange(trial.has_new_parameters, false)) {
             to.parameters = from.parameters;
             to.donors = from.donors;

@@ -81,7 +81,7 @@ std::vector<std::string> format_table(const table_contents& contents, std::size_
 
     std::string summary = std::to_string(contents.complete) + " complete, " + std::to_string(contents.pruned) + " pruned, " +
                           std::to_string(contents.failed) + " failed, " + std::to_string(contents.running) + " running";
-    if (contents.complete != 0) summary += "; leading " + first + " " + format_number(contents.rows.front().value(), 6);
+    if (!contents.rows.empty() && has_result(contents.rows.front())) summary += "; leading " + first + " " + format_number(contents.rows.front().value(), 6);
     lines.insert(lines.begin(), std::move(summary));
     // Bytes are counted, because no character is wider than its encoding.
     for (std::string& line : lines) line = util::printable(line, columns != 0 ? columns : line.npos);
@@ -93,7 +93,7 @@ live_table::live_table(const options& how, unique_function<table_contents()> sou
       m_output(how.output != nullptr ? how.output : stderr),
       m_redraws(how.style == progress_style::terminal || (how.style == progress_style::automatic && is_terminal(m_output))),
       m_earlier(m_source().finished()),
-      m_total(how.trials),
+      m_total(trial_limit(how)),
       m_thread([this] { run(); }) {}
 
 live_table::~live_table() {
@@ -123,9 +123,11 @@ void live_table::draw(bool is_final) {
     const std::size_t columns = must_fit ? window.ws_col - 1U : 0;
     const table_contents contents = m_source();
     std::vector<std::string> lines = format_table(contents, columns);
+    const std::size_t limit = m_is_done ? 0 : m_total;
+    const std::uint64_t total = std::max(limit, contents.finished()) - m_earlier;
     const progress_snapshot progress{.label = "tune",
                                      .done = contents.finished() - m_earlier,
-                                     .total = std::max(m_is_done ? 0 : m_total, contents.finished()) - m_earlier,
+                                     .total = limit != SIZE_MAX ? std::optional(total) : std::nullopt,
                                      .elapsed = std::chrono::duration_cast<duration>(std::chrono::steady_clock::now() - m_start),
                                      .ended = is_final};
     std::string text = m_drawn_lines != 0 ? "\x1b[" + std::to_string(m_drawn_lines) + "F\x1b[J" : "";

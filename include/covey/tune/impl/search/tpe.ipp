@@ -53,7 +53,8 @@ bool place_in(point& in, const parameter& given, const distribution& range) {
         std::erase_if(in, [axis](const coordinate& each) { return each.parameter == axis; });
         return false;
     }
-    const double cell = is_discrete(range) && !is_logarithmic(range) ? 1 / (range.high - range.low + 1) : 0;
+    const bool has_cells = (is_discrete(range) && !is_logarithmic(range)) || range.step != 0;
+    const double cell = has_cells ? 1 / static_cast<double>(size_of(range, 0)) : 0;
     set_in(in, {axis, to_unit(range, *value), cell, range.kind == distribution::type::choice});
     return true;
 }
@@ -297,7 +298,7 @@ void tpe_model::observe(const trial_record& finished) {
     if (finished.state != trial_state::failed) {
         const bool has_step = finished.state == trial_state::pruned && !finished.reports.empty();
         added.rank[1] = has_step ? -static_cast<double>(finished.reports.back().step) : 0;
-        added.rank[2] = std::isnan(finished.value()) ? infinity : as_loss(finished.value(), goals[0]);
+        added.rank[2] = std::isfinite(finished.value()) ? as_loss(finished.value(), goals[0]) : infinity;
     }
     m_history.push_back(std::move(added));
 

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <covey/tune/detail/space.hpp>
 #include <covey/tune/detail/unused_options.hpp>
 
 namespace covey::tune::detail {
@@ -13,7 +14,7 @@ std::string explain_idle_scheduler(const options& how, const trial_record& compl
     if (is_command && complete.reports.size() == 1) return start + "had only one report; report the first objective at each step";
     if (complete.reports.back().step < prune.first_step)
         return start + "sent its last report before the pruner's first step, " + std::to_string(prune.first_step);
-    if (prune.kind == scheduler::method::median && prune.startup_trials >= how.trials)
+    if (prune.kind == scheduler::method::median && prune.startup_trials >= trial_limit(how))
         return "`prune` has no effect, because it waits for " + std::to_string(prune.startup_trials) + " complete trials; raise `trials`";
     return {};
 }

@@ -1,0 +1,47 @@
+// Gives a trial the files of the working directory, so that it can read them and cannot change them for others.
+#pragma once
+
+#include <covey/tune/program.hpp>
+
+#include <filesystem>
+
+namespace covey::tune::detail {
+
+struct working_file {
+    enum class form : std::uint8_t {
+        directory,
+        copy,
+        link,     ///< a store of tools or of studies, or a folder beyond the limits
+        too_big,  ///< a file beyond the limits, which is linked too
+    };
+    std::filesystem::path path;  ///< relative
+    form kind = form::link;
+    std::uintmax_t size = 0;
+    std::filesystem::file_time_type time{};
+};
+
+/// Lists a directory by depth, without the inputs, the folder of the trials, and what has the name of a checkpoint or a metrics file. Blocks.
+std::vector<working_file> list_working_files(const std::filesystem::path& origin, const program_spec& spec);
+/// Returns a hash of the scripts and configuration files in that list, or 0 if it has none. Blocks.
+std::uint64_t hash_sources(const std::filesystem::path& origin, const program_spec& spec);
+bool is_script_name(const std::filesystem::path& path);
+
+/// Those files in a trial's folder. Its methods block. Not thread-safe.
+class working_copy {
+public:
+    /// Adds what the folder lacks. Throws std::system_error.
+    void add(const std::filesystem::path& origin, const std::filesystem::path& folder, const program_spec& spec);
+    /// Returns a file that was too big to copy and has changed since, or nothing.
+    std::string find_changed_original() const;
+    /// Removes all that the trial has left as it was.
+    void remove() noexcept;
+
+private:
+    std::filesystem::path m_origin, m_folder;
+    std::vector<working_file> m_added;
+};
+
+/// Makes a shared file or folder visible at this path. Blocks, and throws std::system_error.
+void link_input(const std::filesystem::path& link, const std::filesystem::path& target);
+
+}  // namespace covey::tune::detail
